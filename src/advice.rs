@@ -6,16 +6,18 @@ use belay_cluster::client::describe;
 /// Converts an API error into a message that includes a remedy. For a missing permission, the API server's message
 /// already includes the verb, resource and namespace.
 pub(crate) fn with_advice(error: &kube::Error) -> anyhow::Error {
-    let what = describe(error);
+    let description = describe(error);
     match error {
         kube::Error::Api(status) if status.code == 403 => {
-            anyhow!("{what}; request this permission, or use --context or --as to select a user who has it")
+            anyhow!("{description}; request this permission, or use --context or --as to select a user who has it")
         }
         kube::Error::Api(status) if status.code == 401 => {
-            anyhow!("authentication to the API server failed ({what}); log in again, or select another --context")
+            anyhow!(
+                "authentication to the API server failed ({description}); log in again, or select another --context"
+            )
         }
-        kube::Error::Api(_) => anyhow!(what),
-        _ => anyhow!("{what}; check that the kubeconfig context (--context) points to the right cluster"),
+        kube::Error::Api(_) => anyhow!(description),
+        _ => anyhow!("{description}; check that the kubeconfig context (--context) points to the right cluster"),
     }
 }
 

@@ -80,11 +80,11 @@ const UNFINISHED: &str = "the uninstall is incomplete. Retry the uninstall, skip
                           --no-hooks, or restore Belay with helm rollback";
 
 /// Removes what Belay wrote, or only reports it in a dry run.
-pub(crate) async fn run(release: &Installation<'_>, options: &Options<'_>) -> anyhow::Result<()> {
-    let client = release.client;
+pub(crate) async fn run(installation: &Installation<'_>, options: &Options<'_>) -> anyhow::Result<()> {
+    let client = installation.client;
     if options.stop_controller {
-        let is_webhook_active = match if options.as_hook { release.runs_hooks().await? } else { Some(true) } {
-            Some(true) => release.stop().await?,
+        let is_webhook_active = match if options.as_hook { installation.runs_hooks().await? } else { Some(true) } {
+            Some(true) => installation.stop().await?,
             Some(false) => {
                 tracing::info!(
                     "skipping cleanup: Belay was not installed by Helm or Argo CD, so this Job is not an uninstall hook"
@@ -95,36 +95,40 @@ pub(crate) async fn run(release: &Installation<'_>, options: &Options<'_>) -> an
             // create them, so skip the stop. The cleanup below still runs.
             None => false,
         };
-        let holds = if is_webhook_active {
+        let eviction_state = if is_webhook_active {
             format!(
                 "still denies evictions of busy pods until you delete ValidatingWebhookConfiguration {}",
-                release.validating
+                installation.validating
             )
         } else {
             "no longer denies evictions".to_owned()
         };
-        return clean(client, options).await.with_context(|| format!("Belay is stopped and {holds}, but {UNFINISHED}"));
+        return clean(client, options)
+            .await
+            .with_context(|| format!("Belay is stopped and {eviction_state}, but {UNFINISHED}"));
     }
     // Without `--stop-controller`, the cleanup must wait for the controller's rollout before it writes. Most clusters
     // have nothing to clean up, so do a read-only pass first, and return without waiting if it finds nothing.
-    let found = FullPass::run(client, None, options.keep).await?;
-    let holds = clean_holds(client, None, options).await?;
-    let command = if options.keep_consolidation { Ok(None) } else { commands::leftovers(client).await };
+    let dry_pass = FullPass::run(client, None, options.keep).await?;
+    let eviction_state = clean_holds(client, None, options).await?;
+    let command_leftovers = if options.keep_consolidation { Ok(None) } else { commands::leftovers(client).await };
     // `Some` means that the caller can list NodeClaims. The chart grants its hook that permission only if the previous
     // leader may be in Execute mode. That leader can start a consolidation command until the rollout replaces it, so
     // the hook must wait and clean up even if there are no leftovers yet.
-    let may_have_command = matches!(&command, Ok(Some(left)) if options.as_hook || !left.is_empty());
-    if options.dry_run || (found.found() + holds.found == 0 && !may_have_command) {
-        let left = command.as_ref().ok().cloned().flatten().unwrap_or_default();
-        let objects = [found.surges.objects, found.pods.objects, holds.objects, left].concat();
-        return (options.report)(&Report::new(options.dry_run, objects)).and(command.map(drop));
+    let may_have_command =
+        matches!(&command_leftovers, Ok(Some(leftover_objects)) if options.as_hook || !leftover_objects.is_empty());
+    if options.dry_run || (dry_pass.found() + eviction_state.found == 0 && !may_have_command) {
+        let command_objects = command_leftovers.as_ref().ok().cloned().flatten().unwrap_or_default();
+        let objects =
+            [dry_pass.surges.objects, dry_pass.pods.objects, eviction_state.objects, command_objects].concat();
+        return (options.report)(&Report::new(options.dry_run, objects)).and(command_leftovers.map(drop));
     }
-    release.await_rollout().await?;
-    let cleaned = clean(client, options).await;
+    installation.await_rollout().await?;
+    let result = clean(client, options).await;
     if options.as_hook {
-        cleaned.context("the upgrade was applied, but its cleanup failed (set cleanup.onUpgrade=false to skip it)")
+        result.context("the upgrade was applied, but its cleanup failed (set cleanup.onUpgrade=false to skip it)")
     } else {
-        cleaned
+        result
     }
 }
 
@@ -139,27 +143,31 @@ async fn clean(client: &Client, options: &Options<'_>) -> anyhow::Result<()> {
     // Undo the consolidation first, because its taint makes a node unusable. A failure here does not stop the pod
     // cleanup.
     let mut undone = Vec::new();
-    let command = if options.keep_consolidation { Ok(()) } else { commands::undo(client, &rate, &mut undone).await };
-    let mut done = Report::new(false, undone);
+    let undo_result =
+        if options.keep_consolidation { Ok(()) } else { commands::undo(client, &rate, &mut undone).await };
+    let mut report = Report::new(false, undone);
     for _ in 0..PASSES {
-        let passes = FullPass::run(client, Some(&rate), options.keep).await?;
-        let is_over = passes.found() == 0 && passes.pods.is_complete && passes.surges.is_complete;
-        done.add(passes.surges.objects.into_iter().chain(passes.pods.objects));
-        if is_over {
+        let full_pass = FullPass::run(client, Some(&rate), options.keep).await?;
+        let is_finished = full_pass.found() == 0 && full_pass.pods.is_complete && full_pass.surges.is_complete;
+        report.add(full_pass.surges.objects.into_iter().chain(full_pass.pods.objects));
+        if is_finished {
             // Delete the EvictionHolds only once, after the last pass. A running webhook recreates them as long as a
             // drain continues, so passes that included them might never find nothing.
-            done.add(clean_holds(client, Some(&rate), options).await?.objects);
-            return (options.report)(&done).and(command);
+            report.add(clean_holds(client, Some(&rate), options).await?.objects);
+            return (options.report)(&report).and(undo_result);
         }
         // A rejected write would be rejected again in the next pass.
-        let refused: Vec<_> = passes.surges.refused.iter().chain(&passes.pods.refused).collect();
-        if let Some(refusal) = refused.first() {
-            (options.report)(&done)?;
-            bail!("failed to clean up {} objects; first error: {refusal}; fix the cause and retry", refused.len());
+        let rejections: Vec<_> = full_pass.surges.rejected.iter().chain(&full_pass.pods.rejected).collect();
+        if let Some(first_rejection) = rejections.first() {
+            (options.report)(&report)?;
+            bail!(
+                "failed to clean up {} objects; first error: {first_rejection}; fix the cause and retry",
+                rejections.len()
+            );
         }
     }
     bail!(
-        "cleanup did not finish after {PASSES} passes; check that no Belay webhook or controller is still writing, \
+        "cleanup did not finish after {PASSES} attempts; check that no Belay webhook or controller is still writing, \
          and use --log debug to see failed writes"
     )
 }
@@ -192,7 +200,7 @@ struct Pass {
     /// Objects that were cleaned up, or would be in a dry run.
     objects: Vec<Cleaned>,
     /// The error messages of writes that the API server rejected.
-    refused: Vec<String>,
+    rejected: Vec<String>,
     /// Whether the pass reached the end of the list.
     is_complete: bool,
 }
@@ -201,7 +209,7 @@ impl Pass {
     fn add(&mut self, other: Self) {
         self.found += other.found;
         self.objects.extend(other.objects);
-        self.refused.extend(other.refused);
+        self.rejected.extend(other.rejected);
         self.is_complete &= other.is_complete;
     }
 }
@@ -224,11 +232,11 @@ fn read_error(error: ApplyError) -> anyhow::Error {
 
 /// Cleans up every pod once. If `rate` is `None`, only lists the pods that need it.
 async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow::Result<Pass> {
-    let all: Api<Pod> = Api::all(client.clone());
-    let mut page = ListParams::default().limit(PAGE_SIZE);
+    let api: Api<Pod> = Api::all(client.clone());
+    let mut params = ListParams::default().limit(PAGE_SIZE);
     let mut pass = Pass::default();
     loop {
-        let pods = match with_timeout("the list of pods".to_owned(), all.list_metadata(&page)).await {
+        let pods = match with_timeout("the list of pods".to_owned(), api.list_metadata(&params)).await {
             Ok(pods) => pods,
             // The continue token expired while pods were being patched. The next pass starts a new list.
             Err(error) if error.is_benign() => return Ok(pass),
@@ -248,14 +256,14 @@ async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow
                 Ok(_) => pass.objects.push(cleaned),
                 // The next pass retries this pod.
                 Err(error) if error.is_benign() || matches!(error, ApplyError::Unreachable { .. }) => {
-                    tracing::debug!(%error, "failed to clean up pod; retrying in the next pass");
+                    tracing::debug!(%error, "failed to clean up pod; retrying");
                 }
                 // Continue with the other pods.
-                Err(error) => pass.refused.push(error.to_string()),
+                Err(error) => pass.rejected.push(error.to_string()),
             }
         }
         match pods.metadata.continue_.filter(|token| !token.is_empty()) {
-            Some(token) => page = page.continue_token(&token),
+            Some(token) => params = params.continue_token(&token),
             None => return Ok(Pass { is_complete: true, ..pass }),
         }
     }
@@ -270,15 +278,16 @@ fn cleanup_changes(meta: &ObjectMeta, keep: Keep) -> Option<BTreeMap<Key, Option
     let annotations = meta.annotations.as_ref()?;
     let text = annotations.get(MANAGED_ANNOTATION)?;
     let mut record = Record::parse(Some(text));
-    let rest = record.split_off(|key, value| keep.keeps(key, value)).render();
+    let kept_record = record.split_off(|key, value| keep.keeps(key, value)).render();
     // The record lists only keys that are kept.
-    if rest.as_ref() == Some(text) {
+    if kept_record.as_ref() == Some(text) {
         return None;
     }
     let labels = meta.labels.iter().flatten().map(|(key, value)| (Key::label(key), value.clone()));
-    let present = annotations.iter().map(|(key, value)| (Key::annotation(key), value.clone())).chain(labels).collect();
-    let mut changes = remove_owned(&record, &present);
+    let current_values =
+        annotations.iter().map(|(key, value)| (Key::annotation(key), value.clone())).chain(labels).collect();
+    let mut changes = remove_owned(&record, &current_values);
     changes.retain(|key, _| hints::keys().contains(key));
-    changes.insert(Key::annotation(MANAGED_ANNOTATION), rest);
+    changes.insert(Key::annotation(MANAGED_ANNOTATION), kept_record);
     Some(changes)
 }

@@ -155,13 +155,13 @@ enum Command {
 
 /// Runs the command that `args` specifies, and prints any error to standard error. `args[0]` is the binary's name.
 pub fn run(args: Vec<OsString>) -> ExitCode {
-    let called = InvokedAs::from_arg0(args.first().map(OsString::as_os_str));
-    if called == InvokedAs::Completer {
-        return report_result(called, completions::for_kubectl(args).map(success));
+    let invoked_as = InvokedAs::from_arg0(args.first().map(OsString::as_os_str));
+    if invoked_as == InvokedAs::Completer {
+        return report_result(invoked_as, completions::for_kubectl(args).map(success));
     }
-    let cli = called.command().try_get_matches_from(args).and_then(|matches| Cli::from_arg_matches(&matches));
+    let cli = invoked_as.command().try_get_matches_from(args).and_then(|matches| Cli::from_arg_matches(&matches));
     match cli {
-        Ok(cli) => report_result(called, cli.run(called)),
+        Ok(cli) => report_result(invoked_as, cli.run(invoked_as)),
         // clap also returns the output of --help and --version as an error.
         Err(error) => match error.print() {
             Ok(()) if !error.use_stderr() => ExitCode::SUCCESS,
@@ -170,18 +170,18 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
     }
 }
 
-fn report_result(called: InvokedAs, result: anyhow::Result<ExitCode>) -> ExitCode {
+fn report_result(invoked_as: InvokedAs, result: anyhow::Result<ExitCode>) -> ExitCode {
     match result {
         Ok(code) => code,
         Err(error) => {
-            output::write_err(format_args!("{}: {error:#}", called.name()));
+            output::write_err(format_args!("{}: {error:#}", invoked_as.name()));
             ExitCode::from(if error.is::<UsageError>() { USAGE } else { FAILED })
         }
     }
 }
 
 impl Cli {
-    fn run(self, called: InvokedAs) -> anyhow::Result<ExitCode> {
+    fn run(self, invoked_as: InvokedAs) -> anyhow::Result<ExitCode> {
         match self.command {
             Command::Webhook(args) => server::webhook(args).map(success),
             Command::Controller(args) => server::controller(args).map(success),
@@ -202,7 +202,7 @@ impl Cli {
             Command::Cleanup(args) => {
                 logging::start(&args.log).and_then(|()| block_on(cleanup::run(args))).map(success)
             }
-            Command::Completions { shell } => completions::run(shell, called).map(success),
+            Command::Completions { shell } => completions::run(shell, invoked_as).map(success),
         }
     }
 }

@@ -24,11 +24,11 @@ pub(crate) struct Input {
 impl Input {
     /// Prepares a cluster for simulation, using its snapshot time and Kubernetes version. Calls `on_object` for each
     /// object.
-    pub(crate) fn from_cluster(cluster: Cluster, see: &mut dyn FnMut(&Object)) -> anyhow::Result<Self> {
+    pub(crate) fn from_cluster(cluster: Cluster, on_object: &mut dyn FnMut(&Object)) -> anyhow::Result<Self> {
         let about = cluster.info.clone();
         let mut builder = Builder::default();
         cluster.for_each_object(&mut |object| {
-            see(&object);
+            on_object(&object);
             builder.add_object(object);
         })?;
         let options = about.configure_builder(&mut builder);
@@ -65,17 +65,15 @@ pub(crate) async fn fit_pod(
 }
 
 /// Answers the query, and lists the kinds that could not be read.
-pub(crate) fn answer_fit(
-    Input { builder, now, options, about }: Input,
-    question: FitQuery,
-) -> anyhow::Result<FitReport> {
-    let mut report = fit(builder, now, options, question)?;
+pub(crate) fn answer_fit(Input { builder, now, options, about }: Input, query: FitQuery) -> anyhow::Result<FitReport> {
+    let mut report = fit(builder, now, options, query)?;
     about.add_unread_reasons(&[MISSING_INSTANCE_TYPES], &mut report.unread);
     Ok(report)
 }
 
 /// Returns whether the pod is waiting to be scheduled.
 pub(crate) fn is_pending(pod: &Pod) -> bool {
-    let is_over = pod.metadata.deletion_timestamp.is_some() || PodPhase::parse(Some(&pod.status.phase)).is_finished();
-    pod.spec.node_name.is_empty() && !is_over
+    let is_finished_or_deleting =
+        pod.metadata.deletion_timestamp.is_some() || PodPhase::parse(Some(&pod.status.phase)).is_finished();
+    pod.spec.node_name.is_empty() && !is_finished_or_deleting
 }

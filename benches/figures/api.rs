@@ -67,13 +67,13 @@ struct Store {
     /// Pages of a list, or a single object, by path.
     pages: BTreeMap<String, Vec<Bytes>>,
     /// The pages that every second pod list returns.
-    changed: Vec<Bytes>,
+    changed_pod_pages: Vec<Bytes>,
     /// The number of pod lists started.
-    lists: AtomicUsize,
+    pod_list_count: AtomicUsize,
     /// Expires the pod watch.
     expire: Notify,
     /// Start times of the last pod list and of the watch after it. The watch starts once the list is processed.
-    listed: Mutex<(Option<Timestamp>, Option<Timestamp>)>,
+    relist_times: Mutex<(Option<Timestamp>, Option<Timestamp>)>,
 }
 
 /// A webhook that has become ready.
@@ -96,9 +96,10 @@ impl FakeApiServer {
         let now = Clock::wall();
         let ca: CaSecret = plan(None, &[], now).apply(None, "benchmark", now)?.context("no CA was generated")?;
         let pages = pages(size, &ca);
-        let changed = pages[PODS].iter().map(|page| with_unready_pods(page)).collect::<anyhow::Result<_>>()?;
-        let (lists, expire, listed) = (AtomicUsize::new(0), Notify::new(), Mutex::default());
-        let store = Arc::new(Store { pages, changed, lists, expire, listed });
+        let changed_pod_pages =
+            pages[PODS].iter().map(|page| with_unready_pods(page)).collect::<anyhow::Result<_>>()?;
+        let (pod_list_count, expire, relist_times) = (AtomicUsize::new(0), Notify::new(), Mutex::default());
+        let store = Arc::new(Store { pages, changed_pod_pages, pod_list_count, expire, relist_times });
         let router = Router::new().fallback({
             let store = Arc::clone(&store);
             move |request: Request| std::future::ready(respond(&store, &request))
@@ -139,39 +140,39 @@ impl FakeApiServer {
 
     /// Forces the webhook to re-list all pods, and returns the time span of the list.
     pub(crate) fn relist(&self, webhook: &mut Webhook) -> anyhow::Result<Range<Timestamp>> {
-        *self.store.listed.lock() = (None, None);
+        *self.store.relist_times.lock() = (None, None);
         self.store.expire.notify_one();
         webhook.process.wait_until("the pods are re-listed", || {
-            let (list, watch) = *self.store.listed.lock();
+            let (list, watch) = *self.store.relist_times.lock();
             Some(list?..watch?)
         })
     }
 }
 
 fn is_ready(admin: SocketAddr) -> bool {
-    let ask = || -> std::io::Result<String> {
+    let get_readyz = || -> std::io::Result<String> {
         let mut stream = TcpStream::connect(admin)?;
         stream.write_all(b"GET /readyz HTTP/1.1\r\nHost: belay\r\nConnection: close\r\n\r\n")?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        Ok(response)
     };
-    ask().is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))
+    get_readyz().is_ok_and(|text| text.starts_with("HTTP/1.1 200"))
 }
 
 fn pages(size: Size, ca: &CaSecret) -> BTreeMap<String, Vec<Bytes>> {
     let encode = |bytes: &[u8]| BASE64_STANDARD.encode(bytes);
     let data: BTreeMap<_, _> = ca.to_data().iter().map(|(key, value)| (key.clone(), encode(value))).collect();
     let secret = json!({"metadata": {"name": "belay-ca", "namespace": "belay-system", "uid": "s"}, "data": data});
-    let trusting = |name: &str| {
+    let webhook_configuration = |name: &str| {
         json!({"metadata": {"name": "belay", "uid": name}, "webhooks": [{"name": format!("{name}.belay.dev"),
             "admissionReviewVersions": ["v1"], "sideEffects": "None",
             "clientConfig": {"caBundle": encode(&ca.bundle_pem())}}]})
     };
     let (workload, recorded) = (Workload::new(), recorded_creation());
-    let whole = |pod| with_full_spec(pod, &recorded["request"]["object"]);
-    let pods = (0..size.pods).map(|number| whole(pod_json(size, number)));
-    let unbound = whole(unbound_pod(size));
+    let full_pod = |pod| with_full_spec(pod, &recorded["request"]["object"]);
+    let pods = (0..size.pods).map(|index| full_pod(pod_json(size, index)));
+    let unbound = full_pod(unbound_pod(size));
     let path_of = |group: &str, resource: &str, object: &Value| {
         let [namespace, name] = ["namespace", "name"].map(|key| object["metadata"][key].as_str().unwrap_or_default());
         (format!("{group}/namespaces/{namespace}/{resource}/{name}"), vec![Bytes::from(object.to_string())])
@@ -186,8 +187,14 @@ fn pages(size: Size, ca: &CaSecret) -> BTreeMap<String, Vec<Bytes>> {
         ("/apis/belay.dev/v1alpha1/handoverpolicies", list([workload.policy])),
         ("/apis/belay.dev/v1alpha1/evictionholds", list([workload.hold])),
         ("/api/v1/namespaces/belay-system/secrets", list([secret])),
-        ("/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations", list([trusting("validating")])),
-        ("/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations", list([trusting("mutating")])),
+        (
+            "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations",
+            list([webhook_configuration("validating")]),
+        ),
+        (
+            "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations",
+            list([webhook_configuration("mutating")]),
+        ),
     ];
     lists.into_iter().map(|(path, pages)| (path.to_owned(), pages)).chain(objects).collect()
 }
@@ -196,9 +203,8 @@ fn list(objects: impl IntoIterator<Item = Value>) -> Vec<Bytes> {
     let (mut objects, mut pages) = (objects.into_iter().peekable(), Vec::new());
     while objects.peek().is_some() {
         let items: Vec<_> = objects.by_ref().take(PAGE).collect();
-        let more = if objects.peek().is_some() { (pages.len() + 1).to_string() } else { String::new() };
-        let mut page =
-            json!({"kind": "List", "apiVersion": "v1", "metadata": {"resourceVersion": "1", "continue": more}});
+        let continue_token = if objects.peek().is_some() { (pages.len() + 1).to_string() } else { String::new() };
+        let mut page = json!({"kind": "List", "apiVersion": "v1", "metadata": {"resourceVersion": "1", "continue": continue_token}});
         page["items"] = Value::Array(items);
         pages.push(page.to_string().into());
     }
@@ -223,19 +229,19 @@ fn with_full_spec(mut pod: Value, recorded: &Value) -> Value {
 
 fn respond(store: &Arc<Store>, request: &Request) -> Response {
     let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
-    let asked = |key: &str| query.split('&').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='));
-    if matches!(asked("watch"), Some("true" | "1")) {
+    let query_param = |key: &str| query.split('&').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='));
+    if matches!(query_param("watch"), Some("true" | "1")) {
         return watch(Arc::clone(store), path == PODS);
     }
-    let page: usize = asked("continue").and_then(|page| page.parse().ok()).unwrap_or_default();
+    let page: usize = query_param("continue").and_then(|page| page.parse().ok()).unwrap_or_default();
     if path == PODS && page == 0 {
-        *store.listed.lock() = (Some(Clock::wall()), None);
-        store.lists.fetch_add(1, Ordering::Relaxed);
+        *store.relist_times.lock() = (Some(Clock::wall()), None);
+        store.pod_list_count.fetch_add(1, Ordering::Relaxed);
     }
     let body = match (path, store.pages.get(path)) {
         ("/apis", _) => Bytes::from_static(br#"{"kind":"APIGroupList","apiVersion":"v1","groups":[]}"#),
-        (PODS, _) if store.lists.load(Ordering::Relaxed).is_multiple_of(2) => {
-            store.changed.get(page).cloned().unwrap_or_default()
+        (PODS, _) if store.pod_list_count.load(Ordering::Relaxed).is_multiple_of(2) => {
+            store.changed_pod_pages.get(page).cloned().unwrap_or_default()
         }
         (_, Some(pages)) => pages.get(page).cloned().unwrap_or_default(),
         (_, None) => {
@@ -245,11 +251,11 @@ fn respond(store: &Arc<Store>, request: &Request) -> Response {
     ([(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], body).into_response()
 }
 
-fn watch(store: Arc<Store>, is_of_pods: bool) -> Response {
-    if !is_of_pods {
+fn watch(store: Arc<Store>, is_pod_watch: bool) -> Response {
+    if !is_pod_watch {
         return Body::from_stream(futures::stream::pending::<Result<Bytes, Infallible>>()).into_response();
     }
-    store.listed.lock().1 = Some(Clock::wall());
+    store.relist_times.lock().1 = Some(Clock::wall());
     let gone = async move {
         store.expire.notified().await;
         Ok::<_, Infallible>(GONE)

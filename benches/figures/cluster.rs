@@ -39,8 +39,8 @@ impl Size {
 
     /// Returns the index of a pod's node. A ReplicaSet's pods run on 30 different nodes.
     pub(crate) fn node_of(self, pod: usize) -> usize {
-        let (set, at) = (pod / PODS_PER_GROUP, pod % PODS_PER_GROUP);
-        (set + at * (self.nodes() / PODS_PER_GROUP).max(1)) % self.nodes()
+        let (set, replica) = (pod / PODS_PER_GROUP, pod % PODS_PER_GROUP);
+        (set + replica * (self.nodes() / PODS_PER_GROUP).max(1)) % self.nodes()
     }
 }
 
@@ -49,20 +49,20 @@ pub(crate) fn read<T: DeserializeOwned>(value: Value) -> T {
 }
 
 /// Returns a deterministic UID.
-fn uid(kind: u32, number: usize) -> String {
-    format!("{kind:08x}-5c1f-4e0b-9d7a-{number:012x}")
+fn uid(kind: u32, index: usize) -> String {
+    format!("{kind:08x}-5c1f-4e0b-9d7a-{index:012x}")
 }
 
-pub(crate) fn node_name(number: usize) -> String {
-    format!("ip-10-{}-{}-{}.eu-central-1.compute.internal", number >> 16, number >> 8 & 255, number & 255)
+pub(crate) fn node_name(index: usize) -> String {
+    format!("ip-10-{}-{}-{}.eu-central-1.compute.internal", index >> 16, index >> 8 & 255, index & 255)
 }
 
-pub(crate) fn node_json(number: usize) -> Value {
-    let zone = ["eu-central-1a", "eu-central-1b", "eu-central-1c"][number % 3];
+pub(crate) fn node_json(index: usize) -> Value {
+    let zone = ["eu-central-1a", "eu-central-1b", "eu-central-1c"][index % 3];
     json!({
-        "metadata": {"name": node_name(number), "uid": uid(1, number), "creationTimestamp": "2026-11-01T00:00:00Z",
+        "metadata": {"name": node_name(index), "uid": uid(1, index), "creationTimestamp": "2026-11-01T00:00:00Z",
             "labels": {
-                "kubernetes.io/hostname": node_name(number), "topology.kubernetes.io/zone": zone,
+                "kubernetes.io/hostname": node_name(index), "topology.kubernetes.io/zone": zone,
                 "topology.kubernetes.io/region": "eu-central-1", "kubernetes.io/arch": "amd64",
                 "kubernetes.io/os": "linux", "node.kubernetes.io/instance-type": "m7i.2xlarge",
                 "karpenter.sh/nodepool": "default", "karpenter.sh/capacity-type": "on-demand"}},
@@ -70,46 +70,46 @@ pub(crate) fn node_json(number: usize) -> Value {
     })
 }
 
-pub(crate) fn set_json(number: usize) -> Value {
-    let labels = json!({"app.kubernetes.io/name": format!("service-{number}"), "pod-template-hash": "6d4cf56db6"});
+pub(crate) fn set_json(index: usize) -> Value {
+    let labels = json!({"app.kubernetes.io/name": format!("service-{index}"), "pod-template-hash": "6d4cf56db6"});
     let spread = json!([{"topologyKey": "topology.kubernetes.io/zone", "maxSkew": 1,
         "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": labels}}]);
     json!({
-        "metadata": {"namespace": format!("team-{}", number % 40), "name": format!("service-{number}-6d4cf56db6"),
-            "uid": uid(2, number), "labels": labels, "ownerReferences": [{"apiVersion": "apps/v1",
-                "kind": "Deployment", "name": format!("service-{number}"), "uid": uid(3, number), "controller": true}]},
+        "metadata": {"namespace": format!("team-{}", index % 40), "name": format!("service-{index}-6d4cf56db6"),
+            "uid": uid(2, index), "labels": labels, "ownerReferences": [{"apiVersion": "apps/v1",
+                "kind": "Deployment", "name": format!("service-{index}"), "uid": uid(3, index), "controller": true}]},
         "spec": {"replicas": PODS_PER_GROUP, "template": {"metadata": {"labels": labels},
-            "spec": {"topologySpreadConstraints": if number.is_multiple_of(3) { spread } else { json!([]) }}}},
+            "spec": {"topologySpreadConstraints": if index.is_multiple_of(3) { spread } else { json!([]) }}}},
     })
 }
 
-pub(crate) fn pod_json(size: Size, number: usize) -> Value {
-    let set = number / PODS_PER_GROUP;
+pub(crate) fn pod_json(size: Size, index: usize) -> Value {
+    let set = index / PODS_PER_GROUP;
     json!({
         "metadata": {"namespace": format!("team-{}", set % 40),
-            "name": format!("service-{set}-6d4cf56db6-{:05x}", number % PODS_PER_GROUP), "uid": uid(4, number),
-            "resourceVersion": format!("{}", 700_000_000 + number), "creationTimestamp": "2026-11-20T08:00:00Z",
+            "name": format!("service-{set}-6d4cf56db6-{:05x}", index % PODS_PER_GROUP), "uid": uid(4, index),
+            "resourceVersion": format!("{}", 700_000_000 + index), "creationTimestamp": "2026-11-20T08:00:00Z",
             "labels": {"app.kubernetes.io/name": format!("service-{set}"), "app.kubernetes.io/part-of": "shop",
                 "pod-template-hash": "6d4cf56db6"},
             "ownerReferences": [{"apiVersion": "apps/v1", "kind": "ReplicaSet",
                 "name": format!("service-{set}-6d4cf56db6"), "uid": uid(2, set), "controller": true}]},
-        "spec": {"nodeName": node_name(size.node_of(number)), "priority": 0},
+        "spec": {"nodeName": node_name(size.node_of(index)), "priority": 0},
         "status": {"phase": "Running",
             "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": "2026-11-20T08:00:20Z"}],
             "containerStatuses": [{"name": "service", "restartCount": 0}]},
     })
 }
 
-pub(crate) fn node(number: usize) -> NodeSubset {
-    read(node_json(number))
+pub(crate) fn node(index: usize) -> NodeSubset {
+    read(node_json(index))
 }
 
-fn set(number: usize) -> ReplicaSetSubset {
-    read(set_json(number))
+fn set(index: usize) -> ReplicaSetSubset {
+    read(set_json(index))
 }
 
-pub(crate) fn pod(size: Size, number: usize) -> PodSubset {
-    read(pod_json(size, number))
+pub(crate) fn pod(size: Size, index: usize) -> PodSubset {
+    read(pod_json(size, index))
 }
 
 /// Returns the populated index and deletion cost cache.
@@ -122,30 +122,30 @@ pub(crate) fn populated_caches(size: Size) -> (Index, DeletionCostCache) {
 
 /// Populates both caches in the same way as the watches.
 fn populate(index: &Index, costs: &DeletionCostCache, size: Size) {
-    let mut both = TeeSink(IndexSink(index.clone()), CostSink(Some(costs.clone())));
+    let mut sinks = TeeSink(IndexSink(index.clone()), CostSink(Some(costs.clone())));
     let interner = Interner::default();
     let nodes = (0..size.nodes()).map(node).map(|node| {
-        let mut seen = ObservedNode { view: project::node(&node), at: now() };
+        let mut observed = ObservedNode { view: project::node(&node), at: now() };
         let mut facts = project::cost::node(&node, now());
-        interner.node(&mut seen.view);
+        interner.node(&mut observed.view);
         interner.node_facts(&mut facts);
-        (Some(seen), Some(facts))
+        (Some(observed), Some(facts))
     });
-    both.replace(nodes.collect());
+    sinks.replace(nodes.collect());
     let sets = (0..size.sets()).map(set).map(|set| {
         let (mut view, mut known) = (project::replica_set(&set), project::cost::set(&set));
         interner.replica_set(&mut view);
         interner.replica_set_uid(&mut known.set.uid);
         (Some(view), Some(known))
     });
-    both.replace(sets.collect());
-    both.replace(pod_views(size, interner).collect());
+    sinks.replace(sets.collect());
+    sinks.replace(pod_views(size, interner).collect());
 }
 
 /// Projects every pod for both caches.
 fn pod_views(size: Size, interner: Interner) -> impl Iterator<Item = (Option<PodView>, Option<KnownPod>)> {
-    (0..size.pods).map(move |number| {
-        let pod = pod(size, number);
+    (0..size.pods).map(move |index| {
+        let pod = pod(size, index);
         let mut view = project::pod(&pod, true);
         let mut known = project::cost::pod(&pod, &CostExclusions::default(), now());
         interner.pod(Some(&mut view), Some(&mut known));
@@ -154,6 +154,6 @@ fn pod_views(size: Size, interner: Interner) -> impl Iterator<Item = (Option<Pod
 }
 
 /// Projects a pod for the deletion cost cache.
-pub(crate) fn cached_pod(size: Size, number: usize) -> KnownPod {
-    project::cost::pod(&pod(size, number), &CostExclusions::default(), now())
+pub(crate) fn cached_pod(size: Size, index: usize) -> KnownPod {
+    project::cost::pod(&pod(size, index), &CostExclusions::default(), now())
 }

@@ -34,11 +34,12 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
         Ok(Times::of(1, prepare, |(mut cluster, other)| (cluster.reconcile(now()), cluster, other)).percentile(50))
     };
     let turns = Turns::take(REPETITIONS, || cold(&large), || cold(&small))?;
-    let (of_large, of_small) = turns.medians();
+    let (large_millis, small_millis) = turns.medians();
     let n_log_n = |size: Size| size.pods as f64 * (size.pods as f64).ln();
-    let most = (n_log_n(LARGE) / n_log_n(SMALL) * 10.0).floor() / 10.0;
-    let row = format!("full ranking of {} pods: {of_large:.1} ms; {} pods: {of_small:.1} ms", LARGE.pods, SMALL.pods);
-    table.at_most(&row, turns.ratio(), most, "times as long");
+    let max_ratio = (n_log_n(LARGE) / n_log_n(SMALL) * 10.0).floor() / 10.0;
+    let row =
+        format!("full ranking of {} pods: {large_millis:.1} ms; {} pods: {small_millis:.1} ms", LARGE.pods, SMALL.pods);
+    table.at_most(&row, turns.ratio(), max_ratio, "times as long");
     Ok(())
 }
 
@@ -58,8 +59,8 @@ fn unranked(size: Size) -> Cluster {
 }
 
 /// Returns the median time to rank all nodes and compute every pod's deletion cost, in milliseconds.
-fn full_ranking_millis(unranked: &Cluster, times: usize) -> f64 {
-    Times::of(times, |_| unranked.clone(), |mut cluster| (cluster.reconcile(now()), cluster)).percentile(50)
+fn full_ranking_millis(unranked: &Cluster, repetitions: usize) -> f64 {
+    Times::of(repetitions, |_| unranked.clone(), |mut cluster| (cluster.reconcile(now()), cluster)).percentile(50)
 }
 
 /// Measures the update when a ranked node gets a do-not-disrupt pod, for each ranked node in turn.
@@ -73,14 +74,15 @@ fn measure_node_update(table: &mut Table) -> anyhow::Result<()> {
     let ranked = costs.read(|cluster| cluster.ranking().order().map(str::to_owned).collect::<Vec<_>>());
     let names: Vec<String> = (0..SIZE.nodes()).map(node_name).collect();
     let mut nodes = ranked.iter();
-    let (mut written, mut elsewhere) = (0_usize, 0);
+    let (mut pod_writes, mut writes_on_other_nodes) = (0_usize, 0);
     let protect = || {
         let node = nodes.next().context("no ranked nodes remain")?;
-        let number = (0..SIZE.pods).find(|pod| names[SIZE.node_of(*pod)] == *node).context("the node has no pods")?;
+        let pod_index =
+            (0..SIZE.pods).find(|pod| names[SIZE.node_of(*pod)] == *node).context("the node has no pods")?;
         // Copying the cluster leaves the CPU caches as cold as a controller's are between two changes.
         let prepare = |_| {
             let cluster = costs.read(Clone::clone);
-            let mut pod = current(&cluster, cached_pod(SIZE, number));
+            let mut pod = current(&cluster, cached_pod(SIZE, pod_index));
             pod.pod.hold = Some(PodHold::DoNotDisrupt);
             (cluster, pod)
         };
@@ -92,23 +94,23 @@ fn measure_node_update(table: &mut Table) -> anyhow::Result<()> {
         let (outcome, cluster) = after.context("nothing was measured")?;
         for (namespace, name) in &outcome.pods {
             let (known, _) = cluster.pending_write(namespace, name).context("the pod has no pending write")?;
-            written += 1;
-            elsewhere += usize::from(known.pod.node.as_deref() != Some(node));
+            pod_writes += 1;
+            writes_on_other_nodes += usize::from(known.pod.node.as_deref() != Some(node));
         }
         Ok(time.percentile(50))
     };
     let turns = Turns::take(ranked.len(), || Ok(full_ranking_millis(&unranked, 1)), protect)?;
-    ensure!(written > 0, "protecting a node changed no deletion costs");
-    let (everything, one) = turns.medians();
+    ensure!(pod_writes > 0, "protecting a node changed no deletion costs");
+    let (full_millis, update_millis) = turns.medians();
     let row = format!(
-        "update after one node becomes protected: {one:.2} ms; full ranking of {} nodes, {} pods: {everything:.1} ms",
+        "update after one node becomes protected: {update_millis:.2} ms; full ranking of {} nodes, {} pods: {full_millis:.1} ms",
         SIZE.nodes(),
         SIZE.pods
     );
     table.at_least(&row, turns.ratio(), 150.0, "times as fast");
     let row =
-        format!("pod writes per update: {:.1} on that node; on other nodes", written as f64 / ranked.len() as f64);
-    table.at_most(&row, elsewhere as f64, 0.0, "writes");
+        format!("pod writes per update: {:.1} on that node; on other nodes", pod_writes as f64 / ranked.len() as f64);
+    table.at_most(&row, writes_on_other_nodes as f64, 0.0, "writes");
     Ok(())
 }
 
@@ -123,14 +125,14 @@ fn current(cluster: &Cluster, pod: KnownPod) -> KnownPod {
 fn settle(costs: &DeletionCostCache) -> usize {
     let mut writes = 0;
     loop {
-        let asked: BTreeSet<PodName> = costs.write(|cluster| {
+        let pending: BTreeSet<PodName> = costs.write(|cluster| {
             cluster.reconcile(now());
             cluster.pending_writes()
         });
-        if asked.is_empty() {
+        if pending.is_empty() {
             return writes;
         }
-        for (namespace, name) in asked {
+        for (namespace, name) in pending {
             costs.write(|cluster| {
                 let Some((known, desired)) = cluster.pending_write(&namespace, &name) else { return };
                 let mut known = known.clone();

@@ -69,16 +69,20 @@ pub(crate) struct Samples(Vec<(Timestamp, f64)>);
 impl Samples {
     /// Returns the latencies of the requests that started in `span`, corrected for coordinated omission.
     pub(crate) fn during(&self, span: &Range<Timestamp>) -> anyhow::Result<Times> {
-        let mut all = Vec::new();
-        for &(_, mut took) in self.0.iter().filter(|(start, _)| span.contains(start)) {
-            while took >= 0.0 {
-                all.push(took);
-                took -= f64::from(INTERVAL_MS);
+        let mut latencies = Vec::new();
+        for &(_, mut latency) in self.0.iter().filter(|(start, _)| span.contains(start)) {
+            while latency >= 0.0 {
+                latencies.push(latency);
+                latency -= f64::from(INTERVAL_MS);
             }
         }
         let expected = span.end.duration_since(span.start).as_secs_f64() * f64::from(RATE);
-        ensure!(all.len() as f64 >= expected * 0.8, "received only {} of {expected:.0} expected responses", all.len());
-        Ok(Times::from(all))
+        ensure!(
+            latencies.len() as f64 >= expected * 0.8,
+            "received only {} of {expected:.0} expected responses",
+            latencies.len()
+        );
+        Ok(Times::from(latencies))
     }
 }
 
@@ -104,12 +108,12 @@ impl Target {
 
     /// Measures latencies for one round at [`RATE`].
     pub(crate) fn at_rate(&self) -> anyhow::Result<Times> {
-        let (answers, turn) = self.at_rate_while(|| Ok(wait_turns(1)))?;
-        answers.during(&turn)
+        let (samples, turn) = self.at_rate_while(|| Ok(wait_turns(1)))?;
+        samples.during(&turn)
     }
 
     /// Sends requests at [`RATE`] while `action` runs.
-    pub(crate) fn at_rate_while<R>(&self, happens: impl FnOnce() -> anyhow::Result<R>) -> anyhow::Result<(Samples, R)> {
+    pub(crate) fn at_rate_while<R>(&self, action: impl FnOnce() -> anyhow::Result<R>) -> anyhow::Result<(Samples, R)> {
         let log = self.body.with_extension("log");
         // h2load appends to the file.
         fs::write(&log, "")?;
@@ -121,18 +125,18 @@ impl Target {
             .arg(format!("--log-file={}", log.display()));
         let h2load = Process::start(h2load.stdout(Stdio::null()))?;
         std::thread::sleep(WARM_UP);
-        let happened = happens()?;
+        let result = action()?;
         // Wait for in-flight responses.
         std::thread::sleep(Duration::from_millis(u64::from(5 * INTERVAL_MS)));
         drop(h2load);
-        let mut answers = Vec::new();
+        let mut samples = Vec::new();
         // Each line has the start time (µs since 1970), the HTTP status and the latency in µs.
         for line in fs::read_to_string(&log)?.lines() {
-            let [start, status, took] = line.split('\t').collect::<Vec<_>>()[..] else { continue };
+            let [start, status, latency] = line.split('\t').collect::<Vec<_>>()[..] else { continue };
             ensure!(status == "200", "{} responded with status {status}", self.path);
-            answers.push((Timestamp::from_microsecond(start.parse()?)?, took.parse::<f64>()? / 1000.0));
+            samples.push((Timestamp::from_microsecond(start.parse()?)?, latency.parse::<f64>()? / 1000.0));
         }
-        Ok((Samples(answers), happened))
+        Ok((Samples(samples), result))
     }
 
     /// Measures responses per second for one round without a rate limit.
@@ -143,9 +147,9 @@ impl Target {
             h2load.arg(format!("--duration={}ms", SATURATED_TURN.as_millis())).output().context("cannot run h2load")?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         let line = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)).map(str::trim);
-        let all_good = line("status codes:").is_some_and(|codes| codes.ends_with("0 3xx, 0 4xx, 0 5xx"));
+        let has_no_error_status = line("status codes:").is_some_and(|codes| codes.ends_with("0 3xx, 0 4xx, 0 5xx"));
         let none_failed = line("requests:").is_some_and(|it| it.ends_with("0 failed, 0 errored, 0 timeout"));
-        ensure!(output.status.success() && all_good && none_failed, "h2load: {text}");
+        ensure!(output.status.success() && has_no_error_status && none_failed, "h2load: {text}");
         let rate = line("finished in").and_then(|it| it.split(',').nth(1)?.trim().strip_suffix(" req/s")?.parse().ok());
         rate.with_context(|| format!("h2load printed no request rate: {text}"))
     }
@@ -164,9 +168,9 @@ impl Target {
         let body = fs::read_to_string(&self.body)?;
         let head = format!("POST {} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n", self.path);
         write!(stream, "{head}Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}", body.len())?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        let review = answer.split_once("\r\n\r\n").and_then(|(_, body)| serde_json::from_str::<Value>(body).ok());
-        Ok(review.with_context(|| format!("unexpected response from {}: {answer:?}", self.path))?["response"].take())
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        let review = response.split_once("\r\n\r\n").and_then(|(_, body)| serde_json::from_str::<Value>(body).ok());
+        Ok(review.with_context(|| format!("unexpected response from {}: {response:?}", self.path))?["response"].take())
     }
 }

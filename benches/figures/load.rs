@@ -39,8 +39,8 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     let load = Load::start()?;
     load.at_saturation(table)?;
     load.at_rate(table)?;
-    let most = resident(load.server.id(), "VmHWM:");
-    table.at_most(&format!("peak server memory with {} pods", SIZE.pods), most, 128.0, "MiB");
+    let peak_mib = resident(load.server.id(), "VmHWM:");
+    table.at_most(&format!("peak server memory with {} pods", SIZE.pods), peak_mib, 128.0, "MiB");
     Ok(())
 }
 
@@ -98,20 +98,20 @@ impl Load {
     }
 
     fn at_saturation(&self, table: &mut Table) -> anyhow::Result<()> {
-        let what = format!("patch a pod of {} kB at saturation", CREATION_BYTES / 1024);
+        let label = format!("patch a pod of {} kB at saturation", CREATION_BYTES / 1024);
         let (_peer, peer) = self.start_peer()?;
-        let both = Turns::take(MANY_TURNS, || self.saturated(&self.mutate), || self.saturated(&self.bare))?;
-        let turns = both.map(|(rate, _)| *rate);
+        let samples = Turns::take(MANY_TURNS, || self.saturated(&self.mutate), || self.saturated(&self.bare))?;
+        let turns = samples.map(|(rate, _)| *rate);
         let (ours, bare) = turns.medians();
-        let row = format!("{what}: {ours:.0} requests/s; bare handler: {bare:.0}");
+        let row = format!("{label}: {ours:.0} requests/s; bare handler: {bare:.0}");
         table.at_least(&row, turns.ratio(), 0.9, "times as many");
-        let turns = both.map(|(_, micros)| *micros);
+        let turns = samples.map(|(_, micros)| *micros);
         let (ours, bare) = turns.medians();
         let row = format!("… server CPU time per request: {ours:.0} and {bare:.0} µs");
         table.note(&row, format!("{:.2} times as much", turns.ratio()));
         let turns = Turns::take(TURNS, || self.mutate.saturated(), || peer.saturated())?;
         let (ours, theirs) = turns.medians();
-        let row = format!("{what}: {ours:.0} requests/s; controller-runtime: {theirs:.0}");
+        let row = format!("{label}: {ours:.0} requests/s; controller-runtime: {theirs:.0}");
         table.at_least(&row, turns.ratio(), 3.0, "times as many");
         let turns =
             Turns::take(PEER_TURNS, || self.mutate.at_rate(), || peer.at_rate())?.map(|times| times.percentile(99));
@@ -124,16 +124,17 @@ impl Load {
     fn at_rate(&self, table: &mut Table) -> anyhow::Result<()> {
         let response = self.evict.send_one(self.certificate.der())?;
         ensure!(response["status"]["code"] == 429, "the eviction is not held: {response}");
-        for (what, target, bare, most, turns) in [
+        for (what, target, bare, max_ratio, turns) in [
             ("patch a pod", &self.mutate, &self.bare, 1.25, MANY_TURNS),
             ("hold an eviction", &self.evict, &self.bare_eviction, 1.5, MANY_TURNS / 2),
         ] {
             let turns = Turns::take(turns, || target.at_rate(), || bare.at_rate())?;
-            let (what, usual) = (format!("{what} at {RATE} requests/s"), turns.map(|times| times.percentile(50)));
-            let (ours, bare) = usual.medians();
+            let (what, median_turns) =
+                (format!("{what} at {RATE} requests/s"), turns.map(|times| times.percentile(50)));
+            let (ours, bare) = median_turns.medians();
             let row = format!("{what}, median: {ours:.2} ms; bare handler: {bare:.2} ms");
-            table.note(&row, format!("{:.2} times as long", usual.ratio()));
-            turns.slowest(table, &what, "bare handler", most);
+            table.note(&row, format!("{:.2} times as long", median_turns.ratio()));
+            turns.slowest(table, &what, "bare handler", max_ratio);
         }
         Ok(())
     }

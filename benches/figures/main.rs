@@ -30,10 +30,10 @@ fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     // Caches are populated in a child process, so that previously freed memory does not hide their size. The server under
     // load also has a dedicated process.
-    if let [what, pods] = args.as_slice()
+    if let [mode, pods] = args.as_slice()
         && let Ok(pods) = pods.parse()
     {
-        match what.as_str() {
+        match mode.as_str() {
             costs::CHILD => return costs::child(pods),
             memory::CHILD => return memory::child(pods),
             planner::CHILD => return planner::child(pods),
@@ -51,15 +51,15 @@ fn main() -> ExitCode {
         ("planner", planner::measure),
     ];
     // Cargo passes `--bench` to every benchmark.
-    let asked: Vec<_> = args.iter().filter(|arg| *arg != "--bench").collect();
-    if let Some(unknown) = asked.iter().find(|arg| parts.iter().all(|(name, _)| name != *arg)) {
+    let selected: Vec<_> = args.iter().filter(|arg| *arg != "--bench").collect();
+    if let Some(unknown) = selected.iter().find(|arg| parts.iter().all(|(name, _)| name != *arg)) {
         eprintln!("error: unknown benchmark {unknown:?}; expected one of {}", parts.map(|(name, _)| name).join(", "));
         return ExitCode::FAILURE;
     }
     let mut table = table::Table::default();
     machine::measure(&mut table);
     for (name, measure) in parts {
-        if (asked.is_empty() || asked.iter().any(|arg| *arg == name))
+        if (selected.is_empty() || selected.iter().any(|arg| *arg == name))
             && let Err(error) = measure(&mut table)
         {
             table.note(name, format!("not measured: {error:#}"));

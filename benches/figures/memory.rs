@@ -19,12 +19,12 @@ pub(crate) fn environment() -> impl Iterator<Item = (&'static str, &'static str)
 
 /// Measures cache memory. The targets include startup memory, which is approximated by the child process's.
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
-    for (pods, most) in TARGETS {
-        let Resident { before, after, peak: most_ever } = run(CHILD, pods)?;
-        table.at_most(&format!("handover and deletion cost caches with {pods} pods"), after, most, "MiB");
-        let each = (after - before) / (pods as f64 / 10_000.0);
-        table.note(&format!("memory per 10,000 pods with {pods} pods"), format!("{each:.1} MiB"));
-        table.note(&format!("peak memory while listing {pods} pods"), format!("{most_ever:.2} MiB"));
+    for (pods, limit) in TARGETS {
+        let Resident { before, after, peak } = run(CHILD, pods)?;
+        table.at_most(&format!("handover and deletion cost caches with {pods} pods"), after, limit, "MiB");
+        let per_10k_pods = (after - before) / (pods as f64 / 10_000.0);
+        table.note(&format!("memory per 10,000 pods with {pods} pods"), format!("{per_10k_pods:.1} MiB"));
+        table.note(&format!("peak memory while listing {pods} pods"), format!("{peak:.2} MiB"));
     }
     Ok(())
 }
@@ -43,7 +43,7 @@ pub(crate) fn run(child: &str, pods: usize) -> anyhow::Result<Resident> {
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let figures: Vec<f64> = text.split_whitespace().map_while(|figure| figure.parse().ok()).collect();
     match figures.as_slice() {
-        [before, after, most_ever] => Ok(Resident { before: *before, after: *after, peak: *most_ever }),
+        [before, after, peak] => Ok(Resident { before: *before, after: *after, peak: *peak }),
         _ => anyhow::bail!("{child} with {pods} pods printed {text:?} ({})", output.status),
     }
 }

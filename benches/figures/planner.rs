@@ -26,10 +26,10 @@ const TARGETS: [(usize, f64); 2] = [(10_000, 64.0), (50_000, 128.0)];
 const DEADLINE: Duration = Duration::from_secs(5);
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
-    for (pods, most) in TARGETS {
-        let Resident { after, peak: most_ever, .. } = memory::run(CHILD, pods)?;
-        table.at_most(&format!("all caches, including the planner's, with {pods} pods"), after, most, "MiB");
-        table.at_most(&format!("peak memory while listing and planning {pods} pods"), most_ever, most, "MiB");
+    for (pods, limit) in TARGETS {
+        let Resident { after, peak, .. } = memory::run(CHILD, pods)?;
+        table.at_most(&format!("all caches, including the planner's, with {pods} pods"), after, limit, "MiB");
+        table.at_most(&format!("peak memory while listing and planning {pods} pods"), peak, limit, "MiB");
     }
     Ok(())
 }
@@ -51,20 +51,20 @@ pub(crate) fn child(pods: usize) -> ExitCode {
 /// Builds the planner's cache, with half-full node groups.
 fn cache(size: Size) -> Objects {
     let objects = Objects::new(tokio::sync::watch::Sender::new(0));
-    let nodes = (0..size.nodes()).map(|number| {
-        let mut node = node_json(number);
+    let nodes = (0..size.nodes()).map(|index| {
+        let mut node = node_json(index);
         node["metadata"]["labels"].as_object_mut().into_iter().for_each(|labels| {
             labels.retain(|key, _| !key.starts_with("karpenter.sh/"));
-            labels.insert("eks.amazonaws.com/nodegroup".into(), format!("pool-{}", number % POOLS).into());
+            labels.insert("eks.amazonaws.com/nodegroup".into(), format!("pool-{}", index % POOLS).into());
         });
-        let has = json!({"cpu": "8", "memory": "32Gi", "pods": "110"});
+        let resources = json!({"cpu": "8", "memory": "32Gi", "pods": "110"});
         node["status"] =
-            json!({"capacity": has, "allocatable": has, "conditions": [{"type": "Ready", "status": "True"}]});
+            json!({"capacity": resources, "allocatable": resources, "conditions": [{"type": "Ready", "status": "True"}]});
         objects.entry(read::<Node>(node).into())
     });
     objects.sink(Kind::Node).replace(nodes.collect());
-    let pods = (0..size.pods).map(|number| {
-        let mut pod = pod_json(size, number);
+    let pods = (0..size.pods).map(|index| {
+        let mut pod = pod_json(size, index);
         let requests = json!({"cpu": "130m", "memory": "256Mi"});
         pod["spec"]["containers"] = json!([{"name": "service", "resources": {"requests": requests}}]);
         objects.entry(read::<Pod>(pod).into())
@@ -77,6 +77,6 @@ fn cache(size: Size) -> Objects {
 fn finds_command(objects: &Objects) -> bool {
     let mut builder = Builder::default();
     objects.all().into_iter().filter_map(|entry| entry.object().ok()).for_each(|object| builder.add_object(object));
-    let (cluster, begun) = (builder.finish(now(), Options::default()), Instant::now());
-    plan(&cluster, &PlanOptions::default(), &mut || begun.elapsed() < DEADLINE).command.is_some()
+    let (cluster, started) = (builder.finish(now(), Options::default()), Instant::now());
+    plan(&cluster, &PlanOptions::default(), &mut || started.elapsed() < DEADLINE).command.is_some()
 }

@@ -42,16 +42,16 @@ impl Process {
     }
 
     /// Polls until the closure returns a value. Fails if the process exits or the wait times out.
-    pub(crate) fn wait_until<T>(&mut self, what: &str, mut has_come: impl FnMut() -> Option<T>) -> anyhow::Result<T> {
+    pub(crate) fn wait_until<T>(&mut self, condition: &str, mut poll: impl FnMut() -> Option<T>) -> anyhow::Result<T> {
         let started = Instant::now();
         loop {
-            if let Some(found) = has_come() {
-                return Ok(found);
+            if let Some(value) = poll() {
+                return Ok(value);
             }
             if let Some(status) = self.0.try_wait()? {
-                bail!("the process exited before {what}: {status}");
+                bail!("the process exited before {condition}: {status}");
             }
-            ensure!(started.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?} waiting until {what}");
+            ensure!(started.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?} waiting until {condition}");
             std::thread::sleep(POLL_INTERVAL);
         }
     }

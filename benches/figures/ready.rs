@@ -20,12 +20,12 @@ const IDLE_AFTER: Duration = Duration::from_secs(1);
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     let api = FakeApiServer::start(SIZE)?;
     let starts = (0..REPETITIONS).map(|_| start(&api)).collect::<anyhow::Result<Vec<_>>>()?;
-    let of = |figure: fn(&Start) -> f64| Times::from(starts.iter().map(figure).collect::<Vec<_>>()).percentile(50);
-    let what = format!("time to readiness with {} pods, median of {REPETITIONS}", SIZE.pods);
-    table.at_most(&what, of(|start| start.millis), 2000.0, "ms");
-    let what = format!("webhook memory with {} pods, 1 s after readiness", SIZE.pods);
-    table.at_most(&what, of(|start| start.resident), 64.0, "MiB");
-    table.note("peak webhook memory during startup", format!("{:.2} MiB", of(|start| start.peak)));
+    let median = |figure: fn(&Start) -> f64| Times::from(starts.iter().map(figure).collect::<Vec<_>>()).percentile(50);
+    let readiness_label = format!("time to readiness with {} pods, median of {REPETITIONS}", SIZE.pods);
+    table.at_most(&readiness_label, median(|start| start.millis), 2000.0, "ms");
+    let memory_label = format!("webhook memory with {} pods, 1 s after readiness", SIZE.pods);
+    table.at_most(&memory_label, median(|start| start.resident), 64.0, "MiB");
+    table.note("peak webhook memory during startup", format!("{:.2} MiB", median(|start| start.peak)));
     Ok(())
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct Workload {
 impl Workload {
     pub(crate) fn new() -> Self {
         let owner = |kind: &str, name: &str, uid: &str| json!([{"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": uid, "controller": true}]);
-        let (asked, deadline) = (Clock::wall(), Clock::wall() + SignedDuration::from_hours(1));
+        let (requested_at, deadline) = (Clock::wall(), Clock::wall() + SignedDuration::from_hours(1));
         let deployment = json!({
             "metadata": {"namespace": "default", "name": "web", "uid": "d", "generation": 1, "resourceVersion": "1",
                 "annotations": {"deployment.kubernetes.io/revision": "1"}},
@@ -58,7 +58,7 @@ impl Workload {
             "spec": {
                 "victim": {"name": VICTIM, "uid": "p", "node": NODE, "templateHash": HASH},
                 "workload": {"kind": "Deployment", "name": "web", "uid": "d"}, "reason": "Handover",
-                "requestedAt": asked, "deadline": deadline},
+                "requestedAt": requested_at, "deadline": deadline},
         });
         Self { deployment, set, pod, policy, hold }
     }

@@ -82,9 +82,9 @@ async fn serve(pods: usize) -> anyhow::Result<()> {
 /// Returns a constant response, to measure the fixed cost of a request.
 async fn bare_handler(_body: Bytes) -> ([(header::HeaderName, HeaderValue); 1], &'static str) {
     let json = HeaderValue::from_static("application/json");
-    let answer =
+    let response =
         r#"{"apiVersion":"admission.k8s.io/v1","kind":"AdmissionReview","response":{"uid":"0","allowed":true}}"#;
-    ([(header::CONTENT_TYPE, json)], answer)
+    ([(header::CONTENT_TYPE, json)], response)
 }
 
 fn certificate() -> anyhow::Result<Arc<CertifiedKey>> {

@@ -13,8 +13,8 @@ fn api_error_includes_remedy() {
         (api(404, "pods \"w\" not found"), "pods \"w\" not found"),
         (kube::Error::LinesCodecMaxLineLengthExceeded, "cannot reach the API server: "),
     ];
-    for (error, words) in table {
-        let told = with_advice(&error).to_string();
-        assert!(told.contains(words), "{told}");
+    for (error, expected) in table {
+        let actual = with_advice(&error).to_string();
+        assert!(actual.contains(expected), "{actual}");
     }
 }

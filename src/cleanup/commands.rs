@@ -23,19 +23,23 @@ use belay_cluster::rate::TokenBucket;
 
 /// Returns what [`undo`] would remove. Returns `None` if Karpenter is not installed or a read is forbidden.
 pub(super) async fn leftovers(client: &Client) -> anyhow::Result<Option<Vec<Cleaned>>> {
-    let Some(mut seen) = read_state(client).await? else { return Ok(None) };
+    let Some(mut state) = read_state(client).await? else { return Ok(None) };
     // The first write of an undo only sets the step to `Withdrawing`. Assume that it has happened, so that `actions`
     // returns the removals that follow it.
-    seen.execution.iter_mut().filter(|it| it.step != Step::Deleting).for_each(|it| it.step = Step::Withdrawing);
-    Ok(Some(actions(&seen).iter().filter_map(cleaned).collect()))
+    state
+        .execution
+        .iter_mut()
+        .filter(|execution| execution.step != Step::Deleting)
+        .for_each(|it| it.step = Step::Withdrawing);
+    Ok(Some(actions(&state).iter().filter_map(cleaned).collect()))
 }
 
 /// Undoes the command and adds the changed objects to `changed`.
 ///
 /// Like the controller, it records the withdrawal first. A leader that is still running then sees the changed record,
 /// and does not delete a node whose replacement this function removes.
-pub(super) async fn undo(client: &Client, rate: &TokenBucket, done: &mut Vec<Cleaned>) -> anyhow::Result<()> {
-    let done = &Mutex::new(done);
+pub(super) async fn undo(client: &Client, rate: &TokenBucket, changed: &mut Vec<Cleaned>) -> anyhow::Result<()> {
+    let shared_changed = &Mutex::new(changed);
     for _ in 0..PASSES {
         let actions = read_state(client).await?.as_ref().map(actions).unwrap_or_default();
         if actions.is_empty() {
@@ -45,7 +49,7 @@ pub(super) async fn undo(client: &Client, rate: &TokenBucket, done: &mut Vec<Cle
             rate.take().await;
             let (kind, name) = target(action);
             if with_timeout(format!("{kind} {name}"), perform(client, action)).await? {
-                done.lock().extend(cleaned(action));
+                shared_changed.lock().extend(cleaned(action));
             }
             Ok(())
         });
@@ -56,26 +60,27 @@ pub(super) async fn undo(client: &Client, rate: &TokenBucket, done: &mut Vec<Cle
             _ => {}
         }
     }
-    bail!("a consolidation is still in progress after {PASSES} passes; check that consolidation.mode is not Execute")
+    bail!("cleanup undid a node consolidation {PASSES} times, but one is still in progress; set consolidation.mode to Off so \
+         that the controller starts no more, and run cleanup again")
 }
 
-fn actions(seen: &ObservedState) -> Vec<Action> {
-    match next(&Input { observed: seen, executes: false, refusal: None, verdict: None, now: Clock::wall() }) {
+fn actions(state: &ObservedState) -> Vec<Action> {
+    match next(&Input { observed: state, executes: false, refusal: None, verdict: None, now: Clock::wall() }) {
         Next::Write(actions) => actions,
         Next::Idle | Next::Wait | Next::Validate(_) => Vec::new(),
     }
 }
 
 async fn read_state(client: &Client) -> anyhow::Result<Option<ObservedState>> {
-    let seen = async {
+    let read_all = async {
         let claims = list_all(&node_claims(client), "NodeClaims", |claim| Ok(claim_view(&read(claim)?))).await?;
         let nodes = list_all(&nodes(client), "nodes", |node| Ok(node_view(&read(node)?))).await?;
         let plan = with_timeout(OBJECT.to_owned(), Api::<ConsolidationPlan>::all(client.clone()).get_opt(NAME)).await?;
-        let mut seen = ObservedState { nodes, claims, ..recorded_state(plan.as_ref()) };
-        check_replacement_pods(client, &mut seen).await.map(|()| seen)
+        let mut state = ObservedState { nodes, claims, ..recorded_state(plan.as_ref()) };
+        check_replacement_pods(client, &mut state).await.map(|()| state)
     };
-    match seen.await {
-        Ok(seen) => Ok(Some(seen)),
+    match read_all.await {
+        Ok(observed) => Ok(Some(observed)),
         // Without Karpenter there is no command.
         Err(ApplyError::Gone { .. }) => Ok(None),
         // The chart grants this permission only if Execute mode may have been enabled.
@@ -91,19 +96,19 @@ async fn read_state(client: &Client) -> anyhow::Result<Option<ObservedState>> {
 
 async fn list_all<V>(
     api: &Api<DynamicObject>,
-    what: &str,
+    kind_plural: &str,
     view: impl Fn(&DynamicObject) -> kube::Result<V>,
 ) -> Result<Vec<V>, ApplyError> {
-    let (mut page, mut views) = (ListParams::default().limit(PAGE_SIZE), Vec::new());
+    let (mut params, mut views) = (ListParams::default().limit(PAGE_SIZE), Vec::new());
     loop {
         let list = async {
-            let list = api.list(&page).await?;
+            let list = api.list(&params).await?;
             Ok((list.items.iter().map(&view).collect::<kube::Result<Vec<V>>>()?, list.metadata.continue_))
         };
-        let (more, token) = with_timeout(format!("the list of {what}"), list).await?;
-        views.extend(more);
+        let (page_views, token) = with_timeout(format!("the list of {kind_plural}"), list).await?;
+        views.extend(page_views);
         match token.filter(|token| !token.is_empty()) {
-            Some(token) => page = page.continue_token(&token),
+            Some(token) => params = params.continue_token(&token),
             None => return Ok(views),
         }
     }

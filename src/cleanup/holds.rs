@@ -12,9 +12,9 @@ use belay_cluster::rate::TokenBucket;
 
 /// Deletes the holds of unfinished handovers. If `rate` is `None`, only lists them.
 pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow::Result<Pass> {
-    let all = Api::all(client.clone());
+    let api = Api::all(client.clone());
     let mut pass = Pass { is_complete: true, ..Pass::default() };
-    let listed = match with_timeout("the list of EvictionHolds".to_owned(), all.list(&ListParams::default())).await {
+    let listed = match with_timeout("the list of EvictionHolds".to_owned(), api.list(&ListParams::default())).await {
         Ok(listed) => listed.items,
         // The CRD is not installed.
         Err(ApplyError::Gone { .. }) => Vec::new(),
@@ -25,8 +25,9 @@ pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow:
         }
         Err(error) => return Err(read_error(error)),
     };
-    let of_handovers = listed.iter().filter_map(populate::hold).filter(|hold| hold.spec.reason == HoldReason::Handover);
-    for hold in of_handovers.filter(|hold| hold.status.phase != Phase::Completed).map(|hold| hold.object()) {
+    let handover_holds =
+        listed.iter().filter_map(populate::hold).filter(|hold| hold.spec.reason == HoldReason::Handover);
+    for hold in handover_holds.filter(|hold| hold.status.phase != Phase::Completed).map(|hold| hold.object()) {
         let cleaned = Cleaned::new("EvictionHold", &hold, []);
         pass.found += 1;
         if let Some(rate) = rate {

@@ -58,7 +58,7 @@ impl Installation<'_> {
     pub(super) async fn runs_hooks(&self) -> anyhow::Result<Option<bool>> {
         let meta = match self.deployment().await? {
             Some(deployment) => Some(deployment.metadata),
-            None => self.configuration().await?.map(|found| found.metadata),
+            None => self.configuration().await?.map(|configuration| configuration.metadata),
         };
         Ok(meta.map(|meta| {
             meta.annotations.iter().flatten().any(|(key, _)| INSTALLER_ANNOTATIONS.contains(&&**key))
@@ -88,9 +88,9 @@ impl Installation<'_> {
         self.disable(true).await.context("cannot stop Belay; nothing was changed, and Belay is still running")?;
         let is_webhook_active = self.disable(false).await?;
         if let Some(deployment) = deployment {
-            let (of_controller, what) =
+            let (controller_pods, awaited) =
                 (pod_list_params(deployment)?, format!("the pods of {} to terminate", self.object()));
-            wait_for(&what, async || self.ensure_no_pods(&of_controller, |_| true).await).await?;
+            wait_for(&awaited, async || self.ensure_no_pods(&controller_pods, |_| true).await).await?;
         }
         Ok(is_webhook_active)
     }
@@ -98,7 +98,8 @@ impl Installation<'_> {
     /// Fails if the names point to the wrong objects. A typo must not delete the webhooks and leave the controller
     /// running.
     async fn ensure_names_match(&self) -> anyhow::Result<()> {
-        let entries = self.configuration().await?.and_then(|found| found.webhooks).unwrap_or_default();
+        let entries =
+            self.configuration().await?.and_then(|mutating_config| mutating_config.webhooks).unwrap_or_default();
         let mut namespaces = entries.into_iter().filter_map(|entry| Some(entry.client_config.service?.namespace));
         if let Some(other) = namespaces.find(|namespace| namespace != self.namespace) {
             bail!("Belay runs in the namespace {other}, not in {}; set --belay-namespace", self.namespace);
@@ -127,10 +128,10 @@ impl Installation<'_> {
             deleted => deleted.map(|()| false)?,
         };
         self.delete::<MutatingWebhookConfiguration>(self.mutating, dry_run).await?;
-        let (zero, params) =
+        let (scale_to_zero, params) =
             (Patch::Merge(json!({ "spec": { "replicas": 0 } })), PatchParams { dry_run, ..belay_patch_params() });
         ignore_not_found(
-            with_timeout(self.object(), self.deployments().patch_scale(self.controller, &params, &zero)).await,
+            with_timeout(self.object(), self.deployments().patch_scale(self.controller, &params, &scale_to_zero)).await,
         )?;
         Ok(is_webhook_active)
     }
@@ -151,13 +152,13 @@ impl Installation<'_> {
                 return self.ensure_no_pods(&ListParams::default().labels(CONTROLLER_PODS), |_| true).await;
             };
             let status = deployment.status.clone().unwrap_or_default();
-            let wanted = deployment.spec.replicas.unwrap_or(1);
+            let desired = deployment.spec.replicas.unwrap_or(1);
             let observed = status.observed_generation >= deployment.metadata.generation;
-            let (all, updated) = (status.replicas.unwrap_or(0), status.updated_replicas.unwrap_or(0));
+            let (total, updated) = (status.replicas.unwrap_or(0), status.updated_replicas.unwrap_or(0));
             ensure!(
-                observed && updated >= wanted && all <= updated,
-                "{updated} of {wanted} replicas are updated, {} old replicas remain",
-                (all - updated).max(0)
+                observed && updated >= desired && total <= updated,
+                "{updated} of {desired} replicas are updated, {} old replicas remain",
+                (total - updated).max(0)
             );
             // `status.terminatingReplicas` is enabled by default only in Kubernetes 1.35 and later.
             self.ensure_no_pods(&pod_list_params(deployment)?, |pod| pod.deletion_timestamp.is_some()).await
@@ -165,11 +166,16 @@ impl Installation<'_> {
         .await
     }
 
-    async fn ensure_no_pods(&self, which: &ListParams, counts: impl Fn(&ObjectMeta) -> bool) -> anyhow::Result<()> {
+    async fn ensure_no_pods(
+        &self,
+        params: &ListParams,
+        is_blocking: impl Fn(&ObjectMeta) -> bool,
+    ) -> anyhow::Result<()> {
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), self.namespace);
-        let left =
-            with_timeout("the controller's pods".to_owned(), pods.list_metadata(which)).await.map_err(read_error)?;
-        let names: Vec<_> = left.items.iter().filter(|pod| counts(&pod.metadata)).map(ResourceExt::name_any).collect();
+        let remaining =
+            with_timeout("the controller's pods".to_owned(), pods.list_metadata(params)).await.map_err(read_error)?;
+        let names: Vec<_> =
+            remaining.items.iter().filter(|pod| is_blocking(&pod.metadata)).map(ResourceExt::name_any).collect();
         ensure!(names.is_empty(), "controller pods still exist: {}", names.join(", "));
         Ok(())
     }
@@ -181,8 +187,8 @@ fn pod_list_params(deployment: Deployment) -> anyhow::Result<ListParams> {
     Ok(ListParams::default().labels_from(&selector))
 }
 
-fn ignore_not_found<T>(written: Result<T, ApplyError>) -> Result<(), ApplyError> {
-    match written {
+fn ignore_not_found<T>(result: Result<T, ApplyError>) -> Result<(), ApplyError> {
+    match result {
         Ok(_) | Err(ApplyError::Gone { .. }) => Ok(()),
         Err(error) => Err(error),
     }
@@ -190,15 +196,15 @@ fn ignore_not_found<T>(written: Result<T, ApplyError>) -> Result<(), ApplyError>
 
 /// Polls until `check` succeeds or [`WAIT_TIMEOUT`] expires. The conditions involve several objects and the wait is
 /// short, so a watch would be no better.
-async fn wait_for(what: &str, check: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+async fn wait_for(awaited: &str, check: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<()> {
     let started = Instant::now();
     loop {
         match check().await {
             Ok(()) => return Ok(()),
             Err(error) if started.elapsed() >= WAIT_TIMEOUT => {
-                return Err(error.context(format!("timed out after {}s waiting for {what}", WAIT_TIMEOUT.as_secs())));
+                return Err(error.context(format!("timed out after {}s waiting for {awaited}", WAIT_TIMEOUT.as_secs())));
             }
-            Err(error) => tracing::debug!(%error, "waiting for {what}"),
+            Err(error) => tracing::debug!(%error, "waiting for {awaited}"),
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

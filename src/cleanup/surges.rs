@@ -46,11 +46,15 @@ async fn pass_for_kind(
     kind: &ServedKind,
     rate: Option<&TokenBucket>,
 ) -> anyhow::Result<Pass> {
-    let all = kind.all(client);
-    let mut page = ListParams::default().limit(PAGE_SIZE);
+    let cluster_api = kind.all(client);
+    let mut params = ListParams::default().limit(PAGE_SIZE);
     let mut pass = Pass::default();
     loop {
-        let listed = match with_timeout(format!("the list of {}s", scaler_kind.kind()), all.list_metadata(&page)).await
+        let listed = match with_timeout(
+            format!("the list of {}s", scaler_kind.kind()),
+            cluster_api.list_metadata(&params),
+        )
+        .await
         {
             Ok(listed) => listed,
             // The continue token expired. The next pass starts a new list.
@@ -76,53 +80,55 @@ async fn pass_for_kind(
                 Ok(()) => pass.objects.push(cleaned),
                 // The next pass retries this object.
                 Err(error) if error.is_benign() || matches!(error, ApplyError::Unreachable { .. }) => {
-                    tracing::debug!(%error, "failed to revert surge; retrying in the next pass");
+                    tracing::debug!(%error, "failed to revert surge; retrying");
                 }
                 // Continue with the other objects.
-                Err(error) => pass.refused.push(error.to_string()),
+                Err(error) => pass.rejected.push(error.to_string()),
             }
         }
         match listed.metadata.continue_.filter(|token| !token.is_empty()) {
-            Some(token) => page = page.continue_token(&token),
+            Some(token) => params = params.continue_token(&token),
             None => return Ok(Pass { is_complete: true, ..pass }),
         }
     }
 }
 
 fn has_surge(scaler_kind: ScalerKind, meta: &ObjectMeta) -> bool {
-    let has_copy =
-        !scaler_kind.is_autoscaler() && meta.labels.as_ref().is_some_and(|all| all.contains_key(SURGE_LABEL));
-    has_copy || meta.annotations.as_ref().is_some_and(|all| all.contains_key(SURGE_ANNOTATION))
+    let has_label =
+        !scaler_kind.is_autoscaler() && meta.labels.as_ref().is_some_and(|labels| labels.contains_key(SURGE_LABEL));
+    has_label || meta.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(SURGE_ANNOTATION))
 }
 
 async fn undo_surge(
     api: &Api<DynamicObject>,
     scaler_kind: ScalerKind,
     name: &str,
-    what: String,
+    description: String,
 ) -> Result<(), ApplyError> {
-    let object = with_timeout(what.clone(), api.get(name)).await?;
+    let object = with_timeout(description.clone(), api.get(name)).await?;
     if !has_surge(scaler_kind, &object.metadata) {
         return Ok(());
     }
-    let number = object.data["spec"][scaler_kind.field()].as_i64().and_then(|number| i32::try_from(number).ok());
+    let current = object.data["spec"][scaler_kind.field()].as_i64().and_then(|number| i32::try_from(number).ok());
     let record = if scaler_kind.is_autoscaler() {
         // KEDA copies the ScaledObject's record to the autoscaler that it creates, and sets that autoscaler's minimum.
         surge::parse(object.annotations().get(SURGE_ANNOTATION).map(String::as_str))
             .filter(|_| !is_owned_by_scaled_object(&object.metadata))
     } else {
-        let (own, of_autoscaler) = project::surges(&object.metadata, Clock::wall());
-        of_autoscaler.or(own)
+        let (workload_record, autoscaler_record) = project::surges(&object.metadata, Clock::wall());
+        autoscaler_record.or(workload_record)
     };
-    let number = restored_replicas(number, record.as_ref());
-    with_timeout(what, write_surge(api, scaler_kind, &object_ref(&object.metadata), number, None)).await.map(drop)
+    let restored = restored_replicas(current, record.as_ref());
+    with_timeout(description, write_surge(api, scaler_kind, &object_ref(&object.metadata), restored, None))
+        .await
+        .map(drop)
 }
 
 /// Returns the replica count from before the surge. If another client has changed the count since, returns `current`.
-fn restored_replicas(number: Option<i32>, record: Option<&SurgeRecord>) -> Option<i32> {
+fn restored_replicas(current: Option<i32>, record: Option<&SurgeRecord>) -> Option<i32> {
     match record {
-        Some(record) if number == record.field_value() => record.original,
-        _ => number,
+        Some(record) if current == record.field_value() => record.original,
+        _ => current,
     }
 }
 

@@ -28,15 +28,17 @@ fn list(items: &[Value], next: &str) -> Reply {
 
 /// Serves two pages of pods: one annotated pod on each, and a plain pod on the first. `override_reply` can replace any
 /// response.
-async fn cluster(bent: impl Fn(&RecordedRequest) -> Option<Reply> + Send + Sync + 'static) -> ApiServer {
-    ApiServer::start(move |asked| {
-        if let Some(reply) = bent(asked) {
+async fn cluster(override_reply: impl Fn(&RecordedRequest) -> Option<Reply> + Send + Sync + 'static) -> ApiServer {
+    ApiServer::start(move |request| {
+        if let Some(reply) = override_reply(request) {
             return reply;
         }
-        match (asked.method_and_path.as_str(), asked.query.get("continue").map(String::as_str)) {
+        match (request.method_and_path.as_str(), request.query.get("continue").map(String::as_str)) {
             ("GET /api/v1/pods", None) => list(&[pod("a", true), pod("b", false)], "more"),
             ("GET /api/v1/pods", Some("more")) => list(&[pod("c", true)], ""),
-            (what, _) if what.starts_with("PATCH /api/v1/namespaces/ci/pods/") => Reply::Json(pod("w", false)),
+            (request_line, _) if request_line.starts_with("PATCH /api/v1/namespaces/ci/pods/") => {
+                Reply::Json(pod("w", false))
+            }
             _ => Reply::Status(404, "there is no such thing"),
         }
     })
@@ -44,9 +46,9 @@ async fn cluster(bent: impl Fn(&RecordedRequest) -> Option<Reply> + Send + Sync 
 }
 
 fn patches(api: &ApiServer) -> Vec<RecordedRequest> {
-    let mut asked = api.take_requests();
-    asked.retain(|asked| asked.method_and_path.starts_with("PATCH"));
-    asked
+    let mut requests = api.take_requests();
+    requests.retain(|request| request.method_and_path.starts_with("PATCH"));
+    requests
 }
 
 fn rate() -> TokenBucket {
@@ -56,10 +58,10 @@ fn rate() -> TokenBucket {
 #[tokio::test]
 async fn pass_removes_only_belay_keys_on_every_page() {
     let api = cluster(|_| None).await;
-    let done = pass(&api.client, Some(&rate()), Keep::default()).await.unwrap();
-    assert_eq!((done.found, done.objects.len(), done.refused.len(), done.is_complete), (2, 2, 0, true));
+    let result = pass(&api.client, Some(&rate()), Keep::default()).await.unwrap();
+    assert_eq!((result.found, result.objects.len(), result.rejected.len(), result.is_complete), (2, 2, 0, true));
     let patches = patches(&api);
-    let names: Vec<_> = patches.iter().map(|asked| asked.method_and_path.rsplit('/').next().unwrap()).collect();
+    let names: Vec<_> = patches.iter().map(|request| request.method_and_path.rsplit('/').next().unwrap()).collect();
     assert_eq!(names, ["a", "c"]);
     let expected = json!({"metadata": {
         "uid": "uid of a", "resourceVersion": "7", "labels": {"belay.dev/busy": null},
@@ -70,9 +72,9 @@ async fn pass_removes_only_belay_keys_on_every_page() {
 #[tokio::test]
 async fn dry_run_pass_only_lists_pods() {
     let api = cluster(|_| None).await;
-    let done = pass(&api.client, None, Keep::default()).await.unwrap();
-    assert_eq!(done.found, 2);
-    let report = serde_json::to_value(Report::new(true, done.objects)).unwrap();
+    let result = pass(&api.client, None, Keep::default()).await.unwrap();
+    assert_eq!(result.found, 2);
+    let report = serde_json::to_value(Report::new(true, result.objects)).unwrap();
     let keys = ["belay.dev/managed", "karpenter.sh/do-not-disrupt", "belay.dev/busy"];
     let object = |name: &str| json!({"kind": "Pod", "namespace": "ci", "name": name, "keys": keys});
     assert_eq!(report, json!({"dryRun": true, "pods": 2, "surges": 0, "objects": [object("a"), object("c")]}));
@@ -89,39 +91,43 @@ async fn failed_pod_patch_does_not_stop_pass() {
         ("rejected by admission", 400, 1),
     ];
     for (name, code, refused) in table {
-        let api =
-            cluster(move |asked| asked.method_and_path.ends_with("/pods/a").then_some(Reply::Status(code, "words")))
-                .await;
-        let done = pass(&api.client, Some(&rate()), Keep::default()).await.unwrap();
-        assert_eq!((done.found, done.objects.len(), done.refused.len()), (2, 1, refused), "{name}");
-        assert!(done.refused.iter().all(|refusal| refusal.contains("Pod ci/a") && refusal.contains("words")), "{name}");
+        let api = cluster(move |request| {
+            request.method_and_path.ends_with("/pods/a").then_some(Reply::Status(code, "words"))
+        })
+        .await;
+        let result = pass(&api.client, Some(&rate()), Keep::default()).await.unwrap();
+        assert_eq!((result.found, result.objects.len(), result.rejected.len()), (2, 1, refused), "{name}");
+        assert!(
+            result.rejected.iter().all(|refusal| refusal.contains("Pod ci/a") && refusal.contains("words")),
+            "{name}"
+        );
     }
 }
 
 #[tokio::test]
 async fn expired_continue_token_ends_only_the_pass() {
     // With many pods to patch, the second page is requested minutes after the first.
-    let is_second = |asked: &RecordedRequest| asked.query.contains_key("continue");
-    let api = cluster(move |asked| {
-        is_second(asked).then_some(Reply::Status(410, "The provided continue parameter is too old"))
+    let is_second_page = |recorded: &RecordedRequest| recorded.query.contains_key("continue");
+    let api = cluster(move |page_request| {
+        is_second_page(page_request).then_some(Reply::Status(410, "The provided continue parameter is too old"))
     })
     .await;
-    let done = pass(&api.client, Some(&rate()), Keep::default()).await.unwrap();
-    assert_eq!((done.found, done.objects.len(), done.is_complete), (1, 1, false));
+    let result = pass(&api.client, Some(&rate()), Keep::default()).await.unwrap();
+    assert_eq!((result.found, result.objects.len(), result.is_complete), (1, 1, false));
 
-    let api = cluster(|asked| {
-        (asked.method_and_path == "GET /api/v1/pods").then_some(Reply::Status(403, "pods is forbidden"))
+    let api = cluster(|list_request| {
+        (list_request.method_and_path == "GET /api/v1/pods").then_some(Reply::Status(403, "pods is forbidden"))
     })
     .await;
     let error = pass(&api.client, Some(&rate()), Keep::default()).await.map(|pass| pass.found).unwrap_err();
-    let words = "cannot read the list of pods: pods is forbidden; request this permission";
-    assert!(error.to_string().starts_with(words), "{error}");
+    let expected = "cannot read the list of pods: pods is forbidden; request this permission";
+    assert!(error.to_string().starts_with(expected), "{error}");
 }
 
 /// Serves each request's replies in order, and then repeats the last one.
 async fn scripted(script: Vec<(&'static str, Vec<Reply>)>) -> ApiServer {
     let script: Arc<Mutex<BTreeMap<_, _>>> = Arc::new(Mutex::new(script.into_iter().collect()));
-    ApiServer::start(move |asked| match script.lock().get_mut(asked.method_and_path.as_str()) {
+    ApiServer::start(move |request| match script.lock().get_mut(request.method_and_path.as_str()) {
         Some(replies) if replies.len() > 1 => replies.remove(0),
         Some(replies) => replies[0].clone(),
         None => Reply::Status(404, "there is no such thing"),
@@ -150,28 +156,28 @@ const CONFIGURATION: &str = "GET /apis/admissionregistration.k8s.io/v1/mutatingw
 const MUTATING: &str = "DELETE /apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/belay";
 
 fn request_lines(api: &ApiServer) -> Vec<String> {
-    api.take_requests().into_iter().map(|asked| asked.method_and_path).collect()
+    api.take_requests().into_iter().map(|request| request.method_and_path).collect()
 }
 
 #[tokio::test]
 async fn stop_dry_runs_then_deletes_webhooks_then_scales_down() {
     let scale = Reply::Json(json!({"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "x"},
         "spec": {"replicas": 0}, "status": {"replicas": 0}}));
-    let left = list(&[pod("belay-controller-1", false)], "");
+    let remaining_pods = list(&[pod("belay-controller-1", false)], "");
     let api = scripted(vec![
         (CONTROLLER, vec![controller(&json!({}))]),
         (SCALE, vec![scale.clone(), scale]),
-        (PODS, vec![left, list(&[], "")]),
+        (PODS, vec![remaining_pods, list(&[], "")]),
     ])
     .await;
     installation(&api).stop().await.unwrap();
-    let asked = api.take_requests();
-    let whats: Vec<_> = asked.iter().map(|asked| asked.method_and_path.as_str()).collect();
-    assert_eq!(whats, [CONTROLLER, VALIDATING, MUTATING, SCALE, VALIDATING, MUTATING, SCALE, PODS, PODS]);
-    let is_dry = |asked: &RecordedRequest| asked.query.contains_key("dryRun") || asked.body.get("dryRun").is_some();
-    assert_eq!(asked[1..7].iter().map(is_dry).collect::<Vec<_>>(), [true, true, true, false, false, false]);
-    assert_eq!(asked[6].body, json!({"spec": {"replicas": 0}}));
-    assert_eq!(asked[7].query["labelSelector"], "app=controller");
+    let requests = api.take_requests();
+    let lines: Vec<_> = requests.iter().map(|request| request.method_and_path.as_str()).collect();
+    assert_eq!(lines, [CONTROLLER, VALIDATING, MUTATING, SCALE, VALIDATING, MUTATING, SCALE, PODS, PODS]);
+    let is_dry = |sent: &RecordedRequest| sent.query.contains_key("dryRun") || sent.body.get("dryRun").is_some();
+    assert_eq!(requests[1..7].iter().map(is_dry).collect::<Vec<_>>(), [true, true, true, false, false, false]);
+    assert_eq!(requests[6].body, json!({"spec": {"replicas": 0}}));
+    assert_eq!(requests[7].query["labelSelector"], "app=controller");
 }
 
 #[tokio::test]
@@ -208,7 +214,7 @@ async fn hook_runs_only_for_helm_or_argo_cd_installs() {
         let metadata = json!({"annotations": {key: "belay"}, "managedFields": [{"manager": key}]});
         vec![Reply::Json(json!({"metadata": metadata, "spec": spec}))]
     };
-    for (found, key, expected) in [
+    for (request_line, key, expected) in [
         (CONTROLLER, "meta.helm.sh/release-name", Some(true)),
         (CONTROLLER, "argocd.argoproj.io/tracking-id", Some(true)),
         (CONTROLLER, "argocd-controller", Some(true)),
@@ -217,8 +223,8 @@ async fn hook_runs_only_for_helm_or_argo_cd_installs() {
         (CONFIGURATION, "example.com/team", Some(false)),
         ("nothing", "", None),
     ] {
-        let api = scripted(vec![(found, annotated(key))]).await;
-        assert_eq!(installation(&api).runs_hooks().await.unwrap(), expected, "{found}: {key}");
+        let api = scripted(vec![(request_line, annotated(key))]).await;
+        assert_eq!(installation(&api).runs_hooks().await.unwrap(), expected, "{request_line}: {key}");
     }
 }
 
@@ -269,8 +275,8 @@ fn only_values_set_by_belay_are_removed() {
 #[test]
 fn pod_without_record_is_not_modified() {
     assert_eq!(cleanup_changes(&meta(json!({})), Keep::default()), None);
-    let theirs = json!({"annotations": {"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}});
-    assert_eq!(cleanup_changes(&meta(theirs), Keep::default()), None);
+    let set_by_user = json!({"annotations": {"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}});
+    assert_eq!(cleanup_changes(&meta(set_by_user), Keep::default()), None);
 }
 
 #[test]
@@ -299,22 +305,23 @@ fn keys_of_enabled_capabilities_are_kept() {
         (handovers, &[COST, HINT], &[HINT]),
         (all, &[], &[]),
     ];
-    for (keep, of_ranked, of_victim) in table {
-        for (cost, expected) in [("-7", of_ranked), ("-1048576", of_victim)] {
+    for (keep, removed_from_ranked_pod, removed_from_held_pod) in table {
+        for (cost, expected) in [("-7", removed_from_ranked_pod), ("-1048576", removed_from_held_pod)] {
             let changes = cleanup_changes(&pod(cost), keep).unwrap_or_default();
-            let (record, taken): (Vec<_>, Vec<_>) =
+            let (record, removed): (Vec<_>, Vec<_>) =
                 changes.iter().partition(|(key, _)| key.name() == MANAGED_ANNOTATION);
-            let names: Vec<_> = taken.iter().map(|(key, _)| key.name()).collect();
+            let names: Vec<_> = removed.iter().map(|(key, _)| key.name()).collect();
             assert_eq!(names, expected, "{keep:?} {cost}");
-            assert!(taken.iter().all(|(_, value)| value.is_none()), "{keep:?} {cost}");
-            let left = record.first().and_then(|(_, left)| left.as_deref()).map(|left| Record::parse(Some(left)));
-            let left: Vec<_> = left.iter().flat_map(Record::keys).map(Key::name).collect();
+            assert!(removed.iter().all(|(_, value)| value.is_none()), "{keep:?} {cost}");
+            let remaining_record =
+                record.first().and_then(|(_, left)| left.as_deref()).map(|left| Record::parse(Some(left)));
+            let remaining_keys: Vec<_> = remaining_record.iter().flat_map(Record::keys).map(Key::name).collect();
             let kept = if expected.is_empty() {
                 vec![]
             } else {
                 [COST, HINT].into_iter().filter(|key| !expected.contains(key)).collect()
             };
-            assert_eq!(left, kept, "{keep:?} {cost}: the record lists the kept keys");
+            assert_eq!(remaining_keys, kept, "{keep:?} {cost}: the record lists the kept keys");
         }
     }
 }

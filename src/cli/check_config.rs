@@ -80,9 +80,10 @@ pub(super) fn run(args: &CheckConfigArgs) -> anyhow::Result<()> {
         Err(_) => Default::default(),
     };
     let is_upgrade = args.installed.as_deref().is_some_and(Path::exists);
-    let refused = mistakes.first().filter(|_| !is_upgrade).cloned();
-    let refused = refused.map(|Mistake { key, problem }| ConfigError::Value { path: args.file.clone(), key, problem });
-    let error = config.err().or(refused);
+    let fatal_mistake = mistakes.first().filter(|_| !is_upgrade).cloned();
+    let mistake_error =
+        fatal_mistake.map(|Mistake { key, problem }| ConfigError::Value { path: args.file.clone(), key, problem });
+    let error = config.err().or(mistake_error);
     let problems = mistakes.iter().map(|mistake| Problem { key: Some(mistake.key), message: mistake.problem.clone() });
     let report = Report { mistakes: problems.collect(), unread, ..Report::new(&args.file, error.as_ref()) };
     // In text mode, an invalid file is reported only on standard error.
@@ -115,7 +116,7 @@ fn load(file: &Path) -> Result<Config, ConfigError> {
 fn schemas_for(config: &Config, args: &CheckConfigArgs) -> (Schemas, Vec<String>) {
     let built_in = Schemas::built_in();
     let kinds: BTreeSet<_> = config.owner_kinds().filter(|kind| !built_in.has(kind)).collect();
-    let why = if args.read_schemas && !kinds.is_empty() {
+    let reason = if args.read_schemas && !kinds.is_empty() {
         match block_on(async { Ok(schemas::read(&args.connect.connect().await?, kinds.clone()).await) }) {
             Ok(read) => return read,
             Err(error) => format!("{error:#}"),
@@ -123,7 +124,7 @@ fn schemas_for(config: &Config, args: &CheckConfigArgs) -> (Schemas, Vec<String>
     } else {
         "use --read-schemas to read it from the cluster".to_owned()
     };
-    (built_in, kinds.iter().map(|kind| format!("the schema of {kind}: {why}")).collect())
+    (built_in, kinds.iter().map(|kind| format!("the schema of {kind}: {reason}")).collect())
 }
 
 impl Report {
@@ -145,12 +146,12 @@ impl Report {
 
 impl HumanReadable for Report {
     fn write(&self, page: &mut Page) {
-        let (word, tone) = if self.mistakes.is_empty() {
+        let (verdict, tone) = if self.mistakes.is_empty() {
             ("valid", Tone::Good)
         } else {
             ("WARNING: Belay will start, but these settings will not work as intended", Tone::Waiting)
         };
-        page.verdict(&format!("{}:", self.file), word, tone, "");
+        page.verdict(&format!("{}:", self.file), verdict, tone, "");
         for Problem { key, message } in &self.mistakes {
             page.line(2, &format!("{}: {message}", key.unwrap_or_default()));
         }

@@ -78,7 +78,7 @@ struct KeepArgs {
 
 pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
     let client = args.connect.connect().await?;
-    let release = Installation {
+    let installation = Installation {
         client: &client,
         namespace: &args.belay.belay_namespace,
         controller: &args.controller,
@@ -95,5 +95,5 @@ pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
         dry_run: args.dry_run,
         report: &|report| args.output.print(report),
     };
-    cleanup::run(&release, &options).await
+    cleanup::run(&installation, &options).await
 }

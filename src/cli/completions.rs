@@ -24,9 +24,9 @@ Exit codes:
   1  Writing to standard output failed.
   2  Invalid arguments.";
 
-pub(super) fn run(shell: Shell, called: InvokedAs) -> anyhow::Result<()> {
+pub(super) fn run(shell: Shell, invoked_as: InvokedAs) -> anyhow::Result<()> {
     let mut script = Vec::new();
-    generate(shell, &mut called.command(), called.executable(), &mut script);
+    generate(shell, &mut invoked_as.command(), invoked_as.executable(), &mut script);
     write_out(&script)
 }
 
@@ -37,19 +37,19 @@ pub(super) fn for_kubectl(args: Vec<OsString>) -> anyhow::Result<()> {
 }
 
 fn candidates(args: Vec<OsString>) -> anyhow::Result<Vec<u8>> {
-    let here = std::env::current_dir().ok();
+    let working_dir = std::env::current_dir().ok();
     let last = args.len().saturating_sub(1);
-    let found = complete(&mut InvokedAs::Completer.command(), args, last, here.as_deref());
-    let mut answer = Vec::new();
-    for candidate in found.context("cannot complete the arguments")? {
-        answer.extend_from_slice(candidate.get_value().as_encoded_bytes());
+    let completions = complete(&mut InvokedAs::Completer.command(), args, last, working_dir.as_deref());
+    let mut output = Vec::new();
+    for candidate in completions.context("cannot complete the arguments")? {
+        output.extend_from_slice(candidate.get_value().as_encoded_bytes());
         if let Some(help) = candidate.get_help() {
-            write!(answer, "\t{}", help.to_string().lines().next().unwrap_or_default())?;
+            write!(output, "\t{}", help.to_string().lines().next().unwrap_or_default())?;
         }
-        answer.push(b'\n');
+        output.push(b'\n');
     }
-    writeln!(answer, "{NO_FILES}")?;
-    Ok(answer)
+    writeln!(output, "{NO_FILES}")?;
+    Ok(output)
 }
 
 #[cfg(test)]

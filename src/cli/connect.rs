@@ -85,10 +85,10 @@ impl ConnectArgs {
             config.auth_info.impersonate = Some(user.clone());
             config.auth_info.impersonate_groups = Some(self.groups.clone()).filter(|groups| !groups.is_empty());
         }
-        let limit = Some(self.request_timeout).filter(|limit| !limit.is_zero());
-        (config.read_timeout, config.write_timeout) = (limit, limit);
+        let request_timeout = Some(self.request_timeout).filter(|limit| !limit.is_zero());
+        (config.read_timeout, config.write_timeout) = (request_timeout, request_timeout);
         config.connect_timeout =
-            Some(limit.map_or(client::CONNECT_TIMEOUT, |limit| limit.min(client::CONNECT_TIMEOUT)));
+            Some(request_timeout.map_or(client::CONNECT_TIMEOUT, |limit| limit.min(client::CONNECT_TIMEOUT)));
         // Otherwise the idle time of a pooled connection would count toward the read timeout.
         config.reset_reader_on_write = true;
         Ok(config)
@@ -97,25 +97,31 @@ impl ConnectArgs {
 
 /// Loads the kubeconfig file and context that the flags specify.
 async fn load_kubeconfig(file: Option<&Path>, context: Option<&str>) -> anyhow::Result<Config> {
-    let (kubeconfig, of) = match file {
+    let (kubeconfig, source) = match file {
         Some(file) => (Kubeconfig::read_from(file), format!("the kubeconfig {}", file.display())),
         None => (Kubeconfig::read(), "the kubeconfig ($KUBECONFIG, or ~/.kube/config)".to_owned()),
     };
-    let kubeconfig = kubeconfig.with_context(|| format!("cannot use {of}; specify another file with --kubeconfig"))?;
+    let kubeconfig =
+        kubeconfig.with_context(|| format!("cannot use {source}; specify another file with --kubeconfig"))?;
     let mut contexts: Vec<_> = kubeconfig.contexts.iter().map(|context| context.name.clone()).collect();
     contexts.sort_unstable();
     let names = if contexts.is_empty() { "none".to_owned() } else { contexts.join(", ") };
-    let known = format!("available contexts: {names}");
+    let context_hint = format!("available contexts: {names}");
     if let Some(context) = context.filter(|name| !contexts.iter().any(|context| context == name)) {
-        bail!("{of} has no context {context:?}; {known}");
+        bail!("{source} has no context {context:?}; {context_hint}");
     }
     let options = KubeConfigOptions { context: context.map(str::to_owned), ..KubeConfigOptions::default() };
     Config::from_custom_kubeconfig(kubeconfig, &options).await.map_err(|error| match error {
         // An empty `current-context` is treated as unset.
-        KubeconfigError::CurrentContextNotSet | KubeconfigError::LoadContext(_) => {
-            anyhow!("the current context of {of} is unset or does not exist; select one with --context ({known})")
+        KubeconfigError::CurrentContextNotSet | KubeconfigError::LoadContext(_) if contexts.is_empty() => {
+            anyhow!("{source} has no contexts; specify another file with --kubeconfig")
         }
-        error => anyhow::Error::new(error).context(format!("cannot use {of}")),
+        KubeconfigError::CurrentContextNotSet | KubeconfigError::LoadContext(_) => {
+            anyhow!(
+                "the current context of {source} is unset or does not exist; select one with --context ({context_hint})"
+            )
+        }
+        error => anyhow::Error::new(error).context(format!("cannot use {source}")),
     })
 }
 

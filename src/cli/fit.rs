@@ -61,52 +61,52 @@ pub(super) struct FitArgs {
 }
 
 pub(super) async fn run(args: FitArgs) -> anyhow::Result<()> {
-    args.output.print(&args.answer().await?)
+    args.output.print(&args.compute_report().await?)
 }
 
 impl FitArgs {
-    async fn answer(&self) -> anyhow::Result<FitReport> {
+    async fn compute_report(&self) -> anyhow::Result<FitReport> {
         // The shell expands `-f *.yaml` to `-f a.yaml b.yaml`.
-        let is_manifest = |word: &&String| !self.manifests.is_empty() && Source::is_supported_file(Path::new(word));
+        let is_manifest = |arg: &&String| !self.manifests.is_empty() && Source::is_supported_file(Path::new(arg));
         let (files, pods): (Vec<&String>, Vec<&String>) = self.pods.iter().partition(is_manifest);
         let files = self.manifests.iter().cloned().chain(files.into_iter().map(PathBuf::from));
         let sources: Vec<Source> = files.map(Source::from).collect();
         if sources.contains(&Source::Stdin) && self.input.source.reads_stdin() {
             return Err(UsageError("standard input can be read only once: pass - to either -f or --from".into()).into());
         }
-        let is_about_pending = pods.is_empty() && sources.is_empty();
+        let checks_pending_pods = pods.is_empty() && sources.is_empty();
         let namespace = match &self.namespace {
             Some(namespace) => namespace.clone(),
-            None if is_about_pending => String::new(),
+            None if checks_pending_pods => String::new(),
             None => self.connect.namespace().await,
         };
         let mut named = pods.into_iter().map(|word| pod_name(word, &namespace)).collect::<Result<Vec<_>, _>>()?;
         let Applied { pods, daemon_sets, mut objects, remarks } = Manifests::read(&sources)?.apply(&namespace)?;
         remarks.into_iter().for_each(write_err);
 
-        let is_about_namespace = is_about_pending && self.namespace.is_some();
-        let mut see = |object: &Object| match object {
-            Object::Pod(pod) if is_about_namespace && pod.metadata.namespace == namespace && is_pending(pod) => {
+        let checks_one_namespace = checks_pending_pods && self.namespace.is_some();
+        let mut on_object = |object: &Object| match object {
+            Object::Pod(pod) if checks_one_namespace && pod.metadata.namespace == namespace && is_pending(pod) => {
                 named.push((namespace.clone(), pod.metadata.name.clone()));
             }
             other => objects.merge_existing(other),
         };
-        let mut input = self.input.read(&self.connect, &self.belay, &mut see).await?;
+        let mut input = self.input.read(&self.connect, &self.belay, &mut on_object).await?;
         objects.into_objects().for_each(|object| input.builder.add_new_object(object));
-        if is_about_namespace && named.is_empty() {
+        if checks_one_namespace && named.is_empty() {
             write_err(format!("no pending pods in namespace {namespace:?}; omit -n to check all namespaces"));
         }
         // If the namespace has no pending pods, do not fall back to the pending pods of all namespaces.
-        let has_manifests = !sources.is_empty() || is_about_namespace && named.is_empty();
+        let has_manifests = !sources.is_empty() || checks_one_namespace && named.is_empty();
         answer_fit(input, FitQuery { named, pods, daemon_sets, has_manifests })
     }
 }
 
 /// Parses `NAMESPACE/POD` or `POD` into a namespace and a name.
-fn pod_name(word: &str, namespace: &str) -> Result<(String, String), UsageError> {
-    let (namespace, name) = word.split_once('/').unwrap_or((namespace, word));
+fn pod_name(arg: &str, namespace: &str) -> Result<(String, String), UsageError> {
+    let (namespace, name) = arg.split_once('/').unwrap_or((namespace, arg));
     if namespace.is_empty() || name.is_empty() || name.contains('/') {
-        return Err(UsageError(format!("{word:?} is not a valid pod name: use NAMESPACE/POD, or -f for a manifest")));
+        return Err(UsageError(format!("{arg:?} is not a valid pod name: use NAMESPACE/POD, or -f for a manifest")));
     }
     Ok((namespace.to_owned(), name.to_owned()))
 }

@@ -25,7 +25,7 @@ pub(super) struct InputArgs {
     pub(super) source: SourceArgs,
     /// Time to simulate, such as 2026-12-24T12:00:00Z. It affects disruption budget schedules, consolidateAfter and
     /// time-limited annotations. Defaults to the snapshot's time, or to the current time.
-    #[arg(long, value_name = "TIME", help_heading = "Input")]
+    #[arg(long, value_name = "TIME", value_parser = time, help_heading = "Input")]
     at: Option<Timestamp>,
     /// File with the available instance types and their prices, in the format of Karpenter's kwok provider
     /// (instance_types.json).
@@ -50,6 +50,10 @@ pub(super) struct InputArgs {
     kubernetes_version: Option<KubernetesVersion>,
 }
 
+fn time(text: &str) -> Result<Timestamp, &'static str> {
+    text.parse().map_err(|_| "expected an RFC 3339 time, such as 2026-12-24T12:00:00Z")
+}
+
 fn gate(text: &str) -> Result<(String, bool), String> {
     let (name, value) =
         text.split_once('=').ok_or_else(|| format!("expected NAME=BOOL, such as {SPOT_TO_SPOT}=true"))?;
@@ -63,13 +67,13 @@ impl InputArgs {
         &self,
         connect: &ConnectArgs,
         belay: &BelayNamespace,
-        see: &mut dyn FnMut(&Object),
+        on_object: &mut dyn FnMut(&Object),
     ) -> anyhow::Result<Input> {
         let types = self.instance_types.as_deref().map(instance_types::load).transpose()?;
         if let Some(warning) = self.ignored_gates_warning() {
             write_err(warning);
         }
-        let mut input = Input::from_cluster(self.source.read(connect, belay).await?, see)?;
+        let mut input = Input::from_cluster(self.source.read(connect, belay).await?, on_object)?;
         input.builder.instance_types(types.unwrap_or_default().into_iter().map(Into::into).collect());
         input.now = self.at.unwrap_or(input.now);
         input.options = Options {
@@ -98,8 +102,8 @@ impl InputArgs {
         let names = self.feature_gates.iter().map(|(name, _)| &**name);
         let idle: Vec<&str> = names.filter(|name| *name != SPOT_TO_SPOT && !Features::GATES.contains(name)).collect();
         (!idle.is_empty()).then(|| {
-            let (idle, heeded) = (idle.join(", "), Features::GATES.join(", "));
-            format!("--feature-gates: ignoring {idle}; the simulation uses only {SPOT_TO_SPOT}, {heeded}")
+            let (idle, supported) = (idle.join(", "), Features::GATES.join(", "));
+            format!("--feature-gates: ignoring {idle}; the simulation uses only {SPOT_TO_SPOT}, {supported}")
         })
     }
 }

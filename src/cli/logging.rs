@@ -38,21 +38,22 @@ pub(super) fn start(args: &LogArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn filter(ours: Option<&str>, of_all: Option<&str>) -> anyhow::Result<EnvFilter> {
-    let (name, text) = select_filter(ours, of_all);
-    let wrong = || format!("{name}: {text:?} is not a log filter; use a value such as info or info,belay=debug");
-    let spelled = |word: &str| match word.rsplit('=').next() {
+fn filter(belay_log: Option<&str>, rust_log: Option<&str>) -> anyhow::Result<EnvFilter> {
+    let (name, text) = select_filter(belay_log, rust_log);
+    let invalid_message =
+        || format!("{name}: {text:?} is not a log filter; use a value such as info or info,belay=debug");
+    let warning_to_warn = |word: &str| match word.rsplit('=').next() {
         Some(level) if level.eq_ignore_ascii_case("warning") => word[..word.len() - "ing".len()].to_owned(),
         _ => word.to_owned(),
     };
-    let words: Vec<String> = text.split(',').map(str::trim).map(spelled).collect();
+    let directives: Vec<String> = text.split(',').map(str::trim).map(warning_to_warn).collect();
     // RUST_LOG is shared with other programs, so it can include their modules.
-    ensure!(name == "RUST_LOG" || words.iter().all(|word| is_valid_directive(word)), wrong());
-    let mut translated: Vec<(usize, String)> = words.iter().flat_map(|word| aliases(word)).collect();
+    ensure!(name == "RUST_LOG" || directives.iter().all(|word| is_valid_directive(word)), invalid_message());
+    let mut translated: Vec<(usize, String)> = directives.iter().flat_map(|word| aliases(word)).collect();
     // The last directive for a target wins, so put the most specific alias last.
     translated.sort_by_key(|(length, _)| *length);
     let translated: Vec<String> = translated.into_iter().map(|(_, word)| word).collect();
-    EnvFilter::try_new(format!("{QUIET},{}", [translated, words].concat().join(","))).with_context(wrong)
+    EnvFilter::try_new(format!("{QUIET},{}", [translated, directives].concat().join(","))).with_context(invalid_message)
 }
 
 /// Targets that users write in filters, and the modules that log for them. A target can have several rows.
@@ -78,12 +79,13 @@ const ALIASES: [(&str, &str); 18] = [
 ];
 
 /// Translates a directive using [`ALIASES`]. Returns each result with the alias's length; longer is more specific.
-fn aliases(word: &str) -> impl Iterator<Item = (usize, String)> {
-    let (target, selector) = word.split_at(word.find(['[', '=']).unwrap_or(word.len()));
+fn aliases(directive: &str) -> impl Iterator<Item = (usize, String)> {
+    let (target, selector) = directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
     let selector = if selector.is_empty() { "=trace" } else { selector };
     ALIASES.iter().filter_map(move |(alias, module)| {
-        let below = target.strip_prefix(alias).filter(|below| below.is_empty() || below.starts_with("::"))?;
-        Some((alias.len(), format!("{module}{below}{selector}")))
+        let submodule =
+            target.strip_prefix(alias).filter(|submodule| submodule.is_empty() || submodule.starts_with("::"))?;
+        Some((alias.len(), format!("{module}{submodule}{selector}")))
     })
 }
 
@@ -92,18 +94,18 @@ const LOGGING_CRATES: [&str; 9] = ["belay", "webhook", "kube", "hyper", "h2", "r
 
 /// Rejects a bare word that is neither a level nor a known crate. `EnvFilter` would treat it as a module and disable
 /// all other modules, so `verbose` would hide errors.
-fn is_valid_directive(word: &str) -> bool {
-    word.contains(['=', '[', ']', ':'])
-        || word.parse::<LevelFilter>().is_ok()
-        || word.split('_').next().is_some_and(|first| LOGGING_CRATES.contains(&first))
+fn is_valid_directive(directive: &str) -> bool {
+    directive.contains(['=', '[', ']', ':'])
+        || directive.parse::<LevelFilter>().is_ok()
+        || directive.split('_').next().is_some_and(|first| LOGGING_CRATES.contains(&first))
 }
 
 /// Returns the variable name and the value of the filter to use: `BELAY_LOG`, then `RUST_LOG`, then `info`.
-fn select_filter<'a>(ours: Option<&'a str>, of_all: Option<&'a str>) -> (&'static str, &'a str) {
-    let filled = |text: &&str| !text.is_empty();
-    match (ours.filter(filled), of_all.filter(filled)) {
-        (Some(ours), _) => ("BELAY_LOG", ours),
-        (None, Some(of_all)) => ("RUST_LOG", of_all),
+fn select_filter<'a>(belay_log: Option<&'a str>, rust_log: Option<&'a str>) -> (&'static str, &'a str) {
+    let is_nonempty = |text: &&str| !text.is_empty();
+    match (belay_log.filter(is_nonempty), rust_log.filter(is_nonempty)) {
+        (Some(belay_filter), _) => ("BELAY_LOG", belay_filter),
+        (None, Some(rust_filter)) => ("RUST_LOG", rust_filter),
         (None, None) => ("BELAY_LOG", "info"),
     }
 }

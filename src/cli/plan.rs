@@ -86,8 +86,8 @@ pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
         anyhow::bail!("--node-pool: pool {unknown} not found; available pools: {pools:?}");
     }
     let deadline = args.search.deadline(&consolidation);
-    let begun = Instant::now();
-    let mut plan = plan(&cluster, &options, &mut || begun.elapsed() < deadline);
+    let started = Instant::now();
+    let mut plan = plan(&cluster, &options, &mut || started.elapsed() < deadline);
     about.add_unread_reasons(&OPTIONAL_INPUTS, &mut plan.unread);
     plan.diagnosis.extend(deadline_hint(&plan, deadline));
     let output = |is_json| OutputArgs::new(is_json, args.color);
@@ -108,9 +108,11 @@ pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
 /// Returns a hint with the average simulation time if the search reached its deadline.
 fn deadline_hint(plan: &Plan, deadline: Duration) -> Option<String> {
     let sets: usize = plan.lanes.iter().map(|lane| lane.sets).sum();
-    let each = deadline.checked_div(u32::try_from(sets).ok()?)?;
-    let is_cut = plan.lanes.iter().any(|lane| !lane.searched_to_end);
-    is_cut.then(|| {
-        format!("One simulation took {each:.1?} on average. To search longer than {deadline:?}, increase --deadline.")
+    let average = deadline.checked_div(u32::try_from(sets).ok()?)?;
+    let reached_deadline = plan.lanes.iter().any(|lane| !lane.searched_to_end);
+    reached_deadline.then(|| {
+        format!(
+            "One simulation took {average:.1?} on average. To search longer than {deadline:?}, increase --deadline."
+        )
     })
 }

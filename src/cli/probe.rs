@@ -77,16 +77,17 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    fn from_attempts(found: Vec<ProbeOutcome>) -> Option<Self> {
+    fn from_attempts(outcomes: Vec<ProbeOutcome>) -> Option<Self> {
         let (mut attempts, mut replicas) = (BTreeMap::new(), BTreeMap::new());
-        for ProbeOutcome { verdict, .. } in &found {
+        for ProbeOutcome { verdict, .. } in &outcomes {
             *attempts.entry(verdict.result()).or_default() += 1;
             if let Verdict::Reached { replica } = verdict {
                 *replicas.entry(replica.clone()).or_default() += 1;
             }
         }
         // Report the first attempt with the worst result.
-        let ProbeOutcome { verdict, unread } = found.into_iter().min_by_key(|found| severity_order(&found.verdict))?;
+        let ProbeOutcome { verdict, unread } =
+            outcomes.into_iter().min_by_key(|outcome| severity_order(&outcome.verdict))?;
         let reason = if let Verdict::NotReached(miss) = &verdict { Some(miss.reason()) } else { None };
         Some(Self {
             result: verdict.result(),
@@ -126,10 +127,10 @@ impl HumanReadable for Report {
         if self.result != "Reached" {
             page.line(2, &self.message);
         }
-        let all: usize = self.attempts.values().sum();
-        if all > 1 {
+        let total: usize = self.attempts.values().sum();
+        if total > 1 {
             let counts: Vec<_> = self.attempts.iter().map(|(result, count)| format!("{count} {result}")).collect();
-            page.line(0, &format!("{all} attempts: {}", counts.join(", ")));
+            page.line(0, &format!("{total} attempts: {}", counts.join(", ")));
         }
         if !self.replicas.is_empty() {
             page.line(0, "Answered by:");
@@ -146,18 +147,18 @@ impl HumanReadable for Report {
 
 pub(super) async fn run(args: ProbeArgs) -> anyhow::Result<ExitCode> {
     let client = args.connect.connect().await?;
-    let found = match find_installation(&client, &args).await? {
+    let outcomes = match find_installation(&client, &args).await? {
         Some((namespace, configuration)) => {
             let prober = Prober::new(client, namespace, configuration);
-            let mut found = Vec::new();
+            let mut attempts = Vec::new();
             for _ in 0..args.attempts {
-                found.push(prober.probe().await);
+                attempts.push(prober.probe().await);
             }
-            found
+            attempts
         }
         None => vec![Verdict::NotReached(NotReachedReason::NoConfiguration).into()],
     };
-    let report = Report::from_attempts(found).context("no probe was sent")?;
+    let report = Report::from_attempts(outcomes).context("no probe was sent")?;
     args.output.print(&report)?;
     Ok(report.exit_code().into())
 }
@@ -167,17 +168,17 @@ async fn find_installation(client: &Client, args: &ProbeArgs) -> anyhow::Result<
     if let (Some(namespace), Some(configuration)) = (&args.namespace, &args.configuration) {
         return Ok(Some((namespace.clone(), configuration.clone())));
     }
-    let mut found = find_installations(client)
+    let mut candidates = find_installations(client)
         .await
         .map_err(|error| with_advice(&error))
         .context("cannot find Belay's webhook configuration")?;
-    found.retain(|(namespace, _)| args.namespace.as_ref().is_none_or(|wanted| wanted == namespace));
-    if found.len() > 1 {
-        let namespaces: Vec<_> = found.iter().map(|(namespace, name)| format!("{namespace} ({name})")).collect();
+    candidates.retain(|(namespace, _)| args.namespace.as_ref().is_none_or(|wanted| wanted == namespace));
+    if candidates.len() > 1 {
+        let namespaces: Vec<_> = candidates.iter().map(|(namespace, name)| format!("{namespace} ({name})")).collect();
         bail!(
             "found several Belay installations: {}; select one with --namespace and, if needed, --configuration",
             namespaces.join(", ")
         );
     }
-    Ok(found.pop())
+    Ok(candidates.pop())
 }

@@ -73,12 +73,12 @@ pub(super) async fn run(args: SnapshotArgs) -> anyhow::Result<()> {
 
 /// Writes the snapshot to a file. An existing file is replaced only after the new file is complete.
 fn save(cluster: &Cluster, file: &Path) -> io::Result<()> {
-    let is_packed = file.extension() == Some(OsStr::new("gz"));
+    let is_gzip = file.extension() == Some(OsStr::new("gz"));
     let write_into = |out: File| {
-        if is_packed {
-            let mut packed = GzEncoder::new(out, Compression::default());
-            write(cluster, &mut packed)?;
-            packed.finish()?.sync_all()
+        if is_gzip {
+            let mut encoder = GzEncoder::new(out, Compression::default());
+            write(cluster, &mut encoder)?;
+            encoder.finish()?.sync_all()
         } else {
             write(cluster, &out)?;
             out.sync_all()
@@ -90,7 +90,7 @@ fn save(cluster: &Cluster, file: &Path) -> io::Result<()> {
     }
     // Follow symbolic links, and keep the permissions of the existing file.
     let file = &file.canonicalize().unwrap_or_else(|_| file.to_owned());
-    let mode = std::fs::metadata(file).map(|there| there.permissions());
+    let mode = std::fs::metadata(file).map(|existing| existing.permissions());
     let mut unfinished = file.as_os_str().to_owned();
     unfinished.push(".unfinished");
     let create = || {
@@ -98,11 +98,11 @@ fn save(cluster: &Cluster, file: &Path) -> io::Result<()> {
         mode.map_or(Ok(()), |mode| out.set_permissions(mode))?;
         Ok(out)
     };
-    let written = create().and_then(write_into).and_then(|()| std::fs::rename(&unfinished, file));
-    if written.is_err() {
+    let result = create().and_then(write_into).and_then(|()| std::fs::rename(&unfinished, file));
+    if result.is_err() {
         let _ = std::fs::remove_file(&unfinished);
     }
-    written
+    result
 }
 
 fn write(cluster: &Cluster, out: impl Write) -> io::Result<()> {

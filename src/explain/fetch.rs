@@ -51,11 +51,11 @@ pub(super) async fn config(client: &Client, file: Option<&Path>, namespace: &str
         return Ok(Config::load(file)?);
     }
     let maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
-    let found = maps.list(&ListParams::default().labels(PART_OF_LABEL)).await.map_err(|error| with_advice(&error));
-    let found = found.with_context(|| {
+    let listed = maps.list(&ListParams::default().labels(PART_OF_LABEL)).await.map_err(|error| with_advice(&error));
+    let config_maps = listed.with_context(|| {
         format!("cannot read Belay's configuration in namespace {namespace} (use --config to read it from a file)")
     })?;
-    let texts = found.items.into_iter().filter_map(|map| map.data?.remove(CONFIG_KEY)).collect::<Vec<_>>();
+    let texts = config_maps.items.into_iter().filter_map(|map| map.data?.remove(CONFIG_KEY)).collect::<Vec<_>>();
     match texts.as_slice() {
         [text] => Ok(Config::parse(Path::new("in the cluster"), text)?),
         [] => {
@@ -87,13 +87,13 @@ pub(super) struct FetchedPod {
 impl FetchedPod {
     /// Returns the pod's busy rule and its inputs. The owner is treated as missing if it could not be read.
     pub(super) fn rule_inputs(&self) -> Option<(&Rule, StateInputs<'_>)> {
-        let (number, pod, live) = self.governed.as_ref()?;
-        let rule = self.index.rules().get(*number)?;
-        let seen = match live {
+        let (rule_index, pod, live) = self.governed.as_ref()?;
+        let rule = self.index.rules().get(*rule_index)?;
+        let inputs = match live {
             Ok(live) => live.state_inputs(rule),
             Err(_) => StateInputs { pod, owner: belay_decide::busy::OwnerLookup::Missing, linked: Vec::new() },
         };
-        Some((rule, seen))
+        Some((rule, inputs))
     }
 }
 
@@ -115,13 +115,13 @@ pub(super) async fn workload(
     belay_namespace: &str,
     namespace: &str,
 ) -> FetchedWorkloads {
-    let mut reading = Fetcher { client, namespace, unread: Vec::new() };
+    let mut fetcher = Fetcher { client, namespace, unread: Vec::new() };
     let index = Index::new(Vec::new()).with_controller(WorkloadKey::for_controller(config, belay_namespace));
-    reading.load_index(&index, true).await;
-    let hidden_by = reading.unread.first().cloned();
-    let settings = reading.settings(config, belay_namespace).await;
-    reading.load_controller(&index, WorkloadKey::for_controller(config, belay_namespace)).await;
-    FetchedWorkloads { settings, index, hidden_by, unread: reading.unread }
+    fetcher.load_index(&index, true).await;
+    let hidden_by = fetcher.unread.first().cloned();
+    let settings = fetcher.settings(config, belay_namespace).await;
+    fetcher.load_controller(&index, WorkloadKey::for_controller(config, belay_namespace)).await;
+    FetchedWorkloads { settings, index, hidden_by, unread: fetcher.unread }
 }
 
 /// Reads a pod and its related objects.
@@ -138,26 +138,26 @@ pub(super) async fn pod(
         .await
         .map_err(|error| with_advice(&error))
         .with_context(|| format!("cannot read the pod {namespace}/{name}"))?;
-    let (rules, selects) = config.busy_hints.compile().map_err(|(key, problem)| anyhow!("{key}: {problem}"))?;
-    let mut reading = Fetcher { client, namespace, unread: Vec::new() };
-    let settings = reading.settings(config, belay_namespace).await;
+    let (rules, selectors) = config.busy_hints.compile().map_err(|(key, problem)| anyhow!("{key}: {problem}"))?;
+    let mut fetcher = Fetcher { client, namespace, unread: Vec::new() };
+    let settings = fetcher.settings(config, belay_namespace).await;
     let labels = object.labels();
     let excluded = settings.rules.excludes(namespace);
-    let number = selects.iter().position(|selects| !excluded && selects.matches(namespace, labels));
+    let rule_index = selectors.iter().position(|selector| !excluded && selector.matches(namespace, labels));
     let index = Index::new(rules).with_controller(WorkloadKey::for_controller(config, belay_namespace));
 
-    let mut holds = reading.load_index(&index, config.eviction_hold.enabled).await;
+    let mut holds = fetcher.load_index(&index, config.eviction_hold.enabled).await;
     if config.eviction_hold.enabled {
-        reading.load_controller(&index, WorkloadKey::for_controller(config, belay_namespace)).await;
+        fetcher.load_controller(&index, WorkloadKey::for_controller(config, belay_namespace)).await;
     }
-    let governed = match number.and_then(|number| Some((number, index.rules().get(number)?))) {
-        Some((number, rule)) => {
+    let governed = match rule_index.and_then(|position| Some((position, index.rules().get(position)?))) {
+        Some((selected_index, rule)) => {
             let pod = project::busy::pod(&object, rule, Clock::wall());
-            let live = reading.read_rule_inputs(rule, &pod).await;
+            let live = fetcher.read_rule_inputs(rule, &pod).await;
             if let Err(problem) = &live {
-                reading.unread.push(format!("inputs of busy rule {}: {problem}", rule.spec.name));
+                fetcher.unread.push(format!("inputs of busy rule {}: {problem}", rule.spec.name));
             }
-            Some((number, pod, live))
+            Some((selected_index, pod, live))
         }
         None => None,
     };
@@ -166,10 +166,10 @@ pub(super) async fn pod(
     let subset: PodSubset = serde_json::to_value(&object)
         .and_then(serde_json::from_value)
         .with_context(|| format!("cannot parse the pod {namespace}/{name}"))?;
-    let budgets = reading.list::<PodDisruptionBudget>("PodDisruptionBudgets").await;
+    let budgets = fetcher.list::<PodDisruptionBudget>("PodDisruptionBudgets").await;
     let budgets = budgets.iter().map(|budget| project::cost::budget(budget, Clock::wall()));
     let budgets = budgets.filter(|budget| (budget.selects)(labels)).collect();
-    let controller_is_missing = reading.is_controller_missing(&subset).await;
+    let controller_is_missing = fetcher.is_controller_missing(&subset).await;
     Ok(FetchedPod {
         object,
         subset,
@@ -179,7 +179,7 @@ pub(super) async fn pod(
         index,
         governed,
         holds,
-        unread: reading.unread,
+        unread: fetcher.unread,
     })
 }
 
@@ -190,8 +190,8 @@ pub(super) async fn cluster(
     belay_namespace: &str,
     now: Timestamp,
 ) -> anyhow::Result<FetchedCluster> {
-    let (rules, selects) = config.busy_hints.compile().map_err(|(key, problem)| anyhow!("{key}: {problem}"))?;
-    let left_out = CostExclusions::new(config.rules(belay_namespace), &selects, &rules);
+    let (rules, selectors) = config.busy_hints.compile().map_err(|(key, problem)| anyhow!("{key}: {problem}"))?;
+    let exclusions = CostExclusions::new(config.rules(belay_namespace), &selectors, &rules);
     let costs = &config.deletion_cost;
     let mut cluster = Cluster::new(costs.options(), costs.initial_pause());
     // Nodes, ReplicaSets and pods are required. The other kinds are optional.
@@ -202,7 +202,7 @@ pub(super) async fn cluster(
         cluster.put_set(project::cost::set(&set));
     }
     for pod in list_required::<PodSubset>(client, "pods").await? {
-        cluster.put_pod(project::cost::pod(&pod, &left_out, now), now);
+        cluster.put_pod(project::cost::pod(&pod, &exclusions, now), now);
     }
     let mut unread = Vec::new();
     match list_paged(&Api::<ReplicationControllerSubset>::all(client.clone())).await {
@@ -210,7 +210,7 @@ pub(super) async fn cluster(
         Err(error) => unread.push(format!("ReplicationControllers: {}", describe(&error))),
     }
     match list_paged(&Api::<DeploymentSubset>::all(client.clone())).await {
-        Ok(all) => all.iter().for_each(|one| cluster.put_deployment(project::cost::deployment(one))),
+        Ok(deployments) => deployments.iter().for_each(|item| cluster.put_deployment(project::cost::deployment(item))),
         Err(error) => unread.push(format!("Deployments: {}", describe(&error))),
     }
     match list_paged(&Api::<PodDisruptionBudget>::all(client.clone())).await {
@@ -223,8 +223,8 @@ pub(super) async fn cluster(
     }
     match list_karpenter(client, "NodePool").await {
         Ok(pools) => {
-            for Pool { name, never_consolidates: is_still } in pools.iter().map(project::cost::pool) {
-                cluster.put_pool(&name, is_still);
+            for Pool { name, never_consolidates: is_never_consolidated } in pools.iter().map(project::cost::pool) {
+                cluster.put_pool(&name, is_never_consolidated);
             }
         }
         Err(problem) => unread.push(format!("NodePools: {problem}")),
@@ -240,12 +240,12 @@ pub(super) async fn cluster(
     Ok(FetchedCluster { cluster, options: costs.options(), enabled: costs.enabled, unread })
 }
 
-async fn list_required<K>(client: &Client, what: &str) -> anyhow::Result<Vec<K>>
+async fn list_required<K>(client: &Client, kind_plural: &str) -> anyhow::Result<Vec<K>>
 where
     K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug,
 {
-    let found = list_paged(&Api::<K>::all(client.clone())).await.map_err(|error| with_advice(&error));
-    found.with_context(|| format!("cannot read {what}"))
+    let listed = list_paged(&Api::<K>::all(client.clone())).await.map_err(|error| with_advice(&error));
+    listed.with_context(|| format!("cannot read {kind_plural}"))
 }
 
 /// Lists all objects page by page. Restarts once if the continue token expires.
@@ -253,18 +253,18 @@ async fn list_paged<K>(api: &Api<K>) -> kube::Result<Vec<K>>
 where
     K: Clone + DeserializeOwned + std::fmt::Debug,
 {
-    let (mut page, mut items, mut expired) = (ListParams::default().limit(PAGE_SIZE), Vec::new(), false);
+    let (mut params, mut items, mut expired) = (ListParams::default().limit(PAGE_SIZE), Vec::new(), false);
     loop {
-        match api.list(&page).await {
+        match api.list(&params).await {
             Ok(mut list) => {
                 items.append(&mut list.items);
                 match list.metadata.continue_.filter(|token| !token.is_empty()) {
-                    Some(token) => page = page.continue_token(&token),
+                    Some(token) => params = params.continue_token(&token),
                     None => return Ok(items),
                 }
             }
             Err(kube::Error::Api(status)) if status.code == 410 && !expired => {
-                (page, expired) = (ListParams::default().limit(PAGE_SIZE), true);
+                (params, expired) = (ListParams::default().limit(PAGE_SIZE), true);
                 items.clear();
             }
             Err(error) => return Err(error),
@@ -295,7 +295,9 @@ impl Fetcher<'_> {
     async fn settings(&mut self, config: &Config, belay_namespace: &str) -> Settings {
         let mut settings = Settings::from_config(config, belay_namespace);
         match Api::<Namespace>::all(self.client.clone()).get_opt(self.namespace).await {
-            Ok(Some(found)) if is_ignored(found.labels()) => settings.rules.excluded_namespaces.push(found.name_any()),
+            Ok(Some(namespace_object)) if is_ignored(namespace_object.labels()) => {
+                settings.rules.excluded_namespaces.push(namespace_object.name_any())
+            }
             Ok(_) => {}
             Err(error) => self.unread.push(format!("namespace {}: {}", self.namespace, describe(&error))),
         }
@@ -304,7 +306,9 @@ impl Fetcher<'_> {
 
     async fn load_controller(&mut self, index: &Index, key: WorkloadKey) {
         match Api::<DeploymentSubset>::namespaced(self.client.clone(), &key.namespace).get_opt(&key.name).await {
-            Ok(Some(found)) => IndexSink(index.clone()).apply(project::deployment(&found)),
+            Ok(Some(controller_deployment)) => {
+                IndexSink(index.clone()).apply(project::deployment(&controller_deployment))
+            }
             Ok(None) => {}
             Err(error) => self.unread.push(format!("Belay's controller: {}", describe(&error))),
         }
@@ -312,14 +316,14 @@ impl Fetcher<'_> {
 
     /// Loads the namespace's pods and EvictionHolds into `index`, and returns the holds. If `with_handover_objects` is
     /// set, also loads the other objects that handover decisions read.
-    async fn load_index(&mut self, index: &Index, handovers: bool) -> Vec<HoldView> {
+    async fn load_index(&mut self, index: &Index, with_handover_objects: bool) -> Vec<HoldView> {
         let mut sink = IndexSink(index.clone());
         let pods: Vec<PodSubset> = self.list("pods").await;
         sink.replace(pods.iter().map(|pod| project::pod(pod, false)).collect());
         let holds = self.list::<DeserializeGuard<EvictionHold>>("EvictionHolds").await;
         let holds: Vec<HoldView> = holds.iter().filter_map(populate::hold).collect();
         sink.replace(holds.clone());
-        if !handovers {
+        if !with_handover_objects {
             return holds;
         }
         let sets: Vec<ReplicaSetSubset> = self.list("ReplicaSets").await;
@@ -337,8 +341,8 @@ impl Fetcher<'_> {
         self.load_autoscalers(index).await;
         match Api::<NodeSubset>::all(self.client.clone()).list(&ListParams::default()).await {
             Ok(nodes) => {
-                let seen = |node: &NodeSubset| ObservedNode { view: project::node(node), at: Clock::wall() };
-                sink.replace(nodes.items.iter().map(seen).collect());
+                let observe = |node: &NodeSubset| ObservedNode { view: project::node(node), at: Clock::wall() };
+                sink.replace(nodes.items.iter().map(observe).collect());
             }
             Err(error) => self.unread.push(format!("nodes: {}", describe(&error))),
         }
@@ -356,7 +360,7 @@ impl Fetcher<'_> {
         }
     }
 
-    async fn list<K>(&mut self, what: &str) -> Vec<K>
+    async fn list<K>(&mut self, kind_plural: &str) -> Vec<K>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug,
     {
@@ -365,7 +369,7 @@ impl Fetcher<'_> {
             // The CRD is not installed.
             Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
             Err(error) => {
-                self.unread.push(format!("{what}: {}", describe(&error)));
+                self.unread.push(format!("{kind_plural}: {}", describe(&error)));
                 Vec::new()
             }
         }

@@ -113,17 +113,19 @@ struct Removal {
 }
 
 /// Explains a node. Returns `None` if the node does not exist.
-pub(super) fn explain(seen: &FetchedCluster, name: &str, now: Timestamp) -> Option<Report> {
-    let cluster = &seen.cluster;
+pub(super) fn explain(fetched: &FetchedCluster, name: &str, now: Timestamp) -> Option<Report> {
+    let cluster = &fetched.cluster;
     let facts = cluster.node(name)?;
     let ranking = cluster.ranking();
     let (group, because, pods) = match ranking.verdict(name)? {
-        Verdict::Ranked(ranked) => (ranked.group.as_str(), group_reason(seen, name, ranked.group), Some(ranked.pods)),
+        Verdict::Ranked(ranked) => {
+            (ranked.group.as_str(), group_reason(fetched, name, ranked.group), Some(ranked.pods))
+        }
         Verdict::Waiting { group: waiting, pods } => {
             let because = format!(
                 "{}; it has no rank because only the first {} nodes are ranked (deletionCost.maxNodes)",
-                group_reason(seen, name, *waiting),
-                seen.options.max_nodes
+                group_reason(fetched, name, *waiting),
+                fetched.options.max_nodes
             );
             (waiting.as_str(), because, Some(*pods))
         }
@@ -134,19 +136,19 @@ pub(super) fn explain(seen: &FetchedCluster, name: &str, now: Timestamp) -> Opti
     workloads.sort_by(|one, other| (&one.namespace, &one.replica_set).cmp(&(&other.namespace, &other.replica_set)));
     Some(Report {
         name: name.to_owned(),
-        enabled: seen.enabled,
+        enabled: fetched.enabled,
         pool: facts.pool.as_deref().map(str::to_owned),
         group,
         because,
         rank: rank(cluster, name),
         pods,
         workloads,
-        unread: seen.unread.clone(),
+        unread: fetched.unread.clone(),
     })
 }
 
-fn group_reason(seen: &FetchedCluster, name: &str, group: Group) -> String {
-    let facts = seen.cluster.node(name);
+fn group_reason(fetched: &FetchedCluster, name: &str, group: Group) -> String {
+    let facts = fetched.cluster.node(name);
     match group {
         Group::Draining => match facts.and_then(|facts| node_removal::reason(&facts.node)) {
             Some(reason) => format!("the node is being removed: {reason}"),
@@ -197,7 +199,7 @@ pub(super) fn blocking_reason(hold: PodHold) -> &'static str {
 
 fn rank(cluster: &Cluster, name: &str) -> Option<RankReport> {
     let ranking = cluster.ranking();
-    let neighbour = |name: &str| match ranking.verdict(name) {
+    let neighbor = |name: &str| match ranking.verdict(name) {
         Some(Verdict::Ranked(ranked)) => Some(Neighbor { name: name.to_owned(), rank: ranked.rank, pods: ranked.pods }),
         _ => None,
     };
@@ -206,17 +208,17 @@ fn rank(cluster: &Cluster, name: &str) -> Option<RankReport> {
         rank: ranking.rank_of(name)?,
         place: ranking.order().position(|other| other == name)? + 1,
         of: ranking.order().count(),
-        before: before.and_then(neighbour),
-        after: after.and_then(neighbour),
+        before: before.and_then(neighbor),
+        after: after.and_then(neighbor),
     })
 }
 
 fn workload(cluster: &Cluster, uid: &str, node: &str, now: Timestamp) -> Option<WorkloadReport> {
     let set = cluster.set(uid)?;
-    let known = cluster.pods_of(uid);
-    let pods: Vec<&CostPod> = known.iter().map(|(known, _)| &known.pod).collect();
+    let entries = cluster.pods_of(uid);
+    let pods: Vec<&CostPod> = entries.iter().map(|(entry, _)| &entry.pod).collect();
     let desired: BTreeMap<&str, Option<i32>> =
-        known.iter().map(|(known, desired)| (&*known.pod.name, *desired)).collect();
+        entries.iter().map(|(entry, desired)| (&*entry.pod.name, *desired)).collect();
     Some(WorkloadReport {
         namespace: set.namespace.to_string(),
         kind: set.kind.as_str(),
@@ -241,22 +243,22 @@ fn workload(cluster: &Cluster, uid: &str, node: &str, now: Timestamp) -> Option<
 }
 
 fn spread_over(set: &SetView, (key, max_skew): (&str, i32)) -> String {
-    let is_own = set.constraints.iter().any(|constraint| *constraint.key == *key);
-    format!("{key} (maxSkew {max_skew}{})", if is_own { "" } else { ", from deletionCost.spreadZones" })
+    let is_from_workload = set.constraints.iter().any(|constraint| *constraint.key == *key);
+    format!("{key} (maxSkew {max_skew}{})", if is_from_workload { "" } else { ", from deletionCost.spreadZones" })
 }
 
 fn next_removals(batches: &[Vec<&CostPod>], desired: &BTreeMap<&str, Option<i32>>) -> Vec<Removal> {
-    let of_batch = |batch: &Vec<&CostPod>| {
+    let batch_removals = |batch: &Vec<&CostPod>| {
         let last = batch.len().saturating_sub(1);
-        let removal = |(at, pod): (usize, &&CostPod)| removal(pod, desired, at < last);
+        let removal = |(index, pod): (usize, &&CostPod)| removal(pod, desired, index < last);
         batch.iter().enumerate().map(removal).collect::<Vec<_>>()
     };
-    batches.iter().flat_map(of_batch).take(MAX_REMOVALS).collect()
+    batches.iter().flat_map(batch_removals).take(MAX_REMOVALS).collect()
 }
 
 fn removal(pod: &CostPod, desired: &BTreeMap<&str, Option<i32>>, interchangeable: bool) -> Removal {
     let desired = desired.get(&*pod.name).copied().flatten();
-    let changes = pod.cost_owner.is_writable() && pod.cost_owner.needs_write(desired);
+    let will_change = pod.cost_owner.is_writable() && pod.cost_owner.needs_write(desired);
     Removal {
         pod: pod.name.to_string(),
         node: pod.node.as_deref().map(str::to_owned),
@@ -266,7 +268,7 @@ fn removal(pod: &CostPod, desired: &BTreeMap<&str, Option<i32>>, interchangeable
             CostOwner::Theirs { .. } | CostOwner::GivenUp | CostOwner::Handover(_) => "Other",
             CostOwner::Absent => "Nobody",
         },
-        about_to_be: changes.then(|| desired.map_or_else(|| "(removed)".to_owned(), |value| value.to_string())),
+        about_to_be: will_change.then(|| desired.map_or_else(|| "(removed)".to_owned(), |value| value.to_string())),
         interchangeable,
     }
 }
@@ -302,16 +304,16 @@ impl HumanReadable for Report {
 impl RankReport {
     fn write(&self, page: &mut Page) {
         page.heading("Rank:", &format!(" {}, position {} of {} to be emptied", self.rank, self.place, self.of));
-        for (word, neighbour) in [("previous node", &self.before), ("next node", &self.after)] {
-            if let Some(Neighbor { name, rank, pods }) = neighbour {
-                page.line(2, &format!("{word}: {name} (rank {rank}, {pods} pods)"));
+        for (label, neighbor) in [("previous node", &self.before), ("next node", &self.after)] {
+            if let Some(Neighbor { name, rank, pods }) = neighbor {
+                page.line(2, &format!("{label}: {name} (rank {rank}, {pods} pods)"));
             }
         }
     }
 }
 
 impl WorkloadReport {
-    fn write(&self, page: &mut Page, here: &str) {
+    fn write(&self, page: &mut Page, explained_node: &str) {
         let Self { namespace, kind, replica_set, replicas, pods_here, .. } = self;
         page.gap();
         page.line(2, &format!("{kind} {namespace}/{replica_set}: {pods_here} of {replicas} pods on this node"));
@@ -324,10 +326,10 @@ impl WorkloadReport {
         page.line(2, "the next scale-down removes pods in this order:");
         let rows = self.next.iter().map(|removal| {
             let node = removal.node.as_deref().unwrap_or("(none)");
-            let mark = if node == here { ", here" } else { "" };
-            let coming = removal.about_to_be.as_ref().map(|value| format!("pending change: {value}"));
-            let open = removal.interchangeable.then(|| "tied with the next pod".to_owned());
-            let notes: Vec<_> = coming.into_iter().chain(open).collect();
+            let mark = if node == explained_node { ", here" } else { "" };
+            let pending_note = removal.about_to_be.as_ref().map(|value| format!("pending change: {value}"));
+            let tie_note = removal.interchangeable.then(|| "tied with the next pod".to_owned());
+            let notes: Vec<_> = pending_note.into_iter().chain(tie_note).collect();
             let cost = format!("{} ({})", removal.cost, removal.owner);
             Row::new([removal.pod.clone(), format!("{node}{mark}"), cost]).note(notes.join("; "))
         });

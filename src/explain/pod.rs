@@ -146,8 +146,8 @@ impl Report {
 }
 
 fn state(pod: &FetchedPod, now: Timestamp) -> Option<StateReport> {
-    let (rule, seen) = pod.rule_inputs()?;
-    let verdict = evaluate_state(rule, &seen, now);
+    let (rule, inputs) = pod.rule_inputs()?;
+    let verdict = evaluate_state(rule, &inputs, now);
     let text = |index: usize| rule.states.get(index).map(|(_, expression)| expression.text().to_owned());
     let (because, expression) = match &verdict.reason {
         StateReason::PodFinished => ("the pod has terminated".to_owned(), None),
@@ -163,12 +163,12 @@ fn state(pod: &FetchedPod, now: Timestamp) -> Option<StateReport> {
         StateReason::OwnerNotSeenYet => ("the pod is new, and its owner has not been observed yet".to_owned(), None),
         StateReason::OwnerMissing => ("the pod's owner is missing, so onUnknown applies".to_owned(), None),
     };
-    let owner = match (&seen.owner, &rule.spec.owner) {
-        (OwnerLookup::Owner(owner), Some(asked)) => {
-            let going = if owner.terminating { ", being deleted" } else { "" };
-            Some(format!("{} {}{going}", asked.kind, owner.name))
+    let owner = match (&inputs.owner, &rule.spec.owner) {
+        (OwnerLookup::Owner(owner), Some(owner_spec)) => {
+            let deleting_suffix = if owner.terminating { ", being deleted" } else { "" };
+            Some(format!("{} {}{deleting_suffix}", owner_spec.kind, owner.name))
         }
-        (OwnerLookup::Missing, Some(asked)) => Some(format!("{}: missing", asked.kind)),
+        (OwnerLookup::Missing, Some(owner_spec)) => Some(format!("{}: missing", owner_spec.kind)),
         _ => None,
     };
     Some(StateReport {
@@ -177,7 +177,7 @@ fn state(pod: &FetchedPod, now: Timestamp) -> Option<StateReport> {
         because,
         expression,
         owner,
-        linked_pods: seen.linked.len(),
+        linked_pods: inputs.linked.len(),
     })
 }
 
@@ -185,7 +185,7 @@ fn hint_reports(pod: &FetchedPod, now: Timestamp) -> Vec<Hint> {
     let meta = &pod.object.metadata;
     let record = Record::parse(project::busy::managed(meta).as_deref());
     let marks = project::busy::marks(meta);
-    let coming = pending_changes(pod, now);
+    let pending = pending_changes(pod, now);
     let report = |key: &Key| {
         let value = marks.get(key).cloned();
         let owner = match holder(&record, key, value.as_deref()) {
@@ -193,15 +193,15 @@ fn hint_reports(pod: &FetchedPod, now: Timestamp) -> Vec<Hint> {
             Holder::Other => "Other",
             Holder::Nobody => "Nobody",
         };
-        let about_to_be = coming.get(key).map(|value| value.clone().unwrap_or_else(|| "(removed)".to_owned()));
+        let about_to_be = pending.get(key).map(|value| value.clone().unwrap_or_else(|| "(removed)".to_owned()));
         let kind = match key {
             Key::Label(_) => "label",
             Key::Annotation(_) => "annotation",
         };
         Hint { kind, key: key.name().to_owned(), value, owner, about_to_be }
     };
-    let told = |hint: &Hint| hint.owner != "Nobody" || hint.about_to_be.is_some();
-    hints::keys().iter().map(report).filter(told).collect()
+    let is_set_or_pending = |hint: &Hint| hint.owner != "Nobody" || hint.about_to_be.is_some();
+    hints::keys().iter().map(report).filter(is_set_or_pending).collect()
 }
 
 /// Returns the changes that the controller would make to the pod, based on the current result of its busy rule.
@@ -228,13 +228,13 @@ fn eviction(pod: &FetchedPod, now: Timestamp) -> EvictionReport {
     let (namespace, name) = (pod.object.namespace().unwrap_or_default(), pod.object.name_any());
     let request = hold::Request { namespace: &namespace, name: &name, uid: None, dry_run: false, evictor: "" };
     let moment = Moment { wall: now, uptime: std::time::Duration::ZERO };
-    let by_rule = pod.rule_inputs().map(|(rule, seen)| {
+    let by_rule = pod.rule_inputs().map(|(rule, inputs)| {
         let holds: Vec<_> = pod.holds.iter().collect();
         let read = match pod.governed.as_ref().map(|(_, _, live)| live) {
             Some(Err(problem)) => busy_eviction::ReadSource::Failed(problem),
             _ => busy_eviction::ReadSource::Live,
         };
-        let facts = facts(rule, seen, &holds, read);
+        let facts = facts(rule, inputs, &holds, read);
         busy_eviction::decide(&request, &pod.settings.rules, &facts, None, moment)
     });
     let by_policy = || {
@@ -268,7 +268,7 @@ fn removers(pod: &FetchedPod, held: bool, now: Timestamp) -> Vec<Prediction> {
         controller_is_missing: pod.controller_is_missing,
         tolerates_disruption: object.data["spec"]["tolerations"]
             .as_array()
-            .is_some_and(|all| project::removers::tolerates_disruption(all)),
+            .is_some_and(|items| project::removers::tolerates_disruption(items)),
         local_volumes: &local,
         budgets,
         held,
@@ -306,10 +306,10 @@ impl HoldReport {
 
 impl fmt::Display for HoldReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let by = if self.evictor.is_empty() { "no client yet" } else { &self.evictor };
+        let requester = if self.evictor.is_empty() { "no client yet" } else { &self.evictor };
         write!(
             f,
-            "EvictionHold {}: {} {}, eviction requested by {by}, deadline {}: {}",
+            "EvictionHold {}: {} {}, eviction requested by {requester}, deadline {}: {}",
             self.name, self.reason, self.phase, self.deadline, self.message
         )
     }
@@ -346,8 +346,10 @@ impl HumanReadable for Report {
         page.heading("Hints:", if self.hints.is_empty() { " none" } else { "" });
         let rows = self.hints.iter().map(|hint| {
             let value = hint.value.as_deref().unwrap_or("(unset)");
-            let coming = hint.about_to_be.as_ref().map(|value| format!("pending change: {value}")).unwrap_or_default();
-            Row::new([format!("{} {}", hint.kind, hint.key), value.to_owned(), hint.owner.to_owned()]).note(coming)
+            let pending_note =
+                hint.about_to_be.as_ref().map(|value| format!("pending change: {value}")).unwrap_or_default();
+            Row::new([format!("{} {}", hint.kind, hint.key), value.to_owned(), hint.owner.to_owned()])
+                .note(pending_note)
         });
         page.table(&["KEY", "VALUE", "SET BY"], "", &rows.collect::<Vec<_>>());
         page.gap();

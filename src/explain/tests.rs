@@ -77,15 +77,18 @@ fn hold(phase: &str) -> Value {
 }
 
 /// Starts an API server with these responses. It has no other objects, and Belay's CRDs are not installed.
-async fn cluster(answers: &[(&'static str, Reply)]) -> ApiServer {
-    let empty = [PODS, SETS, DEPLOYMENTS, NODES].map(|what| (what, list(&[])));
-    let pods = answers.iter().filter_map(|answer| match answer {
+async fn cluster(responses: &[(&'static str, Reply)]) -> ApiServer {
+    let empty = [PODS, SETS, DEPLOYMENTS, NODES].map(|request_line| (request_line, list(&[])));
+    let pods = responses.iter().filter_map(|answer| match answer {
         (POD, Reply::Json(pod)) => Some((PODS, list(std::slice::from_ref(pod)))),
         _ => None,
     });
-    let answers: BTreeMap<_, _> = empty.into_iter().chain(pods).chain(answers.iter().cloned()).collect();
-    ApiServer::start(move |asked| {
-        answers.get(asked.method_and_path.as_str()).cloned().unwrap_or(Reply::Status(404, "there is no such thing"))
+    let by_request: BTreeMap<_, _> = empty.into_iter().chain(pods).chain(responses.iter().cloned()).collect();
+    ApiServer::start(move |request| {
+        by_request
+            .get(request.method_and_path.as_str())
+            .cloned()
+            .unwrap_or(Reply::Status(404, "there is no such thing"))
     })
     .await
 }
@@ -98,8 +101,8 @@ fn render(report: &(impl HumanReadable + Serialize)) -> (Value, String) {
 }
 
 async fn explained(api: &ApiServer, config: &Config) -> (Value, String) {
-    let seen = fetch::pod(&api.client, config, "belay-system", "ci", "w").await.unwrap();
-    let report = pod::explain(&seen, Clock::wall());
+    let fetched = fetch::pod(&api.client, config, "belay-system", "ci", "w").await.unwrap();
+    let report = pod::explain(&fetched, Clock::wall());
     render(&report)
 }
 
@@ -135,7 +138,7 @@ async fn busy_pod_shows_rule_hints_and_eviction_clients() {
     assert_eq!((&json["holds"][0]["name"], &json["holds"][0]["message"]), (&json!("w-p-busy"), &json!("the message")));
     assert!(json["removers"].as_array().is_some_and(|removers| removers.len() > 3), "{json}");
     assert_eq!(json.get("unread"), None);
-    for words in [
+    for expected in [
         "Pod ci/w on node-1",
         "State: Busy (rule runner)",
         "owner: Runner.ci.example r",
@@ -144,7 +147,7 @@ async fn busy_pod_shows_rule_hints_and_eviction_clients() {
         "EvictionHold w-p-busy: Busy Active, eviction requested by drainer",
         "Eviction clients:",
     ] {
-        assert!(text.contains(words), "{words:?} is not in\n{text}");
+        assert!(text.contains(expected), "{expected:?} is not in\n{text}");
     }
     assert!(text.lines().all(|line| line == line.trim_end()), "no line ends in spaces");
 }
@@ -174,7 +177,7 @@ async fn eviction_result_matches_webhook_response() {
             (NODES, list(&[json!({"metadata": {"name": "node-1"}})])),
         ]
     };
-    let own = "
+    let annotation_rules = "
 - name: web
   podSelector: {matchLabels: {app: web}}
   states: [{state: Busy, when: has(pod.metadata.annotations.work)}]
@@ -197,18 +200,18 @@ async fn eviction_result_matches_webhook_response() {
             false,
             "Released",
         ),
-        ("the pod is idle and a HandoverPolicy protects it", web(false), own, true, "AwaitingRestart"),
-        ("the pod is busy and a HandoverPolicy protects it", web(true), own, true, "PodBusy"),
+        ("the pod is idle and a HandoverPolicy protects it", web(false), annotation_rules, true, "AwaitingRestart"),
+        ("the pod is busy and a HandoverPolicy protects it", web(true), annotation_rules, true, "PodBusy"),
         (
             "the busy hold is released, but a HandoverPolicy protects the pod",
             [web(true), vec![(HOLDS, list(&[hold("Released")]))]].concat(),
-            own,
+            annotation_rules,
             true,
             "AwaitingRestart",
         ),
     ];
-    for (name, answers, rules, held, reason) in table {
-        let api = cluster(&answers).await;
+    for (name, responses, rules, held, reason) in table {
+        let api = cluster(&responses).await;
         let (json, text) = explained(&api, &testing::config_with_rules(rules)).await;
         assert_eq!(json["eviction"]["held"], held, "{name}: {text}");
         assert_eq!(json["eviction"]["reason"], reason, "{name}: {text}");
@@ -251,22 +254,24 @@ async fn missing_pod_error_includes_name() {
 async fn configuration_defaults_to_config_map() {
     let maps = "GET /api/v1/namespaces/belay-system/configmaps";
     let map = |text: &str| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "belay"}, "data": {"config.yaml": text}});
-    let good = "certs: {secretName: ca, dnsNames: [belay.svc]}\nwebhookConfigurations: {validating: b, mutating: b}";
+    let valid = "certs: {secretName: ca, dnsNames: [belay.svc]}\nwebhookConfigurations: {validating: b, mutating: b}";
     let other = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "x"}});
     let table = [
-        ("one ConfigMap has config.yaml", list(&[map(good), other]), Ok(())),
+        ("one ConfigMap has config.yaml", list(&[map(valid), other]), Ok(())),
         ("no ConfigMap", list(&[]), Err("Belay's ConfigMap was not found in namespace belay-system")),
-        ("two ConfigMaps", list(&[map(good), map(good)]), Err("several Belay ConfigMaps in namespace belay-system")),
+        ("two ConfigMaps", list(&[map(valid), map(valid)]), Err("several Belay ConfigMaps in namespace belay-system")),
         ("invalid config.yaml", list(&[map("busy: {}")]), Err("busy")),
         ("forbidden", Reply::Status(403, "configmaps is forbidden"), Err("use --config to read it from a file")),
     ];
-    for (name, answer, expected) in table {
-        let api = cluster(&[(maps, answer)]).await;
+    for (name, response, expected) in table {
+        let api = cluster(&[(maps, response)]).await;
         match (fetch::config(&api.client, None, "belay-system").await, expected) {
             (Ok(_), Ok(())) => {
                 assert_eq!(api.take_requests()[0].query["labelSelector"], "app.kubernetes.io/part-of=belay", "{name}");
             }
-            (Err(error), Err(words)) => assert!(format!("{error:#}").contains(words), "{name}: {error:#}"),
+            (Err(error), Err(expected_text)) => {
+                assert!(format!("{error:#}").contains(expected_text), "{name}: {error:#}")
+            }
             (result, _) => panic!("{name}: {result:?}"),
         }
     }

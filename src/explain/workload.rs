@@ -79,29 +79,29 @@ struct PodReport {
 }
 
 /// Explains a workload. Returns `None` if the workload does not exist.
-pub(super) fn explain(seen: &FetchedWorkloads, namespace: &str, name: &str, now: Timestamp) -> Option<Report> {
+pub(super) fn explain(fetched: &FetchedWorkloads, namespace: &str, name: &str, now: Timestamp) -> Option<Report> {
     let key = WorkloadKey::new(namespace, name);
-    let default = &seen.settings.default_policy;
-    let (mut report, places) = seen.index.with_deployment(&key, default, |selected, workload, holds| {
-        (report(seen, selected, &holds, now), pod_placements(workload))
+    let default = &fetched.settings.default_policy;
+    let (mut report, placements) = fetched.index.with_deployment(&key, default, |selected, workload, holds| {
+        (report(fetched, selected, &holds, now), pod_placements(workload))
     })?;
-    let pods = places.into_iter().map(|PodPlacement { name, node, doomed }| {
-        let eviction = eviction(seen, namespace, &name, now);
+    let pods = placements.into_iter().map(|PodPlacement { name, node, doomed }| {
+        let eviction = eviction(fetched, namespace, &name, now);
         PodReport { name, node, doomed, eviction }
     });
     report.pods = pods.collect();
     Some(report)
 }
 
-fn report(seen: &FetchedWorkloads, selected: &SelectedWorkload<'_>, holds: &[&HoldView], now: Timestamp) -> Report {
+fn report(fetched: &FetchedWorkloads, selected: &SelectedWorkload<'_>, holds: &[&HoldView], now: Timestamp) -> Report {
     let deployment = selected.deployment;
-    let excluded = !seen.settings.hold_enabled || seen.settings.rules.excludes(&deployment.namespace);
+    let excluded = !fetched.settings.hold_enabled || fetched.settings.rules.excludes(&deployment.namespace);
     let conditions = selected.protection.as_ref().map(|protection| {
         conditions(
             &as_policy(&deployment.namespace, protection),
             None,
             excluded,
-            &[selected.target(seen.settings.rules.abandon_after, now)],
+            &[selected.target(fetched.settings.rules.abandon_after, now)],
         )
     });
     let record = selected.autoscaler.map_or(deployment.surge.as_ref(), |autoscaler| autoscaler.surge.as_ref());
@@ -147,7 +147,7 @@ fn report(seen: &FetchedWorkloads, selected: &SelectedWorkload<'_>, holds: &[&Ho
             .map(|record| format!("{} added to the original {}, since {:.0}", record.surge, record.base, record.since)),
         pods: Vec::new(),
         holds: holds.iter().map(|hold| HoldReport::from_hold(hold)).collect(),
-        unread: seen.unread.clone(),
+        unread: fetched.unread.clone(),
     }
 }
 
@@ -175,7 +175,7 @@ struct PodPlacement {
 
 fn pod_placements(workload: &Workload<'_>) -> Vec<PodPlacement> {
     let doomed = |node: &str| workload.node_removals.get(node).map(|doomed| doomed.by.to_string());
-    let mut places: Vec<_> = workload
+    let mut placements: Vec<_> = workload
         .pods
         .iter()
         .map(|pod| PodPlacement {
@@ -184,24 +184,24 @@ fn pod_placements(workload: &Workload<'_>) -> Vec<PodPlacement> {
             doomed: pod.node.as_deref().and_then(doomed),
         })
         .collect();
-    places.sort_by(|one, other| one.name.cmp(&other.name));
-    places
+    placements.sort_by(|one, other| one.name.cmp(&other.name));
+    placements
 }
 
 /// Returns the webhook's response to an eviction at `now`. Ignores busy rules, which `belay explain pod` covers.
-fn eviction(seen: &FetchedWorkloads, namespace: &str, name: &str, now: Timestamp) -> EvictionReport {
+fn eviction(fetched: &FetchedWorkloads, namespace: &str, name: &str, now: Timestamp) -> EvictionReport {
     let request = hold::Request { namespace, name, uid: None, dry_run: false, evictor: "" };
     let moment = Moment { wall: now, uptime: std::time::Duration::ZERO };
-    let answer = seen.index.with_eviction_facts(namespace, name, &seen.settings.default_policy, true, |facts| {
-        hold::decide(&request, &seen.settings.rules, facts, None, moment).answer
+    let answer = fetched.index.with_eviction_facts(namespace, name, &fetched.settings.default_policy, true, |facts| {
+        hold::decide(&request, &fetched.settings.rules, facts, None, moment).answer
     });
     EvictionReport::from_answer(&answer)
 }
 
 impl HumanReadable for Report {
     fn write(&self, page: &mut Page) {
-        let of = format!(": {} replicas, {}", self.replicas, self.strategy);
-        page.heading(&format!("{} {}/{}", self.kind, self.namespace, self.name), &of);
+        let details = format!(": {} replicas, {}", self.replicas, self.strategy);
+        page.heading(&format!("{} {}/{}", self.kind, self.namespace, self.name), &details);
         page.gap();
         match &self.protection {
             None => {
@@ -228,8 +228,8 @@ impl HumanReadable for Report {
             page.line(0, &format!("Surge replicas: {surge}"));
         }
         page.gap();
-        let rest = if self.pods.is_empty() { " none" } else { "" };
-        page.heading("Pods, if evicted now:", rest);
+        let suffix = if self.pods.is_empty() { " none" } else { "" };
+        page.heading("Pods, if evicted now:", suffix);
         let rows = self.pods.iter().map(|pod| {
             let node = pod.node.as_deref().unwrap_or("no node yet");
             let node = pod.doomed.as_ref().map_or_else(|| node.to_owned(), |by| format!("{node} ({by})"));

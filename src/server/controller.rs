@@ -37,10 +37,10 @@ pub(crate) async fn run(
     standby_pods: Option<String>,
     plan_owner: Option<String>,
 ) -> anyhow::Result<()> {
-    let mut prepared = StartupConfig::load(&options)?;
-    let (index, dirty) = Index::with_dirty_tracking(std::mem::take(&mut prepared.rules));
-    let cluster = prepared.cluster();
-    let process = Process::start(&options, prepared, index, cluster, tokio::runtime::Handle::current(), None).await?;
+    let mut startup = StartupConfig::load(&options)?;
+    let (index, dirty) = Index::with_dirty_tracking(std::mem::take(&mut startup.rules));
+    let cluster = startup.cluster();
+    let process = Process::start(&options, startup, index, cluster, tokio::runtime::Handle::current(), None).await?;
     let admin_listener = TcpListener::bind(options.admin_listen)
         .await
         .with_context(|| format!("cannot listen on BELAY_ADMIN_LISTEN {}", options.admin_listen))?;
@@ -68,8 +68,8 @@ pub(crate) async fn run(
     let election = tasks.spawn("leader election", {
         let (client, namespace) = (client.clone(), options.namespace.clone());
         let identity = identity(options.pod_name.as_deref());
-        let seen = (health.clone(), costs.iter().flat_map(|filled| filled.health.clone()).collect());
-        elect(client, namespace, identity, config.clone(), Arc::clone(&leadership), resign.clone(), seen)
+        let cache_health = (health.clone(), costs.iter().flat_map(|cost_cache| cost_cache.health.clone()).collect());
+        elect(client, namespace, identity, config.clone(), Arc::clone(&leadership), resign.clone(), cache_health)
     });
     let applier = applier(&options, &config, &watches, &leadership, &resources);
     let shared = Shared {
@@ -82,8 +82,8 @@ pub(crate) async fn run(
         metrics: Arc::clone(&metrics),
         health: health.clone(),
     };
-    let left_out = CostExclusions::new(config.rules(&options.namespace), &selects, shared.index.rules());
-    let handover = handover::Controller::new(shared.clone(), left_out);
+    let exclusions = CostExclusions::new(config.rules(&options.namespace), &selects, shared.index.rules());
+    let handover = handover::Controller::new(shared.clone(), exclusions);
     let busy = busy_controller(&options, &shared, selects, &rule_health);
     let plans = plans::start(
         &config.consolidation,
@@ -97,15 +97,17 @@ pub(crate) async fn run(
     let ranking = costs.clone().map(|CostCache { costs, health, .. }| {
         costs::Controller::new(shared.clone(), costs, health, own_pod(&options), cost_writes)
     });
-    let responding =
+    let eviction_responder =
         config.holds_evictions().then(|| eviction_requests_controller(&watches, &shared, &rule_health, &resources));
-    let requests = responding.as_ref().map(|responding| responding.evictions.clone());
+    let requests = eviction_responder.as_ref().map(|responder| responder.evictions.clone());
     let probe = config.is_probe_enabled().then(|| probe_controller(&options, &config, &shared));
     let certificates = certificates(&options, &config, &watches, (leadership, applier, Arc::clone(&metrics)));
-    let certificates = certificates.map(|keep| tasks.spawn("certificates", keep.run(terminate.clone())));
+    let certificates =
+        certificates.map(|cert_controller| tasks.spawn("certificates", cert_controller.run(terminate.clone())));
     let ranking = ranking.map(|costs| tasks.spawn("deletion costs", costs.run(terminate.clone())));
-    let responding = responding.map(|requests| tasks.spawn("eviction requests", requests.run(terminate.clone())));
-    let probing = probe.map(|probe| tasks.spawn("probe", probe.run(terminate.clone())));
+    let responder_task =
+        eviction_responder.map(|requests| tasks.spawn("eviction requests", requests.run(terminate.clone())));
+    let probe_task = probe.map(|probe| tasks.spawn("probe", probe.run(terminate.clone())));
     let standby =
         standby_pods.map(|pods| standby::Controller::new(shared.clone(), &watches, &options.namespace, &pods));
     let standby = standby.map(|standby| tasks.spawn("standby", standby.run(terminate.clone())));
@@ -117,17 +119,17 @@ pub(crate) async fn run(
     ];
     let conditions = conditions(&terminate, health, &rule_health, costs.as_ref(), requests.as_ref());
     let admin = Admin { conditions: Arc::new(conditions), metrics };
-    let serving = tokio::spawn(admin::serve(admin_listener, admin, stop.clone()));
+    let admin_server = tokio::spawn(admin::serve(admin_listener, admin, stop.clone()));
 
     let failed = wait_for_shutdown(&tasks, &terminate).await;
-    let optional = [certificates, ranking, responding, probing, standby].into_iter().flatten();
+    let optional = [certificates, ranking, responder_task, probe_task, standby].into_iter().flatten();
     for task in loops.into_iter().chain(optional).chain(plans) {
         task.await.context("a controller loop failed")?;
     }
     resign.cancel();
     election.await.context("leader election failed")?;
     stop.cancel();
-    serving.await.context("the admin server failed")?.context("the admin server failed")?;
+    admin_server.await.context("the admin server failed")?.context("the admin server failed")?;
     match failed {
         Some(task) => bail!("task {task:?} exited unexpectedly; this is a bug in Belay, see the earlier log lines"),
         None => Ok(()),
@@ -237,9 +239,9 @@ async fn elect(
     config: Config,
     leadership: Arc<Leadership>,
     resign: CancellationToken,
-    (health, costs): (Vec<Health>, Vec<Health>),
+    (health, cost_health): (Vec<Health>, Vec<Health>),
 ) {
-    if synced(&health, &resign).await && settled(costs.iter(), &resign).await {
+    if synced(&health, &resign).await && settled(cost_health.iter(), &resign).await {
         let timing = lease::Timing::from(&config.leader_election);
         lease::run(client, namespace, config.leader_election.lease_name, identity, timing, leadership, resign).await;
     }

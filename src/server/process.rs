@@ -88,13 +88,13 @@ impl Process {
     /// `lists`.
     pub(super) async fn start(
         options: &Options,
-        prepared: StartupConfig,
+        startup: StartupConfig,
         index: Index,
         cluster: Option<Cluster>,
         background: Handle,
         lists: Option<Handle>,
     ) -> anyhow::Result<Self> {
-        let StartupConfig { config, selects, .. } = prepared;
+        let StartupConfig { config, selects, .. } = startup;
         let index = index.with_controller(WorkloadKey::for_controller(&config, &options.namespace));
         let client = client::connect().await?;
         let settings = Arc::new(ArcSwap::from_pointee(Settings::from_config(&config, &options.namespace)));
@@ -107,23 +107,23 @@ impl Process {
         let resources = Resources::default();
         let rules = config.rules(&options.namespace);
         let costs = cluster.map(DeletionCostCache::new);
-        let purpose = WatchNeeds::from_config(
+        let needs = WatchNeeds::from_config(
             &config,
             costs.clone(),
             CostExclusions::new(rules.clone(), &selects, index.rules()),
         );
         index.set_signals(&settings.load().signals, Clock::wall());
-        let reading = start_watches(&watches, &index, &resources, &purpose);
-        let health = reading.holds;
+        let watch_health = start_watches(&watches, &index, &resources, &needs);
+        let health = watch_health.holds;
         let costs = costs.map(|costs| {
-            let besides = watch_cost_inputs(&watches, &resources, &costs);
+            let cost_input_health = watch_cost_inputs(&watches, &resources, &costs);
             let has_plans = config.consolidation.mode != belay_api::config::ConsolidationMode::Off;
-            let planned = has_plans.then(|| watch_consolidation_plan(&watches, &resources, &costs));
-            let health = reading.costs.into_iter().chain(besides).chain(planned).collect();
-            CostCache { costs, health, left_out: purpose.exclusions }
+            let plan_health = has_plans.then(|| watch_consolidation_plan(&watches, &resources, &costs));
+            let health = watch_health.costs.into_iter().chain(cost_input_health).chain(plan_health).collect();
+            CostCache { costs, health, left_out: needs.exclusions }
         });
         let rule_health = watch_busy_inputs(&watches, &index, &resources, &selects, &rules);
-        let (touched, in_force) = (index.clone(), Arc::clone(&settings));
+        let (reload_index, current_settings) = (index.clone(), Arc::clone(&settings));
         tasks.spawn(
             "configuration",
             settings::reload_on_change(
@@ -132,10 +132,10 @@ impl Process {
                 options.namespace.clone(),
                 Arc::clone(&settings),
                 move || {
-                    touched.set_signals(&in_force.load().signals, Clock::wall());
-                    touched.enqueue_workloads_with_holds();
-                    touched.enqueue_policies();
-                    touched.enqueue_busy_pods();
+                    reload_index.set_signals(&current_settings.load().signals, Clock::wall());
+                    reload_index.enqueue_workloads_with_holds();
+                    reload_index.enqueue_policies();
+                    reload_index.enqueue_busy_pods();
                 },
                 stop.clone(),
             ),
@@ -173,12 +173,17 @@ pub(super) fn conditions(
     let terminating = terminate.clone();
     let serving = move || if terminating.is_cancelled() { Err("shutting down".to_owned()) } else { Ok(()) };
     let caches = health.into_iter().map(|health| -> Condition { ("cache", Arc::new(move || health.ready())) });
-    let governing = rule_health.pods.iter().cloned();
-    let governing = governing.map(|health| -> Condition { ("cache", Arc::new(move || health.ready())) });
-    let asked = rule_health.inputs.iter().flatten().chain(costs.iter().flat_map(|filled| &filled.health));
-    let asked = asked.chain(requests).cloned();
-    let asked = asked.map(|health| -> Condition { ("cache", Arc::new(move || health.settled())) });
-    std::iter::once::<Condition>(("serving", Arc::new(serving))).chain(caches).chain(governing).chain(asked).collect()
+    let rule_pod_health = rule_health.pods.iter().cloned();
+    let rule_pod_caches = rule_pod_health.map(|health| -> Condition { ("cache", Arc::new(move || health.ready())) });
+    let input_health =
+        rule_health.inputs.iter().flatten().chain(costs.iter().flat_map(|cost_cache| &cost_cache.health));
+    let optional_health = input_health.chain(requests).cloned();
+    let optional_caches = optional_health.map(|health| -> Condition { ("cache", Arc::new(move || health.settled())) });
+    std::iter::once::<Condition>(("serving", Arc::new(serving)))
+        .chain(caches)
+        .chain(rule_pod_caches)
+        .chain(optional_caches)
+        .collect()
 }
 
 /// Returns this replica's identity for leader election and probes. Without a pod name it is random, so that it is

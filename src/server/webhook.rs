@@ -48,25 +48,26 @@ const LIST_NICENESS: i32 = 10;
 /// A watch occupies its thread for milliseconds per page of a list, and much longer for the complete list. In a shared
 /// runtime, a request would wait for it even if another thread were idle.
 pub(crate) fn run(options: &Options, listen: SocketAddr) -> anyhow::Result<()> {
-    let behind = |name: &str, niceness: i32| {
+    let low_priority_runtime = |name: &str, niceness: i32| {
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(BACKGROUND_THREADS).thread_name(name).enable_all();
         builder.on_thread_start(move || lower_thread_priority(niceness));
         builder.build().context("cannot start the threads for watches")
     };
-    let (background, lists) = (behind("background", BACKGROUND_NICENESS)?, behind("lists", LIST_NICENESS)?);
+    let (background, lists) =
+        (low_priority_runtime("background", BACKGROUND_NICENESS)?, low_priority_runtime("lists", LIST_NICENESS)?);
     let requests = runtime().context("cannot start the thread for requests")?;
-    let served = requests.block_on(serve(options, listen, background.handle().clone(), lists.handle().clone()));
+    let result = requests.block_on(serve(options, listen, background.handle().clone(), lists.handle().clone()));
     background.shutdown_background();
     lists.shutdown_background();
-    served
+    result
 }
 
 async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists: Handle) -> anyhow::Result<()> {
-    let mut prepared = StartupConfig::load(options)?;
-    let index = Index::new(std::mem::take(&mut prepared.rules));
-    let cluster = prepared.cluster().map(Cluster::only_ranks);
-    let process = Process::start(options, prepared, index, cluster, background, Some(lists)).await?;
+    let mut startup = StartupConfig::load(options)?;
+    let index = Index::new(std::mem::take(&mut startup.rules));
+    let cluster = startup.cluster().map(Cluster::only_ranks);
+    let process = Process::start(options, startup, index, cluster, background, Some(lists)).await?;
     // A connection is driven by the runtime that opened it, so live reads need a separate client from the watches.
     let live = LiveReader::new(client::connect().await?, process.resources.clone());
     let listener =
@@ -103,7 +104,7 @@ async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists:
         health: health.clone(),
         rule_health: rule_health.clone(),
         selects,
-        bindings: costs.clone().map(|filled| BindingState::new(filled.costs, filled.health, filled.left_out)),
+        bindings: costs.clone().map(|cache| BindingState::new(cache.costs, cache.health, cache.left_out)),
         live: Some(live),
         resources,
         replica: identity(options.pod_name.as_deref()),
@@ -113,20 +114,20 @@ async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists:
         "last requests",
         handlers.recorder.clone().flush_periodically(handlers.index.clone(), handlers.clock, stop.clone()),
     );
-    if let Some(filled) = costs.clone() {
-        tasks.spawn("ranks", filled.costs.keep_ranked(filled.health, stop.clone()));
+    if let Some(cost_cache) = costs.clone() {
+        tasks.spawn("ranks", cost_cache.costs.keep_ranked(cost_cache.health, stop.clone()));
     }
-    let settling: Vec<Health> = health.iter().chain(&rule_health.pods).cloned().collect();
+    let required_caches: Vec<Health> = health.iter().chain(&rule_health.pods).cloned().collect();
     let mut conditions = conditions(&terminate, health, &rule_health, costs.as_ref(), requests.as_ref());
     conditions.push(("certificate", Arc::new(move || leaf.ready())));
     let telemetry = metrics.register(Telemetry::register);
     let admin = Admin { conditions: Arc::new(conditions), metrics };
-    let serving = tokio::spawn(admin::serve(admin_listener, admin, stop.clone()));
+    let admin_server = tokio::spawn(admin::serve(admin_listener, admin, stop.clone()));
 
     tracing::info!(%listen, admin = %options.admin_listen, "serving");
     // A failed task triggers the same graceful shutdown as SIGTERM, so that the API server can switch to other
     // replicas.
-    let failing = tokio::spawn({
+    let failed_task = tokio::spawn({
         let (tasks, terminate) = (tasks.clone(), terminate.clone());
         async move {
             let task = tasks.failed().await;
@@ -136,7 +137,7 @@ async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists:
     });
     let server =
         Server::https(tls, router(handlers)).options(server_options()).fallback(fail_open).telemetry(telemetry);
-    wait_for_caches(&settling, &terminate).await;
+    wait_for_caches(&required_caches, &terminate).await;
     let drained = server.serve(listener, terminate).await;
     tracing::info!(
         cut_connections = drained.aborted_connections,
@@ -144,8 +145,8 @@ async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists:
         "stopped serving"
     );
     stop.cancel();
-    serving.await.context("the admin server failed")?.context("the admin server failed")?;
-    match failing.now_or_never() {
+    admin_server.await.context("the admin server failed")?.context("the admin server failed")?;
+    match failed_task.now_or_never() {
         Some(Ok(task)) => bail!("task {task:?} exited unexpectedly; this is a bug in Belay, see the earlier log lines"),
         _ => Ok(()),
     }
@@ -157,8 +158,8 @@ async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists:
 /// then, connections wait in the listener's backlog, and the API server's timeout is longer than a list takes. A
 /// replica that cannot sync starts anyway and allows evictions with a warning. Otherwise every eviction would wait for
 /// that timeout.
-async fn wait_for_caches(settling: &[Health], terminate: &CancellationToken) {
-    if tokio::time::timeout(CACHE_SYNC_TIMEOUT, watch::settled(settling.iter(), terminate)).await.is_err() {
+async fn wait_for_caches(required_caches: &[Health], terminate: &CancellationToken) {
+    if tokio::time::timeout(CACHE_SYNC_TIMEOUT, watch::settled(required_caches.iter(), terminate)).await.is_err() {
         tracing::warn!(after = ?CACHE_SYNC_TIMEOUT, "serving before caches have synced; evictions are allowed until they sync");
     }
 }

@@ -43,11 +43,11 @@ fn first_segments(path: &str) -> Vec<String> {
         return vec![word(path)];
     }
     let (mut depth, mut segments) = (0, Vec::new());
-    for (at, letter) in path.char_indices() {
+    for (index, letter) in path.char_indices() {
         depth += i32::from(letter == '{') - i32::from(letter == '}');
         match (depth, letter) {
             (0, _) => break,
-            (1, '{' | ',') => segments.push(word(&path[at + 1..])),
+            (1, '{' | ',') => segments.push(word(&path[index + 1..])),
             _ => {}
         }
     }
@@ -71,10 +71,10 @@ fn reexports(code: &str) -> BTreeMap<String, String> {
 /// Returns the members of all import cycles, and any modules between two cycles.
 fn cycles(mut graph: Graph) -> Vec<String> {
     loop {
-        let left: BTreeSet<String> = graph.keys().cloned().collect();
+        let remaining: BTreeSet<String> = graph.keys().cloned().collect();
         let imported: BTreeSet<String> = graph.values().flatten().cloned().collect();
-        graph.retain(|name, imports| imported.contains(name) && !imports.is_disjoint(&left));
-        if graph.len() == left.len() {
+        graph.retain(|name, imports| imported.contains(name) && !imports.is_disjoint(&remaining));
+        if graph.len() == remaining.len() {
             return graph.into_keys().collect();
         }
     }
@@ -94,20 +94,23 @@ fn modules_of_every_crate_form_layers() {
         ["tests", "tests/oracles", "tests/programs", "xtask", "xtask/cluster"].map(|path| repository().join(path));
     let crates: Vec<PathBuf> = product_crates().into_iter().chain(tools).collect();
     assert!(crates.len() > 12, "{crates:?}");
-    let found: BTreeMap<_, _> = crates
+    let cycles_by_crate: BTreeMap<_, _> = crates
         .iter()
         .map(|directory| (directory, cycles(module_graph(&directory.join("src")))))
         .filter(|(_, modules)| !modules.is_empty())
         .collect();
-    assert!(found.is_empty(), "these modules import each other; move the shared items to a lower module: {found:#?}");
+    assert!(
+        cycles_by_crate.is_empty(),
+        "these modules import each other; move the shared items to a lower module: {cycles_by_crate:#?}"
+    );
 }
 
 #[test]
 fn added_cycle_is_found() {
     let mut graph = module_graph(&repository().join("crates/decide/src"));
     graph.get_mut("view").unwrap().insert("hold".to_owned());
-    let found = cycles(graph);
-    assert!(found.contains(&"view".to_owned()) && found.contains(&"hold".to_owned()), "{found:?}");
+    let in_cycles = cycles(graph);
+    assert!(in_cycles.contains(&"view".to_owned()) && in_cycles.contains(&"hold".to_owned()), "{in_cycles:?}");
 }
 
 #[test]
@@ -121,8 +124,8 @@ fn imports_are_found_in_every_form() {
     ] {
         assert_eq!(imports(code, depth).into_iter().collect::<Vec<_>>().join(" "), expected, "{code}");
     }
-    let found = reexports("mod a;\nmod c;\npub use self::a::{B, c};\nuse std::fmt;");
-    assert_eq!(found, BTreeMap::from([("B".to_owned(), "a".to_owned())]));
+    let exported = reexports("mod a;\nmod c;\npub use self::a::{B, c};\nuse std::fmt;");
+    assert_eq!(exported, BTreeMap::from([("B".to_owned(), "a".to_owned())]));
 }
 
 #[test]
@@ -141,10 +144,10 @@ fn crates_do_not_depend_on_what_their_layer_forbids() {
         ("tests", "kube", &["belay-api", "belay-cluster", "belay-decide", "belay-simulate"]),
         ("xtask", "clap", &["belay-e2e", "kube", "tokio"]),
     ] {
-        let found = dependencies(&repository().join(directory));
-        assert!(found.contains(required), "{directory}: {found:?}");
+        let actual = dependencies(&repository().join(directory));
+        assert!(actual.contains(required), "{directory}: {actual:?}");
         for name in forbidden {
-            assert!(!found.contains(*name), "{directory} must not depend on {name}");
+            assert!(!actual.contains(*name), "{directory} must not depend on {name}");
         }
     }
 }

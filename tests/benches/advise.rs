@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_mins(3);
 const IDLE_PERIOD: Duration = Duration::from_secs(70);
 
 /// Rounds per mode. The modes alternate, so that a change in machine speed affects both.
-const TURNS: usize = 3;
+const ROUNDS: usize = 3;
 
 /// The number of evictions per round, and the interval between them.
 const EVICTIONS: (u32, Duration) = (1000, Duration::from_millis(15));
@@ -45,14 +45,13 @@ fn values(mode: &str) -> Value {
 /// Creates half-full nodes.
 async fn create_nodes(ns: &Namespace) -> anyhow::Result<()> {
     let (nodes, pods) = (&Api::<Node>::all(ns.client()), &ns.api::<Pod>());
-    let make = async |number: usize| {
+    let create_node = async |number: usize| {
         let (name, params) = (format!("node-{number}"), PostParams::default());
         let labels = json!({"eks.amazonaws.com/nodegroup": format!("pool-{}", number % POOLS), "kubernetes.io/hostname": name,
             "topology.kubernetes.io/zone": format!("zone-{}", number % 4), "eks-node-viewer/instance-price": "0.25",
             "node.kubernetes.io/instance-type": "m8", SIMULATED: "true"});
-        let has = json!({"cpu": "8", "memory": "32Gi", "pods": "110"});
-        let node =
-            json!({"metadata": {"name": name, "labels": labels}, "status": {"capacity": has, "allocatable": has}});
+        let resources = json!({"cpu": "8", "memory": "32Gi", "pods": "110"});
+        let node = json!({"metadata": {"name": name, "labels": labels}, "status": {"capacity": resources, "allocatable": resources}});
         nodes.create(&params, &serde_json::from_value(node)?).await?;
         for pod in 0..PODS_PER_NODE {
             let container = json!({"name": "main", "image": "idle", "resources": {"requests": {"cpu": "650m"}}});
@@ -61,7 +60,7 @@ async fn create_nodes(ns: &Namespace) -> anyhow::Result<()> {
         }
         anyhow::Ok(())
     };
-    stream::iter(0..NODES).map(make).buffer_unordered(4).try_collect::<()>().await?;
+    stream::iter(0..NODES).map(create_node).buffer_unordered(4).try_collect::<()>().await?;
     ns.eventually("all pods run", 3 * TIMEOUT, async || {
         let waiting =
             pods.list_metadata(&kube::api::ListParams::default().fields("status.phase!=Running").limit(1)).await?;
@@ -85,10 +84,10 @@ async fn eviction_latencies(ns: &Namespace, victim: &str) -> anyhow::Result<Vec<
             nodes.patch("node-0", &PatchParams::default(), &patch).await?;
         }
         ticks.tick().await;
-        let begun = Instant::now();
+        let started = Instant::now();
         match pods.evict(victim, &EvictParams::default()).await {
             Err(kube::Error::Api(status)) if status.message.contains("belay: holding") => {
-                times.push(millis(begun.elapsed()));
+                times.push(millis(started.elapsed()));
             }
             other => bail!("the eviction was not held: {other:?}"),
         }
@@ -124,14 +123,14 @@ async fn measure(ns: &Namespace) -> anyhow::Result<Table> {
     };
     let before = writes()?;
     tokio::time::sleep(IDLE_PERIOD).await;
-    let what = format!(
+    let label = format!(
         "Advise on {NODES} idle nodes in {POOLS} pools: writes in {} s, excluding the Lease",
         IDLE_PERIOD.as_secs()
     );
-    table.at_most(&what, (writes()? - before) as f64, 0.0, "writes");
+    table.at_most(&label, (writes()? - before) as f64, 0.0, "writes");
 
-    let (mut off, mut advise, mut planned) = (Vec::new(), Vec::new(), 0.0);
-    for _ in 0..TURNS {
+    let (mut off, mut advise, mut plan_count) = (Vec::new(), Vec::new(), 0.0);
+    for _ in 0..ROUNDS {
         for (mode, times) in [("Off", &mut off), ("Advise", &mut advise)] {
             belay.upgrade(values(mode)).await?;
             belay.wait_until_available(TIMEOUT).await?;
@@ -143,16 +142,16 @@ async fn measure(ns: &Namespace) -> anyhow::Result<Table> {
             .await?;
             let before = plans(&belay).await?;
             times.extend(eviction_latencies(ns, &victim.name).await?);
-            planned += plans(&belay).await? - before;
+            plan_count += plans(&belay).await? - before;
         }
     }
     let (off, advise) = (Times::from(off), Times::from(advise));
     for (percentile, name) in [(50, "median"), (99, "p99")] {
         let (without, with) = (off.percentile(percentile), advise.percentile(percentile));
-        let what = format!(
-            "hold an eviction via the API server, {name}: {with:.2} ms during {planned} plans; mode Off: {without:.2} ms"
+        let label = format!(
+            "hold an eviction via the API server, {name}: {with:.2} ms during {plan_count} plans; mode Off: {without:.2} ms"
         );
-        table.at_most(&what, with / without, NOISE, "times as long");
+        table.at_most(&label, with / without, NOISE, "times as long");
     }
     Ok(table)
 }

@@ -44,7 +44,7 @@ const PRESETS: &[(&str, &str)] = &[
 pub(crate) static WITH_PRESETS: LazyLock<PathBuf> = LazyLock::new(|| {
     // One directory per process, because several test runs can share the target directory.
     let copy = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("chart-{}", std::process::id()));
-    copy_folder(&chart::folder(), &copy);
+    copy_dir(&chart::folder(), &copy);
     let presets = copy.join("files/presets");
     let _ = std::fs::remove_dir_all(&presets);
     std::fs::create_dir_all(&presets).expect("the directory can be created");
@@ -54,13 +54,13 @@ pub(crate) static WITH_PRESETS: LazyLock<PathBuf> = LazyLock::new(|| {
     copy
 });
 
-fn copy_folder(from: &Path, to: &Path) {
+fn copy_dir(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("the directory can be created");
     for entry in std::fs::read_dir(from).expect("the directory can be read") {
         let path = entry.expect("the entry can be read").path();
         let target = to.join(path.file_name().expect("an entry has a name"));
         if path.is_dir() {
-            copy_folder(&path, &target);
+            copy_dir(&path, &target);
         } else {
             std::fs::copy(&path, &target).expect("the file can be copied");
         }
@@ -68,8 +68,8 @@ fn copy_folder(from: &Path, to: &Path) {
 }
 
 /// Returns values that enable busy hints.
-fn busy(more: &Value) -> Value {
-    let mut values = json!({ "busyHints": more });
+fn busy(settings: &Value) -> Value {
+    let mut values = json!({ "busyHints": settings });
     values["busyHints"]["enabled"] = json!(true);
     values
 }
@@ -85,17 +85,17 @@ fn names(rules: &[Value]) -> Vec<&str> {
 
 #[test]
 fn rules_are_rendered_unchanged() {
-    let mut odd = matrix::plain_rule();
-    odd["name"] = json!("odd");
-    odd["podSelector"] = json!({ "matchLabels": { "a": "on", "b": "1e3", "c": "", "d": "null" } });
-    odd["states"] = json!([
+    let mut tricky_rule = matrix::plain_rule();
+    tricky_rule["name"] = json!("odd");
+    tricky_rule["podSelector"] = json!({ "matchLabels": { "a": "on", "b": "1e3", "c": "", "d": "null" } });
+    tricky_rule["states"] = json!([
         { "state": "Busy", "when": "pod.metadata.name.matches('^a\\\\.b$') && 1 < 2 && \"{{ x }}\" != '#'" },
         { "state": "Starting", "when": "  true ||\n  'ä: & <b>' == ''\n\n" },
         { "state": "Idle", "when": "yes" },
         { "state": "Done", "when": format!("{}true", "true && ".repeat(40)) },
     ]);
-    odd["startupGrace"] = json!("1h30m");
-    let expected = vec![matrix::runner_rule(), odd, matrix::plain_rule()];
+    tricky_rule["startupGrace"] = json!("1h30m");
+    let expected = vec![matrix::runner_rule(), tricky_rule, matrix::plain_rule()];
     let objects = Objects::render(&busy(&json!({ "rules": expected })));
     assert_eq!(objects.config()["busyHints"], json!({ "enabled": true, "rules": expected }));
 }
@@ -146,9 +146,9 @@ fn entries_follow_the_settings_of_pod_creation() {
     let objects = Objects::render(&matrix::everything());
     let entries = objects.get("MutatingWebhookConfiguration", "belay")["webhooks"].as_array().expect("entries");
     let names: Vec<&str> = entries.iter().filter_map(|entry| entry["name"].as_str()).collect();
-    let own = ["pod.handover.belay.dev", "runner.busy.belay.dev", "plain.busy.belay.dev"];
+    let non_preset_entries = ["pod.handover.belay.dev", "runner.busy.belay.dev", "plain.busy.belay.dev"];
     let presets = ["arc-runner.busy.belay.dev", "arc-job.busy.belay.dev"];
-    assert_eq!(names, [&own[..], &presets, &["binding.cost.belay.dev"]].concat());
+    assert_eq!(names, [&non_preset_entries[..], &presets, &["binding.cost.belay.dev"]].concat());
     for entry in entries.iter().filter(|entry| entry["name"] != "binding.cost.belay.dev") {
         assert_eq!(entry["failurePolicy"], "Fail");
         assert_eq!(entry["timeoutSeconds"], 1);
@@ -159,10 +159,10 @@ fn entries_follow_the_settings_of_pod_creation() {
 
 #[test]
 fn busy_hints_use_the_same_eviction_webhook() {
-    let alone = Objects::render(&matrix::busy_alone());
-    let hold = Objects::render(&json!({}));
+    let busy_only = Objects::render(&matrix::busy_alone());
+    let hold_only = Objects::render(&json!({}));
     let entries = |objects: &Objects| objects.get("ValidatingWebhookConfiguration", "belay")["webhooks"].clone();
-    assert_eq!(entries(&alone), entries(&hold));
+    assert_eq!(entries(&busy_only), entries(&hold_only));
 }
 
 #[test]
@@ -177,9 +177,13 @@ fn custom_rules_precede_presets_in_values_order() {
     let entries = objects.get("MutatingWebhookConfiguration", "belay")["webhooks"].as_array().expect("entries");
     let entries = entries.iter().filter_map(|entry| entry["name"].as_str()?.strip_suffix(".busy.belay.dev"));
     assert_eq!(entries.collect::<Vec<_>>(), names(&rules));
-    let owners = "apiGroups: [\"example.com\"]\n    resources: [\"workers\"]";
+    let owner_rbac_rule = "apiGroups: [\"example.com\"]\n    resources: [\"workers\"]";
     let manifest = chart::template_from(&WITH_PRESETS, &values, &[]).expect("the same values rendered above");
-    assert_eq!(manifest.matches(owners).count(), 3, "expected two RBAC rules to read owners, and one to delete them");
+    assert_eq!(
+        manifest.matches(owner_rbac_rule).count(),
+        3,
+        "expected two RBAC rules to read owners, and one to delete them"
+    );
 }
 
 #[test]
@@ -234,11 +238,11 @@ fn preset_equals_its_rules_passed_as_values() {
     assert_eq!(presets(), known);
     for preset in known {
         // Passing the rules as values validates them against the schema, which does not apply to presets.
-        let written = chart::read_yaml(&format!("files/presets/{preset}.yaml"));
-        let by_hand = Objects::render(&busy(&json!({ "rules": written })));
-        let by_name = Objects::render(&busy(&json!({ "presets": [preset] })));
-        assert_eq!(by_name.config(), by_hand.config(), "{preset}");
-        assert_eq!(by_name.webhooks(), by_hand.webhooks(), "{preset}");
+        let preset_rules = chart::read_yaml(&format!("files/presets/{preset}.yaml"));
+        let from_rules = Objects::render(&busy(&json!({ "rules": preset_rules })));
+        let from_preset = Objects::render(&busy(&json!({ "presets": [preset] })));
+        assert_eq!(from_preset.config(), from_rules.config(), "{preset}");
+        assert_eq!(from_preset.webhooks(), from_rules.webhooks(), "{preset}");
     }
     let row = documentation::rows().into_iter().find(|row| row.path == "busyHints.presets").expect("a documented key");
     assert!(known.iter().all(|preset| row.description.contains(&format!("`{preset}`"))), "{}", row.description);
@@ -257,13 +261,13 @@ pub(crate) fn documented_rule() -> Value {
 
 #[test]
 fn the_documented_rule_is_accepted_and_shows_every_key() {
-    fn keys(schema: &Value, root: &Value, path: &str, found: &mut Vec<String>) {
+    fn collect_key_paths(schema: &Value, root: &Value, path: &str, found: &mut Vec<String>) {
         let referred = schema["$ref"].as_str().and_then(|reference| root.pointer(&reference[1..]));
         let schema = referred.unwrap_or(schema);
         let schema = schema.get("items").unwrap_or(schema);
-        for (key, below) in schema["properties"].as_object().into_iter().flatten() {
+        for (key, property) in schema["properties"].as_object().into_iter().flatten() {
             let path = format!("{path}/{key}");
-            keys(below, root, &path, found);
+            collect_key_paths(property, root, &path, found);
             found.push(path);
         }
     }
@@ -272,37 +276,21 @@ fn the_documented_rule_is_accepted_and_shows_every_key() {
 
     let schema: Value = serde_json::from_str(&chart::read("values.schema.json")).expect("the schema is JSON");
     let mut found = Vec::new();
-    keys(&schema["$defs"]["busyRule"], &schema, "", &mut found);
+    collect_key_paths(&schema["$defs"]["busyRule"], &schema, "", &mut found);
     assert!(found.len() > 30, "too few keys were found in the schema: {found:?}");
     for path in found {
-        let shown = path.replace("/states/", "/states/0/").replace("/matchExpressions/", "/matchExpressions/0/");
-        assert!(rule.pointer(&shown).is_some(), "{path} is not in the comment of values.yaml");
+        let pointer = path.replace("/states/", "/states/0/").replace("/matchExpressions/", "/matchExpressions/0/");
+        assert!(rule.pointer(&pointer).is_some(), "{path} is not in the comment of values.yaml");
     }
 }
 
 #[test]
-fn typical_preset_and_custom_rule_values_are_accepted() {
-    let preset = "
-busyHints:
-  enabled: true
-  presets: [arc]
-  presetOverrides:
-    arc: {namespaces: [arc-runners], maxBusy: 24h}
-";
-    let custom = "
-busyHints:
-  enabled: true
-  rules:
-    - name: worker
-      namespaces: [ci]
-      podSelector:
-        matchLabels: {app: worker}
-      owner: {group: example.com, kind: Worker}
-      states:
-        - {state: Busy, when: 'has(owner.status) && has(owner.status.job)'}
-";
-    for example in [preset, custom] {
-        assert!(!rules(&Objects::render(&chart::parse(example)[0])).is_empty(), "{example}");
+fn values_in_the_guides_are_accepted() {
+    for guide in ["ci-runners", "custom-busy-rule"] {
+        let page = chart::read(&format!("../../docs/guides/{guide}.md"));
+        let (_, rest) = page.split_once("```yaml\n").expect("the guide has no YAML example");
+        let (example, _) = rest.split_once("```").expect("the example has no end");
+        assert!(!rules(&Objects::render(&chart::parse(example)[0])).is_empty(), "{guide}: {example}");
     }
 }
 
@@ -315,10 +303,10 @@ fn check_job_runs_for_custom_rules_unless_disabled() {
         (json!({ "cleanup": { "enabled": false } }), false),
         (json!({ "controller": { "serviceAccount": { "create": false, "name": "own" } } }), false),
     ];
-    for (more, expected) in table {
+    for (overrides, expected) in table {
         let mut values = crate::matrix::busy_alone();
-        belay_e2e::world::merge(&mut values, &more);
-        let is_there = Objects::render(&values).iter().any(|object| object["metadata"]["name"] == "belay-check");
-        assert_eq!(is_there, expected, "{more}");
+        belay_e2e::world::merge(&mut values, &overrides);
+        let has_check_job = Objects::render(&values).iter().any(|object| object["metadata"]["name"] == "belay-check");
+        assert_eq!(has_check_job, expected, "{overrides}");
     }
 }

@@ -5,21 +5,21 @@ use serde_json::{Value, json};
 use crate::chart::{self, Objects};
 use crate::matrix;
 
-fn cert_manager(more: &Value) -> Value {
-    json!({ "certs": { "mode": "certManager", "certManager": more } })
+fn cert_manager(settings: &Value) -> Value {
+    json!({ "certs": { "mode": "certManager", "certManager": settings } })
 }
 
 /// Returns a component's certificate volume, and asserts that `BELAY_CERTS` matches its mount path.
 fn certificate_volume(objects: &Objects, component: &str) -> Value {
     let pod = &objects.get("Deployment", &format!("belay-{component}"))["spec"]["template"]["spec"];
-    let named = |list: &Value, name: &str| -> Value {
-        let mut found = list.as_array().into_iter().flatten().filter(|one| one["name"] == name);
-        found.next().cloned().unwrap_or(Value::Null)
+    let find_by_name = |list: &Value, name: &str| -> Value {
+        let mut matching = list.as_array().into_iter().flatten().filter(|item| item["name"] == name);
+        matching.next().cloned().unwrap_or(Value::Null)
     };
     let container = &pod["containers"][0];
-    let mount = named(&container["volumeMounts"], "certs");
-    assert_eq!(named(&container["env"], "BELAY_CERTS")["value"], mount["mountPath"], "{component}");
-    let volume = named(&pod["volumes"], "certs")["secret"].clone();
+    let mount = find_by_name(&container["volumeMounts"], "certs");
+    assert_eq!(find_by_name(&container["env"], "BELAY_CERTS")["value"], mount["mountPath"], "{component}");
+    let volume = find_by_name(&pod["volumes"], "certs")["secret"].clone();
     assert_eq!(volume.is_null(), mount.is_null(), "{component}");
     assert!(volume.is_null() || mount["readOnly"] == true, "{component}");
     volume
@@ -36,11 +36,12 @@ fn each_mode_sets_its_volumes_and_ca_bundle_writer() {
     let only_ca =
         |name: &str| json!({ "secretName": name, "optional": true, "items": [{ "key": "ca.crt", "path": "ca.crt" }] });
     let tls = "belay-webhook-tls";
-    let (injected, kept) = (json!({ "mode": "certManager", "caInjector": true }), json!({ "mode": "certManager" }));
+    let (with_injector, without_injector) =
+        (json!({ "mode": "certManager", "caInjector": true }), json!({ "mode": "certManager" }));
     let cases = [
         (json!({}), Value::Null, Value::Null, json!({ "mode": "auto", "secretName": "belay-ca" })),
-        (cert_manager(&json!({})), json!({ "secretName": tls }), Value::Null, injected),
-        (cert_manager(&json!({ "caInjector": false })), json!({ "secretName": tls }), only_ca(tls), kept),
+        (cert_manager(&json!({})), json!({ "secretName": tls }), Value::Null, with_injector),
+        (cert_manager(&json!({ "caInjector": false })), json!({ "secretName": tls }), only_ca(tls), without_injector),
         (
             matrix::existing_secret(),
             json!({ "secretName": "webhook" }),
@@ -52,8 +53,8 @@ fn each_mode_sets_its_volumes_and_ca_bundle_writer() {
         let objects = Objects::render(&values);
         assert_eq!(certificate_volume(&objects, "webhook"), webhook, "{values}");
         assert_eq!(certificate_volume(&objects, "controller"), controller, "{values}");
-        let names = if certs["mode"] == "auto" { 3 } else { 1 };
-        certs["dnsNames"] = json!(crate::chart::DNS_NAMES[..names]);
+        let dns_name_count = if certs["mode"] == "auto" { 3 } else { 1 };
+        certs["dnsNames"] = json!(crate::chart::DNS_NAMES[..dns_name_count]);
         assert_eq!(objects.config()["certs"], certs, "{values}");
         let expected = if certs["caInjector"] == true { json!("belay-system/belay-webhook") } else { Value::Null };
         for kind in CONFIGURATIONS {
@@ -67,10 +68,10 @@ fn cert_manager_uses_the_chart_ca_or_the_given_issuer() {
     let objects = Objects::render(&cert_manager(&json!({})));
     let spec = |kind: &str, name: &str| objects.get(kind, name)["spec"].clone();
     assert_eq!(spec("Issuer", "belay-webhook-self-signed"), json!({ "selfSigned": {} }));
-    let authority = spec("Certificate", "belay-webhook-ca");
-    assert_eq!(authority["issuerRef"]["name"], "belay-webhook-self-signed");
-    assert_eq!((&authority["isCA"], &authority["privateKey"]["rotationPolicy"]), (&json!(true), &json!("Never")));
-    assert_eq!(spec("Issuer", "belay-webhook-ca")["ca"]["secretName"], authority["secretName"]);
+    let ca = spec("Certificate", "belay-webhook-ca");
+    assert_eq!(ca["issuerRef"]["name"], "belay-webhook-self-signed");
+    assert_eq!((&ca["isCA"], &ca["privateKey"]["rotationPolicy"]), (&json!(true), &json!("Never")));
+    assert_eq!(spec("Issuer", "belay-webhook-ca")["ca"]["secretName"], ca["secretName"]);
     let leaf = spec("Certificate", "belay-webhook");
     assert_eq!(leaf["issuerRef"]["name"], "belay-webhook-ca");
     assert_eq!(leaf["dnsNames"], json!(["belay-webhook.belay-system.svc"]));

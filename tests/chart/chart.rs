@@ -59,28 +59,28 @@ pub(crate) fn helm(arguments: &[&str], values: &Value) -> Output {
 }
 
 /// Renders the Helm release `belay` and returns the manifest, or Helm's error.
-pub(crate) fn template(values: &Value, more: &[&str]) -> Result<String, String> {
-    template_from(&folder(), values, more)
+pub(crate) fn template(values: &Value, extra_args: &[&str]) -> Result<String, String> {
+    template_from(&folder(), values, extra_args)
 }
 
 /// Renders the chart in the given directory, like [`template`].
-pub(crate) fn template_from(chart: &Path, values: &Value, more: &[&str]) -> Result<String, String> {
+pub(crate) fn template_from(chart: &Path, values: &Value, extra_args: &[&str]) -> Result<String, String> {
     // A first install requires an image registry.
-    let mut all = json!({"image": {"registry": REGISTRY}});
+    let mut merged = json!({"image": {"registry": REGISTRY}});
     for (key, value) in values.as_object().into_iter().flatten() {
         match value.as_object().filter(|_| key == "image") {
-            Some(image) => image.iter().for_each(|(key, value)| all["image"][key] = value.clone()),
-            None => all[key] = value.clone(),
+            Some(image) => image.iter().for_each(|(key, value)| merged["image"][key] = value.clone()),
+            None => merged[key] = value.clone(),
         }
     }
-    template_as_given(chart, &all, more)
+    template_as_given(chart, &merged, extra_args)
 }
 
 /// Renders a chart with exactly these values, without adding an image registry.
-pub(crate) fn template_as_given(chart: &Path, values: &Value, more: &[&str]) -> Result<String, String> {
+pub(crate) fn template_as_given(chart: &Path, values: &Value, extra_args: &[&str]) -> Result<String, String> {
     let chart = chart.to_str().expect("the path is UTF-8");
     let mut arguments = vec!["template", "belay", chart, "--namespace", NAMESPACE, "-f", "-"];
-    arguments.extend(more);
+    arguments.extend(extra_args);
     let output = helm(&arguments, values);
     if output.status.success() {
         Ok(String::from_utf8(output.stdout).expect("a manifest is UTF-8"))

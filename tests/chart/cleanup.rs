@@ -16,8 +16,8 @@ const UPGRADE: &str = "post-upgrade,post-rollback";
 
 /// Returns the expected Jobs for a combination of capabilities.
 fn jobs(values: &Value) -> Vec<Job> {
-    let on = |capability: &str| values[capability]["enabled"] != false;
-    match (on("evictionHold"), on("busyHints"), on("deletionCost")) {
+    let is_enabled = |capability: &str| values[capability]["enabled"] != false;
+    match (is_enabled("evictionHold"), is_enabled("busyHints"), is_enabled("deletionCost")) {
         // The controller removes stale values itself, so no post-upgrade Job is needed.
         (true, true, _) => vec![UNINSTALL],
         (true, false, true) => {
@@ -56,8 +56,8 @@ fn jobs_run_before_uninstall_and_after_upgrade() {
     for (_, values) in matrix::combinations() {
         let jobs = jobs(&values);
         assert_jobs(&values, &jobs);
-        let at_uninstallation: Vec<Job> = jobs.iter().copied().filter(|(hook, ..)| *hook == "pre-delete").collect();
-        assert_jobs(&with_cleanup(values.clone(), json!({ "onUpgrade": false })), &at_uninstallation);
+        let uninstall_jobs: Vec<Job> = jobs.iter().copied().filter(|(hook, ..)| *hook == "pre-delete").collect();
+        assert_jobs(&with_cleanup(values.clone(), json!({ "onUpgrade": false })), &uninstall_jobs);
         assert_jobs(&with_cleanup(values, json!({ "enabled": false })), &[]);
     }
     assert_jobs(&json!({}), &[(UPGRADE, "leftovers", &["cleanup", "--keep-handovers"]), UNINSTALL]);
@@ -75,11 +75,11 @@ fn hook_dependencies_are_created_first_and_deleted_after() {
         for object in objects.iter().filter(|object| hooks.contains(&name(object))) {
             let annotations = &object["metadata"]["annotations"];
             assert_eq!(annotations["helm.sh/hook-delete-policy"], "before-hook-creation,hook-succeeded");
-            let (account, rights, job) = (-10, -5, 0);
+            let (account, rbac, job) = (-10, -5, 0);
             let expected = match object["kind"].as_str() {
                 Some("ServiceAccount") => account,
                 Some("Job" | "Pod") => job,
-                _ => rights,
+                _ => rbac,
             };
             assert_eq!(weight(object), expected, "{}: {}", case.name, name(object));
         }
@@ -120,13 +120,13 @@ fn job_environment_uses_the_release_object_names() {
     values["fullnameOverride"] = json!("rope");
     let objects = Objects::render(&values);
     let container = &objects.get("Job", "rope-cleanup")["spec"]["template"]["spec"]["containers"][0];
-    let given = |name: &str| {
+    let env_value = |name: &str| {
         let variables = container["env"].as_array().expect("variables");
         let entry = variables.iter().find(|entry| entry["name"] == name).expect("the environment variable is set");
         entry["value"].as_str().expect("a value").to_owned()
     };
-    objects.get("Deployment", &given("BELAY_CONTROLLER"));
-    objects.get("MutatingWebhookConfiguration", &given("BELAY_MUTATING_CONFIGURATION"));
+    objects.get("Deployment", &env_value("BELAY_CONTROLLER"));
+    objects.get("MutatingWebhookConfiguration", &env_value("BELAY_MUTATING_CONFIGURATION"));
 }
 
 #[test]
@@ -142,11 +142,12 @@ fn job_pod_inherits_the_controller_settings() {
                 assert_eq!(job["spec"][key], controller["spec"][key], "{}: {key}", case.name);
             }
             for key in ["image", "imagePullPolicy", "resources", "securityContext"] {
-                let (own, theirs) = (&job["spec"]["containers"][0], &controller["spec"]["containers"][0]);
-                assert_eq!(own[key], theirs[key], "{}: {key}", case.name);
+                let (job_container, controller_container) =
+                    (&job["spec"]["containers"][0], &controller["spec"]["containers"][0]);
+                assert_eq!(job_container[key], controller_container[key], "{}: {key}", case.name);
             }
-            let nodes = &controller["spec"]["affinity"]["nodeAffinity"];
-            assert_eq!(job["spec"]["affinity"]["nodeAffinity"], *nodes, "{}", case.name);
+            let node_affinity = &controller["spec"]["affinity"]["nodeAffinity"];
+            assert_eq!(job["spec"]["affinity"]["nodeAffinity"], *node_affinity, "{}", case.name);
             // The Job must be able to run on the controller's nodes, which may be the only ones.
             assert!(job["spec"]["affinity"].get("podAntiAffinity").is_none(), "{}", case.name);
             assert!(job["spec"].get("topologySpreadConstraints").is_none(), "{}", case.name);
@@ -176,9 +177,9 @@ fn job_pod_matches_no_component_selector() {
 /// Asserts that only the hook's own NetworkPolicy selects the pod with this template.
 pub(crate) fn assert_only_own_policy_selects(objects: &Objects, job: &str, template: &Value) {
     let labels = &template["metadata"]["labels"];
-    let finds = |selector: &Value| {
-        let wanted = selector.as_object().expect("a selector");
-        wanted.iter().all(|(key, value)| labels[key] == *value)
+    let selects_pod = |selector: &Value| {
+        let required_labels = selector.as_object().expect("a selector");
+        required_labels.iter().all(|(key, value)| labels[key] == *value)
     };
     for object in objects.iter() {
         let selector = match object["kind"].as_str() {
@@ -186,10 +187,10 @@ pub(crate) fn assert_only_own_policy_selects(objects: &Objects, job: &str, templ
             Some("Service") => &object["spec"]["selector"],
             _ => continue,
         };
-        assert!(!finds(selector), "{job}: {}", name(object));
+        assert!(!selects_pod(selector), "{job}: {}", name(object));
     }
     let policies = objects.of_kind("NetworkPolicy");
-    let policies = policies.filter(|policy| finds(&policy["spec"]["podSelector"]["matchLabels"]));
+    let policies = policies.filter(|policy| selects_pod(&policy["spec"]["podSelector"]["matchLabels"]));
     let policies: Vec<&Value> = policies.collect();
     assert_eq!(policies.len(), 1, "{job}");
     let labels = &policies[0]["metadata"]["labels"];

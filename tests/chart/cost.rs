@@ -61,23 +61,23 @@ fn binding_webhook_exists_only_when_enabled() {
     });
     for (name, values) in matrix::combinations() {
         let objects = Objects::render(&values);
-        let found = entry(&objects);
-        assert_eq!(found, name.contains("deletionCost").then(|| expected.clone()), "{name}");
+        let binding_entry = entry(&objects);
+        assert_eq!(binding_entry, name.contains("deletionCost").then(|| expected.clone()), "{name}");
         // Only the eviction hold and busy hints need the eviction webhook and the role for reading holds.
-        let holds = name.contains("evictionHold") || name.contains("busyHints");
-        let evictions = objects.of_kind("ValidatingWebhookConfiguration").count();
-        assert_eq!(evictions, usize::from(holds), "{name}");
-        let readers = objects.of_kind("ClusterRole").filter(|role| role["metadata"]["name"] == "belay-view").count();
-        assert_eq!(readers, usize::from(holds), "{name}");
+        let can_hold = name.contains("evictionHold") || name.contains("busyHints");
+        let validating_configurations = objects.of_kind("ValidatingWebhookConfiguration").count();
+        assert_eq!(validating_configurations, usize::from(can_hold), "{name}");
+        let view_roles = objects.of_kind("ClusterRole").filter(|role| role["metadata"]["name"] == "belay-view").count();
+        assert_eq!(view_roles, usize::from(can_hold), "{name}");
     }
 }
 
 #[test]
 fn binding_webhook_uses_its_settings_and_shared_selector() {
-    let found = entry(&Objects::render(&matrix::everything())).expect("the binding webhook entry is rendered");
-    assert_eq!(found["failurePolicy"], "Fail");
-    assert_eq!(found["timeoutSeconds"], 4);
-    assert_eq!(found["namespaceSelector"]["matchLabels"], json!({ "example.com/belay": "on" }));
+    let binding_entry = entry(&Objects::render(&matrix::everything())).expect("the binding webhook entry is rendered");
+    assert_eq!(binding_entry["failurePolicy"], "Fail");
+    assert_eq!(binding_entry["timeoutSeconds"], 4);
+    assert_eq!(binding_entry["namespaceSelector"]["matchLabels"], json!({ "example.com/belay": "on" }));
 }
 
 #[test]

@@ -43,7 +43,7 @@ pub(crate) fn rows() -> Vec<Row> {
     let mut sections: Vec<String> = Vec::new();
     let mut comment = String::new();
     // The depth of the last documented key. Deeper lines belong to its default.
-    let mut inside: Option<usize> = None;
+    let mut documented_depth: Option<usize> = None;
     for line in chart::read("values.yaml").lines() {
         let text = line.trim_start();
         let depth = (line.len() - text.len()) / 2;
@@ -51,15 +51,15 @@ pub(crate) fn rows() -> Vec<Row> {
             comment.clear();
             continue;
         }
-        if inside.is_some_and(|documented| depth > documented) {
+        if documented_depth.is_some_and(|documented| depth > documented) {
             continue;
         }
-        inside = None;
-        if let Some(words) = text.strip_prefix("# ") {
+        documented_depth = None;
+        if let Some(comment_line) = text.strip_prefix("# ") {
             if !comment.is_empty() {
                 comment.push(' ');
             }
-            comment.push_str(words);
+            comment.push_str(comment_line);
             continue;
         }
         let (key, rest) = text.split_once(':').unwrap_or_else(|| panic!("not a key: {line}"));
@@ -73,7 +73,7 @@ pub(crate) fn rows() -> Vec<Row> {
         let default = defaults.pointer(&format!("/{}", sections.join("/"))).cloned();
         let default = default.unwrap_or_else(|| panic!("{path} is not in the parsed values.yaml"));
         rows.push(Row { path, default, description: std::mem::take(&mut comment) });
-        inside = Some(depth);
+        documented_depth = Some(depth);
     }
     rows
 }
@@ -110,7 +110,7 @@ fn values_reference_is_up_to_date() {
 
 #[test]
 fn every_value_is_documented() {
-    fn leaves(value: &Value, path: &str, documented: &[String], missing: &mut Vec<String>) {
+    fn collect_undocumented(value: &Value, path: &str, documented: &[String], missing: &mut Vec<String>) {
         if documented.iter().any(|row| row == path) {
             return;
         }
@@ -118,7 +118,7 @@ fn every_value_is_documented() {
             Some(map) => {
                 for (key, value) in map {
                     let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
-                    leaves(value, &path, documented, missing);
+                    collect_undocumented(value, &path, documented, missing);
                 }
             }
             None => missing.push(path.to_owned()),
@@ -126,7 +126,7 @@ fn every_value_is_documented() {
     }
     let documented: Vec<String> = rows().into_iter().map(|row| row.path).collect();
     let mut missing = Vec::new();
-    leaves(&chart::read_yaml("values.yaml"), "", &documented, &mut missing);
+    collect_undocumented(&chart::read_yaml("values.yaml"), "", &documented, &mut missing);
     assert_eq!(missing, Vec::<String>::new());
     assert!(documented.len() > 60, "only {} values were found", documented.len());
 }
@@ -134,24 +134,24 @@ fn every_value_is_documented() {
 /// A node of the JSON schema, with the root for resolving `$ref`.
 struct Schema<'a> {
     root: &'a Value,
-    here: &'a Value,
+    node: &'a Value,
 }
 
 impl<'a> Schema<'a> {
     fn resolved(&self) -> &'a Value {
-        match self.here["$ref"].as_str().and_then(|reference| reference.strip_prefix('#')) {
+        match self.node["$ref"].as_str().and_then(|reference| reference.strip_prefix('#')) {
             Some(pointer) => self.root.pointer(pointer).unwrap_or_else(|| panic!("{pointer} is not in the schema")),
-            None => self.here,
+            None => self.node,
         }
     }
 
     fn property(&self, key: &str) -> Option<Self> {
-        let here = self.resolved()["properties"].get(key)?;
-        Some(Self { root: self.root, here })
+        let node = self.resolved()["properties"].get(key)?;
+        Some(Self { root: self.root, node })
     }
 
     fn has_description(&self) -> bool {
-        self.here["description"].is_string() || self.resolved()["description"].is_string()
+        self.node["description"].is_string() || self.resolved()["description"].is_string()
     }
 }
 
@@ -170,13 +170,13 @@ fn schema_has_exactly_the_keys_of_the_values() {
             assert!(allowed || values.contains_key(key), "the schema has {path}.{key}, values.yaml does not");
         }
         for (key, value) in values {
-            let below = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
-            let property = schema.property(key).unwrap_or_else(|| panic!("{below} is not in the schema"));
-            check(&property, value, &below, documented);
+            let child_path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+            let property = schema.property(key).unwrap_or_else(|| panic!("{child_path} is not in the schema"));
+            check(&property, value, &child_path, documented);
         }
     }
     let text = chart::read("values.schema.json");
     let root: Value = serde_json::from_str(&text).expect("the schema is JSON");
     let documented: Vec<String> = rows().into_iter().map(|row| row.path).collect();
-    check(&Schema { root: &root, here: &root }, &chart::read_yaml("values.yaml"), "", &documented);
+    check(&Schema { root: &root, node: &root }, &chart::read_yaml("values.yaml"), "", &documented);
 }

@@ -6,7 +6,7 @@ use crate::chart::{self, Objects};
 use crate::documentation::rows;
 
 /// The keys for which an empty value means none. The same applies to their nested keys.
-const NONE: [&str; 7] = [
+const EMPTY_MEANS_NONE: [&str; 7] = [
     "podSecurityContext",
     "securityContext",
     "dashboard.labels",
@@ -27,7 +27,7 @@ fn most_features_enabled() -> Value {
 fn keys() -> Vec<(String, Value)> {
     let defaults = chart::read_yaml("values.yaml");
     let paths = rows().into_iter().flat_map(|row| {
-        let ends = row.path.match_indices('.').map(|(at, _)| at).chain([row.path.len()]);
+        let ends = row.path.match_indices('.').map(|(index, _)| index).chain([row.path.len()]);
         ends.map(|end| row.path[..end].to_owned()).collect::<Vec<_>>()
     });
     let paths: std::collections::BTreeSet<String> = paths.collect();
@@ -35,7 +35,7 @@ fn keys() -> Vec<(String, Value)> {
     paths.into_iter().map(|path| (path.clone(), default(&path))).collect()
 }
 
-fn with(path: &str, value: &Value) -> Value {
+fn values_with(path: &str, value: &Value) -> Value {
     let mut values = most_features_enabled();
     *path.split('.').fold(&mut values, |section, key| &mut section[key]) = value.clone();
     values
@@ -47,32 +47,38 @@ fn render(values: &Value) -> Result<String, String> {
 }
 
 /// Checks each key with each of these empty values, in two threads.
-fn try_each(empty: &[Value]) {
+fn check_empty_values(empty_values: &[Value]) {
     let (base, keys) = (most_features_enabled(), keys());
-    let plain = render(&base);
+    let base_manifest = render(&base);
     let check = |(path, default): &(String, Value)| {
         let is_set = path.split('.').try_fold(&base, |section, key| section.get(key)).is_some();
         let key = path.rsplit('.').next().unwrap_or_default();
-        let has_none = path.contains('.') && NONE.contains(&key) || NONE.contains(&path.as_str());
+        let supports_none =
+            path.contains('.') && EMPTY_MEANS_NONE.contains(&key) || EMPTY_MEANS_NONE.contains(&path.as_str());
         // If the default is already empty, none and the default are the same.
-        let means_none = has_none && *default != json!({});
-        for empty in empty.iter().filter(|empty| *empty != default) {
-            match render(&with(path, empty)) {
+        let means_none = supports_none && *default != json!({});
+        for empty_values in empty_values.iter().filter(|empty_values| *empty_values != default) {
+            match render(&values_with(path, empty_values)) {
                 Err(error) if error.contains(path) || error.contains(&path.replace('.', "/")) => {
                     assert!(
                         !error.contains("nil pointer") && !error.contains("wrong type"),
-                        "{path}: {empty}: {error}"
+                        "{path}: {empty_values}: {error}"
                     );
-                    assert!(!empty.is_null() || is_set, "{path} without a value is rejected: {error}");
+                    assert!(!empty_values.is_null() || is_set, "{path} without a value is rejected: {error}");
                 }
-                Err(error) => panic!("{path}: {empty} is rejected, but the error does not include the key: {error}"),
+                Err(error) => {
+                    panic!("{path}: {empty_values} is rejected, but the error does not include the key: {error}")
+                }
                 Ok(manifest) if means_none => {
-                    assert!(Ok(manifest) != plain || *empty == json!({}), "{path}: {empty} should remove the default");
+                    assert!(
+                        Ok(manifest) != base_manifest || *empty_values == json!({}),
+                        "{path}: {empty_values} should remove the default"
+                    );
                 }
                 Ok(manifest) => {
                     // Helm merges `{}` with existing keys, but `values_with` replaces them, so compare with the default.
-                    let expected = if is_set { render(&with(path, default)) } else { plain.clone() };
-                    assert!(Ok(manifest) == expected, "{path}: {empty} should render like the default");
+                    let expected = if is_set { render(&values_with(path, default)) } else { base_manifest.clone() };
+                    assert!(Ok(manifest) == expected, "{path}: {empty_values} should render like the default");
                 }
             }
         }
@@ -93,12 +99,12 @@ fn defaults_json_matches_values_yaml() {
 /// YAML parses a key without a value, `null`, and a section whose keys are commented out as the same value.
 #[test]
 fn each_key_without_a_value_is_its_default() {
-    try_each(&[Value::Null]);
+    check_empty_values(&[Value::Null]);
 }
 
 #[test]
 fn empty_string_or_map_is_the_default_or_rejected() {
-    try_each(&[json!(""), json!({})]);
+    check_empty_values(&[json!(""), json!({})]);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::matrix;
 fn invalid_image_or_log_level_is_rejected() {
     let image = |registry: &str, repository: &str| json!({"image": {"registry": registry, "repository": repository}});
     let level = |level: &str| json!({"image": {"pullPolicy": "Never"}, "logLevel": level});
-    for (values, is_upgrade, refused_by) in [
+    for (values, is_upgrade, expected_error) in [
         (json!({}), false, Some("image.registry is empty")),
         (json!({}), true, None),
         (json!({"image": {"pullPolicy": "Never"}}), false, None),
@@ -27,24 +27,25 @@ fn invalid_image_or_log_level_is_rejected() {
         (level("belay=loud"), false, Some("logLevel")),
         (level("info."), false, Some("logLevel")),
     ] {
-        let more: &[&str] = if is_upgrade { &["--is-upgrade"] } else { &[] };
-        match (chart::template_as_given(&chart::folder(), &values, more), refused_by) {
+        let extra_args: &[&str] = if is_upgrade { &["--is-upgrade"] } else { &[] };
+        match (chart::template_as_given(&chart::folder(), &values, extra_args), expected_error) {
             (Ok(_), None) => {}
-            (Err(error), Some(words)) => assert!(error.contains(words), "{values}: {error}"),
-            (found, _) => panic!("{values}: {:?}", found.err()),
+            (Err(error), Some(expected_text)) => assert!(error.contains(expected_text), "{values}: {error}"),
+            (result, _) => panic!("{values}: {:?}", result.err()),
         }
     }
 }
 
 #[test]
 fn component_scheduling_values_override_global_ones() {
-    let nodes = |pool: &str| {
+    let node_affinity = |pool: &str| {
         let term = json!({"matchExpressions": [{"key": "pool", "operator": "In", "values": [pool]}]});
         json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}})
     };
-    let own = json!({"nodeSelector": {"tier": "edge"}, "tolerations": [{"key": "edge"}], "affinity": nodes("edge")});
+    let webhook_values =
+        json!({"nodeSelector": {"tier": "edge"}, "tolerations": [{"key": "edge"}], "affinity": node_affinity("edge")});
     let objects = Objects::render(&json!({"nodeSelector": {"tier": "system"}, "tolerations": [{"key": "system"}],
-        "affinity": nodes("system"), "webhook": own}));
+        "affinity": node_affinity("system"), "webhook": webhook_values}));
     assert_eq!(objects.pods().count(), 5);
     for (name, pod) in objects.pods() {
         let (pool, tolerations) = match &*name {
@@ -52,7 +53,11 @@ fn component_scheduling_values_override_global_ones() {
             _ => ("system", json!([{"key": "system"}])),
         };
         assert_eq!(pod["spec"]["nodeSelector"], json!({"kubernetes.io/os": "linux", "tier": pool}), "{name}");
-        assert_eq!((&pod["spec"]["tolerations"], &pod["spec"]["affinity"]), (&tolerations, &nodes(pool)), "{name}");
+        assert_eq!(
+            (&pod["spec"]["tolerations"], &pod["spec"]["affinity"]),
+            (&tolerations, &node_affinity(pool)),
+            "{name}"
+        );
     }
 }
 
@@ -72,17 +77,17 @@ fn hook_pods(values: &Value) -> Vec<String> {
 
 #[test]
 fn hook_name_changes_only_with_its_pod_spec() {
-    let with = |key: &str, value: Value| {
+    let names_with = |key: &str, value: Value| {
         let mut values = matrix::busy_alone();
         values[key] = value;
         hook_pods(&values)
     };
     let before = hook_pods(&matrix::busy_alone());
     assert_eq!(before.len(), 4, "{before:?}");
-    assert_eq!(with("webhook", json!({"replicas": 3})), before);
-    let after = with("image", json!({"tag": "next"}));
+    assert_eq!(names_with("webhook", json!({"replicas": 3})), before);
+    let after = names_with("image", json!({"tag": "next"}));
     assert!(after.iter().all(|name| !before.contains(name)), "{after:?}");
-    let long = with("fullnameOverride", json!("x".repeat(52)));
+    let long = names_with("fullnameOverride", json!("x".repeat(52)));
     assert!(long.iter().all(|name| name.len() <= 63), "{long:?}");
     assert_eq!(long.iter().collect::<std::collections::BTreeSet<_>>().len(), 4, "{long:?}");
 }

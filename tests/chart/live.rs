@@ -23,7 +23,7 @@ const CLUSTER_SCOPED: &str = "clusterrolebindings,clusterroles,customresourcedef
 const WITH_STATUS: &[&str] = &["CustomResourceDefinition", "Deployment", "PodDisruptionBudget"];
 
 /// Runs Helm on the chart: `helm ACTION belay CHART --namespace NS --no-hooks -f - EXTRA_ARGS`.
-async fn helm(ns: &Namespace, action: &str, values: &Value, more: &[&str]) -> anyhow::Result<()> {
+async fn helm(ns: &Namespace, action: &str, values: &Value, extra_args: &[&str]) -> anyhow::Result<()> {
     let folder = chart::folder();
     let chart = folder.to_str().context("the path is not UTF-8")?;
     // No pods run here, so the cleanup Job would never finish.
@@ -33,7 +33,7 @@ async fn helm(ns: &Namespace, action: &str, values: &Value, more: &[&str]) -> an
         arguments.push("--reset-values");
     }
     let registry = format!("--set=image.registry={}", chart::REGISTRY);
-    arguments.extend(more.iter().copied().chain([&*registry]));
+    arguments.extend(extra_args.iter().copied().chain([&*registry]));
     ns.cluster().helm(arguments).stdin(&values.to_string()).ok().await?;
     Ok(())
 }
@@ -47,11 +47,11 @@ async fn items(ns: &Namespace, arguments: &[&str]) -> anyhow::Result<Vec<Value>>
 /// Returns the objects of the Helm release by `kind/name`, without the status that controllers add.
 async fn objects(ns: &Namespace) -> anyhow::Result<BTreeMap<String, Value>> {
     let label = ["-l", "app.kubernetes.io/instance=belay"];
-    let mut found = items(ns, &[&[NAMESPACED], &label[..]].concat()).await?;
-    found.extend(items(ns, &[&[CLUSTER_SCOPED], &label[..]].concat()).await?);
+    let mut release_objects = items(ns, &[&[NAMESPACED], &label[..]].concat()).await?;
+    release_objects.extend(items(ns, &[&[CLUSTER_SCOPED], &label[..]].concat()).await?);
     // Other tests install Helm releases with the same name in other namespaces.
-    found.retain(|object| object["metadata"]["annotations"]["meta.helm.sh/release-namespace"] == ns.name());
-    for object in &mut found {
+    release_objects.retain(|object| object["metadata"]["annotations"]["meta.helm.sh/release-namespace"] == ns.name());
+    for object in &mut release_objects {
         let has_status = WITH_STATUS.iter().any(|kind| object["kind"] == *kind);
         if let Some(map) = object.as_object_mut().filter(|_| has_status) {
             map.remove("status");
@@ -62,7 +62,7 @@ async fn objects(ns: &Namespace) -> anyhow::Result<BTreeMap<String, Value>> {
             }
         }
     }
-    Ok(found.into_iter().map(|object| (chart::name(&object), object)).collect())
+    Ok(release_objects.into_iter().map(|object| (chart::name(&object), object)).collect())
 }
 
 /// Waits until the Kubernetes controllers have written the initial status of each object.
@@ -74,7 +74,9 @@ async fn wait_for_status(ns: &Namespace) -> anyhow::Result<()> {
         }
         for crd in items(ns, &["customresourcedefinitions"]).await? {
             let conditions = crd["status"]["conditions"].as_array().into_iter().flatten();
-            let established = conditions.into_iter().any(|one| one["type"] == "Established" && one["status"] == "True");
+            let established = conditions
+                .into_iter()
+                .any(|condition| condition["type"] == "Established" && condition["status"] == "True");
             ensure!(established, "{} is not established yet", chart::name(&crd));
         }
         Ok(())
@@ -116,7 +118,7 @@ fn differences(before: &BTreeMap<String, Value>, after: &BTreeMap<String, Value>
 
 /// Checks that upgrades add and remove webhook entries as rules and capabilities change, even after the controller has
 /// set a `caBundle` in them.
-async fn check_entries_follow_values(ns: &Namespace, how: &str) -> anyhow::Result<()> {
+async fn check_entries_follow_values(ns: &Namespace, apply_flag: &str) -> anyhow::Result<()> {
     let entries = async || {
         let configuration = ns.get("mutatingwebhookconfiguration", "belay").await?;
         let entries = configuration["webhooks"].as_array().cloned().unwrap_or_default();
@@ -135,14 +137,14 @@ async fn check_entries_follow_values(ns: &Namespace, how: &str) -> anyhow::Resul
         (json!([matrix::plain_rule()]), &[plain, handover]),
     ] {
         values["busyHints"]["rules"] = rules;
-        helm(ns, "upgrade", &values, &[how]).await?;
-        let found = entries().await?;
-        ensure!(found == expected, "{found:?} instead of {expected:?}");
+        helm(ns, "upgrade", &values, &[apply_flag]).await?;
+        let actual = entries().await?;
+        ensure!(actual == expected, "{actual:?} instead of {expected:?}");
         set_ca_bundles(ns).await?;
     }
     wait_for_status(ns).await?;
     let before = objects(ns).await?;
-    helm(ns, "upgrade", &values, &[how]).await?;
+    helm(ns, "upgrade", &values, &[apply_flag]).await?;
     let changed = differences(&before, &objects(ns).await?);
     ensure!(changed.is_empty(), "an upgrade with the same rules changed\n{}", changed.join("\n"));
     let binding = "binding.cost.belay.dev";
@@ -151,9 +153,9 @@ async fn check_entries_follow_values(ns: &Namespace, how: &str) -> anyhow::Resul
         (matrix::cost_alone(), &[binding]),
         (json!({}), &[handover]),
     ] {
-        helm(ns, "upgrade", &values, &[how]).await?;
-        let found = entries().await?;
-        ensure!(found == expected, "{found:?} instead of {expected:?}");
+        helm(ns, "upgrade", &values, &[apply_flag]).await?;
+        let actual = entries().await?;
+        ensure!(actual == expected, "{actual:?} instead of {expected:?}");
         set_ca_bundles(ns).await?;
     }
     Ok(())
@@ -171,10 +173,10 @@ fn upgrades_change_nothing_and_uninstalling_leaves_only_the_crds() {
         ensure!(installed.keys().eq(&expected), "{:?} instead of {expected:?}", installed.keys());
 
         // Upgrade twice with server-side apply, like Helm 4, and once with a three-way merge, like Helm 3.
-        for more in [&[][..], &[], &["--server-side=false"]] {
-            helm(ns, "upgrade", &json!({}), more).await?;
+        for extra_args in [&[][..], &[], &["--server-side=false"]] {
+            helm(ns, "upgrade", &json!({}), extra_args).await?;
             let changed = differences(&installed, &objects(ns).await?);
-            ensure!(changed.is_empty(), "upgrade {more:?} changed\n{}", changed.join("\n"));
+            ensure!(changed.is_empty(), "upgrade {extra_args:?} changed\n{}", changed.join("\n"));
         }
         let mut manifests = Vec::new();
         for revision in ["1", "2", "3", "4"] {
@@ -184,25 +186,25 @@ fn upgrades_change_nothing_and_uninstalling_leaves_only_the_crds() {
         }
         ensure!(manifests.iter().all(|manifest| *manifest == manifests[0]), "the revisions' manifests differ");
 
-        for how in ["--server-side=true", "--server-side=false"] {
-            check_entries_follow_values(ns, how).await.context(how)?;
+        for apply_flag in ["--server-side=true", "--server-side=false"] {
+            check_entries_follow_values(ns, apply_flag).await.context(apply_flag)?;
         }
 
         // Disabling a capability removes its objects, and enabling it restores them.
         for values in [matrix::cost_alone(), json!({ "evictionHold": { "enabled": false } })] {
             helm(ns, "upgrade", &values, &[]).await?;
-            let off = Objects::render(&values).names();
-            let left: Vec<String> = objects(ns).await?.into_keys().collect();
-            ensure!(left == off, "{left:?} instead of {off:?}");
+            let rendered = Objects::render(&values).names();
+            let remaining: Vec<String> = objects(ns).await?.into_keys().collect();
+            ensure!(remaining == rendered, "{remaining:?} instead of {rendered:?}");
         }
         helm(ns, "upgrade", &json!({}), &[]).await?;
-        let back: Vec<String> = objects(ns).await?.into_keys().collect();
-        ensure!(back == expected, "{back:?} instead of {expected:?}");
+        let restored: Vec<String> = objects(ns).await?.into_keys().collect();
+        ensure!(restored == expected, "{restored:?} instead of {expected:?}");
 
         ns.apply(POLICY).await?;
         ns.cluster().helm(UNINSTALL.into_iter().chain(["--namespace", ns.name()])).ok().await?;
-        let left: Vec<String> = objects(ns).await?.into_keys().collect();
-        ensure!(left == KEPT_CRDS, "only the CRDs should remain after uninstall, but found {left:?}");
+        let remaining: Vec<String> = objects(ns).await?.into_keys().collect();
+        ensure!(remaining == KEPT_CRDS, "only the CRDs should remain after uninstall, but found {remaining:?}");
         let in_namespace = items(ns, &[NAMESPACED]).await?;
         let in_namespace: Vec<String> = in_namespace.iter().map(chart::name).collect();
         ensure!(in_namespace == ["ConfigMap/kube-root-ca.crt", "ServiceAccount/default"], "{in_namespace:?} remain");
@@ -213,8 +215,8 @@ fn upgrades_change_nothing_and_uninstalling_leaves_only_the_crds() {
         helm(ns, "install", &values, &[]).await?;
         ns.get("handoverpolicy", "web").await?;
         ns.cluster().helm(UNINSTALL.into_iter().chain(["--namespace", ns.name()])).ok().await?;
-        let left: Vec<String> = objects(ns).await?.into_keys().collect();
-        ensure!(left.is_empty(), "no object should remain after uninstall, but found {left:?}");
+        let remaining: Vec<String> = objects(ns).await?.into_keys().collect();
+        ensure!(remaining.is_empty(), "no object should remain after uninstall, but found {remaining:?}");
         Ok(())
     });
 }
@@ -244,17 +246,17 @@ fn api_server_accepts_every_rendered_field() {
     world::test("chart-fields", async |ns: &Namespace| {
         // A Pod is admitted only if its ServiceAccount exists, and a dry run does not create it.
         ns.kubectl(["create", "serviceaccount", "strict-probe"]).ok().await?;
-        for definitions in [programs::cert_manager, programs::prometheus_operator] {
-            let definitions = tokio::task::spawn_blocking(definitions).await;
-            ns.cluster().install_crds(&definitions.context("the download was interrupted")??).await?;
+        for download_crds in [programs::cert_manager, programs::prometheus_operator] {
+            let crds = tokio::task::spawn_blocking(download_crds).await;
+            ns.cluster().install_crds(&crds.context("the download was interrupted")??).await?;
         }
         for case in matrix::cases() {
             let mut values = case.values;
             // A unique name avoids conflicts with other tests' Helm releases.
             values["fullnameOverride"] = json!("strict");
             let manifest = chart::template(&values, &["--namespace", ns.name()]).map_err(anyhow::Error::msg)?;
-            let as_helm = ["apply", "--server-side", "--force-conflicts"];
-            let arguments = [&as_helm[..], &["--dry-run=server", "--validate=strict", "-f", "-"]].concat();
+            let server_side_apply = ["apply", "--server-side", "--force-conflicts"];
+            let arguments = [&server_side_apply[..], &["--dry-run=server", "--validate=strict", "-f", "-"]].concat();
             let exit = ns.kubectl(arguments).stdin(&manifest).output().await?;
             ensure!(exit.success(), "{}: {exit}", case.name);
         }
@@ -266,19 +268,20 @@ fn api_server_accepts_every_rendered_field() {
 fn patches(page: &str, name: &str) -> Vec<Vec<String>> {
     let lines = page.lines().filter_map(|line| line.strip_prefix("kubectl "));
     let lines = lines.filter(|line| line.starts_with("patch ") && line.contains("webhookconfiguration belay "));
-    let words = |line: &str| {
-        let mut words = Vec::new();
+    let split_arguments = |line: &str| {
+        let mut arguments = Vec::new();
         // Quoted text is one argument.
         for (number, part) in line.split('\'').enumerate() {
             if number % 2 == 1 {
-                words.push(part.to_owned());
+                arguments.push(part.to_owned());
             } else {
-                words.extend(part.split_whitespace().map(|word| if word == "belay" { name } else { word }.to_owned()));
+                arguments
+                    .extend(part.split_whitespace().map(|word| if word == "belay" { name } else { word }.to_owned()));
             }
         }
-        words
+        arguments
     };
-    lines.map(words).collect()
+    lines.map(split_arguments).collect()
 }
 
 #[test]
@@ -296,7 +299,7 @@ fn runbook_patches_fail_open_and_upgrades_still_work() {
             })
         };
         let policies = async || {
-            let mut all = BTreeMap::new();
+            let mut by_entry = BTreeMap::new();
             for kind in ["validatingwebhookconfiguration", "mutatingwebhookconfiguration"] {
                 let entries = ns.get(kind, RELEASE).await?["webhooks"].as_array().cloned().unwrap_or_default();
                 for entry in entries {
@@ -305,15 +308,15 @@ fn runbook_patches_fail_open_and_upgrades_still_work() {
                         "a webhook entry was only partly removed: {entry}"
                     );
                     let name = entry["name"].as_str().unwrap_or_default().to_owned();
-                    all.insert(name, entry["failurePolicy"].as_str().unwrap_or_default().to_owned());
+                    by_entry.insert(name, entry["failurePolicy"].as_str().unwrap_or_default().to_owned());
                 }
             }
-            anyhow::Ok(all)
+            anyhow::Ok(by_entry)
         };
         // Use a separate Helm release from other tests.
         let folder = chart::folder().display().to_string();
         let helm = async |action: &[&str], policy: &str| {
-            let here = [
+            let common_args = [
                 RELEASE,
                 folder.as_str(),
                 "--namespace",
@@ -323,28 +326,30 @@ fn runbook_patches_fail_open_and_upgrades_still_work() {
                 "-f",
                 "-",
             ];
-            let arguments = [action, &here[..]].concat();
+            let arguments = [action, &common_args[..]].concat();
             ns.cluster().helm(arguments).stdin(&values(policy).to_string()).ok().await.map(drop)
         };
         helm(&["install"], "Fail").await?;
-        let strict = policies().await?;
+        let fail_closed = policies().await?;
         let page = std::fs::read_to_string(chart::folder().join("../../docs/operations/runbooks.md"))?;
         let commands = patches(&page, RELEASE);
         ensure!(commands.len() == 2, "{commands:?}");
         for command in &commands {
             ns.kubectl(command).ok().await?;
         }
-        let mut expected = strict.clone();
+        let mut expected = fail_closed.clone();
         for entry in ["eviction.hold.belay.dev", "pod.handover.belay.dev"] {
             ensure!(expected.insert(entry.to_owned(), "Ignore".to_owned()).as_deref() == Some("Fail"), "{entry}");
         }
-        let open = policies().await?;
-        ensure!(open == expected, "{open:?} instead of {expected:?}");
-        for (more, policy, expected) in [(&[][..], "Ignore", &expected), (&["--force-conflicts"], "Fail", &strict)] {
-            let upgrade = [&["upgrade", "--reset-values"], more].concat();
+        let patched = policies().await?;
+        ensure!(patched == expected, "{patched:?} instead of {expected:?}");
+        for (extra_args, policy, expected) in
+            [(&[][..], "Ignore", &expected), (&["--force-conflicts"], "Fail", &fail_closed)]
+        {
+            let upgrade = [&["upgrade", "--reset-values"], extra_args].concat();
             helm(&upgrade, policy).await.context(policy)?;
-            let found = policies().await?;
-            ensure!(found == *expected, "{found:?} instead of {expected:?}");
+            let actual = policies().await?;
+            ensure!(actual == *expected, "{actual:?} instead of {expected:?}");
         }
         let uninstall = ["uninstall", RELEASE, "--wait", "--no-hooks", "--namespace", ns.name()];
         ns.cluster().helm(uninstall).ok().await.map(drop)
@@ -357,19 +362,19 @@ fn restricted_namespace_admits_the_pods() {
         let level = "pod-security.kubernetes.io/enforce=restricted";
         ns.cluster().kubectl(["label", "namespace", ns.name(), level]).ok().await?;
         for values in [json!({}), matrix::small()] {
-            for (maker, template) in Objects::render(&values).pods() {
+            for (owner, template) in Objects::render(&values).pods() {
                 let mut spec = template["spec"].clone();
                 // The chart's ServiceAccounts are not installed here.
                 spec["serviceAccountName"] = json!("default");
                 let mut pod =
                     json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "belay" }, "spec": spec });
                 let admitted = create(ns, &pod).await?;
-                ensure!(admitted.is_ok(), "{maker}: {admitted:?}");
+                ensure!(admitted.is_ok(), "{owner}: {admitted:?}");
 
                 pod["spec"]["containers"][0]["securityContext"]["allowPrivilegeEscalation"] = json!(true);
-                let refused = create(ns, &pod).await?;
-                let complaint = refused.err().unwrap_or_default();
-                ensure!(complaint.contains("violates PodSecurity"), "expected a PodSecurity denial: {complaint}");
+                let escalated = create(ns, &pod).await?;
+                let error = escalated.err().unwrap_or_default();
+                ensure!(error.contains("violates PodSecurity"), "expected a PodSecurity denial: {error}");
             }
         }
         Ok(())

@@ -77,15 +77,15 @@ pub(crate) fn existing_secret() -> Value {
 /// Returns every combination of capabilities, as a name and the values that enable it.
 pub(crate) fn combinations() -> Vec<(String, Value)> {
     const NAMES: [&str; 3] = ["evictionHold", "busyHints", "deletionCost"];
-    let combination = |set: usize| {
+    let combination = |bits: usize| {
         let mut values = json!({ "busyHints": { "rules": [runner_rule(), plain_rule()] } });
-        let mut on = Vec::new();
+        let mut enabled_names = Vec::new();
         for (bit, name) in NAMES.into_iter().enumerate() {
-            let enabled = set >> bit & 1 == 1;
+            let enabled = bits >> bit & 1 == 1;
             values[name]["enabled"] = json!(enabled);
-            on.extend(enabled.then_some(name));
+            enabled_names.extend(enabled.then_some(name));
         }
-        (on.join("+"), values)
+        (enabled_names.join("+"), values)
     };
     (0..1 << NAMES.len()).map(combination).collect()
 }
@@ -196,9 +196,9 @@ fn image() -> Value {
 
 /// Returns values in which every key differs from its default, except mutually exclusive keys.
 pub(crate) fn everything() -> Value {
-    let mut all = everything_but_monitoring();
-    merge(&mut all, &monitoring());
-    all
+    let mut values = everything_but_monitoring();
+    merge(&mut values, &monitoring());
+    values
 }
 
 fn monitoring() -> Value {

@@ -79,7 +79,7 @@ const API_SERVER_METRICS: &[(&str, &[&str])] = &[
 fn exported_metrics() -> BTreeMap<String, BTreeSet<String>> {
     let page = read_page("reference/metrics.md");
     let rows = page.lines().filter(|line| line.starts_with("| `belay_"));
-    let served: BTreeMap<String, BTreeSet<String>> = rows
+    let metrics: BTreeMap<String, BTreeSet<String>> = rows
         .map(|row| {
             let mut columns = row.trim_matches('|').split('|').map(str::trim);
             let name = columns.next().expect("a name").trim_matches('`').to_owned();
@@ -87,8 +87,8 @@ fn exported_metrics() -> BTreeMap<String, BTreeSet<String>> {
             (name, labels(columns.nth(1).expect("labels")))
         })
         .collect();
-    assert!(served.len() > 25, "too few metrics were found: {served:?}");
-    served
+    assert!(metrics.len() > 25, "too few metrics were found: {metrics:?}");
+    metrics
 }
 
 /// Returns the label names in a table cell, skipping any values in parentheses.
@@ -111,50 +111,50 @@ fn family(series: &str) -> (&str, bool) {
 }
 
 /// Asserts that every selector uses only metrics and labels that exist.
-fn assert_metrics_exist(asked: &[Vec<Selector>]) {
-    let served = exported_metrics();
-    for selector in asked.iter().flatten() {
+fn assert_metrics_exist(selectors: &[Vec<Selector>]) {
+    let exported = exported_metrics();
+    for selector in selectors.iter().flatten() {
         let Selector { metric, labels } = selector;
         if PROMETHEUS_METRICS.contains(&metric.as_str()) {
             assert!(labels.iter().all(|label| TARGET_LABELS.contains(&label.as_str())), "{metric}: {labels:?}");
             continue;
         }
         let (name, is_bucket) = family(metric);
-        let of_api_server = API_SERVER_METRICS.iter().find(|(name, _)| name == metric).map(|(_, labels)| *labels);
-        let known = match (of_api_server, served.get(metric).or_else(|| served.get(name))) {
+        let api_server_labels = API_SERVER_METRICS.iter().find(|(name, _)| name == metric).map(|(_, labels)| *labels);
+        let known = match (api_server_labels, exported.get(metric).or_else(|| exported.get(name))) {
             (Some(labels), _) => labels.iter().map(|&label| label.to_owned()).collect(),
             (None, Some(labels)) => labels.clone(),
             (None, None) => panic!("{metric} is not exported"),
         };
         for label in labels {
-            let of_targets = if of_api_server.is_some() { COMMON_TARGET_LABELS } else { TARGET_LABELS };
-            let of_target = of_targets.contains(&label.as_str());
-            let is_bound = label == "le" && is_bucket;
-            assert!(known.contains(label) || of_target || is_bound, "{metric} has no label {label}");
+            let target_labels = if api_server_labels.is_some() { COMMON_TARGET_LABELS } else { TARGET_LABELS };
+            let is_target_label = target_labels.contains(&label.as_str());
+            let is_bucket_bound = label == "le" && is_bucket;
+            assert!(known.contains(label) || is_target_label || is_bucket_bound, "{metric} has no label {label}");
         }
     }
 }
 
 #[test]
 fn unknown_metrics_and_syntax_errors_are_detected() {
-    let asked = |metric: &str, labels: &[&str]| {
+    let selectors = |metric: &str, labels: &[&str]| {
         let labels = labels.iter().map(|&label| label.to_owned()).collect();
         vec![vec![Selector { metric: metric.to_owned(), labels }]]
     };
-    assert_metrics_exist(&asked("belay_holds", &["phase", "namespace"]));
-    assert_metrics_exist(&asked("belay_review_duration_seconds_bucket", &["path", "le"]));
+    assert_metrics_exist(&selectors("belay_holds", &["phase", "namespace"]));
+    assert_metrics_exist(&selectors("belay_review_duration_seconds_bucket", &["path", "le"]));
     for (metric, label) in [
         ("belay_hold", "phase"),
         ("belay_holds", "reason"),
         ("belay_holds", "le"),
         ("apiserver_admission_webhook_fail_open_count", "namespace"),
     ] {
-        let refused = std::panic::catch_unwind(|| assert_metrics_exist(&asked(metric, &[label])));
-        assert!(refused.is_err(), "{metric} {label}");
+        let result = std::panic::catch_unwind(|| assert_metrics_exist(&selectors(metric, &[label])));
+        assert!(result.is_err(), "{metric} {label}");
     }
-    let answer = prometheus(&json!({ "groups": [] }), &["sum by (x)".to_owned()], &[]);
-    assert_eq!(answer.wrong.len(), 1, "{:?}", answer.wrong);
+    let response = prometheus(&json!({ "groups": [] }), &["sum by (x)".to_owned()], &[]);
+    assert_eq!(response.wrong.len(), 1, "{:?}", response.wrong);
     let rule = json!({ "alert": "A", "expr": "up", "annotations": { "summary": "{{ $label.x }}" } });
-    let answer = prometheus(&json!({ "groups": [{ "name": "g", "rules": [rule] }] }), &[], &[]);
-    assert!(answer.wrong.iter().any(|wrong| wrong.contains("$label")), "{:?}", answer.wrong);
+    let response = prometheus(&json!({ "groups": [{ "name": "g", "rules": [rule] }] }), &[], &[]);
+    assert!(response.wrong.iter().any(|error| error.contains("$label")), "{:?}", response.wrong);
 }

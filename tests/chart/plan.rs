@@ -11,11 +11,14 @@ fn render(consolidation: &Value) -> Objects {
 
 #[test]
 fn mode_off_renders_nothing() {
-    let text = |values: &Value| chart::template(values, &[]).expect("the values are valid");
+    let manifest = |values: &Value| chart::template(values, &[]).expect("the values are valid");
     // Helm parses an unquoted `Off` as `false`.
     for mode in [json!("Off"), json!(false)] {
         let off = json!({"mode": mode, "instanceTypes": "types", "interval": "5s"});
-        assert_eq!(text(&json!({"consolidation": off, "rbac": {"karpenterNamespace": "karpenter"}})), text(&json!({})));
+        assert_eq!(
+            manifest(&json!({"consolidation": off, "rbac": {"karpenterNamespace": "karpenter"}})),
+            manifest(&json!({}))
+        );
     }
 }
 
@@ -33,8 +36,8 @@ fn invalid_values_are_rejected_with_their_key() {
         (json!({"deadline": "0s"}), "deadline"),
         (json!({"mode": "Advise", "instanceTypes": "kube-system/types"}), "instanceTypes"),
     ] {
-        let refusal = chart::template(&json!({ "consolidation": values }), &[]).expect_err("the values are rejected");
-        assert!(format!("{refusal:?}").contains(key), "{refusal:?}");
+        let error = chart::template(&json!({ "consolidation": values }), &[]).expect_err("the values are rejected");
+        assert!(format!("{error:?}").contains(key), "{error:?}");
     }
 }
 
@@ -63,8 +66,8 @@ fn each_mode_adds_exact_controller_permissions() {
     ];
     assert_eq!(&execute[1] - &advise[1], grant("cluster", &write));
     assert_eq!([&advise[0], &execute[0]], [&off[0]; 2]);
-    let typed = components(&render(&json!({"mode": "Advise", "instanceTypes": "types"})));
-    assert_eq!(&typed[1] - &advise[1], grant(NAMESPACE, &["configmaps[types]: list watch"]));
+    let with_instance_types = components(&render(&json!({"mode": "Advise", "instanceTypes": "types"})));
+    assert_eq!(&with_instance_types[1] - &advise[1], grant(NAMESPACE, &["configmaps[types]: list watch"]));
 }
 
 #[test]
@@ -86,8 +89,8 @@ fn cleanup_gets_node_permissions_only_after_execute() {
     ];
     for (values, expected) in table {
         let objects = render(&values);
-        let may = |role| objects.get("ClusterRole", role)["rules"].to_string().contains("nodeclaims");
-        assert_eq!(["belay-leftovers", "belay-cleanup"].map(may), expected, "{values}");
+        let grants_node_claims = |role| objects.get("ClusterRole", role)["rules"].to_string().contains("nodeclaims");
+        assert_eq!(["belay-leftovers", "belay-cleanup"].map(grants_node_claims), expected, "{values}");
     }
 }
 

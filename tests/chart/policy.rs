@@ -26,9 +26,9 @@ fn has_key(value: &Value, key: &str) -> bool {
 
 /// Evaluates a namespaceSelector against a namespace's labels, as the API server does.
 fn selects(selector: &Value, labels: &Value) -> bool {
-    let wanted = selector["matchLabels"].as_object().into_iter().flatten();
+    let match_labels = selector["matchLabels"].as_object().into_iter().flatten();
     let expressions = selector["matchExpressions"].as_array().into_iter().flatten();
-    wanted.into_iter().all(|(key, value)| labels[key] == *value)
+    match_labels.into_iter().all(|(key, value)| labels[key] == *value)
         && expressions.into_iter().all(|expression| {
             let label = &labels[expression["key"].as_str().expect("an expression has a key")];
             let listed = expression["values"].as_array().is_some_and(|values| values.contains(label));
@@ -69,7 +69,7 @@ fn pods_meet_the_restricted_standard() {
             assert_eq!(context["readOnlyRootFilesystem"], true, "{case}");
             assert_eq!(context["capabilities"], json!({ "drop": ["ALL"] }), "{case}");
             let mut volumes = pod["volumes"].as_array().into_iter().flatten();
-            assert!(volumes.all(|one| one.get("configMap").or(one.get("secret")).is_some()), "{case}: {pod}");
+            assert!(volumes.all(|volume| volume.get("configMap").or(volume.get("secret")).is_some()), "{case}: {pod}");
         }
     });
 }
@@ -99,9 +99,12 @@ fn webhooks_exclude_release_namespace_and_kube_system() {
             assert!(selects(selector, &labels("ci")), "{case}");
             assert!(!selects(selector, &labels(NAMESPACE)), "{case}");
             assert!(!selects(selector, &labels("kube-system")), "{case}");
-            let of_pods = hook["rules"][0]["resources"] == json!(["pods"]);
-            let selected = hook.get("objectSelector").is_some();
-            assert!(of_pods || !selected, "{case}: an objectSelector would match the labels of an Eviction or Binding");
+            let intercepts_pods = hook["rules"][0]["resources"] == json!(["pods"]);
+            let has_object_selector = hook.get("objectSelector").is_some();
+            assert!(
+                intercepts_pods || !has_object_selector,
+                "{case}: an objectSelector would match the labels of an Eviction or Binding"
+            );
         }
     });
 }
@@ -210,15 +213,15 @@ fn selectors_find_just_the_pods_of_their_component() {
             };
             assert!(matches(&deployment["spec"]["selector"]["matchLabels"], component), "{case}");
             for budget in objects.of_kind("PodDisruptionBudget") {
-                let own = budget["metadata"]["name"] == deployment["metadata"]["name"];
-                assert_eq!(matches(&budget["spec"]["selector"]["matchLabels"], component), own, "{case}");
+                let is_for_deployment = budget["metadata"]["name"] == deployment["metadata"]["name"];
+                assert_eq!(matches(&budget["spec"]["selector"]["matchLabels"], component), is_for_deployment, "{case}");
                 assert_eq!(budget["spec"]["unhealthyPodEvictionPolicy"], "AlwaysAllow", "{case}");
             }
             for service in objects.of_kind("Service").filter(|service| service["spec"]["clusterIP"] != "None") {
-                let own = component == "webhook";
+                let is_webhook = component == "webhook";
                 let mut selector = service["spec"]["selector"].clone();
                 selector.as_object_mut().expect("a selector").remove("belay.dev/standby");
-                assert_eq!(matches(&selector, component), own, "{case}");
+                assert_eq!(matches(&selector, component), is_webhook, "{case}");
             }
             for constraint in
                 deployment["spec"]["template"]["spec"]["topologySpreadConstraints"].as_array().into_iter().flatten()
@@ -238,14 +241,14 @@ fn probes_services_and_listeners_agree_on_the_ports() {
                 let ports = container["ports"].as_array().expect("a container has ports");
                 ports.iter().find(|port| port["name"] == name).map(|port| port["containerPort"].to_string())
             };
-            let listens = |variable: &str| {
+            let listen_port = |variable: &str| {
                 let variables = container["env"].as_array().expect("a container has variables");
                 let value = variables.iter().find(|entry| entry["name"] == variable)?["value"].as_str()?;
                 value.rsplit_once(':').map(|(_, port)| port.to_owned())
             };
             assert!(port("admin").is_some(), "{case}");
-            assert_eq!(port("admin"), listens("BELAY_ADMIN_LISTEN"), "{case}");
-            assert_eq!(port("https"), listens("BELAY_LISTEN"), "{case}");
+            assert_eq!(port("admin"), listen_port("BELAY_ADMIN_LISTEN"), "{case}");
+            assert_eq!(port("https"), listen_port("BELAY_LISTEN"), "{case}");
             for probe in ["startupProbe", "readinessProbe", "livenessProbe"] {
                 assert_eq!(container[probe]["httpGet"]["port"], "admin", "{case}");
             }
@@ -265,12 +268,12 @@ fn tokens_are_mounted_only_in_the_charts_pods() {
         for account in objects.of_kind("ServiceAccount") {
             assert_eq!(account["automountServiceAccountToken"], false, "{case}: {}", name(account));
         }
-        for (maker, template) in objects.pods() {
-            assert_eq!(template["spec"]["automountServiceAccountToken"], true, "{case}: {maker}");
+        for (owner, template) in objects.pods() {
+            assert_eq!(template["spec"]["automountServiceAccountToken"], true, "{case}: {owner}");
             let volumes = template["spec"]["volumes"].as_array().into_iter().flatten();
             assert!(
                 volumes.into_iter().all(|volume| volume.get("projected").is_none()),
-                "{case}: {maker}: a projected volume would mount a second token"
+                "{case}: {owner}: a projected volume would mount a second token"
             );
         }
     });
@@ -279,10 +282,10 @@ fn tokens_are_mounted_only_in_the_charts_pods() {
 #[test]
 fn environment_variables_are_set_once() {
     for_every_case(|case, objects| {
-        for (maker, template) in objects.pods() {
+        for (owner, template) in objects.pods() {
             let entries = template["spec"]["containers"][0]["env"].as_array().expect("variables");
             let names: BTreeSet<&str> = entries.iter().filter_map(|entry| entry["name"].as_str()).collect();
-            assert_eq!(names.len(), entries.len(), "{case}: {maker}: {entries:?}");
+            assert_eq!(names.len(), entries.len(), "{case}: {owner}: {entries:?}");
         }
     });
 }
@@ -293,14 +296,15 @@ fn is_standby(hook: &Value) -> bool {
 
 #[test]
 fn standby_entries_mirror_the_first_entry_when_enabled() {
-    let with = |eviction: Value, mode| json!({ "admission": { "eviction": eviction }, "certs": { "mode": mode } });
+    let values_with =
+        |eviction: Value, mode| json!({ "admission": { "eviction": eviction }, "certs": { "mode": mode } });
     let conditions = json!([{ "name": "some", "expression": "true" }]);
     for (values, expected) in [
-        (with(json!({ "timeoutSeconds": 7, "matchConditions": conditions }), "auto"), 2),
-        (with(json!({ "standby": "Never" }), "auto"), 0),
-        (with(json!({ "standby": "Always", "failurePolicy": "Fail" }), "auto"), 0),
-        (with(json!({}), "certManager"), 0),
-        (with(json!({ "standby": "Always" }), "certManager"), 2),
+        (values_with(json!({ "timeoutSeconds": 7, "matchConditions": conditions }), "auto"), 2),
+        (values_with(json!({ "standby": "Never" }), "auto"), 0),
+        (values_with(json!({ "standby": "Always", "failurePolicy": "Fail" }), "auto"), 0),
+        (values_with(json!({}), "certManager"), 0),
+        (values_with(json!({ "standby": "Always" }), "certManager"), 2),
         (json!({ "webhook": { "replicas": 1 } }), 0),
     ] {
         let objects = Objects::render(&values);

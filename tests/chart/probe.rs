@@ -11,16 +11,16 @@ const KINDS: [&str; 6] = ["ClusterRole", "ClusterRoleBinding", "Pod", "Role", "R
 /// Returns the sorted `kind/name` of the `helm test` hooks.
 fn test_hooks(values: &Value) -> Vec<String> {
     let objects = Objects::render(values);
-    let of_test = objects.hooks().into_iter().filter(|(hook, _)| *hook == "test");
-    of_test.map(|(_, name)| name).collect()
+    let test_only = objects.hooks().into_iter().filter(|(hook, _)| *hook == "test");
+    test_only.map(|(_, name)| name).collect()
 }
 
 #[test]
 fn a_release_that_holds_evictions_can_be_tested() {
     let expected = KINDS.map(|kind| format!("{kind}/belay-probe"));
     for (name, values) in matrix::combinations() {
-        let holds = name.contains("evictionHold") || name.contains("busyHints");
-        assert_eq!(test_hooks(&values), if holds { &expected[..] } else { &[] }, "{name}");
+        let can_hold = name.contains("evictionHold") || name.contains("busyHints");
+        assert_eq!(test_hooks(&values), if can_hold { &expected[..] } else { &[] }, "{name}");
     }
     assert_eq!(
         test_hooks(&json!({ "probe": { "enabled": false } })),
@@ -49,8 +49,8 @@ fn test_pod_runs_probe_with_the_controller_settings() {
     // Users can also run the probe manually: `kubectl exec deploy/rope-controller -- /usr/local/bin/belay probe`.
     let controller = &objects.get("Deployment", "rope-controller")["spec"]["template"]["spec"]["containers"][0];
     for variable in &expected.as_array().expect("a list")[..2] {
-        let its = controller["env"].as_array().expect("the controller has environment variables");
-        assert!(its.contains(variable), "{variable} is not in {its:?}");
+        let controller_env = controller["env"].as_array().expect("the controller has environment variables");
+        assert!(controller_env.contains(variable), "{variable} is not in {controller_env:?}");
     }
     objects.get("ValidatingWebhookConfiguration", "rope");
     assert_eq!(pod["spec"]["restartPolicy"], "Never");
@@ -72,8 +72,8 @@ fn test_pod_runs_probe_with_the_controller_settings() {
 fn test_pod_matches_no_component_selector() {
     let objects = Objects::render(&matrix::everything());
     assert_only_own_policy_selects(&objects, "belay-probe", objects.get("Pod", "belay-probe"));
-    let without = json!({ "networkPolicy": { "enabled": true }, "probe": { "helmTest": false } });
-    let objects = Objects::render(&without);
+    let no_helm_test = json!({ "networkPolicy": { "enabled": true }, "probe": { "helmTest": false } });
+    let objects = Objects::render(&no_helm_test);
     let policies = objects.of_kind("NetworkPolicy").map(name);
     assert!(policies.into_iter().all(|policy| !policy.contains("probe")));
 }

@@ -44,12 +44,12 @@ fn documented_rule_shows_the_real_defaults() {
         let values = json!({ "busyHints": { "enabled": true, "rules": [rule] } });
         read(&Objects::render(&values)).busy_hints.rules
     };
-    let shown = busy::documented_rule();
-    let mut short = shown.clone();
+    let documented = busy::documented_rule();
+    let mut minimal = documented.clone();
     for key in ["onUnknown", "startupGrace", "idleDebounce", "maxBusy", "hints", "eviction"] {
-        short.as_object_mut().expect("a rule").remove(key).expect("the documented rule has the key");
+        minimal.as_object_mut().expect("a rule").remove(key).expect("the documented rule has the key");
     }
-    assert_eq!(read(&shown), read(&short));
+    assert_eq!(read(&documented), read(&minimal));
 }
 
 #[test]
@@ -89,13 +89,14 @@ fn chart_and_binary_have_the_same_defaults() {
     let required = "certs: { secretName: belay-ca, dnsNames: [belay-webhook.belay-system.svc] }\n\
                     webhookConfigurations: { validating: belay, mutating: belay }\n\
                     leaderElection: { leaseName: belay-controller }\n";
-    let own = Config::parse(Path::new("config.yaml"), required).expect("all other keys have defaults");
-    assert_eq!(rendered, own);
+    let binary_defaults = Config::parse(Path::new("config.yaml"), required).expect("all other keys have defaults");
+    assert_eq!(rendered, binary_defaults);
 
     // The `deletionCost` section is rendered only if it is enabled.
-    let on = "deletionCost: { enabled: true }\nevictionHold: { enabled: false }\n";
-    let own = Config::parse(Path::new("config.yaml"), &format!("{required}{on}")).expect("other keys have defaults");
-    assert_eq!(read(&Objects::render(&matrix::cost_alone())), own);
+    let cost_only = "deletionCost: { enabled: true }\nevictionHold: { enabled: false }\n";
+    let binary_defaults =
+        Config::parse(Path::new("config.yaml"), &format!("{required}{cost_only}")).expect("other keys have defaults");
+    assert_eq!(read(&Objects::render(&matrix::cost_alone())), binary_defaults);
 }
 
 /// Omitting the defaults lets a binary that does not support `consolidation` read the configuration.
@@ -103,17 +104,17 @@ fn chart_and_binary_have_the_same_defaults() {
 fn default_consolidation_values_are_not_rendered() {
     assert_eq!(Objects::render(&json!({})).config()["consolidation"], Value::Null);
     let values = &chart::parse(&chart::read("values.yaml"))[0]["consolidation"];
-    let own = serde_json::from_value::<Consolidation>(values.clone()).expect("the binary accepts the same keys");
-    assert_eq!(own, Consolidation::default());
-    let one = json!({ "consolidation": { "coverage": "NodePool" } });
-    assert_eq!(Objects::render(&one).config()["consolidation"], one["consolidation"]);
+    let parsed = serde_json::from_value::<Consolidation>(values.clone()).expect("the binary accepts the same keys");
+    assert_eq!(parsed, Consolidation::default());
+    let one_override = json!({ "consolidation": { "coverage": "NodePool" } });
+    assert_eq!(Objects::render(&one_override).config()["consolidation"], one_override["consolidation"]);
 }
 
 #[test]
 fn check_config_and_chart_reject_the_same_values() {
-    let rule = |more: Value| {
+    let rule = |overrides: Value| {
         let mut rule = json!({ "name": "a", "podSelector": { "matchLabels": { "a": "b" } }, "states": [{ "state": "Busy", "when": "true" }] });
-        belay_e2e::world::merge(&mut rule, &more);
+        belay_e2e::world::merge(&mut rule, &overrides);
         json!({ "busyHints": { "enabled": true, "rules": [rule] } })
     };
     let selector = |selector: Value| rule(json!({ "podSelector": selector }));
@@ -137,12 +138,12 @@ fn check_config_and_chart_reject_the_same_values() {
         (pools("a,b"), false),
         (pools("tier!=batch"), false),
     ];
-    for (values, is_good) in table {
+    for (values, is_valid) in table {
         let mut file = values.clone();
         file["certs"] = json!({ "secretName": "a", "dnsNames": ["a"] });
         file["webhookConfigurations"] = json!({ "validating": "a", "mutating": "a" });
         let config = Config::parse(Path::new("config.yaml"), &file.to_string()).expect("the file can be parsed");
-        let said = [chart::template(&values, &[]).is_ok(), config.mistakes(&Schemas::built_in()).is_empty()];
-        assert_eq!(said, [is_good; 2], "{values}");
+        let accepted = [chart::template(&values, &[]).is_ok(), config.mistakes(&Schemas::built_in()).is_empty()];
+        assert_eq!(accepted, [is_valid; 2], "{values}");
     }
 }

@@ -12,14 +12,14 @@ type Permissions = BTreeSet<String>;
 
 /// Expands lines such as `"pods, nodes: get list"` into individual permissions.
 pub(crate) fn grant(scope: &str, lines: &[&str]) -> Permissions {
-    let mut rights = Permissions::new();
+    let mut permissions = Permissions::new();
     for line in lines {
         let (resources, verbs) = line.split_once(": ").expect("a line is `resources: verbs`");
         for resource in resources.split(", ") {
-            rights.extend(verbs.split(' ').map(|verb| format!("{scope} {resource} {verb}")));
+            permissions.extend(verbs.split(' ').map(|verb| format!("{scope} {resource} {verb}")));
         }
     }
-    rights
+    permissions
 }
 
 /// Returns the permissions of the roles that are bound to a ServiceAccount.
@@ -29,7 +29,7 @@ fn granted(objects: &Objects, account: &str) -> Permissions {
 
 /// Returns a ServiceAccount's permissions, including duplicates.
 fn granted_with_duplicates(objects: &Objects, account: &str) -> Vec<String> {
-    let mut rights = Vec::new();
+    let mut permissions = Vec::new();
     for (binding, role, scope) in [("ClusterRoleBinding", "ClusterRole", "cluster"), ("RoleBinding", "Role", NAMESPACE)]
     {
         for binding in objects.of_kind(binding) {
@@ -43,32 +43,33 @@ fn granted_with_duplicates(objects: &Objects, account: &str) -> Vec<String> {
                 assert_eq!(role["metadata"]["namespace"], NAMESPACE);
             }
             for rule in role["rules"].as_array().expect("a role has rules") {
-                rights.extend(expand(rule, scope));
+                permissions.extend(expand(rule, scope));
             }
         }
     }
-    rights
+    permissions
 }
 
 fn expand(rule: &Value, scope: &str) -> Permissions {
-    let texts = |key: &str| -> Vec<&str> {
+    let strings = |key: &str| -> Vec<&str> {
         let values = rule[key].as_array().into_iter().flatten();
         values.map(|value| value.as_str().expect("a rule's values are strings")).collect()
     };
-    let names = match texts("resourceNames") {
+    let names = match strings("resourceNames") {
         names if names.is_empty() => vec![String::new()],
         names => names.iter().map(|name| format!("[{name}]")).collect(),
     };
-    let mut rights = Permissions::new();
-    for group in texts("apiGroups") {
+    let mut permissions = Permissions::new();
+    for group in strings("apiGroups") {
         let group = if group.is_empty() { String::new() } else { format!("{group}/") };
-        for resource in texts("resources") {
+        for resource in strings("resources") {
             for name in &names {
-                rights.extend(texts("verbs").iter().map(|verb| format!("{scope} {group}{resource}{name} {verb}")));
+                permissions
+                    .extend(strings("verbs").iter().map(|verb| format!("{scope} {group}{resource}{name} {verb}")));
             }
         }
     }
-    rights
+    permissions
 }
 
 const WEBHOOK_CLUSTER: &[&str] = &["admissionregistration.k8s.io/validatingwebhookconfigurations[belay], \
@@ -132,11 +133,11 @@ const COST_CONTROLLER_WRITES: &[&str] = &["pods: patch", "events.k8s.io/events: 
 
 /// Returns the expected permissions of the webhook and the controller, given those of the enabled capabilities.
 fn expected(reads: &[&[&str]], webhook_writes: &[&[&str]], controller_writes: &[&[&str]]) -> [Permissions; 2] {
-    let component = |own: &[&str], namespace: &[&str], writes: &[&[&str]]| {
-        let mut rights = grant("cluster", own);
-        rights.extend(grant(NAMESPACE, namespace));
-        rights.extend(reads.iter().chain(writes).flat_map(|lines| grant("cluster", lines)));
-        rights
+    let component = |cluster_wide: &[&str], namespace: &[&str], writes: &[&[&str]]| {
+        let mut permissions = grant("cluster", cluster_wide);
+        permissions.extend(grant(NAMESPACE, namespace));
+        permissions.extend(reads.iter().chain(writes).flat_map(|lines| grant("cluster", lines)));
+        permissions
     };
     [
         component(WEBHOOK_CLUSTER, WEBHOOK_NAMESPACE, webhook_writes),
@@ -152,19 +153,25 @@ pub(crate) fn components(objects: &Objects) -> [Permissions; 2] {
 #[test]
 fn eviction_hold_grants_exact_permissions() {
     let mut expected = expected(&[HOLD_READS], &[HOLD_WEBHOOK_WRITES], &[HOLD_CONTROLLER_WRITES]);
-    let quiet = Objects::render(&json!({ "probe": { "enabled": false } }));
-    assert_eq!(components(&quiet), expected);
+    let without_probe = Objects::render(&json!({ "probe": { "enabled": false } }));
+    assert_eq!(components(&without_probe), expected);
     expected[1].extend(grant(NAMESPACE, PROBE));
     assert_eq!(components(&Objects::render(&json!({}))), expected);
 }
 
 #[test]
 fn disabling_scale_removes_pod_and_autoscaler_patches() {
-    let [_, with] = components(&Objects::render(&json!({})));
-    let [_, without] = components(&Objects::render(&json!({ "evictionHold": { "scale": { "enabled": false } } })));
-    let of_scale = "pods, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch";
-    assert_eq!(&with - &without, grant("cluster", &[of_scale]));
-    assert_eq!(&without - &with, grant(NAMESPACE, &["pods: patch"]), "standby entries still need to label pods");
+    let [_, with_scale] = components(&Objects::render(&json!({})));
+    let [_, without_scale] =
+        components(&Objects::render(&json!({ "evictionHold": { "scale": { "enabled": false } } })));
+    let scale_permissions =
+        "pods, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch";
+    assert_eq!(&with_scale - &without_scale, grant("cluster", &[scale_permissions]));
+    assert_eq!(
+        &without_scale - &with_scale,
+        grant(NAMESPACE, &["pods: patch"]),
+        "standby entries still need to label pods"
+    );
 }
 
 #[test]
@@ -186,41 +193,42 @@ fn deletion_costs_grant_exact_permissions() {
 }
 
 /// Removes the namespaced permissions that are also granted cluster-wide.
-fn effective(mut rights: Permissions) -> Permissions {
-    let whole = rights.clone();
+fn effective(mut permissions: Permissions) -> Permissions {
+    let all_permissions = permissions.clone();
     let in_namespace = format!("{NAMESPACE} ");
-    rights.retain(|right| {
+    permissions.retain(|right| {
         let right = right.strip_prefix(&in_namespace);
-        right.is_none_or(|right| !whole.contains(&format!("cluster {right}")))
+        right.is_none_or(|right| !all_permissions.contains(&format!("cluster {right}")))
     });
-    rights
+    permissions
 }
 
 #[test]
 fn combined_capabilities_grant_the_union_once() {
-    let alone = |capability: &str| {
+    let permissions_of = |capability: &str| {
         let values = matrix::combinations().into_iter().find(|(name, _)| name == capability).expect("a capability").1;
         components(&Objects::render(&values))
     };
-    let each: Vec<(&str, [Permissions; 2])> =
-        ["evictionHold", "busyHints", "deletionCost"].map(|name| (name, alone(name))).into();
-    for (together, values) in matrix::combinations() {
+    let per_capability: Vec<(&str, [Permissions; 2])> =
+        ["evictionHold", "busyHints", "deletionCost"].map(|name| (name, permissions_of(name))).into();
+    for (combination, values) in matrix::combinations() {
         let objects = Objects::render(&values);
         for (index, account) in ["belay-webhook", "belay-controller"].into_iter().enumerate() {
-            let of_each = each.iter().filter(|(name, _)| together.contains(name));
-            let of_each: Permissions = of_each.flat_map(|(_, rights)| rights[index].iter().cloned()).collect();
-            let once = granted(&objects, account);
-            assert_eq!(once, effective(of_each), "{together}: {account}");
-            assert_eq!(granted_with_duplicates(&objects, account).len(), once.len(), "{together}: {account}");
+            let enabled = per_capability.iter().filter(|(name, _)| combination.contains(name));
+            let union_of_enabled: Permissions =
+                enabled.flat_map(|(_, permissions)| permissions[index].iter().cloned()).collect();
+            let actual = granted(&objects, account);
+            assert_eq!(actual, effective(union_of_enabled), "{combination}: {account}");
+            assert_eq!(granted_with_duplicates(&objects, account).len(), actual.len(), "{combination}: {account}");
         }
     }
 }
 
 /// Returns a minimal rule with this name and these additional keys.
-fn rule(name: &str, more: &Value) -> Value {
+fn rule(name: &str, extra_keys: &Value) -> Value {
     let mut rule = matrix::plain_rule();
     rule["name"] = json!(name);
-    for (key, value) in more.as_object().expect("keys") {
+    for (key, value) in extra_keys.as_object().expect("keys") {
         rule[key] = value.clone();
     }
     rule
@@ -287,17 +295,18 @@ fn owner_permissions_follow_the_rules() {
 #[test]
 fn cleanup_jobs_get_only_the_permissions_they_need() {
     let after_upgrade = || {
-        let mut rights = grant("cluster", &["pods: list patch"]);
-        rights.extend(grant(NAMESPACE, &["apps/deployments[belay-controller]: get"]));
-        rights
+        let mut permissions = grant("cluster", &["pods: list patch"]);
+        permissions.extend(grant(NAMESPACE, &["apps/deployments[belay-controller]: get"]));
+        permissions
     };
     let with_surges = || {
-        let numbers = "apps/deployments, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects: get list patch";
+        let scalable_resources =
+            "apps/deployments, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects: get list patch";
         after_upgrade()
             .into_iter()
             .chain(grant(
                 "cluster",
-                &[numbers, "argoproj.io/rollouts: get list patch", "belay.dev/evictionholds: list delete"],
+                &[scalable_resources, "argoproj.io/rollouts: get list patch", "belay.dev/evictionholds: list delete"],
             ))
             .collect::<Permissions>()
     };
@@ -321,19 +330,21 @@ fn cleanup_jobs_get_only_the_permissions_they_need() {
 
 #[test]
 fn external_certificates_remove_ca_permissions() {
-    let without = |rights: &Permissions, gone: &[(&str, &[&str])]| -> Permissions {
+    let without = |permissions: &Permissions, gone: &[(&str, &[&str])]| -> Permissions {
         let gone: Permissions = gone.iter().flat_map(|(scope, lines)| grant(scope, lines)).collect();
-        assert!(gone.is_subset(rights), "{gone:?}");
-        rights.difference(&gone).cloned().collect()
+        assert!(gone.is_subset(permissions), "{gone:?}");
+        permissions.difference(&gone).cloned().collect()
     };
-    let of_secret: &[&str] = &["secrets[belay-ca]: get list watch update", "secrets: create"];
+    let secret_permissions: &[&str] = &["secrets[belay-ca]: get list watch update", "secrets: create"];
     for (capability, values) in matrix::combinations().into_iter().filter(|(name, _)| !name.is_empty()) {
         let [webhook, controller] = components(&Objects::render(&values));
-        let own: Vec<&str> = controller.iter().map(String::as_str).collect();
+        let controller_permissions: Vec<&str> = controller.iter().map(String::as_str).collect();
         // The permissions to find the Secret's owner, unless they are already granted cluster-wide.
-        let owner: Vec<&str> = ["apps/replicasets: get", "pods: get"]
+        let owner_lookup: Vec<&str> = ["apps/replicasets: get", "pods: get"]
             .into_iter()
-            .filter(|line| grant(NAMESPACE, &[line]).iter().all(|right| own.contains(&right.as_str())))
+            .filter(|line| {
+                grant(NAMESPACE, &[line]).iter().all(|permission| controller_permissions.contains(&permission.as_str()))
+            })
             .collect();
         for (certs, injected) in [
             (matrix::existing_secret()["certs"].clone(), false),
@@ -346,7 +357,10 @@ fn external_certificates_remove_ca_permissions() {
             let configurations: &[&str] = if injected { CONTROLLER_CLUSTER } else { &[] };
             let mut expected = [
                 without(&webhook, &[(NAMESPACE, WEBHOOK_NAMESPACE)]),
-                without(&controller, &[(NAMESPACE, of_secret), (NAMESPACE, &owner), ("cluster", configurations)]),
+                without(
+                    &controller,
+                    &[(NAMESPACE, secret_permissions), (NAMESPACE, &owner_lookup), ("cluster", configurations)],
+                ),
             ];
             if injected && capability != "deletionCost" {
                 expected[1].extend(grant("cluster", PROBE_READS));
@@ -441,16 +455,20 @@ fn rbac_page_lists_every_permission() {
     let page = crate::chart::read("../../docs/operations/rbac.md");
     let cells = page.lines().filter_map(|row| row.split(" | ").nth(1));
     let grants: Vec<_> = cells.flat_map(|cell| cell.split("; ")).filter_map(|grant| grant.split_once(": ")).collect();
-    let all =
+    let all_capabilities =
         json!({"busyHints": {"enabled": true, "rules": [matrix::plain_rule()]}, "deletionCost": {"enabled": true}});
     let plans = json!({"consolidation": {"mode": "Execute", "instanceTypes": "types"}});
-    let renders = [all, json!({}), matrix::cost_alone(), plans].map(|values| components(&Objects::render(&values)));
-    for right in renders.iter().flatten().flatten() {
-        let [_, resource, verb] = right.split(' ').collect::<Vec<_>>()[..] else { panic!("{right}") };
+    let renders =
+        [all_capabilities, json!({}), matrix::cost_alone(), plans].map(|values| components(&Objects::render(&values)));
+    for permission in renders.iter().flatten().flatten() {
+        let [_, resource, verb] = permission.split(' ').collect::<Vec<_>>()[..] else { panic!("{permission}") };
         let resource = resource.split('[').next().unwrap_or_default();
         let resource =
             resource.split_once('/').filter(|_| !resource.starts_with("pods/")).map_or(resource, |(_, rest)| rest);
-        let names = |words: &str| words.split([',', ' ', '.']).any(|word| word == resource);
-        assert!(grants.iter().any(|(resources, verbs)| names(resources) && verbs.contains(verb)), "undocumented: {right}");
+        let lists_resource = |text: &str| text.split([',', ' ', '.']).any(|word| word == resource);
+        assert!(
+            grants.iter().any(|(resources, verbs)| lists_resource(resources) && verbs.contains(verb)),
+            "undocumented: {permission}"
+        );
     }
 }

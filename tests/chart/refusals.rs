@@ -63,27 +63,30 @@ fn cost(values: &Value) -> Value {
 
 #[test]
 fn out_of_range_probe_interval_is_rejected() {
-    let at = |interval: &str| json!({ "probe": { "interval": interval } });
+    let with_interval = |interval: &str| json!({ "probe": { "interval": interval } });
     assert_rejected(&[
-        (at("4s"), &["probe.interval is 4s", "at least 5s and at most 10m"]),
-        (at("10m1s"), &["probe.interval is 10m1s", "at most 10m"]),
-        (at("soon"), &["/probe/interval", "'soon' does not match"]),
+        (with_interval("4s"), &["probe.interval is 4s", "at least 5s and at most 10m"]),
+        (with_interval("10m1s"), &["probe.interval is 10m1s", "at most 10m"]),
+        (with_interval("soon"), &["/probe/interval", "'soon' does not match"]),
     ]);
     for interval in ["5s", "10m", "9m60s"] {
-        chart::template(&at(interval), &[]).expect("the interval is within the bounds");
+        chart::template(&with_interval(interval), &[]).expect("the interval is within the bounds");
     }
 }
 
 #[test]
 fn out_of_range_deletion_cost_values_are_rejected() {
-    let at = |key: &str, value: Value| cost(&json!({ "deletionCost": { key: value } }));
+    let with_value = |key: &str, value: Value| cost(&json!({ "deletionCost": { key: value } }));
     assert_rejected(&[
-        (at("settlePeriod", json!("0s")), &["deletionCost.settlePeriod is 0s", "at least 1s and at most 1h"]),
-        (at("settlePeriod", json!("1h1s")), &["deletionCost.settlePeriod is 1h1s", "at most 1h"]),
-        (at("standDownPeriod", json!("0m")), &["deletionCost.standDownPeriod is 0m", "at least 1s and at most 24h"]),
-        (at("standDownPeriod", json!("24h1s")), &["deletionCost.standDownPeriod is 24h1s", "at most 24h"]),
+        (with_value("settlePeriod", json!("0s")), &["deletionCost.settlePeriod is 0s", "at least 1s and at most 1h"]),
+        (with_value("settlePeriod", json!("1h1s")), &["deletionCost.settlePeriod is 1h1s", "at most 1h"]),
         (
-            at("writesPerSecond", json!(20)),
+            with_value("standDownPeriod", json!("0m")),
+            &["deletionCost.standDownPeriod is 0m", "at least 1s and at most 24h"],
+        ),
+        (with_value("standDownPeriod", json!("24h1s")), &["deletionCost.standDownPeriod is 24h1s", "at most 24h"]),
+        (
+            with_value("writesPerSecond", json!(20)),
             &[
                 "deletionCost.writesPerSecond (20) must be less than writesPerSecond (20)",
                 "Lower the first value or raise the second",
@@ -100,30 +103,31 @@ fn out_of_range_deletion_cost_values_are_rejected() {
         } });
         chart::template(&cost(&values), &[]).expect("the values are within the bounds");
     }
-    chart::template(&json!({ "writesPerSecond": 1 }), &[]).expect("any rate is valid while deletion costs are disabled");
+    chart::template(&json!({ "writesPerSecond": 1 }), &[])
+        .expect("any rate is valid while deletion costs are disabled");
 }
 
 #[test]
 fn schema_rejects_invalid_deletion_cost_values() {
-    let at = |key: &str, value: Value| json!({ "deletionCost": { key: value } });
+    let with_value = |key: &str, value: Value| json!({ "deletionCost": { key: value } });
     let binding = |key: &str, value: Value| json!({ "admission": { "binding": { key: value } } });
     assert_rejected(&[
-        (at("enable", json!(true)), &["/deletionCost", "'enable' not allowed"]),
-        (at("enabled", json!("true")), &["/deletionCost/enabled", "want boolean"]),
-        (at("maxNodes", json!(0)), &["/deletionCost/maxNodes"]),
-        (at("maxNodes", json!(501)), &["/deletionCost/maxNodes"]),
-        (at("maxNodes", json!(1.5)), &["/deletionCost/maxNodes", "want integer"]),
-        (at("nodePools", json!("general")), &["/deletionCost/nodePools", "want array"]),
-        (at("nodePools", json!([""])), &["/deletionCost/nodePools/0"]),
-        (cost(&at("nodePools", json!(["a/b"]))), &["deletionCost.nodePools", "is not a pool name"]),
-        (cost(&at("nodePools", json!(["a".repeat(64)]))), &["deletionCost.nodePools", "is not a pool name"]),
-        (at("nodePools", json!(["a", "a"])), &["/deletionCost/nodePools"]),
-        (at("spreadZones", json!("no")), &["/deletionCost/spreadZones", "want boolean"]),
-        (at("settlePeriod", json!("1d")), &["/deletionCost/settlePeriod", "'1d' does not match"]),
-        (at("settlePeriod", json!(300)), &["/deletionCost/settlePeriod", "want string"]),
-        (at("standDownPeriod", json!("")), &["/deletionCost/standDownPeriod"]),
-        (at("writesPerSecond", json!(0)), &["/deletionCost/writesPerSecond"]),
-        (at("writesPerSecond", json!(101)), &["/deletionCost/writesPerSecond"]),
+        (with_value("enable", json!(true)), &["/deletionCost", "'enable' not allowed"]),
+        (with_value("enabled", json!("true")), &["/deletionCost/enabled", "want boolean"]),
+        (with_value("maxNodes", json!(0)), &["/deletionCost/maxNodes"]),
+        (with_value("maxNodes", json!(501)), &["/deletionCost/maxNodes"]),
+        (with_value("maxNodes", json!(1.5)), &["/deletionCost/maxNodes", "want integer"]),
+        (with_value("nodePools", json!("general")), &["/deletionCost/nodePools", "want array"]),
+        (with_value("nodePools", json!([""])), &["/deletionCost/nodePools/0"]),
+        (cost(&with_value("nodePools", json!(["a/b"]))), &["deletionCost.nodePools", "is not a pool name"]),
+        (cost(&with_value("nodePools", json!(["a".repeat(64)]))), &["deletionCost.nodePools", "is not a pool name"]),
+        (with_value("nodePools", json!(["a", "a"])), &["/deletionCost/nodePools"]),
+        (with_value("spreadZones", json!("no")), &["/deletionCost/spreadZones", "want boolean"]),
+        (with_value("settlePeriod", json!("1d")), &["/deletionCost/settlePeriod", "'1d' does not match"]),
+        (with_value("settlePeriod", json!(300)), &["/deletionCost/settlePeriod", "want string"]),
+        (with_value("standDownPeriod", json!("")), &["/deletionCost/standDownPeriod"]),
+        (with_value("writesPerSecond", json!(0)), &["/deletionCost/writesPerSecond"]),
+        (with_value("writesPerSecond", json!(101)), &["/deletionCost/writesPerSecond"]),
         (binding("failurePolicy", json!("ignore")), &["/admission/binding/failurePolicy", "'Fail'"]),
         (binding("timeoutSeconds", json!(0)), &["/admission/binding/timeoutSeconds"]),
         (binding("timeoutSeconds", json!(11)), &["/admission/binding/timeoutSeconds"]),
@@ -272,18 +276,33 @@ fn unsafe_lease_timings_are_rejected() {
     }
 }
 
-fn doom(keys: &Value) -> Value {
+fn removal_signals(keys: &Value) -> Value {
     json!({ "evictionHold": { "doom": keys } })
 }
 
 #[test]
 fn invalid_node_removal_signals_are_rejected() {
     assert_rejected(&[
-        (doom(&json!({ "signalStability": "0s" })), &["evictionHold.doom.signalStability is 0s", "1s to 10m"]),
-        (doom(&json!({ "signalStability": "10m1s" })), &["evictionHold.doom.signalStability is 10m1s", "1s to 10m"]),
-        (doom(&json!({ "taints": [{ "key": "a" }, { "key": "a", "notice": "5s" }] })), &["contains a twice"]),
-        (doom(&json!({ "taints": [{ "key": "a", "notice": "0s" }] })), &["taint a has notice 0s", "Omit it"]),
-        (doom(&json!({ "taints": [{ "key": "a", "notice": "24h1s" }] })), &["taint a has notice 24h1s", "1s to 24h"]),
+        (
+            removal_signals(&json!({ "signalStability": "0s" })),
+            &["evictionHold.doom.signalStability is 0s", "1s to 10m"],
+        ),
+        (
+            removal_signals(&json!({ "signalStability": "10m1s" })),
+            &["evictionHold.doom.signalStability is 10m1s", "1s to 10m"],
+        ),
+        (
+            removal_signals(&json!({ "taints": [{ "key": "a" }, { "key": "a", "notice": "5s" }] })),
+            &["contains a twice"],
+        ),
+        (
+            removal_signals(&json!({ "taints": [{ "key": "a", "notice": "0s" }] })),
+            &["taint a has notice 0s", "Omit it"],
+        ),
+        (
+            removal_signals(&json!({ "taints": [{ "key": "a", "notice": "24h1s" }] })),
+            &["taint a has notice 24h1s", "1s to 24h"],
+        ),
     ]);
 }
 
@@ -304,13 +323,16 @@ fn schema_rejects_invalid_values() {
         (json!({ "evictionHold": { "excludedNamespaces": ["*"] } }), &["/evictionHold/excludedNamespaces/0"]),
         (json!({ "evictionHold": { "ignoreEvictors": ["a*b"] } }), &["/evictionHold/ignoreEvictors/0"]),
         (json!({ "evictionHold": { "ignoreRestarters": "yes" } }), &["/evictionHold/ignoreRestarters", "want boolean"]),
-        (doom(&json!({ "taints": ["example.com/going"] })), &["/evictionHold/doom/taints/0", "want object"]),
-        (doom(&json!({ "taints": [{ "notice": "45s" }] })), &["missing property 'key'"]),
-        (doom(&json!({ "taints": [{ "key": "a=b:NoSchedule" }] })), &["/evictionHold/doom/taints/0/key"]),
-        (doom(&json!({ "taints": [{ "key": "a", "notice": 45 }] })), &["/evictionHold/doom/taints/0/notice"]),
-        (doom(&json!({ "conditions": ["Ready"] })), &["/evictionHold/doom/conditions/0"]),
-        (doom(&json!({ "conditions": ["KernelDeadlock=True"] })), &["/evictionHold/doom/conditions/0"]),
-        (doom(&json!({ "softSignal": true })), &["'softSignal' not allowed"]),
+        (removal_signals(&json!({ "taints": ["example.com/going"] })), &["/evictionHold/doom/taints/0", "want object"]),
+        (removal_signals(&json!({ "taints": [{ "notice": "45s" }] })), &["missing property 'key'"]),
+        (removal_signals(&json!({ "taints": [{ "key": "a=b:NoSchedule" }] })), &["/evictionHold/doom/taints/0/key"]),
+        (
+            removal_signals(&json!({ "taints": [{ "key": "a", "notice": 45 }] })),
+            &["/evictionHold/doom/taints/0/notice"],
+        ),
+        (removal_signals(&json!({ "conditions": ["Ready"] })), &["/evictionHold/doom/conditions/0"]),
+        (removal_signals(&json!({ "conditions": ["KernelDeadlock=True"] })), &["/evictionHold/doom/conditions/0"]),
+        (removal_signals(&json!({ "softSignal": true })), &["'softSignal' not allowed"]),
         (json!({ "evictionHold": { "defaultPolicy": { "handover": "Move" } } }), &["defaultPolicy/handover"]),
         (json!({ "evictionHold": { "defaultPolicy": { "trigger": "OnWhim" } } }), &["defaultPolicy/trigger"]),
         (json!({ "evictionHold": { "defaultPolicy": { "surgeReplicas": 0 } } }), &["defaultPolicy/surgeReplicas"]),
@@ -364,9 +386,9 @@ fn a_parent_chart_may_pass_its_own_keys() {
 }
 
 /// Returns values that enable busy hints with one minimal rule plus these keys.
-fn rule(more: &Value) -> Value {
+fn rule(extra_keys: &Value) -> Value {
     let mut rule = matrix::plain_rule();
-    for (key, value) in more.as_object().expect("keys") {
+    for (key, value) in extra_keys.as_object().expect("keys") {
         rule[key] = value.clone();
     }
     json!({ "busyHints": { "enabled": true, "rules": [rule] } })
@@ -375,8 +397,8 @@ fn rule(more: &Value) -> Value {
 #[test]
 fn conflicting_busy_rules_are_rejected() {
     let owner = json!({ "group": "example.com", "kind": "Worker" });
-    let mut far = owner.clone();
-    far["through"] = json!({ "group": "apps", "kind": "StatefulSet" });
+    let mut indirect_owner = owner.clone();
+    indirect_owner["through"] = json!({ "group": "apps", "kind": "StatefulSet" });
     let mut excluded = rule(&json!({ "namespaces": ["shop"] }));
     excluded["evictionHold"] = json!({ "excludedNamespaces": ["shop"] });
     let twice = json!({ "busyHints": { "enabled": true, "rules": [matrix::plain_rule(), matrix::plain_rule()] } });
@@ -402,7 +424,7 @@ fn conflicting_busy_rules_are_rejected() {
             &["rule plain has eviction.idle DeleteOwner but no owner", "use Allow"],
         ),
         (
-            rule(&json!({ "owner": far, "eviction": { "idle": "DeleteOwner" } })),
+            rule(&json!({ "owner": indirect_owner, "eviction": { "idle": "DeleteOwner" } })),
             &["rule plain has eviction.idle DeleteOwner", "through StatefulSet", "Use Allow"],
         ),
         (rule(&json!({ "maxBusy": "120h1s" })), &["rule plain has maxBusy 120h1s", "at most 120h"]),
@@ -418,8 +440,8 @@ fn conflicting_busy_rules_are_rejected() {
 
 #[test]
 fn undefined_expression_variables_are_rejected() {
-    let states = |when: &str, more: &Value| {
-        let mut values = rule(more);
+    let states = |when: &str, extra_keys: &Value| {
+        let mut values = rule(extra_keys);
         values["busyHints"]["rules"][0]["states"] =
             json!([{ "state": "Done", "when": "false" }, { "state": "Busy", "when": when }]);
         values
@@ -437,16 +459,18 @@ fn undefined_expression_variables_are_rejected() {
             &["reads linked"],
         ),
     ]);
-    for innocent in [
+    for valid_expression in [
         "pod.metadata.ownerReferences.exists(owner, owner.controller && owner.kind == 'Job')",
         "has(pod.metadata.labels.owner) && pod.metadata.labels.linked == 'owner'",
         "pod.metadata.name == \"the owner's, \\\"linked\\\"\"",
         "has(pod.spec.owner_linked) || 'linked' in pod.metadata.labels",
     ] {
-        chart::template(&states(innocent, &none), &[]).unwrap_or_else(|error| panic!("{innocent}: {error}"));
+        chart::template(&states(valid_expression, &none), &[])
+            .unwrap_or_else(|error| panic!("{valid_expression}: {error}"));
     }
-    let named = json!({ "owner": { "group": "", "kind": "Worker" }, "linkedPods": { "labelKey": "a" } });
-    chart::template(&states("has(owner.status) || linked.size() > 0", &named), &[]).expect("the rule defines both");
+    let both_defined = json!({ "owner": { "group": "", "kind": "Worker" }, "linkedPods": { "labelKey": "a" } });
+    chart::template(&states("has(owner.status) || linked.size() > 0", &both_defined), &[])
+        .expect("the rule defines both");
 }
 
 #[test]
@@ -488,17 +512,17 @@ fn unknown_or_invalid_presets_are_rejected() {
 #[test]
 fn schema_rejects_invalid_busy_rules() {
     let states = |state: &str, when: Value| rule(&json!({ "states": [{ "state": state, "when": when }] }));
-    let many: Vec<Value> = (0..17).map(|_| json!({ "state": "Busy", "when": "true" })).collect();
+    let too_many_states: Vec<Value> = (0..17).map(|_| json!({ "state": "Busy", "when": "true" })).collect();
     let without = |key: &str| {
         let mut values = rule(&json!({}));
         values["busyHints"]["rules"][0].as_object_mut().expect("a rule").remove(key);
         values
     };
     let overridden = |value: Value| json!({ "busyHints": { "presetOverrides": { "arc": value } } });
-    let at = |key: &str, value: Value| rule(&json!({ key: value }));
-    let owner = |more: Value| {
+    let with_value = |key: &str, value: Value| rule(&json!({ key: value }));
+    let owner = |extra_keys: Value| {
         let mut owner = json!({ "group": "example.com", "kind": "Worker" });
-        for (key, value) in more.as_object().expect("keys") {
+        for (key, value) in extra_keys.as_object().expect("keys") {
             owner[key] = value.clone();
         }
         rule(&json!({ "owner": owner }))
@@ -510,29 +534,32 @@ fn schema_rejects_invalid_busy_rules() {
         (without("name"), &["/busyHints/rules/0", "missing property 'name'"]),
         (without("podSelector"), &["missing property 'podSelector'"]),
         (without("states"), &["missing property 'states'"]),
-        (at("selector", json!({})), &["/busyHints/rules/0", "'selector' not allowed"]),
-        (at("name", json!("Runner")), &["/busyHints/rules/0/name"]),
-        (at("name", json!("a".repeat(41))), &["/busyHints/rules/0/name"]),
-        (at("namespaces", json!(["*"])), &["/busyHints/rules/0/namespaces/0"]),
-        (at("podSelector", json!({})), &["/busyHints/rules/0/podSelector", "minProperties"]),
-        (at("podSelector", json!({ "matchLabel": {} })), &["'matchLabel' not allowed"]),
+        (with_value("selector", json!({})), &["/busyHints/rules/0", "'selector' not allowed"]),
+        (with_value("name", json!("Runner")), &["/busyHints/rules/0/name"]),
+        (with_value("name", json!("a".repeat(41))), &["/busyHints/rules/0/name"]),
+        (with_value("namespaces", json!(["*"])), &["/busyHints/rules/0/namespaces/0"]),
+        (with_value("podSelector", json!({})), &["/busyHints/rules/0/podSelector", "minProperties"]),
+        (with_value("podSelector", json!({ "matchLabel": {} })), &["'matchLabel' not allowed"]),
         (
-            at("podSelector", json!({ "matchExpressions": [{ "key": "a", "operator": "In" }] })),
+            with_value("podSelector", json!({ "matchExpressions": [{ "key": "a", "operator": "In" }] })),
             &["matchExpressions/0", "missing property 'values'"],
         ),
         (
-            at("podSelector", json!({ "matchExpressions": [{ "key": "a", "operator": "Exists", "values": ["b"] }] })),
+            with_value(
+                "podSelector",
+                json!({ "matchExpressions": [{ "key": "a", "operator": "Exists", "values": ["b"] }] }),
+            ),
             &["matchExpressions/0/values", "maxItems"],
         ),
-        (at("states", json!([])), &["/busyHints/rules/0/states", "minItems"]),
-        (at("states", json!(many)), &["/busyHints/rules/0/states", "maxItems"]),
+        (with_value("states", json!([])), &["/busyHints/rules/0/states", "minItems"]),
+        (with_value("states", json!(too_many_states)), &["/busyHints/rules/0/states", "maxItems"]),
         (states("busy", json!("true")), &["states/0/state", "'Busy'"]),
         (states("Busy", json!("")), &["states/0/when", "minLength"]),
         (states("Busy", json!(true)), &["states/0/when", "want string"]),
         (states("Busy", json!("a".repeat(2049))), &["states/0/when", "maxLength"]),
-        (at("states", json!([{ "when": "true" }])), &["states/0", "missing property 'state'"]),
-        (at("owner", json!({ "kind": "Worker" })), &["/owner", "missing property 'group'"]),
-        (at("owner", json!({ "group": "example.com" })), &["/owner", "missing property 'kind'"]),
+        (with_value("states", json!([{ "when": "true" }])), &["states/0", "missing property 'state'"]),
+        (with_value("owner", json!({ "kind": "Worker" })), &["/owner", "missing property 'group'"]),
+        (with_value("owner", json!({ "group": "example.com" })), &["/owner", "missing property 'kind'"]),
         (owner(json!({ "group": "Example.com" })), &["/owner/group"]),
         (owner(json!({ "group": "example.com/v1" })), &["/owner/group"]),
         (owner(json!({ "kind": "workers" })), &["/owner/kind"]),
@@ -540,17 +567,17 @@ fn schema_rejects_invalid_busy_rules() {
         (owner(json!({ "resource": "*" })), &["/owner/resource"]),
         (owner(json!({ "through": { "kind": "Job" } })), &["/owner/through", "missing property 'group'"]),
         (owner(json!({ "jobFields": ["status..id"] })), &["/owner/jobFields/0"]),
-        (at("linkedPods", json!({})), &["/linkedPods", "missing property 'labelKey'"]),
-        (at("linkedPods", json!({ "labelKey": "a/b/c" })), &["/linkedPods/labelKey"]),
-        (at("onUnknown", json!("Hold")), &["/onUnknown", "'Idle'"]),
-        (at("startupGrace", json!("90")), &["/startupGrace"]),
-        (at("idleDebounce", json!("15sec")), &["/idleDebounce"]),
-        (at("maxBusy", json!(6)), &["/maxBusy", "want string"]),
-        (at("hints", json!({ "clusterAutoscaler": "true" })), &["/hints/clusterAutoscaler", "'SafeToEvict'"]),
-        (at("hints", json!({ "karpenter": "true" })), &["/hints/karpenter", "want boolean"]),
-        (at("hints", json!({ "kured": true })), &["/hints", "'kured' not allowed"]),
-        (at("eviction", json!({ "busy": "DeleteOwner" })), &["/eviction/busy"]),
-        (at("eviction", json!({ "idle": "Hold" })), &["/eviction/idle"]),
+        (with_value("linkedPods", json!({})), &["/linkedPods", "missing property 'labelKey'"]),
+        (with_value("linkedPods", json!({ "labelKey": "a/b/c" })), &["/linkedPods/labelKey"]),
+        (with_value("onUnknown", json!("Hold")), &["/onUnknown", "'Idle'"]),
+        (with_value("startupGrace", json!("90")), &["/startupGrace"]),
+        (with_value("idleDebounce", json!("15sec")), &["/idleDebounce"]),
+        (with_value("maxBusy", json!(6)), &["/maxBusy", "want string"]),
+        (with_value("hints", json!({ "clusterAutoscaler": "true" })), &["/hints/clusterAutoscaler", "'SafeToEvict'"]),
+        (with_value("hints", json!({ "karpenter": "true" })), &["/hints/karpenter", "want boolean"]),
+        (with_value("hints", json!({ "kured": true })), &["/hints", "'kured' not allowed"]),
+        (with_value("eviction", json!({ "busy": "DeleteOwner" })), &["/eviction/busy"]),
+        (with_value("eviction", json!({ "idle": "Hold" })), &["/eviction/idle"]),
         (overridden(json!({ "states": [] })), &["/presetOverrides/arc", "'states' not allowed"]),
         (overridden(json!({})), &["/presetOverrides/arc", "minProperties"]),
         (overridden(json!({ "maxBusy": "1d" })), &["/presetOverrides/arc/maxBusy"]),

@@ -77,7 +77,7 @@ fn templates_use_no_lookup_time_or_randomness() {
         &["lookup", "now", "uuidv4", "genCA", "genCAWithKey", "genSelfSignedCert", "genSignedCert"];
     const FORBIDDEN_TOO: &[&str] = &["genPrivateKey", "htpasswd", "bcrypt", "getHostByName", "Capabilities"];
     let mut folders = vec![chart::folder().join("templates")];
-    let mut read = 0;
+    let mut templates_read = 0;
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(&folder).expect("the directory can be read") {
             let path = entry.expect("the entry can be read").path();
@@ -85,7 +85,7 @@ fn templates_use_no_lookup_time_or_randomness() {
                 folders.push(path);
                 continue;
             }
-            read += 1;
+            templates_read += 1;
             let text = std::fs::read_to_string(&path).expect("a template is text");
             for action in text.split("{{").skip(1).filter_map(|rest| rest.split("}}").next()) {
                 if action.trim_start_matches('-').trim_start().starts_with("/*") {
@@ -99,7 +99,7 @@ fn templates_use_no_lookup_time_or_randomness() {
             }
         }
     }
-    assert!(read > 15, "only {read} templates were found");
+    assert!(templates_read > 15, "only {templates_read} templates were found");
 }
 
 #[test]
@@ -343,8 +343,8 @@ fn names_that_look_like_numbers_or_booleans_stay_text() {
         assert_eq!(object["metadata"]["labels"]["app.kubernetes.io/name"], "1");
         assert!(object["metadata"]["namespace"].is_null() || object["metadata"]["namespace"] == "456");
     }
-    let bare = text.lines().find(|line| line.ends_with(": on") || line.contains("[on]") || line.ends_with("- on"));
-    assert_eq!(bare, None);
+    let unquoted = text.lines().find(|line| line.ends_with(": on") || line.contains("[on]") || line.ends_with("- on"));
+    assert_eq!(unquoted, None);
 }
 
 /// Returns `values` without the key at the JSON pointer.
@@ -403,14 +403,14 @@ fn every_value_has_an_effect() {
         } else {
             let default = row.default.as_bool();
             let default = default.unwrap_or_else(|| panic!("matrix::everything does not change {}", row.path));
-            let mut place = &mut changed;
+            let mut slot = &mut changed;
             for key in row.path.split('.') {
-                place = &mut place[key];
+                slot = &mut slot[key];
             }
-            *place = json!(!default);
+            *slot = json!(!default);
         }
-        let against = if before == everything { baseline.clone() } else { rendered(&before) };
-        assert_ne!(rendered(&changed), against, "{} changes nothing", row.path);
+        let unchanged = if before == everything { baseline.clone() } else { rendered(&before) };
+        assert_ne!(rendered(&changed), unchanged, "{} changes nothing", row.path);
     }
 }
 
@@ -478,13 +478,13 @@ fn notes_explain_opt_in_status_and_failure_policy() {
     let strict = notes(&strict);
     assert!(strict.contains("admission.binding.failurePolicy is Fail") && strict.contains("scheduled"), "{strict}");
 
-    let unscraped = "BelayWebhookAbsent fires in 10 minutes";
+    let no_monitor_warning = "BelayWebhookAbsent fires in 10 minutes";
     let alerts = json!({ "prometheusRule": { "enabled": true } });
-    assert!(notes(&alerts).contains(unscraped) && !default.contains(unscraped));
+    assert!(notes(&alerts).contains(no_monitor_warning) && !default.contains(no_monitor_warning));
     for monitor in ["podMonitor", "serviceMonitor"] {
         let mut values = alerts.clone();
         values[monitor]["enabled"] = json!(true);
-        assert!(!notes(&values).contains(unscraped), "{monitor}");
+        assert!(!notes(&values).contains(no_monitor_warning), "{monitor}");
     }
 
     let off = notes(&json!({ "evictionHold": { "enabled": false } }));
@@ -495,9 +495,9 @@ fn notes_explain_opt_in_status_and_failure_policy() {
 fn notes_report_values_that_have_no_effect() {
     let values =
         json!({ "busyHints": { "presets": ["arc"] }, "evictionHold": { "defaultPolicy": { "namespaces": ["shop"] } } });
-    let said = notes(&values);
+    let output = notes(&values);
     for key in ["busyHints.presets", "evictionHold.defaultPolicy.namespaces"] {
-        assert!(said.contains(&format!("NOTE: {key} has no effect")), "{said}");
+        assert!(output.contains(&format!("NOTE: {key} has no effect")), "{output}");
     }
     assert!(!notes(&json!({})).contains("has no effect"));
 }

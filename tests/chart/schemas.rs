@@ -33,7 +33,7 @@ struct DecodeResult {
 /// Decodes each manifest with every Kubernetes version, and returns the results by version.
 fn decode_all(manifests: &[String]) -> Vec<(String, Vec<Vec<DecodeResult>>)> {
     let programs = programs::schemas().expect("the schema checkers can be built");
-    let judged = programs.into_iter().map(|(version, program)| {
+    let by_version = programs.into_iter().map(|(version, program)| {
         let mut child = process::guarded(&program)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -56,7 +56,7 @@ fn decode_all(manifests: &[String]) -> Vec<(String, Vec<Vec<DecodeResult>>)> {
         assert_eq!(verdicts.len(), manifests.len(), "{version}");
         (version, verdicts)
     });
-    judged.collect()
+    by_version.collect()
 }
 
 #[test]
@@ -68,9 +68,9 @@ fn every_version_accepts_every_render() {
         for (case, verdicts) in cases.iter().zip(verdicts) {
             for verdict in verdicts {
                 let DecodeResult { api_version, kind, name, known, error } = verdict;
-                let of_others = THIRD_PARTY_KINDS.contains(&(api_version.as_str(), kind.as_str()));
-                assert_eq!(known, !of_others, "{version}: {}: {api_version} {kind}", case.name);
-                assert!(of_others || error.is_empty(), "{version}: {}: {kind}/{name}: {error}", case.name);
+                let is_third_party = THIRD_PARTY_KINDS.contains(&(api_version.as_str(), kind.as_str()));
+                assert_eq!(known, !is_third_party, "{version}: {}: {api_version} {kind}", case.name);
+                assert!(is_third_party || error.is_empty(), "{version}: {}: {kind}/{name}: {error}", case.name);
             }
         }
     }
@@ -89,15 +89,15 @@ fn unknown_and_duplicate_fields_are_rejected() {
 
     // Confirm the decoders' versions: `hostnameOverride` was added in 1.34, and `evictionResponders` in 1.37.
     let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "web" }, "spec": { "containers": [] } });
-    let with = |key: &str, value: Value| {
+    let pod_with = |key: &str, value: Value| {
         let mut pod = pod.clone();
         pod["spec"][key] = value;
         pod.to_string()
     };
-    let manifests = [with("hostnameOverride", json!("x")), with("evictionResponders", json!([]))];
-    let knows: Vec<Vec<bool>> = decode_all(&manifests)
+    let manifests = [pod_with("hostnameOverride", json!("x")), pod_with("evictionResponders", json!([]))];
+    let accepted: Vec<Vec<bool>> = decode_all(&manifests)
         .into_iter()
         .map(|(_, verdicts)| verdicts.iter().map(|verdicts| verdicts[0].error.is_empty()).collect())
         .collect();
-    assert_eq!(knows, [[false, false], [true, false], [true, false], [true, false], [true, true]]);
+    assert_eq!(accepted, [[false, false], [true, false], [true, false], [true, false], [true, true]]);
 }

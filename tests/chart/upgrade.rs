@@ -51,12 +51,12 @@ fn render_current() -> Objects {
 fn template(deployment: &Value) -> Value {
     let mut template = deployment["spec"]["template"].clone();
     for pointer in ALLOWED_CHANGES {
-        if let Some(place) = template.pointer_mut(pointer) {
-            *place = Value::Null;
+        if let Some(field) = template.pointer_mut(pointer) {
+            *field = Value::Null;
         }
     }
     if let Some(variables) = template.pointer_mut("/spec/containers/0/env").and_then(Value::as_array_mut) {
-        variables.retain(|variable| !ADDED_VARIABLES.iter().any(|due| variable["name"] == *due));
+        variables.retain(|variable| !ADDED_VARIABLES.iter().any(|added| variable["name"] == *added));
     }
     template
 }
@@ -65,8 +65,8 @@ fn template(deployment: &Value) -> Value {
 fn upgrade_keeps_objects_and_pod_templates() {
     let (before, after) = (Objects::new(chart::parse(&manifest())), render_current());
     let kept = after.names();
-    let gone: Vec<String> = before.names().into_iter().filter(|name| !kept.contains(name)).collect();
-    assert_eq!(gone, [] as [String; 0]);
+    let removed: Vec<String> = before.names().into_iter().filter(|name| !kept.contains(name)).collect();
+    assert_eq!(removed, [] as [String; 0]);
     let mut compared = 0;
     for old in before.of_kind("Deployment") {
         let new = after.get("Deployment", old["metadata"]["name"].as_str().expect("a name"));
@@ -107,8 +107,9 @@ async fn revisions(ns: &Namespace) -> anyhow::Result<Vec<String>> {
     ns.eventually("the Deployments are observed", Duration::from_secs(30), async || {
         let mut revisions = Vec::new();
         for deployment in deployments(ns).await? {
-            let (seen, meant) = (&deployment["status"]["observedGeneration"], &deployment["metadata"]["generation"]);
-            ensure!(seen == meant, "observed generation is {seen}, expected {meant}");
+            let (observed, generation) =
+                (&deployment["status"]["observedGeneration"], &deployment["metadata"]["generation"]);
+            ensure!(observed == generation, "observed generation is {observed}, expected {generation}");
             let revision = &deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"];
             revisions.push(revision.as_str().context("no revision yet")?.to_owned());
         }
@@ -121,34 +122,34 @@ async fn revisions(ns: &Namespace) -> anyhow::Result<Vec<String>> {
 fn upgrade_restarts_pods_only_if_configuration_changed() {
     assert!(!manifest().contains("{{"));
     let config = |objects: &Objects| objects.get("ConfigMap", "earlier-config")["data"]["config.yaml"].clone();
-    let present_config = config(&render_current());
-    let is_due = config(&Objects::new(chart::parse(&manifest()))) != present_config;
+    let current_config = config(&render_current());
+    let config_changed = config(&Objects::new(chart::parse(&manifest()))) != current_config;
     world::test("chart-earlier", async |ns: &Namespace| {
         let cluster = ns.cluster();
         let earlier = cluster.control_plane().work_dir().join("earlier-chart");
         earlier_chart(&earlier)?;
-        let (earlier, present) = (earlier.display().to_string(), chart::folder().display().to_string());
-        let here = ["belay", "--namespace", NAMESPACE, "--no-hooks"];
-        let install = [&["install", "--create-namespace"], &here[..], &[&earlier, "-f", "-"]].concat();
+        let (earlier, current) = (earlier.display().to_string(), chart::folder().display().to_string());
+        let common_args = ["belay", "--namespace", NAMESPACE, "--no-hooks"];
+        let install = [&["install", "--create-namespace"], &common_args[..], &[&earlier, "-f", "-"]].concat();
         cluster.helm(install).stdin(&values().to_string()).ok().await?;
         let before = revisions(ns).await?;
         ensure!(before == ["1", "1"], "{before:?}");
 
         // `--reuse-values` omits the keys that are new.
-        let reused = [&["upgrade"], &here[..], &[&present, "--reuse-values", "--dry-run=server"]].concat();
+        let reused = [&["upgrade"], &common_args[..], &[&current, "--reuse-values", "--dry-run=server"]].concat();
         cluster.helm(reused).ok().await?;
 
         // The command from docs/operations/upgrade.md.
-        let upgrade = [&["upgrade"], &here[..], &[&present, "--reset-then-reuse-values"]].concat();
+        let upgrade = [&["upgrade"], &common_args[..], &[&current, "--reset-then-reuse-values"]].concat();
         cluster.helm(upgrade).ok().await?;
         let text = cluster.kubectl(["get", "configmap", "earlier-config", "-n", NAMESPACE, "-o", "json"]).ok().await?;
-        let found: Value = serde_json::from_str(&text)?;
-        ensure!(found["data"]["config.yaml"] == present_config, "{found}");
+        let config_map: Value = serde_json::from_str(&text)?;
+        ensure!(config_map["data"]["config.yaml"] == current_config, "{config_map}");
         let after = revisions(ns).await?;
-        let expected = if is_due { ["2", "2"] } else { ["1", "1"] };
+        let expected = if config_changed { ["2", "2"] } else { ["1", "1"] };
         ensure!(after == expected, "{after:?} instead of {expected:?}");
 
-        cluster.helm([&["uninstall", "--wait"], &here[..]].concat()).ok().await?;
+        cluster.helm([&["uninstall", "--wait"], &common_args[..]].concat()).ok().await?;
         cluster.kubectl(["delete", "namespace", NAMESPACE, "--wait=false"]).ok().await?;
         // The test's own namespace is not affected.
         ensure!(json!(ns.list("deployments").await?) == json!([]));

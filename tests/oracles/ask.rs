@@ -78,14 +78,14 @@ pub(crate) struct Answer {
 impl Answer {
     /// Returns whether pod `first` is removed before pod `second`. `active` lists the indexes of the active pods in
     /// ascending order.
-    pub(crate) fn goes_before(&self, active: &[usize], one: usize, other: usize) -> bool {
-        let number = |place: usize| active.binary_search(&place).expect("only active pods are compared");
-        self.before[number(one)].as_bytes()[number(other)] == b'1'
+    pub(crate) fn goes_before(&self, active: &[usize], first: usize, second: usize) -> bool {
+        let matrix_index = |pod_index: usize| active.binary_search(&pod_index).expect("only active pods are compared");
+        self.before[matrix_index(first)].as_bytes()[matrix_index(second)] == b'1'
     }
 }
 
-fn nanoseconds(at: Timestamp) -> i64 {
-    i64::try_from(at.as_nanosecond()).expect("the time is within three centuries of 1970")
+fn nanoseconds(time: Timestamp) -> i64 {
+    i64::try_from(time.as_nanosecond()).expect("the time is within three centuries of 1970")
 }
 
 /// Sends all questions to one run of the oracle.

@@ -65,8 +65,8 @@ fn prefer_apart(snapshot: &mut Snapshot) {
 pub(crate) fn describe_command(command: Option<&Command>) -> String {
     let Some(command) = command else { return "nothing".to_owned() };
     let nodes = command.nodes.join(" ");
-    let by = command.instance_types.join(" ");
-    if by.is_empty() { format!("delete {nodes}") } else { format!("replace {nodes} by {by}") }
+    let instance_types = command.instance_types.join(" ");
+    if instance_types.is_empty() { format!("delete {nodes}") } else { format!("replace {nodes} by {instance_types}") }
 }
 
 /// A label, a change to [`pair`], and Karpenter's expected decision.
@@ -219,17 +219,17 @@ const CASES: &[Case] = &[
 #[test]
 fn oracle_matches_karpenter_test_cases() {
     let mut karpenter = Karpenter::start();
-    let mut wrong = Vec::new();
-    for (what, change, expected) in CASES {
+    let mut mismatches = Vec::new();
+    for (label, change, expected) in CASES {
         let mut snapshot = pair();
         change(&mut snapshot);
         let answer = karpenter.decide(&snapshot, 1);
-        let found = describe_command(answer.command.as_ref());
-        if found != *expected {
-            wrong.push(format!("{what}: {found}, not {expected}; {:?}", answer.notes));
+        let actual = describe_command(answer.command.as_ref());
+        if actual != *expected {
+            mismatches.push(format!("{label}: {actual}, not {expected}; {:?}", answer.notes));
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
 #[test]
@@ -245,8 +245,8 @@ fn candidates_with_equal_ratio_are_sorted_by_name() {
     assert_eq!(candidates.len(), 40);
     assert!(candidates.is_sorted_by(|one, next| one.name < next.name), "{candidates:?}");
     // The node adds as much disruption cost as one pod.
-    let told = |one: &Candidate| (one.price, one.disruption_cost, one.savings_ratio);
-    assert!(candidates.iter().all(|one| told(one) == (0.2484, 2.0, 0.1242)), "{candidates:?}");
+    let figures = |candidate: &Candidate| (candidate.price, candidate.disruption_cost, candidate.savings_ratio);
+    assert!(candidates.iter().all(|candidate| figures(candidate) == (0.2484, 2.0, 0.1242)), "{candidates:?}");
 }
 
 #[test]
@@ -278,15 +278,15 @@ fn generated_snapshots_cover_every_decision_kind() {
     const SNAPSHOTS: usize = 200;
     let mut chance = chance();
     let mut karpenter = Karpenter::start();
-    let mut found: BTreeMap<String, usize> = BTreeMap::new();
+    let mut decision_counts: BTreeMap<String, usize> = BTreeMap::new();
     for _ in 0..SNAPSHOTS {
         let answer = karpenter.decide(&Recipe::draw(&mut chance).snapshot(), 1);
         let kind =
             answer.command.map_or("nothing".to_owned(), |command| format!("{} {}", command.method, command.decision));
-        *found.entry(kind).or_default() += 1;
+        *decision_counts.entry(kind).or_default() += 1;
     }
-    println!("{found:?}");
-    let nothing = found.get("nothing").copied().unwrap_or_default();
-    assert!((SNAPSHOTS / 20..SNAPSHOTS * 2 / 3).contains(&nothing), "{found:?}");
-    assert_eq!(found.len(), 5, "{found:?}");
+    println!("{decision_counts:?}");
+    let nothing = decision_counts.get("nothing").copied().unwrap_or_default();
+    assert!((SNAPSHOTS / 20..SNAPSHOTS * 2 / 3).contains(&nothing), "{decision_counts:?}");
+    assert_eq!(decision_counts.len(), 5, "{decision_counts:?}");
 }

@@ -28,12 +28,12 @@ const TAINTS: [&str; 8] = [
 ];
 const EFFECTS: [&str; 3] = ["NoSchedule", "NoExecute", "PreferNoSchedule"];
 
-fn several(chance: &mut SeededRng, most: usize, one: impl Fn(&mut SeededRng) -> Value) -> Vec<Value> {
-    (0..chance.below(most + 1)).map(|_| one(chance)).collect()
+fn several(chance: &mut SeededRng, max: usize, generate: impl Fn(&mut SeededRng) -> Value) -> Vec<Value> {
+    (0..chance.below(max + 1)).map(|_| generate(chance)).collect()
 }
 
-fn labels(chance: &mut SeededRng, most: usize) -> Map<String, Value> {
-    (0..chance.below(most + 1)).map(|_| (chance.choose(&KEYS).to_owned(), chance.choose(&VALUES).into())).collect()
+fn labels(chance: &mut SeededRng, max: usize) -> Map<String, Value> {
+    (0..chance.below(max + 1)).map(|_| (chance.choose(&KEYS).to_owned(), chance.choose(&VALUES).into())).collect()
 }
 
 fn node(chance: &mut SeededRng, name: &str) -> Value {
@@ -79,8 +79,8 @@ fn daemon_set(chance: &mut SeededRng) -> Value {
             terms.into();
     }
     if chance.one_in(4) {
-        let wish = json!([{"weight": 1, "preference": term(chance)}]);
-        spec["affinity"]["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"] = wish;
+        let preferences = json!([{"weight": 1, "preference": term(chance)}]);
+        spec["affinity"]["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"] = preferences;
     }
     if chance.one_in(12) {
         spec["nodeName"] = chance.choose(&NODES).into();
@@ -101,22 +101,22 @@ fn builder(nodes: &[Value]) -> Builder {
 fn compare_generated_cases(mut compare: impl FnMut(&mut Upstream, &Value, &[Value]) -> usize) {
     let (mut chance, mut controller) =
         (chance(), Upstream::start(&programs::daemon_placement().expect("the oracle can be built")));
-    let wanted = (0..CASES)
+    let pod_counts = (0..CASES)
         .map(|_| compare(&mut controller, &daemon_set(&mut chance), &NODES.map(|name| node(&mut chance, name))));
-    let share = wanted.sum::<usize>() as f64 / (CASES * NODES.len()) as f64;
+    let share = pod_counts.sum::<usize>() as f64 / (CASES * NODES.len()) as f64;
     assert!((0.2..0.8).contains(&share), "unbalanced cases: the share of nodes that get a pod is {share}");
 }
 
 #[test]
 fn placement_on_existing_nodes_matches_controller() {
     compare_generated_cases(|controller, set, nodes| {
-        let wanted: Vec<String> = controller.ask(&json!({"daemonSet": set, "nodes": nodes}));
+        let expected: Vec<String> = controller.ask(&json!({"daemonSet": set, "nodes": nodes}));
         let daemon_sets = vec![serde_json::from_value(set.clone()).expect("a DaemonSet")];
-        let question = FitQuery { daemon_sets, has_manifests: true, ..FitQuery::default() };
-        let report = fit(builder(nodes), Timestamp::UNIX_EPOCH, Options::default(), question).expect("an answer");
+        let query = FitQuery { daemon_sets, has_manifests: true, ..FitQuery::default() };
+        let report = fit(builder(nodes), Timestamp::UNIX_EPOCH, Options::default(), query).expect("an answer");
         let predicted: Vec<String> = report.pods.into_iter().map(|pod| pod.on.unwrap_or_default()).collect();
-        assert_eq!(predicted, wanted, "{set}\n{}", json!(nodes));
-        wanted.len()
+        assert_eq!(predicted, expected, "{set}\n{}", json!(nodes));
+        expected.len()
     });
 }
 
@@ -127,17 +127,17 @@ fn placement_on_node_templates_matches_controller() {
         builder.add_object(serde_json::from_value::<DaemonSet>(set.clone()).expect("a DaemonSet").into());
         let report = templates(builder, Timestamp::UNIX_EPOCH, Options::default(), &NODES.map(str::to_owned))
             .expect("an answer");
-        let fresh = report.templates.iter().map(|one| {
-            json!({"metadata": {"name": format!("like-{}", one.from), "labels": one.labels}, "spec": {"taints": one.taints}})
+        let new_nodes = report.templates.iter().map(|template| {
+            json!({"metadata": {"name": format!("like-{}", template.from), "labels": template.labels}, "spec": {"taints": template.taints}})
         });
-        let wanted: Vec<String> = controller.ask(&json!({"daemonSet": set, "nodes": fresh.collect::<Vec<_>>()}));
-        let carrying = report.templates.iter().filter(|one| !one.pods.is_empty());
+        let expected: Vec<String> = controller.ask(&json!({"daemonSet": set, "nodes": new_nodes.collect::<Vec<_>>()}));
+        let with_pods = report.templates.iter().filter(|template| !template.pods.is_empty());
         assert_eq!(
-            carrying.map(|one| format!("like-{}", one.from)).collect::<Vec<_>>(),
-            wanted,
+            with_pods.map(|template| format!("like-{}", template.from)).collect::<Vec<_>>(),
+            expected,
             "{set}\n{}",
             json!(nodes)
         );
-        wanted.len()
+        expected.len()
     });
 }

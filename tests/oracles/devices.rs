@@ -62,47 +62,47 @@ fn allocated_devices_match_kube_scheduler() {
     let cases = std::env::var("BELAY_ORACLE_DEVICES").map_or(CASES, |cases| cases.parse().expect("a number"));
     let (mut chance, mut kubernetes) = (chance(), Kubernetes::start());
     let mut outcomes: BTreeMap<Outcome, usize> = BTreeMap::new();
-    let mut outcomes_of_hard = outcomes.clone();
-    let mut met: BTreeMap<String, [usize; 2]> = BTreeMap::new();
+    let mut outcomes_if_given_up = outcomes.clone();
+    let mut feature_counts: BTreeMap<String, [usize; 2]> = BTreeMap::new();
     for number in 0..cases {
         let case = cases::case(&mut chance);
         let (ours, (theirs, _)) = (Case::from_json(&case).place(), kubernetes.place(&case));
 
         let cluster = format!("{}{}{}", case["slices"], case["rules"], case["held"]);
-        for (place, (ours, theirs)) in ours.iter().zip(&theirs).enumerate() {
+        for (pod_index, (ours, theirs)) in ours.iter().zip(&theirs).enumerate() {
             *outcomes.entry(theirs.outcome).or_default() += 1;
             if theirs.outcome == Outcome::GivenUp {
-                *outcomes_of_hard.entry(ours.outcome).or_default() += 1;
+                *outcomes_if_given_up.entry(ours.outcome).or_default() += 1;
                 break;
             }
             assert!(
                 ours.is_equivalent(theirs),
-                "pod {place} of case {number}:\n{case}\nours: {ours:?}\ntheirs: {theirs:?}"
+                "pod {pod_index} of case {number}:\n{case}\nours: {ours:?}\ntheirs: {theirs:?}"
             );
-            for feature in features(&case, &cluster, &case["pods"][place]) {
-                met.entry(feature).or_default()[usize::from(ours.outcome != Outcome::Allocated)] += 1;
+            for feature in features(&case, &cluster, &case["pods"][pod_index]) {
+                feature_counts.entry(feature).or_default()[usize::from(ours.outcome != Outcome::Allocated)] += 1;
             }
         }
     }
     println!(
-        "{cases} clusters, pod outcomes: {outcomes:?}; Belay's outcomes if upstream gave up: {outcomes_of_hard:?}"
+        "{cases} clusters, pod outcomes: {outcomes:?}; Belay's outcomes if upstream gave up: {outcomes_if_given_up:?}"
     );
-    println!("pods per feature [allocated, not allocated]: {met:?}");
+    println!("pods per feature [allocated, not allocated]: {feature_counts:?}");
     assert_eq!(
-        met.len(),
+        feature_counts.len(),
         CLAIM_FEATURES.len() + CLUSTER_FEATURES.len() + 2 * belay_simulate::devices::Features::GATES.len() + 1
     );
-    for (feature, times) in met {
-        assert!(times.iter().all(|times| *times >= MIN_OCCURRENCES), "{feature} occurs too rarely: {times:?}");
+    for (feature, counts) in feature_counts {
+        assert!(counts.iter().all(|counts| *counts >= MIN_OCCURRENCES), "{feature} occurs too rarely: {counts:?}");
     }
     assert!(outcomes.get(&Outcome::GivenUp).is_none_or(|pods| pods * 10 < cases), "{outcomes:?}");
 }
 
 /// Returns one node with two partitions that each consume the same whole counter, and a pod with these requests.
 fn partitions(requests: &[Value]) -> Value {
-    let all = json!({"memory": {"value": "8"}});
-    let devices =
-        ["a", "b"].map(|name| json!({"name": name, "consumesCounters": [{"counterSet": "gpu", "counters": all}]}));
+    let whole_counter = json!({"memory": {"value": "8"}});
+    let devices = ["a", "b"]
+        .map(|name| json!({"name": name, "consumesCounters": [{"counterSet": "gpu", "counters": whole_counter}]}));
     let slice = |name: &str, key: &str, value: Value| {
         let pool = json!({"name": "node-0", "resourceSliceCount": 2});
         json!({"metadata": {"name": name}, "spec": {"driver": "gpu.example.com", "nodeName": "node-0", "pool": pool, key: value}})
@@ -114,7 +114,7 @@ fn partitions(requests: &[Value]) -> Value {
         "gates": {"DRAAdminAccess": true, "DRAPartitionableDevices": true},
         "nodes": [{"metadata": {"name": "node-0"}}],
         "classes": [{"metadata": {"name": "any"}}],
-        "slices": [slice("a", "sharedCounters", json!([{"name": "gpu", "counters": all}])), slice("b", "devices", json!(devices))],
+        "slices": [slice("a", "sharedCounters", json!([{"name": "gpu", "counters": whole_counter}])), slice("b", "devices", json!(devices))],
         "pods": [{"nodes": [0], "claims": claims.collect::<Vec<_>>()}],
     })
 }

@@ -8,7 +8,7 @@ use crate::chance::chance;
 use belay_oracles::planned;
 use belay_oracles::snapshots::{Recipe, Snapshot};
 
-fn status(cluster: &belay_simulate::Cluster) -> Value {
+fn plan_status(cluster: &belay_simulate::Cluster) -> Value {
     json!(plan(cluster, &PlanOptions { coverage: Coverage::NodePool, ..PlanOptions::default() }, &mut || true))
 }
 
@@ -17,13 +17,13 @@ fn plan_after_round_trip(cluster: &Cluster, snapshot: &Snapshot) -> Value {
     let mut file = Vec::new();
     cluster.write(&mut file).expect("writing to memory succeeds");
     let mut builder = planned::builder(snapshot);
-    let read = Cluster::from_reader("snapshot", &*file).expect("a snapshot");
-    read.for_each_object(&mut |object| builder.add_object(object)).expect("objects");
-    status(&planned::finish(builder, snapshot))
+    let parsed = Cluster::from_reader("snapshot", &*file).expect("a snapshot");
+    parsed.for_each_object(&mut |object| builder.add_object(object)).expect("objects");
+    plan_status(&planned::finish(builder, snapshot))
 }
 
 /// Removes messages, and replaces each name with the index of its first appearance.
-fn without_names(value: &mut Value, key: &str, seen: &mut Vec<String>) {
+fn normalize_names(value: &mut Value, key: &str, seen: &mut Vec<String>) {
     match (key, value) {
         ("message" | "diagnosis", value) => *value = Value::Null,
         (
@@ -35,8 +35,8 @@ fn without_names(value: &mut Value, key: &str, seen: &mut Vec<String>) {
             }
             *name = format!("{:?}", seen.iter().position(|other| other == name));
         }
-        (_, Value::Array(items)) => items.iter_mut().for_each(|item| without_names(item, key, seen)),
-        (_, Value::Object(fields)) => fields.iter_mut().for_each(|(key, value)| without_names(value, key, seen)),
+        (_, Value::Array(items)) => items.iter_mut().for_each(|item| normalize_names(item, key, seen)),
+        (_, Value::Object(fields)) => fields.iter_mut().for_each(|(key, value)| normalize_names(value, key, seen)),
         _ => {}
     }
 }
@@ -46,13 +46,13 @@ fn snapshot_and_anonymization_preserve_plan() {
     let mut chance = chance();
     for recipe in std::iter::repeat_with(|| Recipe::draw(&mut chance)).take(150) {
         let snapshot = recipe.snapshot();
-        let mut expected = status(&planned::cluster(&snapshot));
+        let mut expected = plan_status(&planned::cluster(&snapshot));
         let dump = json!({"apiVersion": "v1", "kind": "List", "items": snapshot.objects}).to_string();
         let cluster = Cluster::from_reader("dump", dump.as_bytes()).expect("a list");
         assert_eq!(plan_after_round_trip(&cluster, &snapshot), expected, "{recipe:?}");
         let mut anonymous = plan_after_round_trip(&cluster.anonymised().expect("no configuration"), &snapshot);
-        without_names(&mut anonymous, "", &mut Vec::new());
-        without_names(&mut expected, "", &mut Vec::new());
+        normalize_names(&mut anonymous, "", &mut Vec::new());
+        normalize_names(&mut expected, "", &mut Vec::new());
         assert!(anonymous == expected, "{recipe:?}\n{anonymous}\n{expected}");
     }
 }

@@ -27,7 +27,7 @@ fn node(snapshot: &mut Snapshot) -> &mut Value {
 }
 
 /// Mounts the same volume in each of these pods.
-fn volume(snapshot: &mut Snapshot, pods: &[&str], mode: &str, source: &Value) {
+fn mount_volume(snapshot: &mut Snapshot, pods: &[&str], mode: &str, source: &Value) {
     for pod in pods {
         snapshot.object_mut("Pod", pod)["spec"]["volumes"] =
             json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
@@ -151,14 +151,19 @@ const CASES: &[Case] = &[
         |s| {
             let reachable = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-a"]});
             let affinity = json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [reachable]}]}});
-            volume(s, &["web-0"], "ReadWriteOnce", &json!({"local": {"path": "/data"}, "nodeAffinity": affinity}));
+            mount_volume(
+                s,
+                &["web-0"],
+                "ReadWriteOnce",
+                &json!({"local": {"path": "/data"}, "nodeAffinity": affinity}),
+            );
         },
         Ok(["", "VolumeBinding"]),
     ),
     (
         "a node at its volume limit",
         |s| {
-            volume(s, &["web-0"], "ReadWriteOnce", &json!({"csi": {"driver": "disk", "volumeHandle": "data"}}));
+            mount_volume(s, &["web-0"], "ReadWriteOnce", &json!({"csi": {"driver": "disk", "volumeHandle": "data"}}));
             s.add(json!({
                 "apiVersion": "storage.k8s.io/v1",
                 "kind": "CSINode",
@@ -172,7 +177,7 @@ const CASES: &[Case] = &[
         "a ReadWriteOncePod volume in use",
         |s| {
             let disk = json!({"csi": {"driver": "disk", "volumeHandle": "data"}});
-            volume(s, &["web-0", "web-1"], "ReadWriteOncePod", &disk);
+            mount_volume(s, &["web-0", "web-1"], "ReadWriteOncePod", &disk);
         },
         Ok(["VolumeRestrictions", "VolumeRestrictions"]),
     ),
@@ -191,8 +196,8 @@ fn step(pod: &str, to: Option<&str>) -> Step {
     Step { pod: format!("shop/{pod}"), to: to.map(str::to_owned) }
 }
 
-fn refused(by: &[(&str, &str)]) -> Verdict {
-    let refused = by.iter().filter(|(_, plugin)| !plugin.is_empty());
+fn refused(plugins_by_node: &[(&str, &str)]) -> Verdict {
+    let refused = plugins_by_node.iter().filter(|(_, plugin)| !plugin.is_empty());
     let refused: BTreeMap<String, String> = refused.map(|&(node, plugin)| (node.into(), plugin.into())).collect();
     Verdict { refused, unschedulable: None }
 }
@@ -200,20 +205,20 @@ fn refused(by: &[(&str, &str)]) -> Verdict {
 #[test]
 fn oracle_matches_scheduler_plugin_test_cases() {
     let mut scheduler = Scheduler::start();
-    let mut wrong = Vec::new();
-    for (what, change, expected) in CASES {
+    let mut mismatches = Vec::new();
+    for (label, change, expected) in CASES {
         let mut snapshot = cluster();
         change(&mut snapshot);
         let expected = match expected {
             Ok([a, b]) => refused(&[("node-a", a), ("node-b", b)]),
             Err(plugin) => Verdict { refused: BTreeMap::new(), unschedulable: Some((*plugin).to_owned()) },
         };
-        let found = scheduler.place(&snapshot.objects, &[], &[step("web-0", None)]);
-        if found != [expected.clone()] {
-            wrong.push(format!("{what}: {found:?}, not {expected:?}"));
+        let actual = scheduler.place(&snapshot.objects, &[], &[step("web-0", None)]);
+        if actual != [expected.clone()] {
+            mismatches.push(format!("{label}: {actual:?}, not {expected:?}"));
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
 #[test]
@@ -223,6 +228,6 @@ fn later_steps_see_placed_pods_and_removed_nodes() {
         pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] = "2".into();
     }
     let steps = [step("web-0", Some("node-b")), step("web-1", Some("node-b"))];
-    let found = Scheduler::start().place(&snapshot.objects, &["node-a".to_owned()], &steps);
-    assert_eq!(found, [refused(&[]), refused(&[("node-b", "NodeResourcesFit")])]);
+    let verdicts = Scheduler::start().place(&snapshot.objects, &["node-a".to_owned()], &steps);
+    assert_eq!(verdicts, [refused(&[]), refused(&[("node-b", "NodeResourcesFit")])]);
 }

@@ -39,11 +39,11 @@ fn without_node(snapshot: &Snapshot, node: &str, cpu: Option<&str>) -> (Snapshot
     snapshot
         .objects
         .retain(|object| object["kind"] != "NodeClaim" && !(object["kind"] == "Node" && name(object) == node));
-    let comes_again = |pod: &Value| {
+    let is_recreated = |pod: &Value| {
         let owner = &pod["metadata"]["ownerReferences"][0]["kind"];
         pod["status"]["phase"] == "Running" && pod["metadata"]["deletionTimestamp"].is_null() && owner != "Node"
     };
-    for pod in snapshot.of_kind_mut("Pod").filter(|pod| pod["spec"]["nodeName"] == node && comes_again(pod)) {
+    for pod in snapshot.of_kind_mut("Pod").filter(|pod| pod["spec"]["nodeName"] == node && is_recreated(pod)) {
         (pod["spec"]["nodeName"], pod["status"]) = ("".into(), json!({"phase": "Pending"}));
         if let Some(cpu) = cpu {
             pod["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": cpu}});
@@ -55,21 +55,21 @@ fn without_node(snapshot: &Snapshot, node: &str, cpu: Option<&str>) -> (Snapshot
 
 fn fit_pod(snapshot: &Snapshot, pod: &str) -> PodFit {
     let (namespace, name) = pod.split_once('/').expect("a pod");
-    let question = FitQuery { named: vec![(namespace.to_owned(), name.to_owned())], ..FitQuery::default() };
+    let query = FitQuery { named: vec![(namespace.to_owned(), name.to_owned())], ..FitQuery::default() };
     let report =
-        fit(planned::populated_builder(snapshot), snapshot.now.parse().expect("a time"), Options::default(), question);
+        fit(planned::populated_builder(snapshot), snapshot.now.parse().expect("a time"), Options::default(), query);
     report.expect("the pod exists").pods.remove(0)
 }
 
 /// Describes how Belay's result differs from kube-scheduler's, if it does.
-fn difference(answer: &PodFit, verdict: &Verdict, nodes: &[String]) -> Option<String> {
-    let on = answer.on.as_ref().filter(|node| nodes.contains(node));
+fn difference(pod_fit: &PodFit, verdict: &Verdict, nodes: &[String]) -> Option<String> {
+    let on = pod_fit.on.as_ref().filter(|node| nodes.contains(node));
     let agree = match (on, &verdict.unschedulable) {
         (on, Some(_)) => on.is_none(),
         (Some(node), None) => !verdict.refused.contains_key(node),
         (None, None) => {
             let (mut ours, mut theirs) = (BTreeMap::new(), BTreeMap::new());
-            for because in answer.because.iter().chain(&answer.pending_because) {
+            for because in pod_fit.because.iter().chain(&pod_fit.pending_because) {
                 because.nodes.into_iter().for_each(|count| *ours.entry(plugin(because.reason)).or_default() += count);
             }
             for plugin in verdict.refused.values() {
@@ -79,13 +79,13 @@ fn difference(answer: &PodFit, verdict: &Verdict, nodes: &[String]) -> Option<St
             verdict.refused.len() == nodes.len() && (ours.is_empty() || ours == theirs)
         }
     };
-    (!agree).then(|| format!("{answer:?}\n{verdict:?}"))
+    (!agree).then(|| format!("{pod_fit:?}\n{verdict:?}"))
 }
 
 #[test]
 fn placements_and_rejection_counts_match_scheduler() {
     let snapshots = std::env::var("BELAY_ORACLE_SNAPSHOTS").map_or(SNAPSHOTS, |count| count.parse().expect("a number"));
-    let (mut chance, mut scheduler, mut met) = (chance(), Scheduler::start(), BTreeSet::new());
+    let (mut chance, mut scheduler, mut seen_reasons) = (chance(), Scheduler::start(), BTreeSet::new());
     for _ in 0..snapshots {
         let mut recipe = Recipe::draw(&mut chance);
         recipe.features.retain(|feature| !PREDICTED_FEATURES.contains(&feature.name));
@@ -98,18 +98,18 @@ fn placements_and_rejection_counts_match_scheduler() {
             continue;
         }
         for (step, verdict) in steps.iter().zip(scheduler.place(&snapshot.objects, &[], &steps)) {
-            let answer = fit_pod(&snapshot, &step.pod);
-            let difference = difference(&answer, &verdict, &snapshot.names("Node"));
+            let pod_fit = fit_pod(&snapshot, &step.pod);
+            let difference = difference(&pod_fit, &verdict, &snapshot.names("Node"));
             assert!(difference.is_none(), "{recipe:?}\n{}", difference.unwrap_or_default());
-            met.extend(
-                answer
+            seen_reasons.extend(
+                pod_fit
                     .because
                     .iter()
-                    .chain(&answer.pending_because)
-                    .filter(|one| one.nodes.is_some())
-                    .map(|one| one.reason),
+                    .chain(&pod_fit.pending_because)
+                    .filter(|cause| cause.nodes.is_some())
+                    .map(|cause| cause.reason),
             );
         }
     }
-    assert!(met.len() >= 5, "too few rejection reasons occurred: {met:?}");
+    assert!(seen_reasons.len() >= 5, "too few rejection reasons occurred: {seen_reasons:?}");
 }

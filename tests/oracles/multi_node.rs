@@ -64,12 +64,12 @@ fn spread(snapshot: &mut Snapshot) {
 #[test]
 fn prefix_search_matches_karpenter_multi_node_cases() {
     let mut karpenter = Karpenter::start();
-    for (what, (machine, nodes, cpu), change, expected) in CASES {
+    for (label, (instance_type, nodes, cpu), change, expected) in CASES {
         let mut snapshot = Snapshot::empty();
         snapshot.add_pool("general");
         for number in 0..*nodes {
             let node = format!("n{number}");
-            snapshot.add_node(&node, "general", machine, "zone-a");
+            snapshot.add_node(&node, "general", instance_type, "zone-a");
             snapshot.add_pod("web", number, &node, *cpu);
         }
         change(&mut snapshot);
@@ -77,11 +77,11 @@ fn prefix_search_matches_karpenter_multi_node_cases() {
         if let Some(command) = &mut theirs {
             command.nodes.sort();
         }
-        assert_eq!(describe_command(theirs.as_ref()), *expected, "Karpenter: {what}");
+        assert_eq!(describe_command(theirs.as_ref()), *expected, "Karpenter: {label}");
         assert_eq!(
             describe_command(command(&status(&snapshot, Search::Prefixes)).as_ref()),
             *expected,
-            "Belay: {what}"
+            "Belay: {label}"
         );
     }
 }

@@ -9,7 +9,7 @@ use belay_oracles::karpenter::{Answer, Command, NEW};
 use belay_oracles::snapshots::{Snapshot, name};
 
 /// Returns the strings in a JSON array.
-fn texts(list: &Value) -> Vec<String> {
+fn strings(list: &Value) -> Vec<String> {
     list.as_array().into_iter().flatten().filter_map(|text| Some(text.as_str()?.to_owned())).collect()
 }
 
@@ -20,17 +20,17 @@ pub(crate) fn command(status: &Value) -> Option<Command> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let to = |to: &str| if to.contains(" (new ") { NEW.to_owned() } else { to.to_owned() };
     let moves = command["moves"].as_array().into_iter().flatten();
-    let nodes = texts(&command["nodes"]);
+    let nodes = strings(&command["nodes"]);
     Some(Command {
         method: if nodes.len() > 1 { "multi" } else { "single" }.to_owned(),
         decision: text(&command["decision"]).to_lowercase(),
         nodes,
         node_pool: text(&replacement["nodePool"]),
-        instance_types: texts(&replacement["instanceTypes"]),
-        zones: texts(&replacement["zones"]),
-        capacity_types: texts(&replacement["capacityTypes"]),
+        instance_types: strings(&replacement["instanceTypes"]),
+        zones: strings(&replacement["zones"]),
+        capacity_types: strings(&replacement["capacityTypes"]),
         savings: text(&command["savingsPerHour"]).parse().unwrap_or(f64::NAN),
-        moves: moves.map(|one| (text(&one["pod"]), to(&text(&one["to"])))).collect(),
+        moves: moves.map(|pod_move| (text(&pod_move["pod"]), to(&text(&pod_move["to"])))).collect(),
     })
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn difference(ours: Option<&Command>, theirs: Option<&Command>) -> Op
         _ => return Some("only one side has a command".to_owned()),
     };
     let set = |list: &[String]| list.iter().cloned().collect::<BTreeSet<String>>();
-    let of = |command: &Command| {
+    let comparable = |command: &Command| {
         json!({
             "decision": command.decision,
             "nodes": set(&command.nodes),
@@ -53,24 +53,24 @@ pub(crate) fn difference(ours: Option<&Command>, theirs: Option<&Command>) -> Op
             "moves": command.moves,
         })
     };
-    let (one, other) = (of(ours), of(theirs));
-    for (field, value) in one.as_object().into_iter().flatten() {
-        if *value != other[field] {
-            return Some(format!("{field}: {value}, not {}", other[field]));
+    let (our_fields, their_fields) = (comparable(ours), comparable(theirs));
+    for (field, value) in our_fields.as_object().into_iter().flatten() {
+        if *value != their_fields[field] {
+            return Some(format!("{field}: {value}, not {}", their_fields[field]));
         }
     }
     // A plan rounds savings to four decimals.
-    let apart = (ours.savings - theirs.savings).abs() > 0.000_051;
-    apart.then(|| format!("savings: {}, not {}", ours.savings, theirs.savings))
+    let savings_differ = (ours.savings - theirs.savings).abs() > 0.000_051;
+    savings_differ.then(|| format!("savings: {}, not {}", ours.savings, theirs.savings))
 }
 
 /// Returns the Karpenter-managed nodes that a plan does not exclude.
 pub(crate) fn candidates(snapshot: &Snapshot, status: &Value) -> BTreeSet<String> {
     let excluded: BTreeSet<&str> = entries(status, "excluded").filter_map(|entry| entry["node"].as_str()).collect();
-    let made: BTreeSet<&str> =
+    let managed: BTreeSet<&str> =
         snapshot.of_kind("NodeClaim").filter_map(|claim| claim["status"]["nodeName"].as_str()).collect();
     let nodes = snapshot.of_kind("Node").map(name);
-    nodes.filter(|node| made.contains(node) && !excluded.contains(node)).map(str::to_owned).collect()
+    nodes.filter(|node| managed.contains(node) && !excluded.contains(node)).map(str::to_owned).collect()
 }
 
 /// Returns the entries of a list field.

@@ -22,13 +22,15 @@ fn karpenter_passes_except_for_local_or_missing_volumes() {
         let snapshot = recipe.snapshot();
         let answer = karpenter.decide(&snapshot, 1);
         commands += usize::from(answer.command.is_some());
-        let has = |name| recipe.features.iter().any(|feature| feature.name == name);
+        let has_feature = |name| recipe.features.iter().any(|feature| feature.name == name);
         match referee.judge(&snapshot, &plan::from_karpenter(&snapshot, &answer)) {
             Verdict::Right => {}
             // Karpenter ignores the location of a local volume (volumetopology.go in Karpenter 1.15).
-            Verdict::Refused(why) if why.contains("VolumeBinding") => refused += 1,
+            Verdict::Refused(reason) if reason.contains("VolumeBinding") => refused += 1,
             // It also ignores a missing PersistentVolumeClaim.
-            Verdict::Refused(why) if why.contains("VolumeRestrictions") && has("missing volumes") => refused += 1,
+            Verdict::Refused(reason) if reason.contains("VolumeRestrictions") && has_feature("missing volumes") => {
+                refused += 1
+            }
             other => panic!("{other:?}\n{recipe:?}\n{snapshot}"),
         }
     }
@@ -63,23 +65,23 @@ const FAULTS: &[Fault] = &[
 fn planner_bug_is_found_and_shrunk_to_small_cluster() {
     let karpenter = RefCell::new(Karpenter::start());
     let mut referee = Referee::start();
-    for &(feature, overlook) in FAULTS {
+    for &(feature, hide_feature) in FAULTS {
         let planner = |snapshot: &Snapshot| {
-            let mut seen = snapshot.clone();
-            overlook(&mut seen);
-            plan::from_karpenter(snapshot, &karpenter.borrow_mut().decide(&seen, 1))
+            let mut visible = snapshot.clone();
+            hide_feature(&mut visible);
+            plan::from_karpenter(snapshot, &karpenter.borrow_mut().decide(&visible, 1))
         };
         let mut chance = chance();
         let others: Vec<&Feature> = FEATURES.iter().filter(|other| other.name != "local volumes").collect();
         let recipes = std::iter::repeat_with(|| {
             let mut features = vec![chance.choose(&others)];
-            features.extend(FEATURES.iter().filter(|one| one.name == feature));
+            features.extend(FEATURES.iter().filter(|candidate| candidate.name == feature));
             Recipe { seed: chance.next_u64(), features }
         });
-        let found = referee.check_planner(&planner, recipes.take(200), 1).1.pop().expect("the bug is found");
-        let features: Vec<&str> = found.recipe.features.iter().map(|feature| feature.name).collect();
+        let disagreement = referee.check_planner(&planner, recipes.take(200), 1).1.pop().expect("the bug is found");
+        let features: Vec<&str> = disagreement.recipe.features.iter().map(|feature| feature.name).collect();
         assert_eq!(features, [feature]);
-        assert!(found.snapshot.of_kind("Node").count() <= 5, "{found}");
+        assert!(disagreement.snapshot.of_kind("Node").count() <= 5, "{disagreement}");
     }
 }
 
@@ -91,18 +93,18 @@ const NO_EFFECT_ALONE: [&str; 5] =
 #[test]
 fn each_feature_affects_karpenter_decision() {
     let mut karpenter = Karpenter::start();
-    let mut quiet = Vec::new();
+    let mut ineffective = Vec::new();
     for feature in FEATURES.iter().filter(|feature| !NO_EFFECT_ALONE.contains(&feature.name)) {
         let mut chance = SeededRng::from_seed(1);
-        let changes = (0..60).any(|_| {
+        let changes_decision = (0..60).any(|_| {
             let mut recipe = Recipe { seed: chance.next_u64(), features: vec![feature] };
-            let with = karpenter.decide(&recipe.snapshot(), 1);
+            let with_feature = karpenter.decide(&recipe.snapshot(), 1);
             recipe.features.clear();
-            with.command != karpenter.decide(&recipe.snapshot(), 1).command
+            with_feature.command != karpenter.decide(&recipe.snapshot(), 1).command
         });
-        if !changes {
-            quiet.push(feature.name);
+        if !changes_decision {
+            ineffective.push(feature.name);
         }
     }
-    assert!(quiet.is_empty(), "these features have no effect: {quiet:?}");
+    assert!(ineffective.is_empty(), "these features have no effect: {ineffective:?}");
 }

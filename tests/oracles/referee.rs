@@ -73,20 +73,20 @@ impl Referee {
         let candidates = plan::candidates(snapshot, status);
         let theirs: BTreeSet<String> = answer.candidates.iter().map(|candidate| candidate.name.clone()).collect();
         if candidates != theirs {
-            let (more, fewer) = (&candidates - &theirs, &theirs - &candidates);
+            let (only_ours, only_theirs) = (&candidates - &theirs, &theirs - &candidates);
             return Verdict::Wrong(format!(
-                "candidates that Karpenter does not have: {more:?}, candidates that only Karpenter has: {fewer:?}; {:?}",
+                "candidates that Karpenter does not have: {only_ours:?}, candidates that only Karpenter has: {only_theirs:?}; {:?}",
                 answer.notes
             ));
         }
-        let found = |answer: &Answer| {
+        let has_our_command = |answer: &Answer| {
             answer.commands.iter().any(|theirs| plan::difference(ours.as_ref(), theirs.as_ref()).is_none())
         };
-        if found(&answer) {
+        if has_our_command(&answer) {
             return Verdict::Right;
         }
         let answer = self.karpenter.decide(snapshot, TRIES[1]);
-        if found(&answer) {
+        if has_our_command(&answer) {
             return Verdict::Right;
         }
         if answer.commands.iter().flatten().any(|command| self.rejected_move_now(snapshot, command).is_some())
@@ -104,11 +104,11 @@ impl Referee {
     /// Returns a move that kube-scheduler rejects in any pod order, both now and after terminating pods have exited.
     pub(crate) fn rejected_move(&mut self, snapshot: &Snapshot, command: &Command) -> Option<String> {
         self.rejected_move_now(snapshot, command)?;
-        let is_stopping = |object: &Value| {
+        let is_terminating = |object: &Value| {
             let is_pod = object["kind"] == "Pod" && object["metadata"].get("deletionTimestamp").is_some();
             is_pod && !command.moves.contains_key(&path(object))
         };
-        self.rejected_move_now(&snapshot.without(is_stopping), command)
+        self.rejected_move_now(&snapshot.without(is_terminating), command)
     }
 
     /// Returns a move that kube-scheduler rejects now. A terminating pod still blocks other pods, which Karpenter ignores.
@@ -116,30 +116,36 @@ impl Referee {
         let mut objects = snapshot.objects.clone();
         objects.extend(snapshot.new_node(NEW, &command.node_pool, &command.instance_types, &command.zones));
         // Pods on deleting nodes also move, and are not counted on any node.
-        let leaving =
+        let deleting_claims =
             snapshot.of_kind("NodeClaim").filter(|claim| claim["metadata"].get("deletionTimestamp").is_some());
-        let leaving = leaving.filter_map(|claim| Some(claim["status"]["nodeName"].as_str()?.to_owned()));
-        let gone: Vec<String> = command.nodes.iter().cloned().chain(leaving).collect();
+        let deleting_nodes = deleting_claims.filter_map(|claim| Some(claim["status"]["nodeName"].as_str()?.to_owned()));
+        let removed_nodes: Vec<String> = command.nodes.iter().cloned().chain(deleting_nodes).collect();
         let step = |(pod, to): (&String, &String)| Step { pod: pod.clone(), to: Some(to.clone()) };
-        let is_moved =
-            |pod: &Value| pod["spec"]["nodeName"].as_str().is_some_and(|node| gone.iter().any(|one| one == node));
-        let mut others: Vec<String> = snapshot.of_kind("Pod").filter(|pod| is_moved(pod)).map(path).collect();
-        others.retain(|pod| !command.moves.contains_key(pod));
+        let is_moved = |pod: &Value| {
+            pod["spec"]["nodeName"].as_str().is_some_and(|node| removed_nodes.iter().any(|removed| removed == node))
+        };
+        let mut unplaced_pods: Vec<String> = snapshot.of_kind("Pod").filter(|pod| is_moved(pod)).map(path).collect();
+        unplaced_pods.retain(|pod| !command.moves.contains_key(pod));
         let mut steps: Vec<Step> = command.moves.iter().map(step).collect();
         let mut refusal = None;
-        for _ in 0..=steps.len() + others.len() {
-            let verdicts = self.scheduler.place(&objects, &gone, &steps);
+        for _ in 0..=steps.len() + unplaced_pods.len() {
+            let verdicts = self.scheduler.place(&objects, &removed_nodes, &steps);
             let refused: Vec<Option<&String>> =
-                verdicts.iter().zip(&steps).map(|(one, step)| one.rejecting_plugin(step)).collect();
-            let first = refused.iter().position(Option::is_some)?;
-            refusal =
-                Some(format!("{} rejects {:?}", refused[first].map_or("no plugin", |plugin| plugin), steps[first]));
+                verdicts.iter().zip(&steps).map(|(verdict, step)| verdict.rejecting_plugin(step)).collect();
+            let first_rejected = refused.iter().position(Option::is_some)?;
+            refusal = Some(format!(
+                "{} rejects {:?}",
+                refused[first_rejected].map_or("no plugin", |plugin| plugin),
+                steps[first_rejected]
+            ));
             // Constraints such as topology spread depend on the order, so move a pod that is schedulable now to the front.
-            if let Some(good) = (first..steps.len()).rfind(|&at| refused[at].is_none()) {
-                steps[first..=good].rotate_right(1);
-            } else if let Some((other, step)) = self.place_sibling(&objects, &gone, &steps[..=first], &others) {
-                others.remove(other);
-                steps.insert(first, step);
+            if let Some(schedulable) = (first_rejected..steps.len()).rfind(|&index| refused[index].is_none()) {
+                steps[first_rejected..=schedulable].rotate_right(1);
+            } else if let Some((sibling_index, step)) =
+                self.place_sibling(&objects, &removed_nodes, &steps[..=first_rejected], &unplaced_pods)
+            {
+                unplaced_pods.remove(sibling_index);
+                steps.insert(first_rejected, step);
             } else {
                 break;
             }
@@ -152,31 +158,36 @@ impl Referee {
     fn place_sibling(
         &mut self,
         objects: &[Value],
-        gone: &[String],
+        removed_nodes: &[String],
         steps: &[Step],
-        others: &[String],
+        unplaced_pods: &[String],
     ) -> Option<(usize, Step)> {
         let (last, before) = steps.split_last()?;
-        let pod = |full: &str| objects.iter().find(|object| object["kind"] == "Pod" && path(object) == full);
-        let app = |full: &str| pod(full).map(|pod| &pod["metadata"]["labels"]["app"]);
-        let number = others.iter().position(|other| app(other) == app(&last.pod))?;
-        let asked = [before, &[Step { pod: others[number].clone(), to: None }]].concat();
-        let verdicts = self.scheduler.place(objects, gone, &asked);
+        let pod = |pod_path: &str| objects.iter().find(|object| object["kind"] == "Pod" && path(object) == pod_path);
+        let app = |pod_path: &str| pod(pod_path).map(|pod| &pod["metadata"]["labels"]["app"]);
+        let sibling_index = unplaced_pods.iter().position(|other| app(other) == app(&last.pod))?;
+        let trial_steps = [before, &[Step { pod: unplaced_pods[sibling_index].clone(), to: None }]].concat();
+        let verdicts = self.scheduler.place(objects, removed_nodes, &trial_steps);
         let refused = &verdicts.last().filter(|verdict| verdict.unschedulable.is_none())?.refused;
-        let stay = objects.iter().filter(|object| object["kind"] == "Pod" && app(&path(object)) == app(&last.pod));
-        let stay = stay.filter_map(|pod| pod["spec"]["nodeName"].as_str());
-        let stay = stay.filter(|node| gone.iter().all(|gone| gone != node));
-        let came = before.iter().filter(|step| app(&step.pod) == app(&last.pod)).filter_map(|step| step.to.as_deref());
-        let there: Vec<&str> = stay.chain(came).collect();
+        let siblings = objects.iter().filter(|object| object["kind"] == "Pod" && app(&path(object)) == app(&last.pod));
+        let sibling_nodes = siblings.filter_map(|pod| pod["spec"]["nodeName"].as_str());
+        let remaining = sibling_nodes.filter(|node| removed_nodes.iter().all(|removed| removed != node));
+        let moved_to =
+            before.iter().filter(|step| app(&step.pod) == app(&last.pod)).filter_map(|step| step.to.as_deref());
+        let occupied_nodes: Vec<&str> = remaining.chain(moved_to).collect();
         let nodes = objects.iter().filter(|object| object["kind"] == "Node");
-        let zone = |of: &str| nodes.clone().find(|node| name(node) == of).map(|node| &node["metadata"]["labels"][ZONE]);
-        let open =
-            nodes.clone().map(name).filter(|node| !refused.contains_key(*node) && gone.iter().all(|gone| gone != node));
-        let to = open.min_by_key(|node| {
-            let in_zone = there.iter().filter(|other| zone(other) == zone(node)).count();
-            (in_zone, there.iter().filter(|other| *other == node).count())
+        let zone = |node_name: &str| {
+            nodes.clone().find(|node| name(node) == node_name).map(|node| &node["metadata"]["labels"][ZONE])
+        };
+        let feasible_nodes = nodes
+            .clone()
+            .map(name)
+            .filter(|node| !refused.contains_key(*node) && removed_nodes.iter().all(|removed| removed != node));
+        let to = feasible_nodes.min_by_key(|node| {
+            let in_zone = occupied_nodes.iter().filter(|other| zone(other) == zone(node)).count();
+            (in_zone, occupied_nodes.iter().filter(|other| *other == node).count())
         })?;
-        Some((number, Step { pod: others[number].clone(), to: Some(to.to_owned()) }))
+        Some((sibling_index, Step { pod: unplaced_pods[sibling_index].clone(), to: Some(to.to_owned()) }))
     }
 
     /// Checks a planner on these recipes, and stops after `max_disagreements` disagreements. For each disagreement,
@@ -185,7 +196,7 @@ impl Referee {
         &mut self,
         planner: Planner<'_>,
         recipes: impl Iterator<Item = Recipe>,
-        patience: usize,
+        max_disagreements: usize,
     ) -> (Tally, Vec<Disagreement>) {
         let (mut tally, mut disagreements) = (Tally::default(), Vec::new());
         for recipe in recipes {
@@ -196,10 +207,10 @@ impl Referee {
                 Verdict::Right => {}
                 Verdict::Inconclusive => tally.inconclusive += 1,
                 Verdict::Refused(_) | Verdict::Wrong(_) => {
-                    let found = self.shrink(planner, &recipe);
-                    println!("snapshot {}: {found}", tally.snapshots);
-                    disagreements.push(found);
-                    if disagreements.len() == patience {
+                    let disagreement = self.shrink(planner, &recipe);
+                    println!("snapshot {}: {disagreement}", tally.snapshots);
+                    disagreements.push(disagreement);
+                    if disagreements.len() == max_disagreements {
                         break;
                     }
                 }
@@ -215,12 +226,13 @@ impl Referee {
     }
 
     fn shrink(&mut self, planner: Planner<'_>, recipe: &Recipe) -> Disagreement {
-        let mut wrong = |snapshot: &Snapshot| match self.judge(snapshot, &planner(snapshot)) {
+        let mut failure_reason = |snapshot: &Snapshot| match self.judge(snapshot, &planner(snapshot)) {
             Verdict::Refused(why) | Verdict::Wrong(why) => Some(why),
             Verdict::Right | Verdict::Inconclusive => None,
         };
-        let (recipe, snapshot) = recipe.shrink(&mut |snapshot| wrong(snapshot).is_some());
-        let why = wrong(&snapshot).unwrap_or_else(|| "not reproducible: the result is nondeterministic".to_owned());
+        let (recipe, snapshot) = recipe.shrink(&mut |snapshot| failure_reason(snapshot).is_some());
+        let why =
+            failure_reason(&snapshot).unwrap_or_else(|| "not reproducible: the result is nondeterministic".to_owned());
         Disagreement { recipe, snapshot, why }
     }
 }
@@ -228,24 +240,24 @@ impl Referee {
 /// Returns whether a Karpenter limitation applies. When it checks inverse anti-affinity, it ignores nodes in zones that
 /// no NodePool offers (`updateInverseAntiAffinity` in `topology.go`), and creates a new node instead.
 fn overlooks_zones(snapshot: &Snapshot) -> bool {
-    let keeps_zone = |pod: &Value| {
+    let has_zone_anti_affinity = |pod: &Value| {
         let terms = &pod["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
         terms.as_array().into_iter().flatten().any(|term| term["topologyKey"] == ZONE)
     };
     let offers = |pool: &Value, zone: &Value| {
-        let asked = pool["spec"]["template"]["spec"]["requirements"].as_array().into_iter().flatten();
-        let mut asked = asked.filter(|requirement| requirement["key"] == ZONE);
-        let is_ready = pool["status"]["conditions"].as_array().into_iter().flatten();
-        let is_ready = is_ready.filter(|one| one["type"] == "Ready").all(|one| one["status"] == "True");
+        let requirements = pool["spec"]["template"]["spec"]["requirements"].as_array().into_iter().flatten();
+        let mut zone_requirements = requirements.filter(|requirement| requirement["key"] == ZONE);
+        let conditions = pool["status"]["conditions"].as_array().into_iter().flatten();
+        let is_ready = conditions.filter(|condition| condition["type"] == "Ready").all(|one| one["status"] == "True");
         is_ready
             && pool["spec"].get("replicas").is_none()
-            && asked.all(|requirement| {
-                let is_named = requirement["values"].as_array().is_some_and(|values| values.contains(zone));
-                is_named == (requirement["operator"] == "In")
+            && zone_requirements.all(|requirement| {
+                let is_listed = requirement["values"].as_array().is_some_and(|values| values.contains(zone));
+                is_listed == (requirement["operator"] == "In")
             })
     };
     let mut zones = snapshot.of_kind("Node").map(|node| &node["metadata"]["labels"][ZONE]);
-    snapshot.of_kind("Pod").any(keeps_zone)
+    snapshot.of_kind("Pod").any(has_zone_anti_affinity)
         && zones.any(|zone| !snapshot.of_kind("NodePool").any(|pool| offers(pool, zone)))
 }
 

@@ -97,39 +97,39 @@ fn case(chance: &mut SeededRng) -> Case {
     let nodes = 1 + chance.below(5);
     let count = if chance.one_in(10) { 20 + chance.below(30) } else { 2 + chance.below(12) };
     // The comparison can be cyclic if pods differ only in their timestamps.
-    let alike = chance.one_in(3);
-    let costs_at_all = !chance.one_in(3);
+    let similar_pods = chance.one_in(3);
+    let has_costs = !chance.one_in(3);
     let mut pods: Vec<CostPod> = (0..count).map(|_| pod(chance, nodes)).collect();
     let related = (0..chance.below(5)).map(|_| pod(chance, nodes)).collect();
-    if alike {
-        let at = if chance.one_in(2) { time(chance) } else { NOW - SignedDuration::from_secs(3600) };
+    if similar_pods {
+        let ready_since = if chance.one_in(2) { time(chance) } else { NOW - SignedDuration::from_secs(3600) };
         for pod in &mut pods {
             pod.node = Some("n0".into());
             pod.phase = PodPhase::Running;
             if chance.one_in(2) {
-                pod.readiness = Readiness::Ready(Some(at));
+                pod.readiness = Readiness::Ready(Some(ready_since));
             }
         }
     }
     let costs =
-        (0..count).map(|_| (costs_at_all && !chance.one_in(3)).then(|| chance.choose(&COSTS).to_owned())).collect();
+        (0..count).map(|_| (has_costs && !chance.one_in(3)).then(|| chance.choose(&COSTS).to_owned())).collect();
     Case { pods, costs, related }
 }
 
 /// Returns the smallest batches that Kubernetes' comparison allows. A batch ends where all earlier pods sort before all
 /// later pods.
 fn finest_batches(answer: &Answer, active: &[usize]) -> Vec<Vec<usize>> {
-    let before = |one: usize, other: usize| answer.goes_before(active, one, other);
-    let wins = |one: usize| active.iter().filter(|&&other| before(one, other)).count();
-    let mut row = active.to_vec();
-    row.sort_by_key(|&one| Reverse(wins(one)));
+    let before = |first: usize, second: usize| answer.goes_before(active, first, second);
+    let wins = |pod: usize| active.iter().filter(|&&other| before(pod, other)).count();
+    let mut ranked = active.to_vec();
+    ranked.sort_by_key(|&pod| Reverse(wins(pod)));
     let mut batches = vec![Vec::new()];
-    for (count, &one) in row.iter().enumerate() {
-        let (so_far, to_come) = row.split_at(count);
-        if count > 0 && so_far.iter().all(|&early| to_come.iter().all(|&late| before(early, late))) {
+    for (count, &pod) in ranked.iter().enumerate() {
+        let (earlier, later) = ranked.split_at(count);
+        if count > 0 && earlier.iter().all(|&early| later.iter().all(|&late| before(early, late))) {
             batches.push(Vec::new());
         }
-        batches.last_mut().expect("there is always at least one batch").push(one);
+        batches.last_mut().expect("there is always at least one batch").push(pod);
     }
     batches.retain(|batch| !batch.is_empty());
     batches
@@ -154,13 +154,13 @@ fn predicted_removal_order_matches_kubernetes() {
             Question::new(NOW, pods, case.related.iter().map(|pod| Pod::from_cost_pod(pod, None)).collect())
         })
         .collect();
-    let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut case_counts: BTreeMap<&str, usize> = BTreeMap::new();
     for (number, (case, answer)) in cases.iter().zip(ask::kubernetes(&questions)).enumerate() {
         let pods: Vec<&CostPod> = case.pods.iter().collect();
         let related: Vec<&CostPod> = case.related.iter().collect();
-        let cost = |at: usize| CostOwner::read(case.costs[at].as_deref(), &Record::default()).effective();
+        let cost = |index: usize| CostOwner::read(case.costs[index].as_deref(), &Record::default()).effective();
         let predicted = removal::order(&pods, &related, cost, NOW);
-        let active: Vec<usize> = (0..pods.len()).filter(|&at| pods[at].is_active()).collect();
+        let active: Vec<usize> = (0..pods.len()).filter(|&index| pods[index].is_active()).collect();
         assert_eq!(sorted(predicted.clone()), sorted(finest_batches(&answer, &active)), "case {number}");
         let mut order = answer.order.into_iter();
         for batch in &predicted {
@@ -171,15 +171,16 @@ fn predicted_removal_order_matches_kubernetes() {
             assert_eq!(taken, batch, "case {number}");
         }
         assert_eq!(order.next(), None, "case {number}");
-        let mut see = |what: &'static str, is_so: bool| *seen.entry(what).or_default() += usize::from(is_so);
-        see("cyclic", predicted.iter().any(|batch| batch.len() > 1));
-        see("determined", predicted.len() > 1 && predicted.iter().all(|batch| batch.len() == 1));
-        see("not bound", active.iter().any(|&at| pods[at].node.is_none()));
-        see("not ready", active.iter().any(|&at| !pods[at].is_ready()));
-        see("restarted", active.iter().any(|&at| pods[at].restarts > 0));
-        see("doubled up by related pods", case.related.iter().any(CostPod::is_active));
-        see("costs", case.costs.iter().any(Option::is_some));
+        let mut count_case =
+            |kind: &'static str, applies: bool| *case_counts.entry(kind).or_default() += usize::from(applies);
+        count_case("cyclic", predicted.iter().any(|batch| batch.len() > 1));
+        count_case("determined", predicted.len() > 1 && predicted.iter().all(|batch| batch.len() == 1));
+        count_case("not bound", active.iter().any(|&index| pods[index].node.is_none()));
+        count_case("not ready", active.iter().any(|&index| !pods[index].is_ready()));
+        count_case("restarted", active.iter().any(|&index| pods[index].restarts > 0));
+        count_case("doubled up by related pods", case.related.iter().any(CostPod::is_active));
+        count_case("costs", case.costs.iter().any(Option::is_some));
     }
-    println!("{seen:?}");
-    assert!(seen.values().all(|count| *count >= CASES / 10), "too few cases of a kind: {seen:?}");
+    println!("{case_counts:?}");
+    assert!(case_counts.values().all(|count| *count >= CASES / 10), "too few cases of a kind: {case_counts:?}");
 }

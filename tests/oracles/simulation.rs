@@ -22,8 +22,8 @@ const PENDING_POD_REASONS: [Reason; 2] = [Reason::SchedulingGates, Reason::Claim
 /// A run continues after a disagreement, up to this many.
 const MAX_DISAGREEMENTS: usize = 20;
 
-fn snapshots(usual: usize) -> usize {
-    std::env::var(SNAPSHOTS).map_or(usual, |count| count.parse().expect("a number"))
+fn snapshot_count(default: usize) -> usize {
+    std::env::var(SNAPSHOTS).map_or(default, |count| count.parse().expect("a number"))
 }
 
 /// Returns the plan's status. The command is limited to NodePools, because Karpenter does not manage node groups.
@@ -33,17 +33,17 @@ pub(crate) fn status(snapshot: &Snapshot, search: Search) -> Value {
         let options = PlanOptions { search, node_pools, ..PlanOptions::default() };
         serde_json::to_value(plan(&cluster, &options, &mut || true)).expect("a plan is JSON")
     };
-    let mut whole = plan(Vec::new());
-    if whole["command"]["lane"].as_str().is_some_and(|lane| lane.starts_with("NodeGroup")) {
-        whole["command"] = plan(snapshot.names("NodePool"))["command"].take();
+    let mut plan_status = plan(Vec::new());
+    if plan_status["command"]["lane"].as_str().is_some_and(|lane| lane.starts_with("NodeGroup")) {
+        plan_status["command"] = plan(snapshot.names("NodePool"))["command"].take();
     }
-    whole
+    plan_status
 }
 
 #[test]
 fn prefix_search_matches_karpenter_and_scheduler() {
     let mut chance = chance();
-    let recipes = std::iter::repeat_with(|| Recipe::draw(&mut chance)).take(snapshots(600));
+    let recipes = std::iter::repeat_with(|| Recipe::draw(&mut chance)).take(snapshot_count(600));
     let (tally, disagreements) =
         Referee::start().check_planner(&|snapshot| status(snapshot, Search::Prefixes), recipes, MAX_DISAGREEMENTS);
     assert!(disagreements.is_empty(), "{} disagreements, each printed above", disagreements.len());
@@ -53,9 +53,9 @@ fn prefix_search_matches_karpenter_and_scheduler() {
         tally.commands,
         tally.snapshots
     );
-    let told: BTreeSet<&str> = tally.reasons.keys().map(String::as_str).collect();
+    let reported: BTreeSet<&str> = tally.reasons.keys().map(String::as_str).collect();
     let silent = |reason: &&Reason| {
-        !told.contains(reason.as_str()) && !PENDING_POD_REASONS.contains(reason) && !reason.is_unpredictable()
+        !reported.contains(reason.as_str()) && !PENDING_POD_REASONS.contains(reason) && !reason.is_unpredictable()
     };
     let silent: Vec<&Reason> = Reason::ALL.iter().filter(silent).collect();
     assert!(silent.is_empty(), "no plan reported {silent:?}");
@@ -66,7 +66,7 @@ fn full_search_saves_at_least_as_much_as_karpenter() {
     let mut chance = chance();
     let (mut karpenter, mut referee) = (Karpenter::start(), Referee::start());
     let (mut better, mut pending) = (0, 0);
-    let count = snapshots(300);
+    let count = snapshot_count(300);
     for _ in 0..count {
         let recipe = Recipe::draw(&mut chance);
         let snapshot = recipe.snapshot();

@@ -95,8 +95,8 @@ impl Case {
     }
 
     fn node(&self, chance: &mut SeededRng) -> Arc<str> {
-        let at = chance.below(self.nodes.len());
-        self.nodes.keys().nth(at).expect("the index is in range").clone()
+        let index = chance.below(self.nodes.len());
+        self.nodes.keys().nth(index).expect("the index is in range").clone()
     }
 
     /// Adds a pod without a deletion cost on a random node.
@@ -125,16 +125,16 @@ impl Case {
 
     /// Adds a pod that gets its deletion cost from the binding webhook.
     fn bind(&mut self, chance: &mut SeededRng) {
-        let looked = self.compute_pass();
+        let current_pass = self.compute_pass();
         self.add_pod(chance);
-        let coming = self.pods.pop().expect("a pod was just added");
+        let new_pod = self.pods.pop().expect("a pod was just added");
         let context =
-            ValueContext { nodes: &self.nodes, ranking: &looked.ranking, options: &self.options, now: self.now };
+            ValueContext { nodes: &self.nodes, ranking: &current_pass.ranking, options: &self.options, now: self.now };
         let siblings: Vec<&CostPod> = self.pods.iter().collect();
-        let node = coming.node.clone().expect("the pod has a node");
-        let unbound = CostPod { node: None, ..coming.clone() };
+        let node = new_pod.node.clone().expect("the pod has a node");
+        let unbound = CostPod { node: None, ..new_pod.clone() };
         let value = at_bind(&self.set, &siblings, &unbound, &node, &context);
-        self.pods.push(CostPod { cost_owner: value.map_or(CostOwner::Absent, CostOwner::Ours), ..coming });
+        self.pods.push(CostPod { cost_owner: value.map_or(CostOwner::Absent, CostOwner::Ours), ..new_pod });
     }
 
     fn compute_pass(&self) -> Pass {
@@ -144,21 +144,21 @@ impl Case {
 
     /// Runs one pass, in which the controller computes all deletion costs, and applies its writes.
     fn pass(&mut self) {
-        let looked = self.compute_pass();
-        for at in looked.writes {
-            let pod = &mut self.pods[at];
+        let computed = self.compute_pass();
+        for index in computed.writes {
+            let pod = &mut self.pods[index];
             if pod.cost_owner.is_writable() {
-                pod.cost_owner = looked.desired[at].map_or(CostOwner::Absent, CostOwner::Ours);
+                pod.cost_owner = computed.desired[index].map_or(CostOwner::Absent, CostOwner::Ours);
             }
         }
     }
 
     fn scale_down(&mut self, count: usize) {
         let pods: Vec<&CostPod> = self.pods.iter().collect();
-        let order = removal::order(&pods, &[], |at| pods[at].cost_owner.effective(), self.now).concat();
-        let gone: BTreeSet<usize> = order.into_iter().take(count).collect();
-        let mut places = 0..;
-        self.pods.retain(|_| places.next().is_some_and(|at| !gone.contains(&at)));
+        let order = removal::order(&pods, &[], |index| pods[index].cost_owner.effective(), self.now).concat();
+        let removed: BTreeSet<usize> = order.into_iter().take(count).collect();
+        let mut indexes = 0..;
+        self.pods.retain(|_| indexes.next().is_some_and(|index| !removed.contains(&index)));
     }
 
     /// Applies a random event, then runs a pass.
@@ -177,8 +177,8 @@ impl Case {
             1 => self.add_node(chance, SignedDuration::ZERO),
             2 | 3 => self.scale_down(1 + chance.below(3).min(self.pods.len().saturating_sub(3))),
             4 if !self.pods.is_empty() => {
-                let at = chance.below(self.pods.len());
-                self.pods.remove(at);
+                let index = chance.below(self.pods.len());
+                self.pods.remove(index);
             }
             _ => {
                 for _ in 0..=chance.below(4) {
@@ -220,46 +220,49 @@ impl Case {
         Question::new(self.now, self.pods.iter().map(|pod| Pod::from_cost_pod(pod, cost(pod))).collect(), Vec::new())
     }
 
-    fn domain(&self, at: usize, key: &str) -> Option<&str> {
-        let node = self.nodes.get(self.pods[at].node.as_deref()?)?;
+    fn domain(&self, pod_index: usize, key: &str) -> Option<&str> {
+        let node = self.nodes.get(self.pods[pod_index].node.as_deref()?)?;
         node.topology.get(key).map(|value| &**value)
     }
 
     /// Checks the guarantee for one constraint against Kubernetes' order. Returns the number of removals checked.
     fn check(&self, constraint: &Constraint, order: &[usize]) -> Result<usize, String> {
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-        for at in order {
-            if let Some(domain) = self.domain(*at, &constraint.key) {
+        for index in order {
+            if let Some(domain) = self.domain(*index, &constraint.key) {
                 *counts.entry(domain).or_default() += 1;
             }
         }
         let skew =
             |counts: &BTreeMap<&str, usize>| counts.values().max().unwrap_or(&0) - counts.values().min().unwrap_or(&0);
-        let remove = |counts: &mut BTreeMap<&str, usize>, at: usize| {
-            if let Some(count) = self.domain(at, &constraint.key).and_then(|domain| counts.get_mut(domain)) {
+        let remove = |counts: &mut BTreeMap<&str, usize>, index: usize| {
+            if let Some(count) = self.domain(index, &constraint.key).and_then(|domain| counts.get_mut(domain)) {
                 *count -= 1;
             }
         };
-        let is_out = |at: &usize| self.pods[*at].node.is_none() || self.pods[*at].is_down(&self.options, self.now);
-        let (out, counted): (Vec<usize>, Vec<usize>) = order.iter().partition(|at| is_out(at));
-        for at in out {
-            remove(&mut counts, at);
+        let is_excluded =
+            |index: &usize| self.pods[*index].node.is_none() || self.pods[*index].is_down(&self.options, self.now);
+        let (excluded, counted): (Vec<usize>, Vec<usize>) = order.iter().partition(|index| is_excluded(index));
+        for index in excluded {
+            remove(&mut counts, index);
         }
-        let starting = counted.iter().filter(|&&at| !self.pods[at].is_serving()).count();
+        let starting = counted.iter().filter(|&&index| !self.pods[index].is_serving()).count();
         let limit = skew(&counts).max(constraint.max_skew as usize) + starting;
-        let mut tried = 0;
-        for at in counted {
-            if self.pods[at].is_serving() && !matches!(self.pods[at].cost_owner, CostOwner::Ours(_)) {
+        let mut removals = 0;
+        for index in counted {
+            if self.pods[index].is_serving() && !matches!(self.pods[index].cost_owner, CostOwner::Ours(_)) {
                 break;
             }
-            remove(&mut counts, at);
-            tried += 1;
-            let now = skew(&counts);
-            if now > limit {
-                return Err(format!("skew {now} exceeds {limit} after {tried} removals in {order:?}, {constraint:?}"));
+            remove(&mut counts, index);
+            removals += 1;
+            let current_skew = skew(&counts);
+            if current_skew > limit {
+                return Err(format!(
+                    "skew {current_skew} exceeds {limit} after {removals} removals in {order:?}, {constraint:?}"
+                ));
             }
         }
-        Ok(tried)
+        Ok(removals)
     }
 }
 
@@ -277,18 +280,21 @@ fn every_removal_prefix_stays_within_skew_limit() {
         cases.push(case);
     }
     let questions: Vec<Question> = cases.iter().map(Case::question).collect();
-    let (mut tried, mut whole) = (0, 0);
+    let (mut total_removals, mut complete_orders) = (0, 0);
     for (number, (case, answer)) in cases.iter().zip(ask::kubernetes(&questions)).enumerate() {
-        let kept = |constraint: &&Constraint| constraint.hard || *constraint.key != *HOSTNAME;
-        for constraint in case.set.constraints.iter().filter(kept) {
-            let valued =
-                case.check(constraint, &answer.order).unwrap_or_else(|broken| panic!("case {number}: {broken}"));
-            tried += valued;
-            whole += usize::from(valued == answer.order.len() && valued > 1);
+        let is_guaranteed = |constraint: &&Constraint| constraint.hard || *constraint.key != *HOSTNAME;
+        for constraint in case.set.constraints.iter().filter(is_guaranteed) {
+            let removals =
+                case.check(constraint, &answer.order).unwrap_or_else(|violation| panic!("case {number}: {violation}"));
+            total_removals += removals;
+            complete_orders += usize::from(removals == answer.order.len() && removals > 1);
         }
     }
-    println!("{tried} removals checked; {whole} constraints checked down to the last pod");
-    assert!(whole >= CASES / 2 && tried >= CASES * 5, "too little coverage: {tried} removals, {whole} complete orders");
+    println!("{total_removals} removals checked; {complete_orders} constraints checked down to the last pod");
+    assert!(
+        complete_orders >= CASES / 2 && total_removals >= CASES * 5,
+        "too little coverage: {total_removals} removals, {complete_orders} complete orders"
+    );
 }
 
 #[test]
@@ -302,33 +308,33 @@ fn skew_limit_is_violated_without_deletion_costs() {
     let questions: Vec<Question> = cases.iter().map(Case::question).collect();
     let answers = ask::kubernetes(&questions);
     let check = |(case, answer): (&Case, &ask::Answer)| case.check(&spread_over(ZONE, 1, true), &answer.order);
-    let broken = cases.iter().zip(&answers).map(check).filter(Result::is_err).count();
-    assert!(broken > 50, "only {broken} of 200 cases violate the skew limit, so the check is too weak");
+    let violations = cases.iter().zip(&answers).map(check).filter(Result::is_err).count();
+    assert!(violations > 50, "only {violations} of 200 cases violate the skew limit, so the check is too weak");
 }
 
 /// A user gives one pod a low deletion cost, and the ReplicaSet scales down before the controller's next pass.
 #[test]
 fn pod_chosen_by_user_is_removed_first() {
     let mut chance = chance();
-    let recipes = [
+    let scenarios = [
         (None, -2_000_000_000, true),
         (Some(SkipReason::OptedOut), -1, true),
         (Some(SkipReason::Steered), -1, true),
         (None, -1, false),
     ];
-    for (skip_reason, value, always) in recipes {
+    for (skip_reason, value, is_always_first) in scenarios {
         let cases = (0..CASES / 20).map(|_| {
             let mut case = Case::new(&mut chance);
             case.pass();
             case.set.skip_reason = skip_reason;
             case.pass();
             case.bind(&mut chance);
-            let named = chance.below(case.pods.len());
-            case.pods[named].cost_owner = CostOwner::Theirs { value, replaced: true };
-            (named, case.question())
+            let chosen = chance.below(case.pods.len());
+            case.pods[chosen].cost_owner = CostOwner::Theirs { value, replaced: true };
+            (chosen, case.question())
         });
-        let (named, questions): (Vec<usize>, Vec<Question>) = cases.unzip();
-        let first: Vec<usize> = ask::kubernetes(&questions).iter().map(|answer| answer.order[0]).collect();
-        assert_eq!(first == named, always, "{value} with {skip_reason:?}");
+        let (chosen, questions): (Vec<usize>, Vec<Question>) = cases.unzip();
+        let removed_first: Vec<usize> = ask::kubernetes(&questions).iter().map(|answer| answer.order[0]).collect();
+        assert_eq!(removed_first == chosen, is_always_first, "{value} with {skip_reason:?}");
     }
 }

@@ -46,8 +46,9 @@ pub(crate) fn user(name: &str) -> String {
 
 async fn token(cluster: &Cluster, name: &str) -> anyhow::Result<String> {
     let accounts: Api<ServiceAccount> = Api::namespaced(cluster.client(), name);
-    let hour: TokenRequest = serde_json::from_value(json!({ "spec": { "audiences": [], "expirationSeconds": 3600 } }))?;
-    let answer = accounts.create_token_request(name, &PostParams::default(), &hour).await;
-    let answer = answer.with_context(|| format!("cannot request a token for {name}"))?;
-    answer.status.and_then(|status| status.token).context("the TokenRequest response has no token")
+    let request: TokenRequest =
+        serde_json::from_value(json!({ "spec": { "audiences": [], "expirationSeconds": 3600 } }))?;
+    let response = accounts.create_token_request(name, &PostParams::default(), &request).await;
+    let response = response.with_context(|| format!("cannot request a token for {name}"))?;
+    response.status.and_then(|status| status.token).context("the TokenRequest response has no token")
 }

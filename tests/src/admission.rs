@@ -31,7 +31,7 @@ impl Webhook {
     pub async fn serve<F: Future<Output = Option<Value>> + Send + 'static>(
         ns: &Namespace,
         service: &str,
-        refusal: impl Fn(Value) -> F + Clone + Send + Sync + 'static,
+        deny: impl Fn(Value) -> F + Clone + Send + Sync + 'static,
     ) -> anyhow::Result<Self> {
         let certified = rcgen::generate_simple_self_signed([format!("{service}.{}.svc", ns.name())])?;
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der()));
@@ -41,10 +41,10 @@ impl Webhook {
         let (acceptor, listener) = (TlsAcceptor::from(Arc::new(config)), ns.endpoint(service, 443).await?);
         let server = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (acceptor, refusal) = (acceptor.clone(), refusal.clone());
+                let (acceptor, deny) = (acceptor.clone(), deny.clone());
                 tokio::spawn(async move {
                     let Ok(stream) = acceptor.accept(stream).await else { return };
-                    let service = service_fn(move |request| review(request, refusal.clone()));
+                    let service = service_fn(move |request| review(request, deny.clone()));
                     // The API server closes the connection when its own client disconnects.
                     drop(
                         hyper::server::conn::http1::Builder::new()
@@ -54,20 +54,20 @@ impl Webhook {
                 });
             }
         });
-        let authority = ByteString(certified.cert.pem().into_bytes());
-        let client_config = json!({"service": {"namespace": ns.name(), "name": service}, "caBundle": authority});
+        let ca_bundle = ByteString(certified.cert.pem().into_bytes());
+        let client_config = json!({"service": {"namespace": ns.name(), "name": service}, "caBundle": ca_bundle});
         Ok(Self { client_config, _server: AbortOnDropHandle::new(server) })
     }
 }
 
 async fn review<F: Future<Output = Option<Value>>>(
     request: http::Request<Incoming>,
-    refusal: impl Fn(Value) -> F,
+    deny: impl Fn(Value) -> F,
 ) -> anyhow::Result<http::Response<Full<Bytes>>> {
     let mut review: Value = serde_json::from_slice(&request.into_body().collect().await?.to_bytes())?;
     let uid = review["request"]["uid"].clone();
-    let status = refusal(review["request"].take()).await;
+    let status = deny(review["request"].take()).await;
     let response = json!({"uid": uid, "allowed": status.is_none(), "status": status});
-    let answer = json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response});
-    Ok(http::Response::new(Full::new(Bytes::from(answer.to_string()))))
+    let body = json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response});
+    Ok(http::Response::new(Full::new(Bytes::from(body.to_string()))))
 }

@@ -68,8 +68,8 @@ impl<'a> ArcSimulator<'a> {
         self.ns.pin(&mut spec);
         let mut set = RunnerSet::new(self.ns.name(), name, &serde_json::to_value(spec)?, template);
         let object: DynamicObject = serde_json::from_value(set.object())?;
-        let made = self.ns.custom(&ephemeral_runner_sets()).create(&PostParams::default(), &object).await;
-        set.uid = made.with_context(|| format!("cannot create runner set {name}"))?.uid().context("no UID")?;
+        let created = self.ns.custom(&ephemeral_runner_sets()).create(&PostParams::default(), &object).await;
+        set.uid = created.with_context(|| format!("cannot create runner set {name}"))?.uid().context("no UID")?;
         Ok(set)
     }
 
@@ -100,9 +100,11 @@ impl<'a> ArcSimulator<'a> {
     pub async fn wait_until_online(&self, runners: &[String], within: Duration) -> anyhow::Result<()> {
         self.ns
             .eventually("runners to be online", within, async || {
-                let all = self.api().list(&ListParams::default()).await?.items;
+                let existing = self.api().list(&ListParams::default()).await?.items;
                 let online = |name: &&String| {
-                    all.iter().any(|one| one.name_any() == **name && one.data["status"]["ready"] == json!(true))
+                    existing
+                        .iter()
+                        .any(|runner| runner.name_any() == **name && runner.data["status"]["ready"] == json!(true))
                 };
                 let missing = runners.iter().filter(|name| !online(name)).count();
                 ensure!(missing == 0, "{missing} of {} runners are not online", runners.len());
@@ -196,8 +198,8 @@ impl Drop for ArcSimulator<'_> {
 }
 
 async fn remove_finalizers(runners: Api<DynamicObject>) {
-    let none = Patch::Merge(json!({ "metadata": { "finalizers": null } }));
+    let clear_finalizers = Patch::Merge(json!({ "metadata": { "finalizers": null } }));
     for runner in runners.list(&ListParams::default()).await.into_iter().flatten() {
-        let _ = runners.patch(&runner.name_any(), &PatchParams::default(), &none).await;
+        let _ = runners.patch(&runner.name_any(), &PatchParams::default(), &clear_finalizers).await;
     }
 }

@@ -118,14 +118,14 @@ pub fn writes_since(log: &Path, offset: u64, user_prefix: &str) -> anyhow::Resul
     read().with_context(|| format!("cannot read {}", log.display()))?;
     let mut writes = Vec::new();
     // The last line may still be being written.
-    let whole = text.rfind('\n').map_or("", |end| &text[..=end]);
-    for line in whole.lines() {
+    let complete_lines = text.rfind('\n').map_or("", |end| &text[..=end]);
+    for line in complete_lines.lines() {
         let event: Event = serde_json::from_str(line).with_context(|| format!("not an audit event: {line}"))?;
         if event.author().starts_with(user_prefix) {
             writes.push(Write::from(event));
         }
     }
-    Ok((writes, offset + whole.len() as u64))
+    Ok((writes, offset + complete_lines.len() as u64))
 }
 
 impl From<Event> for Write {

@@ -35,19 +35,19 @@ impl Availability {
     /// # Errors
     /// If the watch does not start.
     pub async fn watch(ns: &Namespace, app: &str) -> anyhow::Result<Self> {
-        let story = Arc::new(Mutex::new(History::new()));
+        let history = Arc::new(Mutex::new(History::new()));
         let pods: Api<Pod> = ns.api();
         let config = watcher::Config::default().labels(&format!("app={app}"));
-        let teller = story.clone();
+        let shared_history = history.clone();
         let watch = ns.cluster().runtime().spawn(async move {
             let mut events = std::pin::pin!(events(pods, config));
             while let Some(event) = events.next().await {
-                teller.lock().apply(event);
+                shared_history.lock().apply(event);
             }
         });
-        let availability = Self { history: story, _watch: AbortOnDropHandle::new(watch) };
+        let availability = Self { history, _watch: AbortOnDropHandle::new(watch) };
         eventually("a watch of the pods", START_TIMEOUT, async || {
-            availability.history.lock().least.map(drop).context("the initial list has not finished")
+            availability.history.lock().min_available.map(drop).context("the initial list has not finished")
         })
         .await?;
         Ok(availability)
@@ -55,20 +55,24 @@ impl Availability {
 
     /// Returns the lowest number of available pods since the watch started.
     pub fn min_available(&self) -> usize {
-        self.history.lock().least.unwrap_or_default()
+        self.history.lock().min_available.unwrap_or_default()
     }
 
     /// Returns the highest number of pods that existed at the same time, excluding terminating pods.
     pub fn max_non_terminating(&self) -> usize {
-        self.history.lock().most
+        self.history.lock().max_non_terminating
     }
 
     /// # Errors
     /// If fewer than `count` pods were available at any time. The error includes the timeline.
     pub fn ensure_never_fewer_than(&self, count: usize) -> anyhow::Result<()> {
-        let story = self.history.lock();
-        let least = story.least.unwrap_or_default();
-        ensure!(least >= count, "only {least} pods were available at some moment, not {count}:\n{}", story.timeline);
+        let history = self.history.lock();
+        let min_available = history.min_available.unwrap_or_default();
+        ensure!(
+            min_available >= count,
+            "only {min_available} pods were available at some moment, not {count}:\n{}",
+            history.timeline
+        );
         Ok(())
     }
 }
@@ -78,11 +82,11 @@ struct History {
     pods: BTreeMap<String, PodInfo>,
     /// Whether a list is in progress. Listed pods do not arrive in chronological order.
     listing: bool,
-    least: Option<usize>,
-    most: usize,
+    min_available: Option<usize>,
+    max_non_terminating: usize,
     /// One line for each change of the count.
     timeline: String,
-    last: Option<usize>,
+    last_available: Option<usize>,
 }
 
 impl History {
@@ -91,15 +95,15 @@ impl History {
             started: Instant::now(),
             pods: BTreeMap::new(),
             listing: true,
-            least: None,
-            most: 0,
+            min_available: None,
+            max_non_terminating: 0,
             timeline: String::new(),
-            last: None,
+            last_available: None,
         }
     }
 
     fn apply(&mut self, event: Event<Pod>) {
-        let about = match event {
+        let description = match event {
             Event::Init => {
                 (self.listing, self.pods) = (true, BTreeMap::new());
                 String::new()
@@ -115,9 +119,9 @@ impl History {
                     (false, true) => "ready",
                     (false, false) => "not ready",
                 };
-                let about = format!("{} on {} is {state}", pod.name, pod.node);
+                let description = format!("{} on {} is {state}", pod.name, pod.node);
                 self.pods.insert(pod.uid.clone(), pod);
-                about
+                description
             }
             Event::Delete(pod) => {
                 let pod = PodInfo::from(pod);
@@ -126,19 +130,19 @@ impl History {
             }
         };
         if !self.listing {
-            self.count(&about);
+            self.count(&description);
         }
     }
 
-    fn count(&mut self, about: &str) {
-        let staying = self.pods.values().filter(|pod| !pod.terminating);
-        self.most = self.most.max(staying.clone().count());
-        let available = staying.filter(|pod| pod.ready).count();
-        self.least = Some(self.least.map_or(available, |least| least.min(available)));
-        if self.last != Some(available) {
-            let after = self.started.elapsed().as_secs_f64();
-            let _ = writeln!(self.timeline, "  {after:6.2} s: {available} available ({about})");
-            self.last = Some(available);
+    fn count(&mut self, description: &str) {
+        let non_terminating = self.pods.values().filter(|pod| !pod.terminating);
+        self.max_non_terminating = self.max_non_terminating.max(non_terminating.clone().count());
+        let available = non_terminating.filter(|pod| pod.ready).count();
+        self.min_available = Some(self.min_available.map_or(available, |min| min.min(available)));
+        if self.last_available != Some(available) {
+            let elapsed = self.started.elapsed().as_secs_f64();
+            let _ = writeln!(self.timeline, "  {elapsed:6.2} s: {available} available ({description})");
+            self.last_available = Some(available);
         }
     }
 }

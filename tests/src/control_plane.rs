@@ -219,16 +219,16 @@ impl ControlPlane {
     async fn wait_until_ready(&self, component: Component) -> anyhow::Result<()> {
         let started = Instant::now();
         loop {
-            let not_yet = match self.probe(component).await {
+            let probe_error = match self.probe(component).await {
                 Ok(()) => return Ok(()),
                 Err(error) => error,
             };
-            if let Some(ended) = self.problems.for_component(component) {
-                bail!("{ended}");
+            if let Some(exit_report) = self.problems.for_component(component) {
+                bail!("{exit_report}");
             }
             if started.elapsed() > READY_WITHIN {
                 bail!(
-                    "{component} is not ready after {} s: {not_yet:#}\n{}",
+                    "{component} is not ready after {} s: {probe_error:#}\n{}",
                     READY_WITHIN.as_secs(),
                     component::tail(&self.layout.log(component))
                 );

@@ -41,12 +41,12 @@ impl Descheduler {
         let program =
             tokio::task::spawn_blocking(programs::descheduler).await.context("the build was interrupted")??;
         let kubeconfig = account::kubeconfig(cluster, NAME).await?;
-        let folder = cluster.control_plane().work_dir();
-        let policy = folder.join(format!("descheduler-{}.yaml", ns.name()));
+        let work_dir = cluster.control_plane().work_dir();
+        let policy = work_dir.join(format!("descheduler-{}.yaml", ns.name()));
         std::fs::write(&policy, descheduler_policy(ns.name(), taint).to_string())
             .with_context(|| format!("cannot write {}", policy.display()))?;
         // Failure reports include the logs in this directory.
-        let log = folder.join("logs/pods").join(format!("{}_descheduler.log", ns.name()));
+        let log = work_dir.join("logs/pods").join(format!("{}_descheduler.log", ns.name()));
         let file = OpenOptions::new().create(true).append(true).open(&log);
         let file = file.with_context(|| format!("cannot write {}", log.display()))?;
         let mut command = process::guarded(&program);
@@ -74,8 +74,8 @@ impl Descheduler {
     /// If the descheduler has exited, or the log cannot be read.
     pub fn log(&self) -> anyhow::Result<String> {
         if let status @ Some(_) = self.process.status() {
-            let end = process::tail(&self.log, TAIL);
-            bail!("the descheduler exited unexpectedly with {}\n{end}", process::describe(status));
+            let log_tail = process::tail(&self.log, TAIL);
+            bail!("the descheduler exited unexpectedly with {}\n{log_tail}", process::describe(status));
         }
         std::fs::read_to_string(&self.log).with_context(|| format!("cannot read {}", self.log.display()))
     }
@@ -88,7 +88,7 @@ impl Descheduler {
 
 /// Returns the DeschedulerPolicy as JSON, which is valid YAML.
 fn descheduler_policy(namespace: &str, taint: &str) -> serde_json::Value {
-    let taints = "RemovePodsViolatingNodeTaints";
+    let plugin = "RemovePodsViolatingNodeTaints";
     json!({
         "apiVersion": "descheduler/v1alpha2",
         "kind": "DeschedulerPolicy",
@@ -96,9 +96,9 @@ fn descheduler_policy(namespace: &str, taint: &str) -> serde_json::Value {
             "name": "taints",
             "pluginConfig": [
                 { "name": "DefaultEvictor", "args": {} },
-                { "name": taints, "args": { "namespaces": { "include": [namespace] }, "includedTaints": [taint] } },
+                { "name": plugin, "args": { "namespaces": { "include": [namespace] }, "includedTaints": [taint] } },
             ],
-            "plugins": { "deschedule": { "enabled": [taints] } },
+            "plugins": { "deschedule": { "enabled": [plugin] } },
         }],
     })
 }

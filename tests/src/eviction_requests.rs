@@ -68,8 +68,8 @@ impl EvictionRequestSimulator {
                 "intent": status::EVICTION,
             },
         }))?;
-        let made = self.requests.create(&PostParams::default(), &request).await;
-        Ok(made.context("EvictionRequest")?.name_any())
+        let created = self.requests.create(&PostParams::default(), &request).await;
+        Ok(created.context("EvictionRequest")?.name_any())
     }
 
     /// Withdraws a request.
@@ -94,11 +94,13 @@ impl EvictionRequestSimulator {
     /// # Errors
     /// If there is none.
     pub async fn eviction(&self, pod: &PodInfo) -> anyhow::Result<Value> {
-        let all = self.evictions.list(&ListParams::default()).await?.items;
-        let of_pod = all.into_iter().filter(|one| status::target(one).is_some_and(|(_, uid)| uid == pod.uid));
+        let evictions = self.evictions.list(&ListParams::default()).await?.items;
+        let pod_evictions =
+            evictions.into_iter().filter(|eviction| status::target(eviction).is_some_and(|(_, uid)| uid == pod.uid));
         // Two can be created in the same second. A finished Eviction is not updated again, so it has the lower version.
-        let version = |one: &Eviction| one.resource_version().and_then(|version| version.parse::<u64>().ok());
-        let newest = of_pod.max_by_key(|one| (one.metadata.creation_timestamp.clone(), version(one)));
+        let version = |eviction: &Eviction| eviction.resource_version().and_then(|version| version.parse::<u64>().ok());
+        let newest =
+            pod_evictions.max_by_key(|eviction| (eviction.metadata.creation_timestamp.clone(), version(eviction)));
         Ok(serde_json::to_value(newest.with_context(|| format!("no Eviction of {}", pod.name))?)?)
     }
 }
@@ -122,31 +124,32 @@ impl Controller {
             changes(self.pods.clone(), config()).map(drop).boxed(),
         ];
         let mut changed = select_all(streams);
-        let mut tries = Retries::new();
+        let mut retries = Retries::new();
         loop {
-            let next_try = tries.values().map(|(at, _)| *at).min();
+            let next_try = retries.values().map(|(at, _)| *at).min();
             tokio::select! {
                 _ = changed.next() => {}
                 () = tokio::time::sleep_until(next_try.unwrap_or_else(Instant::now)), if next_try.is_some() => {}
             }
-            if let Err(error) = self.reconcile_all(&mut tries).await {
+            if let Err(error) = self.reconcile_all(&mut retries).await {
                 tracing::debug!("reconcile failed: {error:#}");
-                tries.entry(String::new()).or_insert((Instant::now() + INITIAL_BACKOFF, INITIAL_BACKOFF));
+                retries.entry(String::new()).or_insert((Instant::now() + INITIAL_BACKOFF, INITIAL_BACKOFF));
             }
         }
     }
 
     /// Reconciles every object once, reading from the API server.
-    async fn reconcile_all(&self, tries: &mut Retries) -> anyhow::Result<()> {
-        tries.remove("");
+    async fn reconcile_all(&self, retries: &mut Retries) -> anyhow::Result<()> {
+        retries.remove("");
         let requests = self.requests.list(&ListParams::default()).await?.items;
         let mut evictions = self.evictions.list(&ListParams::default()).await?.items;
         for request in requests.iter().filter(|request| request.spec.intent == status::EVICTION) {
             let Some(pod) = &request.spec.target.pod else { continue };
             // A failed Eviction is followed by a new one if the eviction is requested again.
-            let is_of_pod =
-                |one: &Eviction| status::target(one) == Some((&pod.name, &pod.uid)) && !status::has_failed(one);
-            if !evictions.iter().any(is_of_pod) {
+            let is_current_for_pod = |eviction: &Eviction| {
+                status::target(eviction) == Some((&pod.name, &pod.uid)) && !status::has_failed(eviction)
+            };
+            if !evictions.iter().any(is_current_for_pod) {
                 let eviction: Eviction = serde_json::from_value(json!({
                     "metadata": { "generateName": format!("{}-", pod.name) },
                     "spec": { "target": { "pod": { "name": pod.name, "uid": pod.uid } } },
@@ -165,11 +168,11 @@ impl Controller {
                 self.label(&written).await?;
                 continue;
             }
-            let is_leaving = pod.as_ref().is_none_or(|pod| pod.metadata.deletion_timestamp.is_some());
-            if status::is_imperative(&eviction) && !is_leaving {
-                self.evict(&eviction, tries).await?;
+            let is_terminating_or_gone = pod.as_ref().is_none_or(|pod| pod.metadata.deletion_timestamp.is_some());
+            if status::is_imperative(&eviction) && !is_terminating_or_gone {
+                self.evict(&eviction, retries).await?;
             } else {
-                tries.remove(&eviction.uid().unwrap_or_default());
+                retries.remove(&eviction.uid().unwrap_or_default());
             }
         }
         Ok(())
@@ -186,20 +189,20 @@ impl Controller {
     }
 
     /// Acts as the last responder: calls the eviction API and reports a denial.
-    async fn evict(&self, eviction: &Eviction, tries: &mut Retries) -> anyhow::Result<()> {
+    async fn evict(&self, eviction: &Eviction, retries: &mut Retries) -> anyhow::Result<()> {
         let uid = eviction.uid().unwrap_or_default();
         let Some((pod, _)) = status::target(eviction) else { return Ok(()) };
-        let pause = match tries.get(&uid) {
-            Some((at, _)) if *at > Instant::now() => return Ok(()),
-            Some((_, pause)) => (*pause * 2).min(MAX_BACKOFF),
+        let backoff = match retries.get(&uid) {
+            Some((retry_at, _)) if *retry_at > Instant::now() => return Ok(()),
+            Some((_, previous)) => (*previous * 2).min(MAX_BACKOFF),
             None => INITIAL_BACKOFF,
         };
-        tries.insert(uid, (Instant::now() + pause, pause));
+        retries.insert(uid, (Instant::now() + backoff, backoff));
         match self.pods.evict(pod, &EvictParams::default()).await {
             Ok(_) => Ok(()),
-            Err(kube::Error::Api(refusal)) if matches!(refusal.code, 404 | 429) => {
+            Err(kube::Error::Api(denial)) if matches!(denial.code, 404 | 429) => {
                 let mut reported = eviction.clone();
-                reported.status = status::after_denial(eviction, &refusal.message, whole_seconds(clock::now()));
+                reported.status = status::after_denial(eviction, &denial.message, whole_seconds(clock::now()));
                 if reported.status.is_some() {
                     self.evictions.replace_status(&eviction.name_any(), &PostParams::default(), &reported).await?;
                 }
@@ -211,6 +214,6 @@ impl Controller {
 }
 
 /// Truncates a timestamp to seconds, as the API stores it.
-fn whole_seconds(at: Timestamp) -> Timestamp {
-    Timestamp::from_second(at.as_second()).unwrap_or(at)
+fn whole_seconds(timestamp: Timestamp) -> Timestamp {
+    Timestamp::from_second(timestamp.as_second()).unwrap_or(timestamp)
 }

@@ -36,9 +36,9 @@ impl EvictionAttempts {
 
     /// Returns the time from the first denial to the first allowed eviction, or zero if either is missing.
     pub fn waited(&self) -> SignedDuration {
-        let refused = self.answers.iter().find(|(_, code)| *code == 429);
-        let passed = self.answers.iter().find(|(_, code)| (200..300).contains(code));
-        refused.zip(passed).map_or(SignedDuration::ZERO, |((from, _), (to, _))| to.duration_since(*from))
+        let first_denied = self.answers.iter().find(|(_, code)| *code == 429);
+        let first_allowed = self.answers.iter().find(|(_, code)| (200..300).contains(code));
+        first_denied.zip(first_allowed).map_or(SignedDuration::ZERO, |((from, _), (to, _))| to.duration_since(*from))
     }
 
     /// Returns the shortest and longest time from a denial to the next request.
@@ -53,16 +53,16 @@ impl EvictionAttempts {
         if self.denials() == 0 {
             return "was not refused".to_owned();
         }
-        let mut said = match self.retry_intervals() {
+        let mut description = match self.retry_intervals() {
             None => "did not ask again".to_owned(),
-            Some((least, most)) => {
-                format!("asked again after {:.1} to {:.1} s", least.as_secs_f64(), most.as_secs_f64())
+            Some((min, max)) => {
+                format!("asked again after {:.1} to {:.1} s", min.as_secs_f64(), max.as_secs_f64())
             }
         };
         if self.deleted.is_some() {
-            said.push_str(", deleted the pod unasked");
+            description.push_str(", deleted the pod unasked");
         }
-        said
+        description
     }
 }
 
@@ -77,32 +77,32 @@ pub fn attempts(ns: &Namespace) -> anyhow::Result<Vec<EvictionAttempts>> {
 }
 
 fn collect(writes: &[Write]) -> Vec<EvictionAttempts> {
-    let mut all: Vec<EvictionAttempts> = Vec::new();
+    let mut groups: Vec<EvictionAttempts> = Vec::new();
     let evictions = writes.iter().filter(|write| write.resource == "pods/eviction" && write.verb == "create");
     for write in evictions {
         // The user agent starts with the binary's name, followed by an optional version and the platform.
         let agent = write.agent.split(['/', ' ']).next().unwrap_or_default();
-        let known = all
+        let existing = groups
             .iter_mut()
-            .find(|asked| (&asked.user, asked.agent.as_str(), &asked.pod) == (&write.user, agent, &write.name));
-        let answer = (write.at, write.code);
-        match known {
-            Some(asked) => asked.answers.push(answer),
-            None => all.push(EvictionAttempts {
+            .find(|group| (&group.user, group.agent.as_str(), &group.pod) == (&write.user, agent, &write.name));
+        let response = (write.at, write.code);
+        match existing {
+            Some(group) => group.answers.push(response),
+            None => groups.push(EvictionAttempts {
                 user: write.user.clone(),
                 agent: agent.to_owned(),
                 pod: write.name.clone(),
-                answers: vec![answer],
+                answers: vec![response],
                 deleted: None,
             }),
         }
     }
-    for asked in &mut all {
+    for group in &mut groups {
         let deletions = writes.iter().filter(|write| write.resource == "pods" && write.verb == "delete");
-        let mut own = deletions.filter(|write| write.user == asked.user && write.name == asked.pod);
-        asked.deleted = own.next().map(|write| write.at);
+        let mut client_deletions = deletions.filter(|write| write.user == group.user && write.name == group.pod);
+        group.deleted = client_deletions.next().map(|write| write.at);
     }
-    all
+    groups
 }
 
 /// A human-readable table of eviction attempts.
@@ -113,15 +113,15 @@ const HEADERS: [&str; 7] = ["who", "pod", "asked", "refused", "waited", "passed"
 
 impl fmt::Display for Table<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let rows = self.0.iter().map(|asked| {
+        let rows = self.0.iter().map(|group| {
             [
-                format!("{} ({})", short_username(&asked.user), asked.agent),
-                asked.pod.clone(),
-                asked.answers.len().to_string(),
-                asked.denials().to_string(),
-                format!("{:.1} s", asked.waited().as_secs_f64()),
-                if asked.was_allowed() { "yes" } else { "no" }.to_owned(),
-                asked.reaction_to_denial(),
+                format!("{} ({})", short_username(&group.user), group.agent),
+                group.pod.clone(),
+                group.answers.len().to_string(),
+                group.denials().to_string(),
+                format!("{:.1} s", group.waited().as_secs_f64()),
+                if group.was_allowed() { "yes" } else { "no" }.to_owned(),
+                group.reaction_to_denial(),
             ]
         });
         let rows: Vec<_> = std::iter::once(HEADERS.map(str::to_owned)).chain(rows).collect();

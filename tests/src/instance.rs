@@ -66,19 +66,19 @@ impl Instance {
                     });
                 }
             };
-            let folder = work_dir_for(octet);
-            match make_empty(&folder) {
+            let work_dir = work_dir_for(octet);
+            match make_empty(&work_dir) {
                 Ok(()) => {}
                 // The directory belongs to another user of this machine.
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => continue,
                 Err(error) => {
                     return Err(error)
-                        .with_context(|| format!("cannot create the work directory {}", folder.display()));
+                        .with_context(|| format!("cannot create the work directory {}", work_dir.display()));
                 }
             }
             let janitor =
-                if std::env::var_os(KEEP_ENV).is_some() { None } else { Some(start_janitor(&folder, &lock)?) };
-            return Ok(Self { octet, work_dir: folder, janitor, _lock: lock });
+                if std::env::var_os(KEEP_ENV).is_some() { None } else { Some(start_janitor(&work_dir, &lock)?) };
+            return Ok(Self { octet, work_dir, janitor, _lock: lock });
         }
         bail!("port {LOCK_PORT} is in use on all of 127.1.0.1 to 127.{LAST_OCTET}.0.1: stop some test runs first")
     }
@@ -131,36 +131,36 @@ pub fn owned_octets() -> Vec<u8> {
 pub fn remove_leftovers() -> anyhow::Result<Vec<PathBuf>> {
     let mut removed = Vec::new();
     for octet in 1..=LAST_OCTET {
-        let folder = work_dir_for(octet);
+        let work_dir = work_dir_for(octet);
         // Holding the lock prevents a new instance from using the directory.
         let lock = TcpListener::bind((Ipv4Addr::new(127, octet, 0, 1), LOCK_PORT));
-        if lock.is_err() || !folder.is_dir() {
+        if lock.is_err() || !work_dir.is_dir() {
             continue;
         }
-        match std::fs::remove_dir_all(&folder) {
-            Ok(()) => removed.push(folder),
+        match std::fs::remove_dir_all(&work_dir) {
+            Ok(()) => removed.push(work_dir),
             // The directory belongs to another user.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
-            Err(error) => return Err(error).with_context(|| format!("cannot remove {}", folder.display())),
+            Err(error) => return Err(error).with_context(|| format!("cannot remove {}", work_dir.display())),
         }
     }
     Ok(removed)
 }
 
-fn make_empty(folder: &Path) -> std::io::Result<()> {
-    match std::fs::remove_dir_all(folder) {
+fn make_empty(dir: &Path) -> std::io::Result<()> {
+    match std::fs::remove_dir_all(dir) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
         _ => {}
     }
     // The directory is private because it contains a cluster admin's keys.
-    std::fs::DirBuilder::new().mode(0o700).create(folder)
+    std::fs::DirBuilder::new().mode(0o700).create(dir)
 }
 
-fn start_janitor(folder: &Path, lock: &TcpListener) -> anyhow::Result<Child> {
+fn start_janitor(work_dir: &Path, lock: &TcpListener) -> anyhow::Result<Child> {
     let lock = lock.try_clone().context("cannot copy the lock listener")?;
     Command::new("sh")
         .args(["-c", JANITOR])
-        .arg(folder)
+        .arg(work_dir)
         .process_group(0)
         .stdin(Stdio::piped())
         .stdout(Stdio::from(OwnedFd::from(lock)))

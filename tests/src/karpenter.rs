@@ -65,12 +65,12 @@ impl Karpenter {
     pub async fn start(cluster: &Cluster, feature_gates: &[&str]) -> anyhow::Result<Self> {
         let program = tokio::task::spawn_blocking(programs::karpenter).await.context("the build was interrupted")??;
         prepare(cluster, &program).await?;
-        let folder = cluster.control_plane().work_dir();
+        let work_dir = cluster.control_plane().work_dir();
         let kubeconfig = account::kubeconfig(cluster, NAME).await?;
         let address = Ipv4Addr::new(127, cluster.control_plane().octet(), 0, HOST);
         let (metrics, health) = (free_address(address, 8080)?, free_address(address, 8081)?);
         // Failure reports include the logs in this directory.
-        let log = folder.join("logs/pods").join("karpenter_karpenter.log");
+        let log = work_dir.join("logs/pods").join("karpenter_karpenter.log");
         let file = OpenOptions::new()
             .create(true)
             .append(true)
@@ -181,8 +181,8 @@ async fn prepare(cluster: &Cluster, program: &Path) -> anyhow::Result<()> {
 }
 
 /// Returns `address` with `default_port`, or with a free port if another process listens on that port on all addresses.
-fn free_address(address: Ipv4Addr, usual: u16) -> anyhow::Result<SocketAddr> {
-    let listener = TcpListener::bind((address, usual)).or_else(|_| TcpListener::bind((address, 0)));
+fn free_address(address: Ipv4Addr, default_port: u16) -> anyhow::Result<SocketAddr> {
+    let listener = TcpListener::bind((address, default_port)).or_else(|_| TcpListener::bind((address, 0)));
     let listener = listener.with_context(|| format!("cannot listen on {address}"))?;
     listener.local_addr().context("a listener without an address")
 }

@@ -36,8 +36,8 @@ pub fn scaled_objects() -> ApiResource {
 /// # Errors
 /// If the CRD cannot be downloaded, or the API server rejects it.
 pub async fn install_crd(cluster: &Cluster) -> anyhow::Result<()> {
-    let definition = tokio::task::spawn_blocking(programs::scaled_objects).await;
-    cluster.install_crds(&definition.context("the download was interrupted")??).await
+    let crd = tokio::task::spawn_blocking(programs::scaled_objects).await;
+    cluster.install_crds(&crd.context("the download was interrupted")??).await
 }
 
 /// A simulated operator for one namespace. It stops when dropped, and leaves its objects in place.
@@ -80,18 +80,18 @@ impl<'a> Keda<'a> {
 }
 
 async fn operate(objects: Api<DynamicObject>, autoscalers: Api<HorizontalPodAutoscaler>) {
-    let mut seen = BTreeMap::new();
+    let mut applied = BTreeMap::new();
     let mut changes = std::pin::pin!(changes(objects, watcher::Config::default()));
     while let Some(change) = changes.next().await {
         let Change::Applied(object) = change else { continue };
-        let wanted = autoscaler_of(&object);
-        if seen.get(&object.name_any()) == Some(&wanted) {
+        let desired = autoscaler_of(&object);
+        if applied.get(&object.name_any()) == Some(&desired) {
             continue;
         }
         let params = PatchParams::apply("keda-operator").force();
-        let name = wanted["metadata"]["name"].as_str().unwrap_or_default();
-        match autoscalers.patch(name, &params, &Patch::Apply(&wanted)).await {
-            Ok(_) => drop(seen.insert(object.name_any(), wanted)),
+        let name = desired["metadata"]["name"].as_str().unwrap_or_default();
+        match autoscalers.patch(name, &params, &Patch::Apply(&desired)).await {
+            Ok(_) => drop(applied.insert(object.name_any(), desired)),
             Err(error) => tracing::warn!(%error, name, "simulated KEDA failed to apply a HorizontalPodAutoscaler"),
         }
     }

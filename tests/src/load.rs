@@ -137,33 +137,33 @@ impl fmt::Display for LoadStats {
 /// A running load; dropping it stops it.
 #[derive(Debug)]
 pub struct Load {
-    count: Arc<Mutex<Recorder>>,
-    answered: watch::Receiver<u64>,
+    recorder: Arc<Mutex<Recorder>>,
+    successes: watch::Receiver<u64>,
     stop: Option<oneshot::Sender<()>>,
     task: AbortOnDropHandle<()>,
 }
 
 #[derive(Debug)]
 struct Recorder {
-    served: LoadStats,
-    began: Instant,
+    stats: LoadStats,
+    started: Instant,
     last_ok: Option<Instant>,
 }
 
 impl Recorder {
     fn record_success(&mut self, now: Instant) {
-        self.served.ok += 1;
-        self.served.longest_gap = self.gap_until(now);
+        self.stats.ok += 1;
+        self.stats.longest_gap = self.gap_until(now);
         self.last_ok = Some(self.last_ok.map_or(now, |last| last.max(now)));
     }
 
     fn gap_until(&self, now: Instant) -> Duration {
         let gap = self.last_ok.map_or(Duration::ZERO, |last| now.saturating_duration_since(last));
-        gap.max(self.served.longest_gap)
+        gap.max(self.stats.longest_gap)
     }
 
     fn stats_at(&self, now: Instant) -> LoadStats {
-        LoadStats { longest_gap: self.gap_until(now), ..self.served.clone() }
+        LoadStats { longest_gap: self.gap_until(now), ..self.stats.clone() }
     }
 }
 
@@ -190,37 +190,38 @@ impl Load {
     ) -> anyhow::Result<Self> {
         ensure!(per_second > 0, "the request rate must be greater than zero");
         let services: Api<Service> = Api::namespaced(client.clone(), namespace);
-        let found = services.get(service).await.with_context(|| format!("Service {namespace}/{service}"))?;
-        let mut ports = found.spec.into_iter().flat_map(|spec| spec.ports.unwrap_or_default());
+        let service_object = services.get(service).await.with_context(|| format!("Service {namespace}/{service}"))?;
+        let mut ports = service_object.spec.into_iter().flat_map(|spec| spec.ports.unwrap_or_default());
         let port = ports.next().with_context(|| format!("Service {namespace}/{service} has no port"))?;
         let target = Target {
             slices: Api::namespaced(client, namespace),
             service: service.to_owned(),
             port_name: port.name.unwrap_or_default(),
         };
-        let (known, mut endpoints) = watch::channel(Arc::default());
-        let follow = AbortOnDropHandle::new(tokio::spawn(watch_endpoints(target, known)));
-        let first = endpoints.wait_for(|known| endpoints::choose(known, 0).is_some());
-        let in_time = tokio::time::timeout(ENDPOINT_WITHIN, first).await.is_ok();
+        let (endpoints_tx, mut endpoints) = watch::channel(Arc::default());
+        let endpoint_watch = AbortOnDropHandle::new(tokio::spawn(watch_endpoints(target, endpoints_tx)));
+        let first_endpoint = endpoints.wait_for(|known| endpoints::choose(known, 0).is_some());
+        let in_time = tokio::time::timeout(ENDPOINT_WITHIN, first_endpoint).await.is_ok();
         ensure!(in_time, "Service {namespace}/{service} has no ready endpoint after {} s", ENDPOINT_WITHIN.as_secs());
 
-        let count =
-            Arc::new(Mutex::new(Recorder { served: LoadStats::default(), began: Instant::now(), last_ok: None }));
-        let (announce, answered) = watch::channel(0);
+        let recorder =
+            Arc::new(Mutex::new(Recorder { stats: LoadStats::default(), started: Instant::now(), last_ok: None }));
+        let (successes_tx, successes) = watch::channel(0);
         let (stop, stopped) = oneshot::channel();
-        let sender = Sender { network, endpoints, count: count.clone(), announce, _follow: follow };
-        let every = Duration::from_secs(1) / per_second;
+        let sender =
+            Sender { network, endpoints, recorder: recorder.clone(), successes_tx, _endpoint_watch: endpoint_watch };
+        let period = Duration::from_secs(1) / per_second;
         Ok(Self {
-            count,
-            answered,
+            recorder,
+            successes,
             stop: Some(stop),
-            task: AbortOnDropHandle::new(tokio::spawn(Arc::new(sender).run(every, stopped))),
+            task: AbortOnDropHandle::new(tokio::spawn(Arc::new(sender).run(period, stopped))),
         })
     }
 
     /// Returns the results so far.
     pub fn so_far(&self) -> LoadStats {
-        self.count.lock().stats_at(Instant::now())
+        self.recorder.lock().stats_at(Instant::now())
     }
 
     /// Waits for `more` additional successful responses.
@@ -228,9 +229,9 @@ impl Load {
     /// # Errors
     /// If they do not arrive `within` the timeout.
     pub async fn wait_for_successes(&self, more: u64, within: Duration) -> anyhow::Result<()> {
-        let mut answered = self.answered.clone();
-        let goal = *answered.borrow() + more;
-        let waited = tokio::time::timeout(within, answered.wait_for(|count| *count >= goal)).await;
+        let mut successes = self.successes.clone();
+        let goal = *successes.borrow() + more;
+        let waited = tokio::time::timeout(within, successes.wait_for(|count| *count >= goal)).await;
         if waited.is_err() {
             bail!("fewer than {more} additional successful responses within {within:?}: {}", self.so_far());
         }
@@ -247,10 +248,10 @@ impl Load {
 }
 
 /// Watches the Service's endpoints and publishes them to `endpoints_tx`.
-async fn watch_endpoints(target: Target, known: watch::Sender<Arc<Vec<Endpoint>>>) {
-    let of_service = watcher::Config::default().labels(&format!("{SERVICE_NAME}={}", target.service));
+async fn watch_endpoints(target: Target, endpoints_tx: watch::Sender<Arc<Vec<Endpoint>>>) {
+    let service_selector = watcher::Config::default().labels(&format!("{SERVICE_NAME}={}", target.service));
     let mut slices = std::collections::BTreeMap::new();
-    let mut stream = std::pin::pin!(changes(target.slices, of_service));
+    let mut stream = std::pin::pin!(changes(target.slices, service_selector));
     while let Some(change) = stream.next().await {
         match change {
             Change::Applied(slice) => {
@@ -261,21 +262,21 @@ async fn watch_endpoints(target: Target, known: watch::Sender<Arc<Vec<Endpoint>>
             }
             Change::Synced => {}
         }
-        known.send_replace(Arc::new(endpoints::from_slices(slices.values(), &target.port_name)));
+        endpoints_tx.send_replace(Arc::new(endpoints::from_slices(slices.values(), &target.port_name)));
     }
 }
 
 struct Sender {
     network: Arc<Network>,
     endpoints: watch::Receiver<Arc<Vec<Endpoint>>>,
-    count: Arc<Mutex<Recorder>>,
-    announce: watch::Sender<u64>,
-    _follow: AbortOnDropHandle<()>,
+    recorder: Arc<Mutex<Recorder>>,
+    successes_tx: watch::Sender<u64>,
+    _endpoint_watch: AbortOnDropHandle<()>,
 }
 
 impl Sender {
-    async fn run(self: Arc<Self>, every: Duration, mut stopped: oneshot::Receiver<()>) {
-        let mut ticks = tokio::time::interval(every);
+    async fn run(self: Arc<Self>, period: Duration, mut stopped: oneshot::Receiver<()>) {
+        let mut ticks = tokio::time::interval(period);
         // An overloaded machine sends fewer requests instead of a burst of late ones.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut requests = JoinSet::new();
@@ -298,23 +299,23 @@ impl Sender {
             None => Err(Failure::NoEndpoint),
             Some(endpoint) => {
                 let address = self.network.resolve(endpoint.address, endpoint.port);
-                let answer = tokio::time::timeout(REQUEST_WITHIN, get(address)).await;
-                answer.unwrap_or(Err(Failure::TimedOut))
+                let response = tokio::time::timeout(REQUEST_WITHIN, get(address)).await;
+                response.unwrap_or(Err(Failure::TimedOut))
             }
         };
-        let mut count = self.count.lock();
+        let mut recorder = self.recorder.lock();
         match outcome {
             Ok(()) => {
-                count.record_success(Instant::now());
-                self.announce.send_replace(count.served.ok);
+                recorder.record_success(Instant::now());
+                self.successes_tx.send_replace(recorder.stats.ok);
             }
-            Err(what) => {
+            Err(reason) => {
                 let failed = FailedRequest {
-                    at: sent.saturating_duration_since(count.began),
-                    what,
+                    at: sent.saturating_duration_since(recorder.started),
+                    what: reason,
                     pod: chosen.map(|endpoint| endpoint.pod.clone()).unwrap_or_default(),
                 };
-                count.served.record_failure(failed);
+                recorder.stats.record_failure(failed);
             }
         }
     }

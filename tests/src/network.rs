@@ -62,7 +62,7 @@ impl Network {
     pub fn release(&self, address: Ipv4Addr) {
         let mut state = self.state.lock();
         state.used.remove(&address);
-        state.remapped_ports.retain(|(of, _), _| *of != address);
+        state.remapped_ports.retain(|(pod_address, _), _| *pod_address != address);
     }
 
     /// Maps a pod address to its loopback address. Other addresses are returned unchanged.
@@ -75,8 +75,8 @@ impl Network {
 
     /// Returns the real socket address for this address and port.
     pub fn resolve(&self, address: Ipv4Addr, port: u16) -> SocketAddr {
-        let moved = self.state.lock().remapped_ports.get(&(address, port)).copied();
-        SocketAddr::new(IpAddr::V4(self.local(address)), moved.unwrap_or(port))
+        let remapped_port = self.state.lock().remapped_ports.get(&(address, port)).copied();
+        SocketAddr::new(IpAddr::V4(self.local(address)), remapped_port.unwrap_or(port))
     }
 
     /// Opens a listener for a pod.
@@ -88,10 +88,10 @@ impl Network {
         let listener = match TcpListener::bind((local, port)) {
             // The port is in use on every address of the machine, or is privileged.
             Err(error) if matches!(error.kind(), ErrorKind::AddrInUse | ErrorKind::PermissionDenied) => {
-                let other = TcpListener::bind((local, 0)).with_context(|| format!("cannot listen on {local}"))?;
-                let number = other.local_addr().context("a listener without an address")?.port();
-                self.state.lock().remapped_ports.insert((address, port), number);
-                other
+                let substitute = TcpListener::bind((local, 0)).with_context(|| format!("cannot listen on {local}"))?;
+                let substitute_port = substitute.local_addr().context("a listener without an address")?.port();
+                self.state.lock().remapped_ports.insert((address, port), substitute_port);
+                substitute
             }
             other => {
                 self.state.lock().remapped_ports.remove(&(address, port));

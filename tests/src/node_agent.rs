@@ -60,9 +60,9 @@ struct Host {
     server: SocketAddr,
     ca_file: PathBuf,
     /// Volumes and kubeconfigs of pods.
-    pods: PathBuf,
+    pods_dir: PathBuf,
     /// Logs of pods' programs.
-    logs: PathBuf,
+    logs_dir: PathBuf,
     /// Which logs are being written.
     writers: kubelet::Writers,
     /// TLS configuration of the kubelet API.
@@ -73,7 +73,7 @@ struct Host {
 
 impl Host {
     fn log_file(&self, namespace: &str, pod: &str, container: &str) -> PathBuf {
-        self.logs.join(format!("{namespace}_{pod}_{container}.log"))
+        self.logs_dir.join(format!("{namespace}_{pod}_{container}.log"))
     }
 }
 
@@ -90,21 +90,21 @@ impl NodeAgent {
     /// # Errors
     /// If the work directory is not writable.
     pub async fn start(control_plane: &ControlPlane, network: Arc<Network>) -> anyhow::Result<Self> {
-        let folder = control_plane.work_dir();
+        let work_dir = control_plane.work_dir();
         let host = Arc::new(Host {
             client: client_from(&control_plane.kubeconfig(Identity::NodeAgent)).await?,
             network,
             spawner: control_plane.spawner().clone(),
             server: control_plane.server(),
             ca_file: control_plane.ca_file(),
-            pods: folder.join("pods"),
-            logs: folder.join("logs/pods"),
+            pods_dir: work_dir.join("pods"),
+            logs_dir: work_dir.join("logs/pods"),
             writers: kubelet::Writers::default(),
             tls: kubelet::tls()?,
             programs: RwLock::default(),
         });
-        for made in [&host.pods, &host.logs] {
-            std::fs::create_dir_all(made).with_context(|| format!("cannot create {}", made.display()))?;
+        for dir in [&host.pods_dir, &host.logs_dir] {
+            std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
         }
         let state = Arc::new(Mutex::new(State::new(host.clone())));
         let task = AbortOnDropHandle::new(tokio::spawn(run(host.client.clone(), state.clone())));
@@ -148,7 +148,7 @@ impl NodeAgent {
 
     /// Returns the log files of all pods so far, sorted by name.
     pub fn log_files(&self) -> Vec<PathBuf> {
-        let entries = std::fs::read_dir(&self.host.logs).into_iter().flatten().flatten();
+        let entries = std::fs::read_dir(&self.host.logs_dir).into_iter().flatten().flatten();
         let mut files: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
         files.sort();
         files
@@ -188,11 +188,11 @@ impl State {
     }
 
     fn worker(&self, namespace: &str, pod: &str) -> anyhow::Result<&pod::Worker> {
-        let mut named = self
+        let mut matching = self
             .pods
             .values()
             .filter(|tracked| tracked.pod.name_any() == pod && tracked.pod.namespace().as_deref() == Some(namespace));
-        named
+        matching
             .find_map(|tracked| tracked.worker.as_ref())
             .with_context(|| format!("no pod {namespace}/{pod} is running on a simulated node"))
     }

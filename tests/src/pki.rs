@@ -29,17 +29,17 @@ impl Pki {
     ///
     /// # Errors
     /// If the directory is not writable.
-    pub fn create(folder: &Path) -> anyhow::Result<Self> {
-        std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
-        let authority = new_ca("belay-test-cluster")?;
-        let pki = Self { dir: folder.to_owned(), ca: authority };
+    pub fn create(dir: &Path) -> anyhow::Result<Self> {
+        std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+        let ca = new_ca("belay-test-cluster")?;
+        let pki = Self { dir: dir.to_owned(), ca };
         write(&pki.ca_file(), &pki.ca.pem())?;
         // This CA signs nothing. The controller-manager and the scheduler look it up to trust an aggregating front
         // proxy, and log an error every few seconds if it is missing.
         write(&pki.front_proxy_ca_file(), &new_ca("belay-test-front-proxy")?.pem())?;
-        let service_accounts = KeyPair::generate()?;
-        write(&pki.service_account_key_file(), &service_accounts.serialize_pem())?;
-        write(&pki.service_account_public_key_file(), &service_accounts.public_key_pem())?;
+        let service_account_key = KeyPair::generate()?;
+        write(&pki.service_account_key_file(), &service_account_key.serialize_pem())?;
+        write(&pki.service_account_public_key_file(), &service_account_key.public_key_pem())?;
         Ok(pki)
     }
 

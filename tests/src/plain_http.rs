@@ -32,13 +32,13 @@ pub async fn exchange(
         request = request.header(name, value);
     }
     let request = request.body(Empty::<Bytes>::new())?;
-    let answer = async {
+    let result = async {
         let response = sender.send_request(request).await?;
         let status = response.status();
         let body = response.into_body().collect().await?;
         anyhow::Ok((status, body.to_bytes()))
     };
     // `Connection: close` makes the connection finish after the response.
-    let (answer, _) = tokio::join!(answer, connection);
-    answer
+    let (result, _) = tokio::join!(result, connection);
+    result
 }

@@ -36,12 +36,12 @@ impl Spawner {
     /// # Errors
     /// If the thread cannot be created.
     pub fn new(runtime: tokio::runtime::Handle) -> anyhow::Result<Self> {
-        let (requests, inbox) = std_mpsc::channel::<Request>();
+        let (requests, requests_rx) = std_mpsc::channel::<Request>();
         std::thread::Builder::new()
             .name("spawner".into())
             .spawn(move || {
                 let _context = runtime.enter();
-                for mut request in inbox {
+                for mut request in requests_rx {
                     // If the caller is no longer waiting, the child is dropped, which kills it.
                     let _ = request.reply.send(request.command.spawn());
                 }
@@ -58,11 +58,12 @@ impl Spawner {
     pub async fn spawn(&self, command: std::process::Command) -> anyhow::Result<Process> {
         let mut command = Command::from(command);
         command.kill_on_drop(true);
-        let (reply, answer) = oneshot::channel();
+        let (reply, reply_rx) = oneshot::channel();
         if self.requests.send(Request { command, reply }).is_err() {
             bail!("the thread that spawns programs has ended");
         }
-        let child = answer.await.context("the thread that spawns programs has ended")?.map_err(explain_spawn_error)?;
+        let child =
+            reply_rx.await.context("the thread that spawns programs has ended")?.map_err(explain_spawn_error)?;
         Ok(Process::watch(child))
     }
 }
@@ -83,8 +84,8 @@ pub struct Process {
 
 impl Process {
     fn watch(mut child: Child) -> Self {
-        let (signals, mut inbox) = mpsc::unbounded_channel();
-        let (announce, exit) = watch::channel(None);
+        let (signals, mut signals_rx) = mpsc::unbounded_channel();
+        let (exit_tx, exit) = watch::channel(None);
         let process = Self {
             id: child.id().unwrap_or_default(),
             signals,
@@ -97,16 +98,16 @@ impl Process {
             loop {
                 tokio::select! {
                     status = child.wait() => {
-                        announce.send_replace(status.ok());
+                        exit_tx.send_replace(status.ok());
                         return;
                     }
-                    signal = inbox.recv() => match signal {
+                    signal = signals_rx.recv() => match signal {
                         // This task also reaps the child, so its process ID cannot have been reused.
                         Some(signal) => send(&child, signal),
                         None => {
                             let _ = child.start_kill();
                             let status = child.wait().await;
-                            announce.send_replace(status.ok());
+                            exit_tx.send_replace(status.ok());
                             return;
                         }
                     },
@@ -175,7 +176,7 @@ pub fn tail(log: &Path, lines: usize) -> String {
         Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
         Err(error) => return format!("  (cannot read {}: {error})", log.display()),
     };
-    let all: Vec<&str> = text.lines().collect();
-    let shown = all.iter().skip(all.len().saturating_sub(lines));
+    let all_lines: Vec<&str> = text.lines().collect();
+    let shown = all_lines.iter().skip(all_lines.len().saturating_sub(lines));
     shown.map(|line| format!("  {line}")).collect::<Vec<_>>().join("\n")
 }

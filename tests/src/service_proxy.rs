@@ -130,9 +130,9 @@ impl Tables {
         let address = address.to_string();
         self.services.values().find_map(|service| {
             let spec = service.spec.as_ref()?;
-            let port = spec.ports.iter().flatten().find(|known| known.port == i32::from(port))?;
-            let known = spec.cluster_ip.as_deref() == Some(address.as_str());
-            known.then(|| (service, port.name.clone().unwrap_or_default()))
+            let port = spec.ports.iter().flatten().find(|service_port| service_port.port == i32::from(port))?;
+            let has_address = spec.cluster_ip.as_deref() == Some(address.as_str());
+            has_address.then(|| (service, port.name.clone().unwrap_or_default()))
         })
     }
 
@@ -166,7 +166,7 @@ fn apply_change<K: kube::Resource>(table: &mut HashMap<(String, String), K>, cha
         }
         Change::Gone(key) => {
             let name = (key.namespace, key.name);
-            if table.get(&name).is_some_and(|known| known.uid().as_deref() == Some(&key.uid)) {
+            if table.get(&name).is_some_and(|stored| stored.uid().as_deref() == Some(&key.uid)) {
                 table.remove(&name);
             }
         }
@@ -206,9 +206,9 @@ async fn tunnel(mut client: UnixStream, routes: &Routes) -> anyhow::Result<()> {
             client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
             tokio::io::copy_bidirectional(&mut client, &mut pod).await?;
         }
-        Err(why) => {
-            let answer = format!("HTTP/1.1 503 {why}\r\nContent-Length: 0\r\n\r\n");
-            client.write_all(answer.as_bytes()).await?;
+        Err(reason) => {
+            let response = format!("HTTP/1.1 503 {reason}\r\nContent-Length: 0\r\n\r\n");
+            client.write_all(response.as_bytes()).await?;
         }
     }
     Ok(())

@@ -85,11 +85,11 @@ const PROBE_EVERY: Duration = Duration::from_millis(50);
 ///
 /// # Errors
 /// If the cluster cannot be started or stops working. Belay's invariant violations are counted, not returned as errors.
-pub fn run(soak: &Soak, tell: &dyn Fn(&str), stop: impl Future<Output = ()>) -> anyhow::Result<Tally> {
+pub fn run(soak: &Soak, print: &dyn Fn(&str), stop: impl Future<Output = ()>) -> anyhow::Result<Tally> {
     let cluster = Cluster::start(Options::default())?;
     cluster.block_on(async {
         tokio::select! {
-            tally = Run::start(&cluster, soak, tell).await?.execute(stop) => tally,
+            tally = Run::start(&cluster, soak, print).await?.execute(stop) => tally,
             problem = cluster.control_plane().problems().wait_for_any() => Err(anyhow::anyhow!(problem)),
         }
     })
@@ -103,12 +103,13 @@ fn values(entries: WebhookEntries) -> Value {
         WebhookEntries::Standby => json!({}),
     };
     let election = json!({ "leaseDuration": "6s", "renewDeadline": "4s", "retryPeriod": "1s" });
-    let doing = scene::DOING;
-    let works = format!("has(pod.metadata.labels.{doing}) && pod.metadata.labels.{doing} == 'work'");
-    let worker = json!({
+    let activity_label = scene::DOING;
+    let is_working =
+        format!("has(pod.metadata.labels.{activity_label}) && pod.metadata.labels.{activity_label} == 'work'");
+    let busy_rule = json!({
         "name": "soak",
         "podSelector": { "matchLabels": { scene::RULE: "true" } },
-        "states": [{ "state": "Busy", "when": works }],
+        "states": [{ "state": "Busy", "when": is_working }],
         "idleDebounce": "1s",
     });
     json!({
@@ -117,7 +118,7 @@ fn values(entries: WebhookEntries) -> Value {
         "controller": { "leaderElection": election },
         "admission": { "eviction": eviction },
         "evictionHold": { "scale": { "abandonAfter": format!("{}s", setback::ABANDON_AFTER.as_secs()) } },
-        "busyHints": { "enabled": true, "rules": [worker] },
+        "busyHints": { "enabled": true, "rules": [busy_rule] },
     })
 }
 
@@ -128,39 +129,39 @@ struct Run<'a> {
     soak: &'a Soak,
     print: &'a dyn Fn(&str),
     chaos: Chaos,
-    began: Instant,
-    waiting: RefCell<VecDeque<plan::Scene>>,
+    started: Instant,
+    pending_scenes: RefCell<VecDeque<plan::Scene>>,
     /// Whether to stop starting new drains and faults.
     stopped: Cell<bool>,
     tally: RefCell<Tally>,
 }
 
 impl<'a> Run<'a> {
-    async fn start(cluster: &'a Cluster, soak: &'a Soak, tell: &'a dyn Fn(&str)) -> anyhow::Result<Self> {
+    async fn start(cluster: &'a Cluster, soak: &'a Soak, print: &'a dyn Fn(&str)) -> anyhow::Result<Self> {
         let belay = cluster.install_belay(values(soak.entries)).await?;
         belay.wait_until_available(AVAILABLE_WITHIN).await?;
         let tally = Tally { seed: soak.seed, planned: soak.drains, parallel: soak.parallel, ..Tally::default() };
         Ok(Self {
             cluster,
             soak,
-            print: tell,
+            print,
             chaos: Chaos::new(cluster, &belay),
             belay,
-            began: Instant::now(),
-            waiting: RefCell::new(plan::scenes(soak.seed, soak.drains).into()),
+            started: Instant::now(),
+            pending_scenes: RefCell::new(plan::scenes(soak.seed, soak.drains).into()),
             stopped: Cell::new(false),
             tally: RefCell::new(tally),
         })
     }
 
     async fn execute(self, stop: impl Future<Output = ()>) -> anyhow::Result<Tally> {
-        let before = rest::memory(&self.belay).await?;
-        let lanes = async {
-            let lanes = (0..self.soak.parallel.max(1)).map(|_| self.worker());
-            let ended = join_all(lanes).await;
+        let memory_before = rest::memory(&self.belay).await?;
+        let workers = async {
+            let workers = (0..self.soak.parallel.max(1)).map(|_| self.worker());
+            let results = join_all(workers).await;
             // No more faults from here on.
             self.stopped.set(true);
-            ended.into_iter().collect::<anyhow::Result<Vec<()>>>()
+            results.into_iter().collect::<anyhow::Result<Vec<()>>>()
         };
         let stop = async {
             stop.await;
@@ -170,11 +171,11 @@ impl<'a> Run<'a> {
             std::future::pending::<()>().await;
         };
         let done = async {
-            let (lanes, ()) = tokio::join!(lanes, self.inject_faults());
-            lanes
+            let (workers, ()) = tokio::join!(workers, self.inject_faults());
+            workers
         };
         tokio::select! {
-            ended = done => ended.map(drop)?,
+            results = done => results.map(drop)?,
             () = stop => {}
             () = self.print_progress() => {}
             () = self.probe(), if self.soak.entries != WebhookEntries::Fail => {}
@@ -189,10 +190,11 @@ impl<'a> Run<'a> {
         for finding in rest::writes(self.cluster).await? {
             self.report_finding(&finding);
         }
-        let after = rest::memory(&self.belay).await?;
+        let memory_after = rest::memory(&self.belay).await?;
         let mut tally = self.tally.into_inner();
-        tally.memory = before.into_iter().zip(after).map(|((name, start), (_, end))| (name, start, end)).collect();
-        tally.took = self.began.elapsed();
+        tally.memory =
+            memory_before.into_iter().zip(memory_after).map(|((name, start), (_, end))| (name, start, end)).collect();
+        tally.took = self.started.elapsed();
         Ok(tally)
     }
 
@@ -210,9 +212,9 @@ impl<'a> Run<'a> {
     /// Sets up and runs scenes one after another.
     async fn worker(&self) -> anyhow::Result<()> {
         while !self.stopped.get() {
-            let Some(plan) = self.waiting.borrow_mut().pop_front() else { break };
+            let Some(plan) = self.pending_scenes.borrow_mut().pop_front() else { break };
             let scene = {
-                let _quiet = self.chaos.api_server_lock.read().await;
+                let _api_server_guard = self.chaos.api_server_lock.read().await;
                 Scene::set_up(self.cluster, plan).await.context("cannot set up a scene")?
             };
             self.run_scene(scene).await?;
@@ -233,7 +235,7 @@ impl<'a> Run<'a> {
                     if let Some(setback) = drain.setback {
                         *tally.setbacks.entry(setback.label()).or_default() += 1;
                     }
-                    drained.retries.iter().for_each(|early| *tally.retries.entry(early.label()).or_default() += 1);
+                    drained.retries.iter().for_each(|reason| *tally.retries.entry(reason.label()).or_default() += 1);
                 }
                 Err(error) => {
                     let finding = Finding::new(Invariant::Unfinished, scene.ns.name(), format!("{drain:?}: {error:#}"));
@@ -243,23 +245,23 @@ impl<'a> Run<'a> {
                 }
             }
         }
-        let _quiet = self.chaos.api_server_lock.read().await;
-        let judged = scene.evaluate(&self.chaos, self.soak.entries.count()).await?;
-        for finding in &judged.findings {
+        let _api_server_guard = self.chaos.api_server_lock.read().await;
+        let result = scene.evaluate(&self.chaos, self.soak.entries.count()).await?;
+        for finding in &result.findings {
             self.report_finding(finding);
             (self.print)(&scene.history(&finding.subject).await);
         }
         {
             let mut tally = self.tally.borrow_mut();
-            judged.served.iter().for_each(|served| tally.record_requests(served));
-            tally.endpoint_lag_failures += judged.endpoint_lag_failures;
-            tally.record_evictions(judged.evictions);
-            for outcome in judged.outcomes {
+            result.served.iter().for_each(|stats| tally.record_requests(stats));
+            tally.endpoint_lag_failures += result.endpoint_lag_failures;
+            tally.record_evictions(result.evictions);
+            for outcome in result.outcomes {
                 *tally.outcomes.entry(outcome).or_default() += 1;
             }
         }
         // Keep the last scenes, so that the steady-state check has objects to observe.
-        if !self.waiting.borrow().is_empty() {
+        if !self.pending_scenes.borrow().is_empty() {
             scene.ns.clean_up().await;
         }
         Ok(())
@@ -267,15 +269,15 @@ impl<'a> Run<'a> {
 
     /// Injects faults one after another until the drains end. Always waits for recovery from the current fault.
     async fn inject_faults(&self) {
-        let counts =
+        let is_enabled =
             |fault: &plan::Fault| self.soak.entries == WebhookEntries::Fail || fault.kind == plan::FaultKind::Replica;
-        for fault in plan::Faults::from_seed(self.soak.seed).filter(counts) {
+        for fault in plan::Faults::from_seed(self.soak.seed).filter(is_enabled) {
             if self.stopped.get() {
                 break;
             }
-            let struck = self.chaos.inject(&fault).await;
+            let outcome = self.chaos.inject(&fault).await;
             *self.tally.borrow_mut().faults.entry(fault.kind.label()).or_default() += 1;
-            if let Err(error) = struck {
+            if let Err(error) = outcome {
                 self.report_finding(&Finding::new(Invariant::Unfinished, "belay", format!("{fault:?}: {error:#}")));
                 (self.print)(&self.cluster.report("belay-system").await);
                 // The cluster's state no longer matches the plan.
@@ -294,7 +296,7 @@ impl<'a> Run<'a> {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             ticks.tick().await;
-            self.tally.borrow_mut().took = self.began.elapsed();
+            self.tally.borrow_mut().took = self.started.elapsed();
             let line = self.tally.borrow().progress();
             (self.print)(&line);
         }

@@ -81,7 +81,7 @@ pub fn start(args: &[&str]) -> anyhow::Result<Record> {
     let line = line.context("the process that owns the cluster exited without reporting a result")??;
     match serde_json::from_str(&line)? {
         Outcome::Ready(record) => Ok(record),
-        Outcome::Failed(why) => bail!("{why}"),
+        Outcome::Failed(message) => bail!("{message}"),
     }
 }
 
@@ -156,8 +156,8 @@ fn read_record(octet: u8) -> Option<Record> {
 pub async fn check(record: &Record) -> anyhow::Result<()> {
     let client = client_from(&record.kubeconfig).await?;
     let request = http::Request::get("/readyz").body(Vec::new())?;
-    let answer = tokio::time::timeout(Duration::from_secs(5), client.request_text(request)).await;
-    answer.context("the API server does not respond")?.map(drop).context("the API server is not ready")
+    let response = tokio::time::timeout(Duration::from_secs(5), client.request_text(request)).await;
+    response.context("the API server does not respond")?.map(drop).context("the API server is not ready")
 }
 
 /// Stops a long-running cluster and waits until it is fully removed.
@@ -186,10 +186,10 @@ pub fn stop(record: &Record) -> anyhow::Result<()> {
 }
 
 fn wait_until_gone(record: &Record) -> anyhow::Result<()> {
-    let began = Instant::now();
+    let started = Instant::now();
     while instance::owned_octets().contains(&record.octet) {
         ensure!(
-            began.elapsed() < STOP_WITHIN,
+            started.elapsed() < STOP_WITHIN,
             "cluster {} is still running after {} s",
             record.octet,
             STOP_WITHIN.as_secs()

@@ -49,12 +49,12 @@ impl Tool {
     /// Prepares a command with its arguments.
     pub fn new<S: AsRef<str>>(spawner: Arc<Spawner>, program: &Path, args: impl IntoIterator<Item = S>) -> Self {
         let mut command = process::guarded(program);
-        let mut said = program.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let mut command_line = program.file_name().unwrap_or_default().to_string_lossy().into_owned();
         for arg in args {
             command.arg(arg.as_ref());
-            said = format!("{said} {}", arg.as_ref());
+            command_line = format!("{command_line} {}", arg.as_ref());
         }
-        Self { spawner, command, command_line: said, stdin: None, on_line: None }
+        Self { spawner, command, command_line, stdin: None, on_line: None }
     }
 
     /// Sets the text for standard input.
@@ -73,8 +73,8 @@ impl Tool {
 
     /// Sets a callback that receives each line as it is written.
     #[must_use]
-    pub fn on_line(mut self, hear: impl Fn(&Line) + Send + Sync + 'static) -> Self {
-        self.on_line = Some(Arc::new(hear));
+    pub fn on_line(mut self, callback: impl Fn(&Line) + Send + Sync + 'static) -> Self {
+        self.on_line = Some(Arc::new(callback));
         self
     }
 
@@ -87,26 +87,26 @@ impl Tool {
         self.command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process =
             self.spawner.spawn(self.command).await.with_context(|| format!("cannot start {}", self.command_line))?;
-        let began = Instant::now();
+        let started = Instant::now();
         if let (Some(mut pipe), Some(text)) = (process.stdin.take(), self.stdin) {
             // Write errors are ignored. If the tool exits without reading, its exit code is more informative.
             tokio::spawn(async move { pipe.write_all(text.as_bytes()).await });
         }
         let lines =
-            Arc::new(Lines { began, list: Mutex::default(), changed: watch::Sender::new(0), on_line: self.on_line });
+            Arc::new(Lines { started, list: Mutex::default(), changed: watch::Sender::new(0), on_line: self.on_line });
         let mut readers = Vec::new();
         readers.extend(process.stdout.take().map(|pipe| tokio::spawn(read(pipe, false, lines.clone()))));
         readers.extend(process.stderr.take().map(|pipe| tokio::spawn(read(pipe, true, lines.clone()))));
-        let (announce, ended) = watch::channel(None);
+        let (exit_tx, ended) = watch::channel(None);
         let process = Arc::new(process);
-        let exits = process.clone();
+        let watched_process = process.clone();
         tokio::spawn(async move {
-            let status = exits.exited().await;
-            let took = began.elapsed();
+            let status = watched_process.exited().await;
+            let took = started.elapsed();
             for reader in readers {
                 let _ = reader.await;
             }
-            announce.send_replace(Some((status, took)));
+            exit_tx.send_replace(Some((status, took)));
         });
         Ok(Running { command_line: self.command_line, process, lines, ended })
     }
@@ -133,7 +133,7 @@ impl Tool {
 }
 
 struct Lines {
-    began: Instant,
+    started: Instant,
     list: Mutex<Vec<Line>>,
     changed: watch::Sender<usize>,
     on_line: Option<OnLine>,
@@ -144,13 +144,13 @@ async fn read(pipe: impl AsyncRead + Unpin, stderr: bool, lines: Arc<Lines>) {
     let mut bytes = Vec::new();
     while let Ok(1..) = pipe.read_until(b'\n', &mut bytes).await {
         let line = Line {
-            at: lines.began.elapsed(),
+            at: lines.started.elapsed(),
             text: String::from_utf8_lossy(&bytes).trim_end_matches(['\r', '\n']).to_owned(),
             stderr,
         };
         bytes.clear();
-        if let Some(hear) = &lines.on_line {
-            hear(&line);
+        if let Some(callback) = &lines.on_line {
+            callback(&line);
         }
         let count = {
             let mut list = lines.list.lock();
@@ -194,12 +194,12 @@ impl Running {
         let mut ended = self.ended.clone();
         let search = async {
             loop {
-                let over = ended.borrow_and_update().is_some();
+                let has_exited = ended.borrow_and_update().is_some();
                 changed.borrow_and_update();
                 if let Some(line) = find() {
                     return Some(line);
                 }
-                if over {
+                if has_exited {
                     return None;
                 }
                 tokio::select! {
@@ -291,8 +291,8 @@ impl Exit {
 
 impl fmt::Display for Exit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let how = self.code.map_or("was killed".to_owned(), |code| format!("exited with {code}"));
-        write!(f, "{} {how} after {:.1} s:\n{}", self.command_line, self.took.as_secs_f64(), self.text())
+        let outcome = self.code.map_or("was killed".to_owned(), |code| format!("exited with {code}"));
+        write!(f, "{} {outcome} after {:.1} s:\n{}", self.command_line, self.took.as_secs_f64(), self.text())
     }
 }
 

@@ -59,7 +59,7 @@ pub fn changes<K>(api: Api<K>, config: watcher::Config) -> impl Stream<Item = Ch
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
 {
-    let watch = Watch { source: Source::new(api, config), known: KnownObjects::default(), ready: Vec::new() };
+    let watch = Watch { source: Source::new(api, config), known: KnownObjects::default(), pending: Vec::new() };
     futures::stream::unfold(watch, |mut watch| async move {
         let change = watch.next().await;
         Some((change, watch))
@@ -89,7 +89,7 @@ struct Watch<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> {
     source: Source<K>,
     known: KnownObjects,
     /// Changes to deliver before the next event is read, in reverse order.
-    ready: Vec<Change<K>>,
+    pending: Vec<Change<K>>,
 }
 
 impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Source<K> {
@@ -123,7 +123,7 @@ impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Source<K> 
 impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Watch<K> {
     async fn next(&mut self) -> Change<K> {
         loop {
-            if let Some(change) = self.ready.pop() {
+            if let Some(change) = self.pending.pop() {
                 return change;
             }
             let event = self.source.next().await;
@@ -135,18 +135,18 @@ impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Watch<K> {
         match event {
             Event::Apply(object) | Event::InitApply(object) => {
                 let replaced = self.known.observe(Key::from_object(&object));
-                self.ready.push(Change::Applied(object));
-                self.ready.extend(replaced.map(Change::Gone));
+                self.pending.push(Change::Applied(object));
+                self.pending.extend(replaced.map(Change::Gone));
             }
             Event::Delete(object) => {
                 let key = Key::from_object(&object);
                 self.known.forget(&key);
-                self.ready.push(Change::Gone(key));
+                self.pending.push(Change::Gone(key));
             }
             Event::Init => self.known.begin_list(),
             Event::InitDone => {
-                self.ready.push(Change::Synced);
-                self.ready.extend(self.known.end_list().into_iter().map(Change::Gone));
+                self.pending.push(Change::Synced);
+                self.pending.extend(self.known.end_list().into_iter().map(Change::Gone));
             }
         }
     }
@@ -165,25 +165,25 @@ fn backoff(failures: u32) -> Duration {
 struct KnownObjects {
     /// By namespace and name: the UID, and the number of the last list that included the object.
     objects: HashMap<(String, String), (String, u64)>,
-    list: u64,
+    list_number: u64,
 }
 
 impl KnownObjects {
     fn begin_list(&mut self) {
-        self.list += 1;
+        self.list_number += 1;
     }
 
     /// Records an object. If a known object has the same name but another UID, it was deleted, and its key is returned.
     fn observe(&mut self, key: Key) -> Option<Key> {
-        let list = self.list;
+        let list_number = self.list_number;
         match self.objects.entry((key.namespace, key.name)) {
             Entry::Occupied(mut entry) => {
-                let (uid, _) = entry.insert((key.uid.clone(), list));
+                let (uid, _) = entry.insert((key.uid.clone(), list_number));
                 let (namespace, name) = entry.key().clone();
                 (uid != key.uid).then_some(Key { namespace, name, uid })
             }
             Entry::Vacant(entry) => {
-                entry.insert((key.uid, list));
+                entry.insert((key.uid, list_number));
                 None
             }
         }
@@ -198,9 +198,9 @@ impl KnownObjects {
 
     /// Removes and returns the objects that the finished list omitted.
     fn end_list(&mut self) -> Vec<Key> {
-        let list = self.list;
+        let list_number = self.list_number;
         self.objects
-            .extract_if(|_, (_, seen)| *seen != list)
+            .extract_if(|_, (_, seen)| *seen != list_number)
             .map(|((namespace, name), (uid, _))| Key { namespace, name, uid })
             .collect()
     }

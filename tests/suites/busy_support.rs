@@ -68,7 +68,7 @@ pub(crate) fn values() -> anyhow::Result<Value> {
 }
 
 fn rules() -> anyhow::Result<Value> {
-    let all = json!({ "castAi": true, "spotOcean": true, "deletionCost": true });
+    let all_hints = json!({ "castAi": true, "spotOcean": true, "deletionCost": true });
     let late = json!({
         "name": "late",
         "podSelector": { "matchLabels": { RULE: "late" } },
@@ -76,7 +76,7 @@ fn rules() -> anyhow::Result<Value> {
         "states": [{ "state": "Busy", "when": "has(owner.status) && has(owner.status.job)" }],
     });
     Ok(json!([
-        by_label("all-hints", &json!({ "hints": all, "idleDebounce": "0s" })),
+        by_label("all-hints", &json!({ "hints": all_hints, "idleDebounce": "0s" })),
         by_label("patient", &json!({ "idleDebounce": "4s" })),
         by_label("steady", &json!({ "idleDebounce": "1h", "maxBusy": "120h" })),
         by_label("queue", &json!({ "idleDebounce": "1h", "hints": { "deletionCost": true } })),
@@ -89,7 +89,7 @@ fn rules() -> anyhow::Result<Value> {
 }
 
 /// Returns a rule that reads the pod's state from a label.
-fn by_label(name: &str, more: &Value) -> Value {
+fn by_label(name: &str, overrides: &Value) -> Value {
     let doing = |value: &str| format!("has(pod.metadata.labels.{DOING}) && pod.metadata.labels.{DOING} == '{value}'");
     let mut rule = json!({
         "name": name,
@@ -102,25 +102,25 @@ fn by_label(name: &str, more: &Value) -> Value {
             { "state": "Busy", "when": format!("{} && int(pod.metadata.labels.{DOING}) > 0", doing("broken")) },
         ],
     });
-    merge(&mut rule, more);
+    merge(&mut rule, overrides);
     rule
 }
 
 /// Returns the `arc` preset's rule with different settings, for runners that have an additional label.
-fn like_arc(name: &str, more: &Value) -> anyhow::Result<Value> {
+fn like_arc(name: &str, overrides: &Value) -> anyhow::Result<Value> {
     let mut rule = preset("arc")?.swap_remove(0);
-    let with = json!({
+    let base = json!({
         "name": format!("arc-{name}"), "startupGrace": "0s", "podSelector": { "matchLabels": { RULE: name } },
     });
-    merge(&mut rule, &with);
-    merge(&mut rule, more);
+    merge(&mut rule, &base);
+    merge(&mut rule, overrides);
     Ok(rule)
 }
 
 /// Reads a preset's rules from the chart.
 pub(crate) fn preset(name: &str) -> anyhow::Result<Vec<Value>> {
-    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let path = own.join("../charts/belay/files/presets").join(format!("{name}.yaml"));
+    let manifest_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let path = manifest_dir.join("../charts/belay/files/presets").join(format!("{name}.yaml"));
     let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
     serde_saphyr::from_str(&text).with_context(|| format!("cannot parse the rules in {}", path.display()))
 }
@@ -176,15 +176,15 @@ pub(crate) fn ensure_hints(pod: &PodInfo, ours: &[(&str, &str)], theirs: &[(&str
         .filter(|(key, _)| !theirs.iter().any(|(other, _)| other == *key))
         .map(|(key, value)| ((*key).to_owned(), Some(value.clone())))
         .collect();
-    let mut shown = present;
-    if let Some(since) = shown.get_mut(SINCE) {
+    let mut normalized = present;
+    if let Some(since) = normalized.get_mut(SINCE) {
         let time: Timestamp = since.parse().with_context(|| format!("{SINCE} is {since:?}"))?;
         ensure!(time <= clock::now(), "{SINCE} is {since}, which is in the future");
         ANY_TIME.clone_into(since);
     }
     let expected: BTreeMap<&str, String> =
         ours.iter().chain(theirs).map(|(key, value)| (*key, (*value).to_owned())).collect();
-    ensure!(shown == expected, "{} has {shown:?}, expected {expected:?}", pod.name);
+    ensure!(normalized == expected, "{} has {normalized:?}, expected {expected:?}", pod.name);
     ensure!(record == recorded, "{} has the record {record:?}, not {recorded:?}", pod.name);
     Ok(())
 }
@@ -233,7 +233,7 @@ pub(crate) struct Denial {
 /// Retries only on `NotSeenYet`, which means that the webhook replica's cache is out of date.
 pub(crate) async fn try_evict(ns: &Namespace, pod: &str) -> anyhow::Result<Option<Denial>> {
     ns.eventually("the webhook's cache has the pod", SOON, async || {
-        let refusal = match ns.api::<Pod>().evict(pod, &EvictParams::default()).await {
+        let denial = match ns.api::<Pod>().evict(pod, &EvictParams::default()).await {
             Ok(_) => return Ok(Ok(None)),
             Err(kube::Error::Api(status)) if status.code == 429 => {
                 let cause = status.details.as_ref().and_then(|details| details.causes.first());
@@ -242,8 +242,8 @@ pub(crate) async fn try_evict(ns: &Namespace, pod: &str) -> anyhow::Result<Optio
             }
             Err(error) => return Ok(Err(error.into())),
         };
-        ensure!(refusal.cause != "NotSeenYet", "{refusal:?}");
-        Ok(Ok(Some(refusal)))
+        ensure!(denial.cause != "NotSeenYet", "{denial:?}");
+        Ok(Ok(Some(denial)))
     })
     .await?
 }
@@ -251,7 +251,7 @@ pub(crate) async fn try_evict(ns: &Namespace, pod: &str) -> anyhow::Result<Optio
 /// Requests a pod's eviction, and checks that it is denied with the reason `cause`.
 pub(crate) async fn ensure_held(ns: &Namespace, pod: &str, cause: &str) -> anyhow::Result<Denial> {
     match try_evict(ns, pod).await? {
-        Some(refusal) if refusal.cause == cause => Ok(refusal),
+        Some(denial) if denial.cause == cause => Ok(denial),
         other => bail!("expected the eviction of {pod} to be denied with reason {cause}, got {other:?}"),
     }
 }

@@ -24,14 +24,14 @@ fn open(name: &str) -> Browser {
 }
 
 /// A script that expands all `details` elements.
-const UNFOLD: &str = "document.querySelectorAll('details').forEach((one) => { one.open = true; })";
+const EXPAND_DETAILS: &str = "document.querySelectorAll('details').forEach((one) => { one.open = true; })";
 
 #[test]
 fn summary_comes_before_details() {
     let text = open("usual.html").evaluate("document.body.innerText").unwrap();
     let text = text.as_str().unwrap();
     let mut rest = text;
-    for words in [
+    for expected in [
         "4 nodes can be removed",
         "saved per hour",
         "1. Delete 2 nodes in general",
@@ -44,7 +44,9 @@ fn summary_comes_before_details() {
         "Warnings and recommendations",
         "cannot check whether pods can be evicted",
     ] {
-        let Some((_, after)) = rest.split_once(words) else { panic!("{words:?} is missing or out of order:\n{text}") };
+        let Some((_, after)) = rest.split_once(expected) else {
+            panic!("{expected:?} is missing or out of order:\n{text}")
+        };
         rest = after;
     }
 }
@@ -55,13 +57,13 @@ fn pod_width_matches_request_for_selected_resource() {
     // The pod requests 1 of the node's 3.92 CPUs and 2 of its 14 GiB.
     let share = "(() => { const pod = document.querySelector('.bar [title=\"shop/search-0\"]'); \
                  return pod.offsetWidth / pod.parentElement.clientWidth; })()";
-    let mut is_near = |expected: f64| {
-        let found = browser.evaluate(share).unwrap().as_f64().unwrap();
-        assert!((found - expected).abs() < 0.01, "expected {expected}, found {found}");
+    let mut assert_share_then_select_memory = |expected: f64| {
+        let actual = browser.evaluate(share).unwrap().as_f64().unwrap();
+        assert!((actual - expected).abs() < 0.01, "expected {expected}, found {actual}");
         browser.evaluate("document.getElementById('by-memory').click()").unwrap();
     };
-    is_near(1.0 / 3.92);
-    is_near(2.0 / 14.0);
+    assert_share_then_select_memory(1.0 / 3.92);
+    assert_share_then_select_memory(2.0 / 14.0);
 }
 
 #[test]
@@ -77,7 +79,7 @@ fn markup_in_names_is_escaped() {
 }
 
 /// Simulates injected markup that runs a script and loads an image from `server`. Returns whether the script ran.
-fn intrude(browser: &mut Browser, server: SocketAddr) -> Value {
+fn inject_markup(browser: &mut Browser, server: SocketAddr) -> Value {
     let image = format!("http://{server}/");
     browser.evaluate(&format!("({})({image:?})", include_str!("page/intrude.js"))).unwrap()
 }
@@ -87,16 +89,16 @@ fn content_security_policy_blocks_scripts_and_requests() {
     let mut browser = open("usual.html");
     let server = TcpListener::bind((browser.instance.address(1), 0)).unwrap();
     let address = server.local_addr().unwrap();
-    let (asked, requests) = channel();
-    std::thread::spawn(move || server.incoming().try_for_each(|request| asked.send(request.is_ok())));
-    assert_eq!(intrude(&mut browser, address), json!(false));
+    let (sender, requests) = channel();
+    std::thread::spawn(move || server.incoming().try_for_each(|request| sender.send(request.is_ok())));
+    assert_eq!(inject_markup(&mut browser, address), json!(false));
     assert_eq!(requests.try_recv(), Err(TryRecvError::Empty));
     // Without its Content Security Policy, the same page allows both.
     let unguarded = std::fs::read_to_string(page("usual.html")).unwrap().replace("Content-Security-Policy", "");
     let file = browser.instance.work_dir().join("unguarded.html");
     std::fs::write(&file, unguarded).unwrap();
     browser.show(&file).unwrap();
-    assert_eq!(intrude(&mut browser, address), json!(true));
+    assert_eq!(inject_markup(&mut browser, address), json!(true));
     assert_eq!(requests.try_recv(), Ok(true));
 }
 
@@ -123,7 +125,7 @@ fn controls_are_keyboard_reachable_with_visible_focus() {
 #[test]
 fn accessibility_tree_has_roles_and_names() {
     let mut browser = open("usual.html");
-    browser.evaluate(UNFOLD).unwrap();
+    browser.evaluate(EXPAND_DETAILS).unwrap();
     let tree = browser.send_command("Accessibility.getFullAXTree", &json!({})).unwrap();
     let nodes: Vec<(&str, &str)> = tree["nodes"]
         .as_array()
@@ -152,16 +154,17 @@ fn accessibility_tree_has_roles_and_names() {
 fn text_has_enough_contrast_in_light_and_dark_mode() {
     for name in ["usual.html", "hostile.html"] {
         let mut browser = open(name);
-        browser.evaluate(UNFOLD).unwrap();
-        let mut grounds = BTreeSet::new();
+        browser.evaluate(EXPAND_DETAILS).unwrap();
+        let mut backgrounds = BTreeSet::new();
         for scheme in ["light", "dark"] {
             browser.emulate("screen", scheme).unwrap();
-            let found = browser.evaluate(include_str!("page/contrast.js")).unwrap();
-            assert!(found["seen"].as_u64().unwrap() > 100, "{found}");
-            assert_eq!(found["faint"], json!([]), "{scheme}");
-            grounds.insert(browser.evaluate("getComputedStyle(document.body).backgroundColor").unwrap().to_string());
+            let contrast = browser.evaluate(include_str!("page/contrast.js")).unwrap();
+            assert!(contrast["seen"].as_u64().unwrap() > 100, "{contrast}");
+            assert_eq!(contrast["faint"], json!([]), "{scheme}");
+            backgrounds
+                .insert(browser.evaluate("getComputedStyle(document.body).backgroundColor").unwrap().to_string());
         }
-        assert_eq!(grounds.len(), 2, "{grounds:?}");
+        assert_eq!(backgrounds.len(), 2, "{backgrounds:?}");
     }
 }
 
@@ -169,11 +172,11 @@ fn text_has_enough_contrast_in_light_and_dark_mode() {
 fn nothing_is_wider_than_the_window() {
     for name in ["usual.html", "hostile.html"] {
         let mut browser = open(name);
-        browser.evaluate(UNFOLD).unwrap();
+        browser.evaluate(EXPAND_DETAILS).unwrap();
         for width in [360, 700, 1200, 2000] {
             browser.resize(width).unwrap();
-            let found = browser.evaluate("document.documentElement.scrollWidth").unwrap().as_u64().unwrap();
-            assert!(found <= u64::from(width), "{name} is {found} px wide in a {width} px window");
+            let page_width = browser.evaluate("document.documentElement.scrollWidth").unwrap().as_u64().unwrap();
+            assert!(page_width <= u64::from(width), "{name} is {page_width} px wide in a {width} px window");
         }
     }
 }
@@ -182,8 +185,8 @@ fn nothing_is_wider_than_the_window() {
 fn print_layout_shows_collapsed_move_tables() {
     let mut browser = open("usual.html");
     browser.evaluate("document.querySelectorAll('details').forEach((one) => { one.open = false; })").unwrap();
-    let is_seen = "[...document.querySelectorAll('.moves table')].map((one) => one.checkVisibility())";
-    assert_eq!(browser.evaluate(is_seen).unwrap(), json!([false, false]));
+    let visibility_script = "[...document.querySelectorAll('.moves table')].map((one) => one.checkVisibility())";
+    assert_eq!(browser.evaluate(visibility_script).unwrap(), json!([false, false]));
     browser.emulate("print", "light").unwrap();
-    assert_eq!(browser.evaluate(is_seen).unwrap(), json!([true, true]));
+    assert_eq!(browser.evaluate(visibility_script).unwrap(), json!([true, true]));
 }

@@ -17,10 +17,10 @@ fn plan_is_published_updated_on_change_and_deleted() {
     test_alone("plan", async |ns: &Namespace| {
         let nodes = stage::group(ns, 3).await?;
         let belay = ns.cluster().install_belay(advise()).await?;
-        let first = wait_for_matching_plan(ns, &belay, |plan| plan["total"]["nodes"] == 2).await?;
+        let first_plan = wait_for_matching_plan(ns, &belay, |plan| plan["total"]["nodes"] == 2).await?;
         let table = ns.kubectl(["get", "consolidationplans"]).ok().await?;
         ensure!(table.contains("Delete") && table.lines().all(|line| line.len() <= 80), "{table}");
-        ensure!(first["unread"] == json!([]), "{first}");
+        ensure!(first_plan["unread"] == json!([]), "{first_plan}");
 
         one_pod_blocks_the_pool(ns, &belay, &nodes).await?;
         unchanged_plan_is_not_rewritten(ns, &belay).await?;
@@ -28,10 +28,10 @@ fn plan_is_published_updated_on_change_and_deleted() {
         forbidden_kind_is_reported_and_holds_still_work(ns, &belay).await?;
 
         belay.upgrade(json!({"consolidation": {"mode": false}})).await?;
-        is_gone(ns).await?;
+        wait_until_plan_is_deleted(ns).await?;
         plan_reads_prices_from_config_map_without_holds(ns, &belay).await?;
         belay.uninstall().await?;
-        is_gone(ns).await
+        wait_until_plan_is_deleted(ns).await
     });
 }
 
@@ -56,22 +56,26 @@ async fn one_pod_blocks_the_pool(ns: &Namespace, belay: &Belay, nodes: &[String]
 }
 
 async fn unchanged_plan_is_not_rewritten(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
-    let before = writes(ns)?;
+    let writes_before = writes(ns)?;
     ns.throughout("Belay does not rewrite the unchanged plan", Duration::from_secs(3), async || {
-        ensure!(writes(ns)? == before, "{:#?}", ns.cluster().writes_by(BELAY_USER_PREFIX)?.last());
+        ensure!(writes(ns)? == writes_before, "{:#?}", ns.cluster().writes_by(BELAY_USER_PREFIX)?.last());
         Ok(())
     })
     .await?;
     transfer_leadership(ns, belay).await?;
-    ensure!(writes(ns)? == before, "new leader rewrote the plan: {:#?}", ns.cluster().writes_by(BELAY_USER_PREFIX)?);
+    ensure!(
+        writes(ns)? == writes_before,
+        "new leader rewrote the plan: {:#?}",
+        ns.cluster().writes_by(BELAY_USER_PREFIX)?
+    );
     Ok(())
 }
 
 async fn deleted_plan_is_recreated_and_refusals_are_shown(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
     ns.kubectl(["delete", "consolidationplan/cluster", "--wait=false"]).ok().await?;
     ns.eventually("the plan is recreated", SOON, async || published(ns).await).await?;
-    let refused = json!([{"nodePool": "general", "message": "not a NodePool"}]);
-    let patch = format!("--patch={}", json!({"status": {"refused": refused}}));
+    let refused_pools = json!([{"nodePool": "general", "message": "not a NodePool"}]);
+    let patch = format!("--patch={}", json!({"status": {"refused": refused_pools}}));
     // `status.refused` lists the pools in which Belay cannot execute the plan. Belay never fills it in Advise mode, so
     // the test writes an entry itself. The new leader may still clear the field once, so the test writes the entry
     // again on every attempt.
@@ -86,9 +90,9 @@ async fn deleted_plan_is_recreated_and_refusals_are_shown(ns: &Namespace, belay:
     // With a duration as its value, `do-not-disrupt` protects a pod for that long after the pod started. Choose a
     // duration that expires in about 4 s. No object changes when it expires, so Belay must update the plan without a
     // watch event.
-    let started = ns.list("pods").await?[0]["status"]["startTime"].as_str().unwrap_or_default().parse()?;
-    let kept_for = belay_e2e::clock::now().duration_since(started).as_secs() + 4;
-    let annotation = format!("karpenter.sh/do-not-disrupt={kept_for}s");
+    let pod_started_at = ns.list("pods").await?[0]["status"]["startTime"].as_str().unwrap_or_default().parse()?;
+    let protection_secs = belay_e2e::clock::now().duration_since(pod_started_at).as_secs() + 4;
+    let annotation = format!("karpenter.sh/do-not-disrupt={protection_secs}s");
     ns.kubectl(["annotate", "pods", "--all", "--overwrite", &annotation]).ok().await?;
     wait_for_matching_plan(ns, belay, |plan| plan["total"]["nodes"] == 1).await.map(drop)
 }
@@ -133,11 +137,11 @@ async fn plan_reads_prices_from_config_map_without_holds(ns: &Namespace, belay: 
         Ok(())
     })
     .await?;
-    let offered = [("topology.kubernetes.io/zone", "a"), ("karpenter.sh/capacity-type", "on-demand")];
-    let offered = offered.map(|(key, value)| json!({"key": key, "operator": "In", "values": [value]}));
-    let types = json!([{"name": "m4", "offerings": [{"Price": 3.0, "Requirements": offered}]}]);
-    let key = format!("--from-literal=instance_types.json={types}");
-    ns.cluster().kubectl(["create", "configmap", "types", "--namespace=belay-system", &key]).ok().await?;
+    let offering_labels = [("topology.kubernetes.io/zone", "a"), ("karpenter.sh/capacity-type", "on-demand")];
+    let requirements = offering_labels.map(|(key, value)| json!({"key": key, "operator": "In", "values": [value]}));
+    let types = json!([{"name": "m4", "offerings": [{"Price": 3.0, "Requirements": requirements}]}]);
+    let from_literal = format!("--from-literal=instance_types.json={types}");
+    ns.cluster().kubectl(["create", "configmap", "types", "--namespace=belay-system", &from_literal]).ok().await?;
     ns.eventually("the plan uses the ConfigMap's price", SOON, async || {
         let plan = published(ns).await?;
         let price = if plan["total"]["nodes"] == 1 { "3.0000" } else { "6.0000" };
@@ -147,10 +151,10 @@ async fn plan_reads_prices_from_config_map_without_holds(ns: &Namespace, belay: 
     .await
 }
 
-async fn is_gone(ns: &Namespace) -> anyhow::Result<()> {
+async fn wait_until_plan_is_deleted(ns: &Namespace) -> anyhow::Result<()> {
     ns.eventually("the ConsolidationPlan is deleted", SOON, async || {
-        let left = ns.list("consolidationplans").await?;
-        ensure!(left.is_empty(), "{left:?}");
+        let remaining = ns.list("consolidationplans").await?;
+        ensure!(remaining.is_empty(), "{remaining:?}");
         Ok(())
     })
     .await

@@ -13,8 +13,8 @@ use crate::support::{SOON, condition, hold_in_phase, protected};
 fn with_rollout(name: &str, strategy: &Value, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
     test_on(&Cluster::shared("rollouts"), name, async |ns: &Namespace| {
         let cluster = ns.cluster();
-        let (program, definitions) = tokio::task::spawn_blocking(programs::argo_rollouts).await??;
-        cluster.install_crds(&definitions).await?;
+        let (program, crds) = tokio::task::spawn_blocking(programs::argo_rollouts).await??;
+        cluster.install_crds(&crds).await?;
         cluster.belay_with(json!({"admissionPolicy": {"enabled": true}})).await?;
         // By default, the controller listens on all addresses. With invalid ports it does not listen, but keeps
         // running.
@@ -28,7 +28,7 @@ fn with_rollout(name: &str, strategy: &Value, body: impl AsyncFnOnce(&Namespace)
         apply(ns, "argoproj.io/v1alpha1", "Rollout", spec).await?;
         let spec = json!({"targetRef": {"kind": "Rollout", "name": "web"}, "handover": "Scale"});
         apply(ns, "belay.dev/v1alpha1", "HandoverPolicy", spec).await?;
-        at_rest(ns).await?;
+        wait_until_healthy(ns).await?;
         protected(ns, "web").await?;
         body(ns).await
     });
@@ -38,7 +38,7 @@ async fn apply(ns: &Namespace, version: &str, kind: &str, spec: Value) -> anyhow
     ns.apply(&json!({"apiVersion": version, "kind": kind, "metadata": {"name": "web"}, "spec": spec}).to_string()).await
 }
 
-async fn at_rest(ns: &Namespace) -> anyhow::Result<()> {
+async fn wait_until_healthy(ns: &Namespace) -> anyhow::Result<()> {
     ns.eventually("the Rollout is healthy at its first revision", SOON, async || {
         let rollout = ns.get("rollout", "web").await?;
         ensure!(rollout["status"]["phase"] == "Healthy" && rollout["spec"]["replicas"] == 2, "{rollout}");
@@ -59,9 +59,9 @@ async fn drain_without_downtime(ns: &Namespace) -> anyhow::Result<()> {
         let hold = hold_in_phase(ns, pod, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver" && hold["spec"]["workload"]["kind"] == "Rollout", "{hold}");
     }
-    at_rest(ns).await?;
-    let served = load.stop().await;
-    ensure!(served.failed() == 0, "{served}");
+    wait_until_healthy(ns).await?;
+    let load_results = load.stop().await;
+    ensure!(load_results.failed() == 0, "{load_results}");
     availability.ensure_never_fewer_than(2)
 }
 
@@ -92,8 +92,8 @@ fn autoscaled_rollout_surges_through_min_replicas() {
         let spec = json!({"scaleTargetRef": target, "minReplicas": 2, "maxReplicas": 5});
         apply(ns, "autoscaling/v2", "HorizontalPodAutoscaler", spec).await?;
         drain_without_downtime(ns).await?;
-        let told = crate::support::events_with(ns, "web", &["HandoverStarted: Raising minReplicas"]).await?;
-        ensure!(ns.get("horizontalpodautoscaler", "web").await?["spec"]["minReplicas"] == 2, "{told:#?}");
+        let rollout_events = crate::support::events_with(ns, "web", &["HandoverStarted: Raising minReplicas"]).await?;
+        ensure!(ns.get("horizontalpodautoscaler", "web").await?["spec"]["minReplicas"] == 2, "{rollout_events:#?}");
         Ok(())
     });
 }

@@ -19,8 +19,8 @@ pub(crate) const SOON: Duration = Duration::from_mins(1);
 /// Runs a test in a new namespace, with a shared Belay installation that has all presets and their CRDs.
 pub(crate) fn test_with_belay(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
     test(name, async |ns: &Namespace| {
-        for definitions in busy_support::PRESET_CRDS {
-            ns.cluster().install_crds(definitions).await?;
+        for crds in busy_support::PRESET_CRDS {
+            ns.cluster().install_crds(crds).await?;
         }
         ns.cluster().belay_with(busy_support::values()?).await?;
         body(ns).await
@@ -47,9 +47,9 @@ pub(crate) async fn holds(ns: &Namespace) -> anyhow::Result<Vec<Value>> {
 /// Returns a pod's EvictionHold. Fails unless there is exactly one.
 pub(crate) async fn hold_of(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<Value> {
     let all = holds(ns).await?;
-    let mut found = all.into_iter().filter(|hold| hold["spec"]["victim"]["uid"] == *victim.uid);
-    let hold = found.next().with_context(|| format!("no EvictionHold for {}", victim.name))?;
-    ensure!(found.next().is_none(), "{} has more than one EvictionHold", victim.name);
+    let mut matching = all.into_iter().filter(|hold| hold["spec"]["victim"]["uid"] == *victim.uid);
+    let hold = matching.next().with_context(|| format!("no EvictionHold for {}", victim.name))?;
+    ensure!(matching.next().is_none(), "{} has more than one EvictionHold", victim.name);
     Ok(hold)
 }
 
@@ -73,19 +73,19 @@ pub(crate) async fn restarts(ns: &Namespace, deployment: &str) -> anyhow::Result
 /// Returns the Events on an object, as `reason: note`.
 pub(crate) async fn events(ns: &Namespace, object: &str) -> anyhow::Result<Vec<String>> {
     let all = ns.list("events.events.k8s.io").await?;
-    let about = all.iter().filter(|event| event["regarding"]["name"] == *object);
+    let matching = all.iter().filter(|event| event["regarding"]["name"] == *object);
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    Ok(about.map(|event| format!("{}: {}", text(&event["reason"]), text(&event["note"]))).collect())
+    Ok(matching.map(|event| format!("{}: {}", text(&event["reason"]), text(&event["note"]))).collect())
 }
 
 /// Like [`events`], but waits for one of each reason, because an Event is written after the change it reports.
 pub(crate) async fn events_with(ns: &Namespace, object: &str, reasons: &[&str]) -> anyhow::Result<Vec<String>> {
     ns.eventually(&format!("{object} has the Events {reasons:?}"), SOON, async || {
-        let told = events(ns, object).await?;
+        let emitted = events(ns, object).await?;
         for reason in reasons {
-            ensure!(told.iter().any(|event| event.starts_with(*reason)), "no {reason} in {told:#?}");
+            ensure!(emitted.iter().any(|event| event.starts_with(*reason)), "no {reason} in {emitted:#?}");
         }
-        Ok(told)
+        Ok(emitted)
     })
     .await
 }
@@ -108,7 +108,7 @@ pub(crate) async fn evict_until_allowed(ns: &Namespace, pod: &PodInfo) -> anyhow
     ns.eventually(&format!("the eviction of {} succeeds", pod.name), SOON, async || {
         match evict(ns, &pod.name).await? {
             None => Ok(()),
-            Some(refusal) => bail!("{refusal}"),
+            Some(denial) => bail!("{denial}"),
         }
     })
     .await

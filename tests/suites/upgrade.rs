@@ -18,11 +18,11 @@ async fn helm(ns: &Namespace, args: &[&str]) -> anyhow::Result<()> {
 }
 
 /// Starts a surge whose pod is unschedulable, and waits until the denial contains `expected`.
-async fn held(ns: &Namespace, victim: &PodInfo, words: &str) -> anyhow::Result<()> {
+async fn start_blocked_surge(ns: &Namespace, victim: &PodInfo, expected: &str) -> anyhow::Result<()> {
     ns.cordon(&victim.node).await?;
     ns.eventually("the surge pod is unschedulable", SOON, async || {
-        let refusal = evict(ns, &victim.name).await?;
-        ensure!(refusal.as_ref().is_some_and(|refusal| refusal.contains(words)), "{refusal:?}");
+        let denial = evict(ns, &victim.name).await?;
+        ensure!(denial.as_ref().is_some_and(|denial| denial.contains(expected)), "{denial:?}");
         Ok(())
     })
     .await
@@ -56,12 +56,12 @@ fn holds_and_surges_survive_upgrade_and_rollback_from_latest_release() {
 
 #[test]
 fn plans_and_snapshots_are_compatible_with_latest_release() {
-    let (source, old) = (released::LATEST.source().unwrap(), released::LATEST.binary().unwrap());
+    let (source, old_binary) = (released::LATEST.source().unwrap(), released::LATEST.binary().unwrap());
     test_alone("formats", async |ns: &Namespace| {
         Belay::prepare(ns.cluster()).await?;
-        Belay::register_image(ns.cluster(), "old", old.clone());
-        for definitions in busy_support::PRESET_CRDS {
-            ns.cluster().install_crds(definitions).await?;
+        Belay::register_image(ns.cluster(), "old", old_binary.clone());
+        for crds in busy_support::PRESET_CRDS {
+            ns.cluster().install_crds(crds).await?;
         }
         let chart = source.join("charts/belay").display().to_string();
         let values = "--set=image.repository=old,consolidation.mode=Advise";
@@ -73,9 +73,9 @@ fn plans_and_snapshots_are_compatible_with_latest_release() {
         helm(ns, &["rollback", "belay", "1"]).await?;
         ensure!(plan_with_one_more_node(ns).await? == uid, "the rollback replaced the plan");
 
-        let new = ns.cluster().belay_binary().await?;
+        let new_binary = ns.cluster().belay_binary().await?;
         let file = ns.cluster().control_plane().work_dir().join("snapshot.json.gz").display().to_string();
-        for (writer, reader) in [(&old, &new), (&new, &old)] {
+        for (writer, reader) in [(&old_binary, &new_binary), (&new_binary, &old_binary)] {
             run(ns, writer, &["snapshot", "--file", &file]).await?;
             let nodes =
                 nodes_in(&serde_json::from_str(&run(ns, reader, &["plan", "--from", &file, "-o", "json"]).await?)?);
@@ -107,14 +107,14 @@ async fn plan_with_one_more_node(ns: &Namespace) -> anyhow::Result<Value> {
 
 #[expect(clippy::unwrap_used, reason = "it is the body of two tests")]
 fn upgrade_and_roll_back(release: Release) {
-    let (old, binary) = (release.source().unwrap(), release.binary().unwrap());
+    let (old_source, binary) = (release.source().unwrap(), release.binary().unwrap());
     test_alone("upgraded", async |ns: &Namespace| {
-        for definitions in busy_support::PRESET_CRDS {
-            ns.cluster().install_crds(definitions).await?;
+        for crds in busy_support::PRESET_CRDS {
+            ns.cluster().install_crds(crds).await?;
         }
         Belay::prepare(ns.cluster()).await?;
         Belay::register_image(ns.cluster(), "old", binary);
-        let chart = old.join("charts/belay").display().to_string();
+        let chart = old_source.join("charts/belay").display().to_string();
         helm(ns, &["install", "belay", &chart, "--create-namespace", "--set=image.repository=old", "--values=-"])
             .await?;
         ns.nodes(1).await?;
@@ -122,11 +122,12 @@ fn upgrade_and_roll_back(release: Release) {
         ns.ready("worker", SOON).await?;
         let (web, victim) = protected_web(ns.web("web"), "handover: Scale").await?;
         // The released versions word the denial differently.
-        held(ns, &victim, "no node fits").await?;
+        start_blocked_surge(ns, &victim, "no node fits").await?;
 
         let chart = Belay::chart()?;
-        let new = "--set=image.repository=belay,consolidation.mode=Execute,consolidation.executeNodePools={general}";
-        helm(ns, &["upgrade", "belay", &chart, "--reset-then-reuse-values", new]).await?;
+        let new_values =
+            "--set=image.repository=belay,consolidation.mode=Execute,consolidation.executeNodePools={general}";
+        helm(ns, &["upgrade", "belay", &chart, "--reset-then-reuse-values", new_values]).await?;
         ns.eventually("a plan is published and reports the missing pool", SOON, async || {
             let status = &ns.get("consolidationplan", "cluster").await?["status"];
             ensure!(status["plannedFor"].is_string() && status["refused"][0]["nodePool"] == "general", "{status}");
@@ -135,7 +136,7 @@ fn upgrade_and_roll_back(release: Release) {
         .await?;
         ensure_holds_continue(ns, &victim).await?;
         let victim = web.only_pod().await?;
-        held(ns, &victim, "is unschedulable").await?;
+        start_blocked_surge(ns, &victim, "is unschedulable").await?;
 
         helm(ns, &["rollback", "belay", "1"]).await?;
         ensure_holds_continue(ns, &victim).await?;

@@ -111,12 +111,12 @@ impl Ca {
 /// Sets the validity period in `params`, using the only date constructor that rcgen exports.
 pub(crate) fn set_validity(params: &mut CertificateParams, validity: Validity) {
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
-    let at = |time: Timestamp| {
+    let to_date_time = |time: Timestamp| {
         // A time before the epoch can only come from a clock that was never set. Clamp it to the epoch.
         epoch + std::time::Duration::from_secs(u64::try_from(time.as_second()).unwrap_or(0))
     };
-    params.not_before = at(validity.not_before);
-    params.not_after = at(validity.not_after);
+    params.not_before = to_date_time(validity.not_before);
+    params.not_after = to_date_time(validity.not_after);
 }
 
 /// Formats the first `count` bytes as lowercase hex.

@@ -46,8 +46,11 @@ impl Validity {
 
     /// Returns the time `numerator / denominator` of the way through the span.
     pub(crate) fn at_fraction(&self, numerator: i64, denominator: i64) -> Timestamp {
-        let whole = self.not_after.duration_since(self.not_before).as_secs();
-        saturating_add(self.not_before, SignedDuration::from_secs(whole.saturating_mul(numerator) / denominator))
+        let lifetime_secs = self.not_after.duration_since(self.not_before).as_secs();
+        saturating_add(
+            self.not_before,
+            SignedDuration::from_secs(lifetime_secs.saturating_mul(numerator) / denominator),
+        )
     }
 }
 
@@ -100,16 +103,16 @@ impl Certificate {
         }
         // "No well-defined expiration" is written as the year 9999's last second, which lies past
         // the last moment that a Timestamp can hold.
-        let at = |seconds| Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX);
+        let to_timestamp = |seconds| Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX);
         let validity = Validity {
-            not_before: at(parsed.validity().not_before.timestamp()),
-            not_after: at(parsed.validity().not_after.timestamp()),
+            not_before: to_timestamp(parsed.validity().not_before.timestamp()),
+            not_after: to_timestamp(parsed.validity().not_after.timestamp()),
         };
         let subject = parsed.subject().to_string();
         let is_ca = parsed.is_ca();
-        let signs =
+        let can_sign_certificates =
             parsed.key_usage().map_err(|error| error.to_string())?.is_none_or(|usage| usage.value.key_cert_sign());
-        let is_anchor = signs && (is_ca || parsed.version() == x509_parser::x509::X509Version::V1);
+        let is_anchor = can_sign_certificates && (is_ca || parsed.version() == x509_parser::x509::X509Version::V1);
         let usages = parsed.extended_key_usage().map_err(|error| error.to_string())?;
         let allows_server_auth = usages.is_none_or(|usages| usages.value.any || usages.value.server_auth);
         let public_key = parsed.public_key().subject_public_key.data.to_vec();

@@ -25,7 +25,8 @@ pub enum ExternalCaError {
     },
     /// The file contains no usable trust anchor.
     #[error(
-        "ca.crt contains no currently valid CA or serving certificate; the webhook configurations were not updated"
+        "ca.crt contains no currently valid CA or serving certificate; the webhook configurations were not updated. \
+         Renew the certificates in the Secret"
     )]
     NoAuthority,
 }
@@ -43,16 +44,17 @@ pub struct DesiredBundle {
 
 /// Parses all CAs in `ca.crt`. A serving certificate that is trusted directly is treated as a CA.
 pub fn parse_cas(ca_crt: &[u8], now: Timestamp) -> Result<Vec<Certificate>, ExternalCaError> {
-    let found = Certificate::all_from_pem(ca_crt).map_err(|detail| ExternalCaError::NotCertificates { detail })?;
-    if !found.iter().any(|certificate| certificate.can_anchor_at(now)) {
+    let certificates =
+        Certificate::all_from_pem(ca_crt).map_err(|detail| ExternalCaError::NotCertificates { detail })?;
+    if !certificates.iter().any(|certificate| certificate.can_anchor_at(now)) {
         return Err(ExternalCaError::NoAuthority);
     }
-    Ok(found)
+    Ok(certificates)
 }
 
 /// Returns the validity period of the CA that expires last.
-pub fn longest_validity(authorities: &[Certificate]) -> Option<Validity> {
-    let validities = authorities.iter().filter(|it| it.can_anchor()).map(|it| it.validity);
+pub fn longest_validity(cas: &[Certificate]) -> Option<Validity> {
+    let validities = cas.iter().filter(|it| it.can_anchor()).map(|it| it.validity);
     validities.max_by_key(|validity| validity.not_after)
 }
 
@@ -75,15 +77,15 @@ impl ExternalCa {
     /// keeps an edit to one entry from spreading, and no replica serves a partly trusted certificate for long. Entries
     /// that trust nothing are new, and are ignored.
     pub fn new(given: &[Certificate], live: &[LiveCaBundle], now: Timestamp) -> Self {
-        let found = trusted_by_all(live, now).into_iter().filter(|certificate| !given.contains(certificate));
-        Self { current: given.to_vec(), retiring: found.map(|certificate| (certificate, now)).collect() }
+        let others = trusted_by_all(live, now).into_iter().filter(|certificate| !given.contains(certificate));
+        Self { current: given.to_vec(), retiring: others.map(|certificate| (certificate, now)).collect() }
     }
 
     /// Records the current CAs and returns the bundle that every entry should have at `now`.
     pub fn desired_bundle(&mut self, given: &[Certificate], live: &[LiveCaBundle], now: Timestamp) -> DesiredBundle {
-        let left =
+        let previous =
             std::mem::replace(&mut self.current, given.to_vec()).into_iter().map(|certificate| (certificate, now));
-        self.retiring.extend(left);
+        self.retiring.extend(previous);
         for (_, since) in &mut self.retiring {
             // A future time means that the clock was set back.
             *since = (*since).min(now);

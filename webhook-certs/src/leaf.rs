@@ -98,16 +98,16 @@ impl Leaf {
     /// Signs a server-only leaf with a new P-256 key. It is valid from one hour before `now` for
     /// [`LEAF_LIFETIME`], but never longer than its CA.
     pub fn sign(ca: &Ca, request: &LeafRequest, now: Timestamp) -> Result<Self, LeafError> {
-        let authority = ca.certificate().validity;
-        if !authority.contains(now) {
+        let ca_validity = ca.certificate().validity;
+        if !ca_validity.contains(now) {
             return Err(LeafError::SignerNotValid {
                 subject: ca.certificate().subject.clone(),
-                not_before: authority.not_before,
-                not_after: authority.not_after,
+                not_before: ca_validity.not_before,
+                not_after: ca_validity.not_after,
             });
         }
         let mut validity = Validity::starting(now, LEAF_LIFETIME);
-        validity.not_after = validity.not_after.min(authority.not_after);
+        validity.not_after = validity.not_after.min(ca_validity.not_after);
 
         let fail = || GenerateError::new("a serving certificate");
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(fail())?;

@@ -37,17 +37,17 @@ impl MountedReplica {
     /// Fails if the files contain no valid pair. The current pair is still served.
     pub fn tick(&mut self, files: &TlsFiles, live: &[LiveCaBundle], now: Timestamp) -> Result<Tick<Pair>, PairError> {
         let waiting = self.candidate.take();
-        let found = Pair::parse(files, &self.names, now)?;
-        if self.served.as_ref().is_some_and(|served| served.chain() == found.chain()) {
+        let mounted = Pair::parse(files, &self.names, now)?;
+        if self.served.as_ref().is_some_and(|served| served.chain() == mounted.chain()) {
             return Ok(Tick::Unchanged);
         }
-        let (candidate, mut waits) = match waiting.filter(|(waiting, _)| waiting.chain() == found.chain()) {
+        let (candidate, mut delay) = match waiting.filter(|(waiting, _)| waiting.chain() == mounted.chain()) {
             Some(waiting) => waiting,
-            None => (found, SwitchDelay::default()),
+            None => (mounted, SwitchDelay::default()),
         };
         let served = self.served.as_ref().map(|pair| (pair.chain(), pair.validity()));
-        if let Some(until) = waits.until(served, candidate.chain(), self.callers(live), now) {
-            self.candidate = Some((candidate, waits));
+        if let Some(until) = delay.until(served, candidate.chain(), self.callers(live), now) {
+            self.candidate = Some((candidate, delay));
             return Ok(Tick::Waiting { until });
         }
         self.served = Some(candidate.clone());

@@ -131,9 +131,9 @@ impl Pair {
             .map_err(|error| PairError::NotAPrivateKey { detail: error.to_string() })?;
         let parsed = ParsedCertificate::try_from(leaf).map_err(|error| not_certificates(error.to_string()))?;
         for name in names {
-            let known =
+            let covers_name =
                 ServerName::try_from(name.as_str()).is_ok_and(|name| verify_server_name(&parsed, &name).is_ok());
-            if !known {
+            if !covers_name {
                 return Err(PairError::MissingDnsName { subject, name: name.clone() });
             }
         }
@@ -177,14 +177,14 @@ impl Pair {
 
 /// Converts a verification error, and recognizes the common mistakes that OpenSSL's defaults cause.
 fn diagnose_untrusted(error: VerifyError, chain: &[CertificateDer<'static>], files: &TlsFiles) -> PairError {
-    let authorities = Certificate::readable_from_pem(&files.authorities);
-    let may_not_sign = authorities.iter().find(|authority| authority.is_ca && !authority.is_anchor);
+    let cas = Certificate::readable_from_pem(&files.authorities);
+    let ca_without_cert_sign = cas.iter().find(|ca| ca.is_ca && !ca.is_anchor);
     let leaf = chain.first().and_then(|leaf| Certificate::from_der(leaf.clone()).ok());
-    match (may_not_sign, leaf.filter(|leaf| leaf.is_ca && !authorities.contains(leaf))) {
+    match (ca_without_cert_sign, leaf.filter(|leaf| leaf.is_ca && !cas.contains(leaf))) {
         (_, Some(leaf)) if matches!(&error, VerifyError::Rejected { reason } if reason.contains("CaUsedAsEndEntity")) => {
             PairError::LeafIsAuthority { subject: leaf.subject }
         }
-        (Some(authority), _) => PairError::MissingKeyCertSign { subject: authority.subject.clone() },
+        (Some(ca), _) => PairError::MissingKeyCertSign { subject: ca.subject.clone() },
         _ => PairError::Untrusted(error),
     }
 }

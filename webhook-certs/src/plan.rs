@@ -188,7 +188,7 @@ pub fn plan(secret: Option<&CaSecret>, live: &[LiveCaBundle], now: Timestamp) ->
     }
     let rotation = plan_rotation(secret, now);
     match (plan_retirement(secret, now), &rotation) {
-        (Some(Step::Wait { until, reason }), Step::Wait { until: other, .. }) if until < *other => {
+        (Some(Step::Wait { until, reason }), Step::Wait { until: rotation_until, .. }) if until < *rotation_until => {
             Step::Wait { until, reason }
         }
         (None | Some(Step::Wait { .. }), _) => rotation,
@@ -204,21 +204,21 @@ fn plan_retirement(secret: &CaSecret, now: Timestamp) -> Option<Step> {
 
 /// Plans the publication or activation of the next CA. Assumes that all bundles are in sync.
 fn plan_rotation(secret: &CaSecret, now: Timestamp) -> Step {
-    let active = secret.active().certificate().validity;
+    let active_validity = secret.active().certificate().validity;
     let Some(next) = secret.next() else {
-        let until = active.renew_at();
-        return if active.contains(now) && now < until {
+        let until = active_validity.renew_at();
+        return if active_validity.contains(now) && now < until {
             Step::Wait { until, reason: WaitReason::Renewal }
         } else {
             Step::Publish
         };
     };
-    let next = next.certificate().validity;
-    if !next.contains(now) || next.renew_at() <= now {
+    let next_validity = next.certificate().validity;
+    if !next_validity.contains(now) || next_validity.renew_at() <= now {
         // The next CA waited too long for the bundles to sync, or was generated with a wrong clock.
         return Step::Publish;
     }
-    if !active.contains(now) {
+    if !active_validity.contains(now) {
         // Leaves from the active CA are already rejected, so waiting cannot prevent any failed call.
         return Step::Activate;
     }
@@ -226,12 +226,18 @@ fn plan_rotation(secret: &CaSecret, now: Timestamp) -> Step {
 }
 
 /// Returns `step` once all bundles have been in sync for `duration`, and a record or wait step until then.
-fn after_in_sync_for(time: SignedDuration, step: Step, reason: WaitReason, secret: &CaSecret, now: Timestamp) -> Step {
+fn after_in_sync_for(
+    duration: SignedDuration,
+    step: Step,
+    reason: WaitReason,
+    secret: &CaSecret,
+    now: Timestamp,
+) -> Step {
     // Ignore a future timestamp, which can only come from a wrong clock.
     let Some(since) = secret.observed_at.filter(|&at| at <= now) else {
         return Step::Record(BundleStatus::InSync);
     };
-    let until = saturating_add(since, time);
+    let until = saturating_add(since, duration);
     if until <= now { step } else { Step::Wait { until, reason } }
 }
 
@@ -248,13 +254,13 @@ fn to_adopt(secret: &CaSecret, live: &[LiveCaBundle], now: Timestamp) -> Vec<Cer
 
 /// Returns the distinct trust anchors in the live bundles that are usable at `now`.
 fn trusted_now(live: &[LiveCaBundle], now: Timestamp) -> Vec<Certificate> {
-    let mut found: Vec<Certificate> = Vec::new();
+    let mut anchors: Vec<Certificate> = Vec::new();
     for certificate in live.iter().flat_map(|live| live.anchors(now)) {
-        if !found.contains(&certificate) {
-            found.push(certificate);
+        if !anchors.contains(&certificate) {
+            anchors.push(certificate);
         }
     }
-    found
+    anchors
 }
 
 impl Step {
@@ -284,16 +290,16 @@ impl Step {
         now: Timestamp,
     ) -> Result<Option<CaSecret>, ApplyError> {
         let outdated = || ApplyError::Outdated { step: self.name() };
-        let known = || secret.cloned().ok_or_else(outdated);
+        let existing = || secret.cloned().ok_or_else(outdated);
         let written = match self {
             Self::PatchBundles { .. } | Self::Wait { .. } => return Ok(None),
             Self::Create { .. } if secret.is_some() => return Err(outdated()),
             Self::Create { keep } => CaSecret::new(Ca::generate(ca_name, now)?, keep.clone()),
-            Self::Adopt { keep } => adopted(known()?, keep),
-            Self::Publish => published(known()?, Ca::generate(ca_name, now)?),
-            Self::Record(fact) => recorded(known()?, *fact, now),
-            Self::Activate => activated(known()?, now).ok_or_else(outdated)?,
-            Self::Retire => retired(known()?),
+            Self::Adopt { keep } => adopted(existing()?, keep),
+            Self::Publish => published(existing()?, Ca::generate(ca_name, now)?),
+            Self::Record(status) => recorded(existing()?, *status, now),
+            Self::Activate => activated(existing()?, now).ok_or_else(outdated)?,
+            Self::Retire => retired(existing()?),
         };
         Ok(Some(written))
     }
@@ -318,8 +324,8 @@ fn published(mut secret: CaSecret, next: Ca) -> CaSecret {
     secret
 }
 
-fn recorded(mut secret: CaSecret, fact: BundleStatus, now: Timestamp) -> CaSecret {
-    secret.observed_at = match fact {
+fn recorded(mut secret: CaSecret, status: BundleStatus, now: Timestamp) -> CaSecret {
+    secret.observed_at = match status {
         BundleStatus::InSync => Some(now),
         BundleStatus::OutOfSync => None,
     };

@@ -53,8 +53,8 @@ struct Candidate {
 }
 
 impl IssuedLeaf {
-    fn sign(by: &Ca, request: &LeafRequest, now: Timestamp) -> Result<Self, LeafError> {
-        Ok(Self { leaf: Leaf::sign(by, request, now)?, issuer: by.clone() })
+    fn sign(ca: &Ca, request: &LeafRequest, now: Timestamp) -> Result<Self, LeafError> {
+        Ok(Self { leaf: Leaf::sign(ca, request, now)?, issuer: ca.clone() })
     }
 
     fn is_fresh(&self, now: Timestamp) -> bool {
@@ -127,9 +127,9 @@ impl Replica {
         }
     }
 
-    fn switch(&mut self, to: IssuedLeaf) -> Tick {
-        let leaf = to.leaf.clone();
-        self.served = Some(to);
+    fn switch(&mut self, issued: IssuedLeaf) -> Tick {
+        let leaf = issued.leaf.clone();
+        self.served = Some(issued);
         Tick::Switched(leaf)
     }
 

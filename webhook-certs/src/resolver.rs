@@ -27,8 +27,8 @@ pub struct CertResolver {
 
 impl fmt::Debug for CertResolver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let set = self.current.load().is_some();
-        f.debug_struct("CertResolver").field("set", &set).finish()
+        let is_set = self.current.load().is_some();
+        f.debug_struct("CertResolver").field("set", &is_set).finish()
     }
 }
 

@@ -118,7 +118,7 @@ pub struct CaSecret {
     pub(crate) next: Option<Ca>,
     pub(crate) bundle: Vec<Certificate>,
     pub(crate) observed_at: Option<Timestamp>,
-    other: SecretData,
+    unknown_entries: SecretData,
 }
 
 impl CaSecret {
@@ -126,7 +126,7 @@ impl CaSecret {
     pub(crate) fn new(active: Ca, kept: Vec<Certificate>) -> Self {
         let mut bundle = vec![active.certificate().clone()];
         bundle.extend(kept);
-        Self { active, next: None, bundle, observed_at: None, other: SecretData::new() }
+        Self { active, next: None, bundle, observed_at: None, unknown_entries: SecretData::new() }
     }
 
     /// Parses and validates a Secret's data map.
@@ -144,19 +144,19 @@ impl CaSecret {
                 return Err(SecretError::SignerNotTrusted { key });
             }
         }
-        let known = [BUNDLE, ACTIVE.0, ACTIVE.1, NEXT.0, NEXT.1, OBSERVED_AT];
-        let other = data
+        let known_keys = [BUNDLE, ACTIVE.0, ACTIVE.1, NEXT.0, NEXT.1, OBSERVED_AT];
+        let unknown_entries = data
             .iter()
-            .filter(|(key, _)| !known.contains(&key.as_str()))
+            .filter(|(key, _)| !known_keys.contains(&key.as_str()))
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect();
-        Ok(Self { observed_at: time(data, OBSERVED_AT)?, active, next, bundle, other })
+        Ok(Self { observed_at: time(data, OBSERVED_AT)?, active, next, bundle, unknown_entries })
     }
 
     /// Returns the complete data map. Write it with `create` if there was no Secret, and otherwise with an
     /// update that has the `resourceVersion` that was read.
     pub fn to_data(&self) -> SecretData {
-        let mut data = self.other.clone();
+        let mut data = self.unknown_entries.clone();
         data.insert(BUNDLE.into(), self.bundle_pem());
         for (keys, ca) in [(ACTIVE, Some(&self.active)), (NEXT, self.next.as_ref())] {
             if let Some(ca) = ca {
@@ -203,12 +203,12 @@ fn value<'a>(data: &'a SecretData, key: &str) -> Option<&'a [u8]> {
 
 fn certificates(data: &SecretData, key: &'static str) -> Result<Option<Vec<Certificate>>, SecretError> {
     let Some(pem) = value(data, key) else { return Ok(None) };
-    let found = Certificate::all_from_pem(pem).map_err(|detail| SecretError::NotCertificates { key, detail })?;
-    if found.is_empty() {
+    let parsed = Certificate::all_from_pem(pem).map_err(|detail| SecretError::NotCertificates { key, detail })?;
+    if parsed.is_empty() {
         let detail = "no CERTIFICATE block found".to_owned();
         return Err(SecretError::NotCertificates { key, detail });
     }
-    Ok(Some(found))
+    Ok(Some(parsed))
 }
 
 /// Checks that every certificate satisfies `is_allowed`. The bundle can contain an adopted serving certificate
@@ -216,40 +216,41 @@ fn certificates(data: &SecretData, key: &'static str) -> Result<Option<Vec<Certi
 fn ensure_all(
     certificates: &[Certificate],
     key: &'static str,
-    fits: impl Fn(&Certificate) -> bool,
+    is_allowed: impl Fn(&Certificate) -> bool,
 ) -> Result<(), SecretError> {
-    match certificates.iter().find(|certificate| !fits(certificate)) {
-        Some(other) => Err(SecretError::NotAnAuthority { key, subject: other.subject.clone() }),
+    match certificates.iter().find(|certificate| !is_allowed(certificate)) {
+        Some(rejected) => Err(SecretError::NotAnAuthority { key, subject: rejected.subject.clone() }),
         None => Ok(()),
     }
 }
 
-fn signer(data: &SecretData, keys: (&'static str, &'static str)) -> Result<Option<Ca>, SecretError> {
-    let (certificate_key, private_key) = keys;
-    let (certificates, key) = match (certificates(data, certificate_key)?, value(data, private_key)) {
+fn signer(data: &SecretData, entry_names: (&'static str, &'static str)) -> Result<Option<Ca>, SecretError> {
+    let (certificate_entry, private_key_entry) = entry_names;
+    let (certificates, private_key_pem) = match (certificates(data, certificate_entry)?, value(data, private_key_entry))
+    {
         (None, None) => return Ok(None),
-        (Some(certificates), Some(key)) => (certificates, key),
+        (Some(certificates), Some(pem)) => (certificates, pem),
         (Some(_), None) => {
-            return Err(SecretError::HalfPair { present: certificate_key, missing: private_key });
+            return Err(SecretError::HalfPair { present: certificate_entry, missing: private_key_entry });
         }
         (None, Some(_)) => {
-            return Err(SecretError::HalfPair { present: private_key, missing: certificate_key });
+            return Err(SecretError::HalfPair { present: private_key_entry, missing: certificate_entry });
         }
     };
-    ensure_all(&certificates, certificate_key, |certificate| certificate.is_ca)?;
+    ensure_all(&certificates, certificate_entry, |certificate| certificate.is_ca)?;
     let found = certificates.len();
     let Ok([certificate]) = <[Certificate; 1]>::try_from(certificates) else {
-        return Err(SecretError::MultipleCertificates { key: certificate_key, found });
+        return Err(SecretError::MultipleCertificates { key: certificate_entry, found });
     };
-    let unreadable = |detail: String| SecretError::NotAPrivateKey { key: private_key, detail };
-    let text = str::from_utf8(key).map_err(|error| unreadable(error.to_string()))?;
-    let key = KeyPair::from_pem(text).map_err(|error| unreadable(error.to_string()))?;
-    if key.public_key_raw() != certificate.public_key {
-        return Err(SecretError::KeyMismatch { key: private_key, certificate: certificate_key });
+    let unreadable = |detail: String| SecretError::NotAPrivateKey { key: private_key_entry, detail };
+    let text = str::from_utf8(private_key_pem).map_err(|error| unreadable(error.to_string()))?;
+    let key_pair = KeyPair::from_pem(text).map_err(|error| unreadable(error.to_string()))?;
+    if key_pair.public_key_raw() != certificate.public_key {
+        return Err(SecretError::KeyMismatch { key: private_key_entry, certificate: certificate_entry });
     }
-    Ca::from_parts(certificate, key)
+    Ca::from_parts(certificate, key_pair)
         .map(Some)
-        .map_err(|error| SecretError::NotCertificates { key: certificate_key, detail: error.to_string() })
+        .map_err(|error| SecretError::NotCertificates { key: certificate_entry, detail: error.to_string() })
 }
 
 fn time(data: &SecretData, key: &'static str) -> Result<Option<Timestamp>, SecretError> {

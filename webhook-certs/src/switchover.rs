@@ -63,18 +63,18 @@ impl SwitchDelay {
         let accepts = |chain: &[CertificateDer<'_>], live: &LiveCaBundle| {
             verify(chain, &live.ca_bundle, callers.name, now).is_ok()
         };
-        let mut gains = false;
+        let mut fixes_an_entry = false;
         for live in callers.live {
             match (accepts(served, live), accepts(candidate, live)) {
                 (true, false) => {
                     self.0 = None;
                     return Some(saturating_add(now, SETTLE));
                 }
-                (false, true) => gains = true,
+                (false, true) => fixes_an_entry = true,
                 _ => {}
             }
         }
-        if gains {
+        if fixes_an_entry {
             // An entry accepts only the candidate, so calls through that entry fail until the switch.
             return None;
         }

@@ -58,8 +58,8 @@ pub fn verify(chain: &[CertificateDer<'_>], ca_bundle: &[u8], name: &str, now: T
     if certificates.is_empty() {
         return Err(VerifyError::NoCertificate);
     }
-    if let Some(itself) = certificates.iter().find(|certificate| certificate.der() == leaf) {
-        return verify_directly_trusted(itself, &server_name, now);
+    if let Some(trusted_leaf) = certificates.iter().find(|certificate| certificate.der() == leaf) {
+        return verify_directly_trusted(trusted_leaf, &server_name, now);
     }
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(
@@ -72,22 +72,22 @@ pub fn verify(chain: &[CertificateDer<'_>], ca_bundle: &[u8], name: &str, now: T
         .build()
         .map_err(|_| VerifyError::NoAuthority)?;
     let seconds = u64::try_from(now.as_second()).unwrap_or(0);
-    let at = UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
+    let unix_time = UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
     verifier
-        .verify_server_cert(leaf, intermediates, &server_name, &[], at)
+        .verify_server_cert(leaf, intermediates, &server_name, &[], unix_time)
         .map(drop)
         .map_err(|error| VerifyError::Rejected { reason: stable_message(&error) })
 }
 
 /// Formats a rustls error without the current time, so that the same problem always gives the same message.
 fn stable_message(error: &rustls::Error) -> String {
-    let at = |time: &UnixTime| Timestamp::from_second(time.as_secs().cast_signed()).unwrap_or(Timestamp::MAX);
+    let to_timestamp = |time: &UnixTime| Timestamp::from_second(time.as_secs().cast_signed()).unwrap_or(Timestamp::MAX);
     match error {
         rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
-            format!("a certificate in the chain expired at {}", at(not_after))
+            format!("a certificate in the chain expired at {}", to_timestamp(not_after))
         }
         rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext { not_before, .. }) => {
-            format!("a certificate in the chain is not valid before {}", at(not_before))
+            format!("a certificate in the chain is not valid before {}", to_timestamp(not_before))
         }
         other => other.to_string(),
     }
@@ -95,16 +95,16 @@ fn stable_message(error: &rustls::Error) -> String {
 
 /// Verifies a leaf that appears in the bundle: it must be valid at `now`, for `name` and for server authentication.
 fn verify_directly_trusted(leaf: &Certificate, name: &ServerName<'_>, now: Timestamp) -> Result<(), VerifyError> {
-    let refused = |reason: String| Err(VerifyError::Rejected { reason });
+    let reject = |reason: String| Err(VerifyError::Rejected { reason });
     if !leaf.validity.contains(now) {
-        return refused(format!("the certificate has expired or is not yet valid (valid {})", leaf.validity));
+        return reject(format!("the certificate has expired or is not yet valid (valid {})", leaf.validity));
     }
     if !leaf.allows_server_auth {
-        return refused("the certificate's extended key usage does not include serverAuth".to_owned());
+        return reject("the certificate's extended key usage does not include serverAuth".to_owned());
     }
     ParsedCertificate::try_from(leaf.der())
         .and_then(|parsed| verify_server_name(&parsed, name))
-        .or_else(|error| refused(error.to_string()))
+        .or_else(|error| reject(error.to_string()))
 }
 
 #[cfg(test)]

@@ -110,7 +110,7 @@ fn no_handshake_fails_during_rotation() {
     resolver.set(&leaf(&first));
     let address = serve(&resolver);
     let versions: [&[&rustls::SupportedProtocolVersion]; 2] = [&[&rustls::version::TLS13], &[&rustls::version::TLS12]];
-    let mut open = connect(address, &client(&first.bundle_pem(), versions[0]), NAME).unwrap();
+    let mut first_connection = connect(address, &client(&first.bundle_pem(), versions[0]), NAME).unwrap();
     let handshakes = AtomicUsize::new(0);
     for (served, trusted) in stages {
         resolver.set(&leaf(served));
@@ -132,7 +132,7 @@ fn no_handshake_fails_during_rotation() {
             }
         });
         // A connection that was opened with the first leaf survives all swaps.
-        echo(&mut open).unwrap();
+        echo(&mut first_connection).unwrap();
     }
     assert_eq!(handshakes.into_inner(), stages.len() * 4 * 10);
 

@@ -29,25 +29,25 @@ const STANDALONE: [&str; 3] = ["plan", "devices", "advise"];
 
 /// Builds and runs the benchmarks.
 pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
-    let (beside, others): (Vec<&str>, Vec<&str>) =
+    let (standalone, figure_parts): (Vec<&str>, Vec<&str>) =
         args.parts.iter().map(String::as_str).partition(|part| STANDALONE.contains(part));
     let mut table = String::new();
-    if !others.is_empty() || beside.is_empty() {
-        let is_asked = |part| others.is_empty() || others.contains(&part);
+    if !figure_parts.is_empty() || standalone.is_empty() {
+        let is_selected = |part| figure_parts.is_empty() || figure_parts.contains(&part);
         let mut peers = Vec::new();
-        if is_asked("load") {
+        if is_selected("load") {
             peers.push(("BELAY_PEER_WEBHOOK", programs::peer_webhook()?));
         }
-        if is_asked("baseline") {
+        if is_selected("baseline") {
             peers.push(("BELAY_BASELINE_FIGURES", baseline()?));
         }
-        table.push_str(&measure("belay", "figures", &others, &peers)?);
+        table.push_str(&measure("belay", "figures", &figure_parts, &peers)?);
     }
-    for part in STANDALONE.iter().filter(|part| args.parts.is_empty() || beside.contains(part)) {
+    for part in STANDALONE.iter().filter(|part| args.parts.is_empty() || standalone.contains(part)) {
         let lines = measure(if *part == "advise" { "belay-e2e" } else { "belay-oracles" }, part, &[], &[])?;
         // Keep only the first table's header.
-        let head = if table.is_empty() { 0 } else { 2 };
-        table.extend(lines.split_inclusive('\n').skip(head));
+        let header_lines = if table.is_empty() { 0 } else { 2 };
+        table.extend(lines.split_inclusive('\n').skip(header_lines));
     }
     print!("{table}");
     if args.write {
@@ -67,8 +67,8 @@ fn failed_rows(table: &str) -> Vec<&str> {
 fn write(table: &str) -> anyhow::Result<()> {
     let path = workspace::root_dir().join("docs/benchmarks.md");
     let page = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let written = replace_table(&page, table).with_context(|| format!("{} has no table markers", path.display()))?;
-    fs::write(&path, written).with_context(|| format!("cannot write {}", path.display()))
+    let updated = replace_table(&page, table).with_context(|| format!("{} has no table markers", path.display()))?;
+    fs::write(&path, updated).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Builds the benchmark of Belay's first version from source, and returns its path.
@@ -81,8 +81,8 @@ fn baseline() -> anyhow::Result<PathBuf> {
         .with_context(|| format!("cannot build the benchmark in {}", source.display()))?;
     built
         .into_iter()
-        .find(|one| one.target == "figures")
-        .map(|one| one.path)
+        .find(|executable| executable.target == "figures")
+        .map(|executable| executable.path)
         .context("cargo did not build the benchmark")
 }
 

@@ -31,12 +31,12 @@ pub(crate) fn run(only: Option<&str>, seconds: u64) -> anyhow::Result<()> {
         bail!("there is no fuzz target {unknown}; the targets are {}", TARGETS.join(", "));
     }
     let program = tools::FUZZ.ensure()?;
-    let folder = workspace::root_dir().join("fuzz");
+    let fuzz_dir = workspace::root_dir().join("fuzz");
     // Use the same dependency versions as the release. Cargo adds the fuzzer's dependencies.
-    std::fs::copy(workspace::root_dir().join("Cargo.lock"), folder.join("Cargo.lock"))
+    std::fs::copy(workspace::root_dir().join("Cargo.lock"), fuzz_dir.join("Cargo.lock"))
         .context("cannot copy Cargo.lock")?;
     for target in TARGETS.into_iter().filter(|target| only.is_none_or(|only| only == *target)) {
-        write_seeds(&folder, target)?;
+        write_seeds(&fuzz_dir, target)?;
         // No sanitizer is needed, because Belay has no unsafe code and the targets report bugs by panicking.
         let status = std::process::Command::new(&program)
             .current_dir(workspace::root_dir())
@@ -52,8 +52,8 @@ pub(crate) fn run(only: Option<&str>, seconds: u64) -> anyhow::Result<()> {
 }
 
 /// Adds a target's seeds to its corpus, and keeps the inputs from earlier runs.
-fn write_seeds(folder: &Path, target: &str) -> anyhow::Result<()> {
-    let corpus = folder.join("corpus").join(target);
+fn write_seeds(fuzz_dir: &Path, target: &str) -> anyhow::Result<()> {
+    let corpus = fuzz_dir.join("corpus").join(target);
     std::fs::create_dir_all(&corpus).with_context(|| format!("cannot create {}", corpus.display()))?;
     let all: BTreeMap<String, Vec<u8>> = seeds(&workspace::root_dir(), target)?.into_iter().collect();
     for (name, seed) in all {

@@ -27,12 +27,12 @@ const FILES: [(&str, u32); 2] = [("etc/ssl/certs/ca-certificates.crt", 0o644), (
 /// Builds and checks the image, and returns its version and size.
 pub(crate) fn run(log: &Path) -> anyhow::Result<String> {
     let target = workspace::target_dir()?;
-    let folder = target.join("xtask/image");
+    let work_dir = target.join("xtask/image");
     // Remove the containers of an earlier run. The directory is quick to recreate.
-    if folder.exists() {
-        fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
+    if work_dir.exists() {
+        fs::remove_dir_all(&work_dir).with_context(|| format!("cannot remove {}", work_dir.display()))?;
     }
-    let context = folder.join("context");
+    let context = work_dir.join("context");
     let layout = context.join("rootfs");
     fs::create_dir_all(&layout).with_context(|| format!("cannot create {}", layout.display()))?;
     let script = |name: &str| {
@@ -41,11 +41,11 @@ pub(crate) fn run(log: &Path) -> anyhow::Result<String> {
         command.args(["-n", "19"]).arg(workspace::root_dir().join("image").join(name));
         command
     };
-    let program = stdout_of(script("build.sh").env("CARGO_TARGET_DIR", &target), log)?;
-    stdout_of(script("rootfs.sh").arg(&program).arg(&layout), log)?;
-    let builder = which("buildah").context("buildah is not in $PATH")?;
+    let binary = stdout_of(script("build.sh").env("CARGO_TARGET_DIR", &target), log)?;
+    stdout_of(script("rootfs.sh").arg(&binary).arg(&layout), log)?;
+    let buildah = which("buildah").context("buildah is not in $PATH")?;
     fs::write(context.join("Dockerfile"), last_stage(&dockerfile()?)?)?;
-    let builder = Builder { program: builder, folder: &folder, log };
+    let builder = Builder { program: buildah, work_dir: &work_dir, log };
     // chroot isolation needs no namespaces, so it works in an unprivileged container.
     builder.run(&["build", "--isolation", "chroot", "--timestamp", "0", "--tag", "belay", "context"])?;
     check_config(&serde_json::from_str(&builder.run(&["inspect", "--type", "image", "belay"])?)?)?;
@@ -63,11 +63,11 @@ fn dockerfile() -> anyhow::Result<String> {
 /// Returns the Dockerfile's last stage, changed to copy from a directory instead of from the build stage.
 fn last_stage(dockerfile: &str) -> anyhow::Result<String> {
     const COPY: &str = "COPY --from=build /rootfs /";
-    let at = dockerfile.rfind("\nFROM ").context("the Dockerfile has only one stage")?;
-    let stage = &dockerfile[at + 1..];
+    let last_from = dockerfile.rfind("\nFROM ").context("the Dockerfile has only one stage")?;
+    let stage = &dockerfile[last_from + 1..];
     ensure!(stage.matches("--from=").count() == 1 && stage.contains(COPY), "the last stage must copy only with {COPY}");
     ensure!(
-        dockerfile[..at].contains(r#"image/rootfs.sh "$(image/build.sh)" /rootfs"#),
+        dockerfile[..last_from].contains(r#"image/rootfs.sh "$(image/build.sh)" /rootfs"#),
         "the build stage does not run image/build.sh and image/rootfs.sh as expected"
     );
     Ok(stage.replace(COPY, "COPY rootfs /"))
@@ -76,7 +76,7 @@ fn last_stage(dockerfile: &str) -> anyhow::Result<String> {
 /// buildah, with a dedicated storage directory.
 struct Builder<'a> {
     program: PathBuf,
-    folder: &'a Path,
+    work_dir: &'a Path,
     log: &'a Path,
 }
 
@@ -84,8 +84,11 @@ impl Builder<'_> {
     fn run(&self, args: &[&str]) -> anyhow::Result<String> {
         let mut command = Command::new(&self.program);
         // The vfs driver uses plain directories, so nothing needs to be unmounted.
-        command.current_dir(self.folder).args(["--storage-driver", "vfs", "--root"]).arg(self.folder.join("storage"));
-        stdout_of(command.arg("--runroot").arg(self.folder.join("run")).args(args), self.log)
+        command
+            .current_dir(self.work_dir)
+            .args(["--storage-driver", "vfs", "--root"])
+            .arg(self.work_dir.join("storage"));
+        stdout_of(command.arg("--runroot").arg(self.work_dir.join("run")).args(args), self.log)
     }
 }
 
@@ -101,8 +104,9 @@ fn check_config(image: &Value) -> anyhow::Result<()> {
     for field in ["Cmd", "Volumes"] {
         ensure!(config[field].is_null(), "the image must not set {field}: {}", config[field]);
     }
-    let sets = |one: &str| config["Env"].as_array().is_some_and(|all| all.iter().any(|set| set == one));
-    ensure!(sets("MIMALLOC_PURGE_DELAY=0"), "the image does not set MIMALLOC_PURGE_DELAY=0: {}", config["Env"]);
+    let has_env =
+        |variable: &str| config["Env"].as_array().is_some_and(|entries| entries.iter().any(|entry| entry == variable));
+    ensure!(has_env("MIMALLOC_PURGE_DELAY=0"), "the image does not set MIMALLOC_PURGE_DELAY=0: {}", config["Env"]);
     let labels = &config["Labels"];
     ensure!(labels["org.opencontainers.image.licenses"] == "Apache-2.0", "wrong or missing license label: {labels}");
     Ok(())
@@ -112,13 +116,13 @@ fn check_config(image: &Value) -> anyhow::Result<()> {
 fn check_files(root: &Path) -> anyhow::Result<u64> {
     let mut files = Vec::new();
     let mut size = 0;
-    let mut folders = vec![root.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).with_context(|| format!("cannot read {}", folder.display()))? {
+    let mut directories = vec![root.to_owned()];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(&directory).with_context(|| format!("cannot read {}", directory.display()))? {
             let path = entry?.path();
             let metadata = path.symlink_metadata()?;
             if metadata.is_dir() {
-                folders.push(path);
+                directories.push(path);
             } else {
                 size += metadata.len();
                 let name = path.strip_prefix(root)?.to_string_lossy().into_owned();

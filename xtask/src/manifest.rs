@@ -32,8 +32,8 @@ pub(crate) fn run(image: &str) -> anyhow::Result<()> {
 /// Returns the Helm arguments for an image written as `REPOSITORY:TAG` or `REPOSITORY@DIGEST`.
 pub fn image_values(image: &str) -> anyhow::Result<Vec<String>> {
     let tagged = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map(|parts| ("tag", parts));
-    let found = image.split_once('@').map(|parts| ("digest", parts)).or(tagged);
-    let (key, (repository, value)) = found.with_context(|| format!("--image {image} is not REPOSITORY:TAG"))?;
+    let reference = image.split_once('@').map(|parts| ("digest", parts)).or(tagged);
+    let (key, (repository, value)) = reference.with_context(|| format!("--image {image} is not REPOSITORY:TAG"))?;
     let mut values = vec![format!("repository={repository}"), format!("{key}={value}")];
     values.extend((repository == UNPUBLISHED).then(|| "pullPolicy=Never".to_owned()));
     Ok(values.iter().map(|value| format!("--set-string=image.{value}")).collect())

@@ -38,9 +38,9 @@ fn write() -> anyhow::Result<PathBuf> {
     }
     let (version, text) = sbom.context("cargo-cyclonedx wrote no SBOM for the package belay")?;
     let text = text.replace(&workspace::root_dir().display().to_string(), SOURCES);
-    let folder = workspace::target_dir()?.join("sbom");
-    fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    let path = folder.join(format!("belay-{version}.cdx.json"));
+    let directory = workspace::target_dir()?.join("sbom");
+    fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    let path = directory.join(format!("belay-{version}.cdx.json"));
     fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
     Ok(path)
 }

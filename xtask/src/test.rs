@@ -64,7 +64,7 @@ pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
         println!("{}", stages.iter().map(|stage| stage.name).collect::<Vec<_>>().join("\n"));
         return Ok(());
     }
-    let began = Instant::now();
+    let started = Instant::now();
     for stage in &stages {
         let name = stage.name;
         ensure_requirements(stage)
@@ -72,18 +72,18 @@ pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
     }
     let runner = Runner::new(workspace::target_dir()?.join("xtask"))?;
     run_stages(&runner, &stages, args)?;
-    let left = processes::ensure_none_left();
-    let (totals, seconds) = (runner.into_totals(), began.elapsed().as_secs());
+    let leftover_check = processes::ensure_none_left();
+    let (totals, seconds) = (runner.into_totals(), started.elapsed().as_secs());
     println!("{} passed, {} failed", totals.passed, totals.failed);
     if !args.skip.is_empty() {
         println!("skipped by --skip: {}", args.skip.join(", "));
     }
     println!("finished in {} min {} s", seconds / 60, seconds % 60);
     if !totals.failed_steps.is_empty() {
-        left.unwrap_or_else(|error| eprintln!("{error:#}"));
+        leftover_check.unwrap_or_else(|error| eprintln!("{error:#}"));
         anyhow::bail!("failed: {}", totals.failed_steps.join(", "));
     }
-    left
+    leftover_check
 }
 
 /// Checks what a stage needs from the machine, so that a run fails or asks at its start.
@@ -152,9 +152,10 @@ fn jobs_of<'a>(stage: &Stage, runner: &'a Runner, binaries: &Binaries, tier: Tie
         Work::Image => vec![job(runner, name, 0, |log| image::run(log.path()).map(|image| println!("image: {image}")))],
         Work::Unit => binaries.unit().map(|(target, unit)| command(format!("unit-{target}"), CORE, unit)).collect(),
         Work::Suite(suite) => {
-            let label = |number: usize| if suite.shards == 1 { name.clone() } else { format!("{name}-{number}") };
+            let label =
+                |shard_number: usize| if suite.shards == 1 { name.clone() } else { format!("{name}-{shard_number}") };
             let shards = (1..).zip(binaries.shards(stage.name, suite)?);
-            shards.map(|(number, shard)| command(label(number), suite.load, shard)).collect()
+            shards.map(|(shard_number, shard)| command(label(shard_number), suite.load, shard)).collect()
         }
     })
 }

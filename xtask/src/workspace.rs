@@ -11,8 +11,8 @@ pub(crate) const BELAY_BIN: &str = "BELAY_BIN";
 
 /// Returns the workspace root.
 pub(crate) fn root_dir() -> PathBuf {
-    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
-    own.parent().unwrap_or(own).to_owned()
+    let xtask_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    xtask_dir.parent().unwrap_or(xtask_dir).to_owned()
 }
 
 /// Returns a command that runs the current Cargo in the workspace root.
@@ -69,8 +69,8 @@ pub(crate) fn build(cargo: &mut Command) -> anyhow::Result<Vec<Executable>> {
 
 /// Copies the `belay` binary to `target/xtask/<xtask_command>/belay`, and returns that path. The copy stays the same
 /// file when another build replaces `target/debug/belay`.
-pub(crate) fn pin(belay: &Path, user: &str) -> anyhow::Result<PathBuf> {
-    let directory = target_dir()?.join("xtask").join(user);
+pub(crate) fn pin(belay: &Path, xtask_command: &str) -> anyhow::Result<PathBuf> {
+    let directory = target_dir()?.join("xtask").join(xtask_command);
     let (pinned, temporary) = (directory.join("belay"), directory.join(format!("belay.{}", std::process::id())));
     // A rename leaves the previous file intact for processes that still run it.
     std::fs::create_dir_all(&directory)
@@ -91,12 +91,12 @@ pub(crate) struct Package {
 pub(crate) fn packages() -> anyhow::Result<Vec<Package>> {
     let metadata = metadata()?;
     let packages = metadata["packages"].as_array().into_iter().flatten();
-    let read = |package: &Value| {
+    let parse = |package: &Value| {
         let text = |field: &str| package[field].as_str().map(str::to_owned);
-        let folder = Path::new(package["manifest_path"].as_str()?).parent()?.to_owned();
-        Some(Package { name: text("name")?, version: text("version")?, directory: folder })
+        let directory = Path::new(package["manifest_path"].as_str()?).parent()?.to_owned();
+        Some(Package { name: text("name")?, version: text("version")?, directory })
     };
-    packages.map(|package| read(package).context("cargo metadata has an incomplete package entry")).collect()
+    packages.map(|package| parse(package).context("cargo metadata has an incomplete package entry")).collect()
 }
 
 fn metadata() -> anyhow::Result<Value> {

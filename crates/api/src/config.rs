@@ -173,12 +173,12 @@ fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::E
 
 /// Parses a duration such as `90s`, `10m` or `1h30m`. The error shows the expected format.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let fail = || format!("invalid duration {text:?}: use a value such as 30s, 10m or 1h30m");
-    let span: jiff::SignedDuration = text.parse().map_err(|_| fail())?;
+    let invalid_duration = || format!("invalid duration {text:?}: use a value such as 30s, 10m or 1h30m");
+    let span: jiff::SignedDuration = text.parse().map_err(|_| invalid_duration())?;
     // jiff also accepts words ("2 days ago"), but the configuration allows only one format.
-    let plain = text.bytes().all(|byte| byte.is_ascii_digit() || b"hms".contains(&byte));
-    if !plain || span.is_negative() {
-        return Err(fail());
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_digit() || b"hms".contains(&byte));
+    if !is_plain || span.is_negative() {
+        return Err(invalid_duration());
     }
     Ok(span.unsigned_abs())
 }
@@ -257,9 +257,9 @@ impl Config {
     /// Returns the settings for the eviction decision.
     pub fn rules(&self, own_namespace: &str) -> Rules {
         let hold = &self.eviction_hold;
-        let always = [ALWAYS_EXCLUDED.to_owned(), own_namespace.to_owned()];
+        let always_excluded = [ALWAYS_EXCLUDED.to_owned(), own_namespace.to_owned()];
         Rules {
-            excluded_namespaces: always.into_iter().chain(hold.excluded_namespaces.iter().cloned()).collect(),
+            excluded_namespaces: always_excluded.into_iter().chain(hold.excluded_namespaces.iter().cloned()).collect(),
             ignore_evictors: hold.ignore_evictors.clone(),
             ignore_restarters: hold.ignore_restarters,
             abandon_after: hold.scale.abandon_after(),

@@ -196,13 +196,15 @@ fn schema() -> Option<JSONSchemaProps> {
         settings.meta_schema = None;
     });
     // The API server warns about unknown formats such as `uint`.
-    let counts = RecursiveTransform(|schema: &mut Schema| {
+    let uint_to_int64 = RecursiveTransform(|schema: &mut Schema| {
         if schema.get("format").and_then(|format| format.as_str()).is_some_and(|format| format.starts_with("uint")) {
             schema.insert("format".to_owned(), "int64".into());
         }
     });
-    let generator =
-        settings.with_transform(counts).with_transform(kube::core::schema::StructuralSchemaRewriter).into_generator();
+    let generator = settings
+        .with_transform(uint_to_int64)
+        .with_transform(kube::core::schema::StructuralSchemaRewriter)
+        .into_generator();
     let mut status = generator.into_root_schema_for::<ConsolidationPlanStatus>();
     // The plan and the execution are written separately, in either order.
     status.remove("required");

@@ -213,18 +213,18 @@ pub enum HoldOutcome {
 impl EvictionHold {
     /// Builds the API object for a hold.
     pub fn from_spec(spec: &decided::HoldSpec) -> Self {
-        let filled = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+        let non_empty = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
         Self::new(
             &decided::hold_name(spec.reason, &spec.victim_name, &spec.victim_uid),
             EvictionHoldSpec {
                 victim: Victim {
                     name: spec.victim_name.clone(),
                     uid: spec.victim_uid.clone(),
-                    node: filled(&spec.victim_node),
-                    template_hash: filled(&spec.victim_hash),
+                    node: non_empty(&spec.victim_node),
+                    template_hash: non_empty(&spec.victim_hash),
                 },
-                workload: filled(&spec.workload.name).map(|name| Workload {
-                    group: filled(&spec.workload.group),
+                workload: non_empty(&spec.workload.name).map(|name| Workload {
+                    group: non_empty(&spec.workload.group),
                     kind: spec.workload.kind.clone(),
                     name,
                     uid: spec.workload.uid.clone(),
@@ -234,7 +234,7 @@ impl EvictionHold {
                     decided::HoldReason::Busy => HoldReason::Busy,
                     decided::HoldReason::Retire => HoldReason::Retire,
                 },
-                evictor: filled(&spec.evictor),
+                evictor: non_empty(&spec.evictor),
                 trigger: match spec.trigger {
                     decided::HoldTrigger::Eviction => HoldTrigger::Eviction,
                     decided::HoldTrigger::NodeRemoval => HoldTrigger::Doom,

@@ -84,11 +84,16 @@ impl From<&decided::Execution> for Execution {
             nodes: execution.nodes(),
             since: Time(since),
             message,
-            node_claims: sources.into_iter().map(|one| NodeClaimRef { name: one.node_claim, uid: one.uid }).collect(),
+            node_claims: sources
+                .into_iter()
+                .map(|source| NodeClaimRef { name: source.node_claim, uid: source.uid })
+                .collect(),
             node_pools,
             replacement: replacement.map(|new| Replacement { node_pool: new.node_pool, node_claim: new.node_claim }),
-            withdrawal: withdrawal
-                .map(|why| Withdrawal { reason: why.reason.as_str().to_owned(), message: why.message }),
+            withdrawal: withdrawal.map(|withdrawn| Withdrawal {
+                reason: withdrawn.reason.as_str().to_owned(),
+                message: withdrawn.message,
+            }),
         }
     }
 }

@@ -12,8 +12,8 @@ webhookConfigurations: {validating: b, mutating: b}
 ";
 
 /// Parses a configuration of the required keys followed by `more`.
-pub fn config(more: &str) -> Config {
-    Config::parse("config.yaml".as_ref(), &format!("{REQUIRED_KEYS}{more}")).expect("valid configuration")
+pub fn config(extra_yaml: &str) -> Config {
+    Config::parse("config.yaml".as_ref(), &format!("{REQUIRED_KEYS}{extra_yaml}")).expect("valid configuration")
 }
 
 /// Parses a configuration with a YAML list of busy rules.

@@ -2,14 +2,14 @@ use super::*;
 
 #[test]
 fn chart_crds_match_rust_types() {
-    let folder = belay_testing::repository().join("charts/belay/files/crds");
+    let directory = belay_testing::repository().join("charts/belay/files/crds");
     for crd in crds() {
-        let file = folder.join(format!("{}.yaml", crd.spec.names.plural));
+        let file = directory.join(format!("{}.yaml", crd.spec.names.plural));
         let expected = crd_yaml(&crd).unwrap();
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
             std::fs::write(&file, &expected).unwrap();
         }
-        let found = std::fs::read_to_string(&file).unwrap_or_default();
-        assert_eq!(found, expected, "{} differs; run the test once with UPDATE_GOLDEN=1", file.display());
+        let actual = std::fs::read_to_string(&file).unwrap_or_default();
+        assert_eq!(actual, expected, "{} differs; run the test once with UPDATE_GOLDEN=1", file.display());
     }
 }

@@ -253,13 +253,13 @@ impl Applier {
         patch: &serde_json::Value,
         manager: Option<&str>,
     ) -> Result<Option<Superseded>, ApplyError> {
-        let what = scaler_display_name(scaler_kind, object);
+        let display_name = scaler_display_name(scaler_kind, object);
         let Some(kind) = scaler_resource(scaler_kind, &self.resources).filter(ServedKind::is_namespaced) else {
             let message = "the API server no longer serves this kind".to_owned();
-            return Err(ApplyError::Refused { object: what, message });
+            return Err(ApplyError::Refused { object: display_name, message });
         };
         let api = kind.api(&self.client, &object.namespace);
-        let written = self.write(scaler_kind.kind(), what, surges::patch(&api, object, patch, manager)).await?;
+        let written = self.write(scaler_kind.kind(), display_name, surges::patch(&api, object, patch, manager)).await?;
         Ok(Superseded::from_write(object, &written))
     }
 

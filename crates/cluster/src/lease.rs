@@ -73,10 +73,10 @@ impl Leadership {
     /// Extends leadership until `span` after `since`, which must be a time *before* the renewal request was sent.
     fn extend(&self, since: Instant, span: Duration) {
         // Leadership that lapsed before the renewal is announced as new, because subscribers have dropped work since.
-        let ran_out = !self.is_leader();
+        let had_lapsed = !self.is_leader();
         let until = since.duration_since(self.started) + span;
         self.until.store(u64::try_from(until.as_millis()).unwrap_or(u64::MAX), Ordering::Release);
-        self.changes.send_if_modified(|leading| !std::mem::replace(leading, true) || ran_out);
+        self.changes.send_if_modified(|leading| !std::mem::replace(leading, true) || had_lapsed);
     }
 
     /// Ends leadership. Returns true if subscribers had not been notified yet.
@@ -127,8 +127,8 @@ pub enum LeaseAction {
 }
 
 /// Returns the next action for an existing Lease.
-pub fn decide(lease: &ObservedLease, me: &str) -> LeaseAction {
-    if lease.holder == me {
+pub fn decide(lease: &ObservedLease, identity: &str) -> LeaseAction {
+    if lease.holder == identity {
         LeaseAction::Renew
     } else if lease.holder.is_empty() || lease.unchanged_for >= lease.duration {
         LeaseAction::Acquire
@@ -142,13 +142,13 @@ pub async fn run(
     client: Client,
     namespace: String,
     name: String,
-    me: String,
+    identity: String,
     timing: Timing,
     leadership: Arc<Leadership>,
     stop: CancellationToken,
 ) {
     let api: Api<Lease> = Api::namespaced(client, &namespace);
-    let mut elector = Elector { api, namespace, name, me, timing, leadership, observed: None, last_error: None };
+    let mut elector = Elector { api, namespace, name, identity, timing, leadership, observed: None, last_error: None };
     while !stop.is_cancelled() {
         elector.tick().await;
         tokio::select! {
@@ -164,7 +164,7 @@ struct Elector {
     api: Api<Lease>,
     namespace: String,
     name: String,
-    me: String,
+    identity: String,
     timing: Timing,
     leadership: Arc<Leadership>,
     /// The Lease's latest resourceVersion, and when it was first observed.
@@ -175,13 +175,13 @@ struct Elector {
 impl Elector {
     async fn tick(&mut self) {
         let was_leading = self.leadership.is_leader();
-        let sent = Instant::now();
+        let sent_at = Instant::now();
         let outcome = tokio::time::timeout(self.timing.renew_deadline, self.try_acquire_or_renew()).await;
         match outcome {
             Ok(Ok(true)) => {
-                self.leadership.extend(sent, self.timing.renew_deadline);
+                self.leadership.extend(sent_at, self.timing.renew_deadline);
                 if !was_leading {
-                    tracing::info!(lease = %self.name, identity = %self.me, "became the leader");
+                    tracing::info!(lease = %self.name, identity = %self.identity, "became the leader");
                 }
                 self.last_error = None;
             }
@@ -189,7 +189,7 @@ impl Elector {
                 if self.leadership.step_down() {
                     tracing::warn!(
                         lease = %self.name,
-                        identity = %self.me,
+                        identity = %self.identity,
                         "lost leadership: another replica holds the Lease"
                     );
                 }
@@ -201,15 +201,15 @@ impl Elector {
         // A leader that fails to renew continues until its deadline, which `is_leader` checks. The deadline usually
         // passes between two ticks, so `was_leading` cannot detect it.
         if !self.leadership.is_leader() && self.leadership.step_down() {
-            tracing::warn!(lease = %self.name, identity = %self.me, "lost leadership: failed to renew the Lease in time");
+            tracing::warn!(lease = %self.name, identity = %self.identity, "lost leadership: failed to renew the Lease in time");
         }
     }
 
-    fn record_error(&mut self, trouble: String) {
-        if self.last_error.as_ref() != Some(&trouble) {
-            tracing::warn!(lease = %self.name, error = %trouble, "leader election failed; retrying");
+    fn record_error(&mut self, message: String) {
+        if self.last_error.as_ref() != Some(&message) {
+            tracing::warn!(lease = %self.name, error = %message, "leader election failed; retrying");
         }
-        self.last_error = Some(trouble);
+        self.last_error = Some(message);
     }
 
     /// Tries once to acquire or renew the Lease. Returns whether this process holds it afterwards.
@@ -224,12 +224,12 @@ impl Elector {
                 Err(error) => Err(error),
             };
         };
-        let seen = self.observe(&lease);
-        let step = decide(&seen, &self.me);
-        if step == LeaseAction::Yield {
+        let observed = self.observe(&lease);
+        let action = decide(&observed, &self.identity);
+        if action == LeaseAction::Yield {
             return Ok(false);
         }
-        self.set_holder(&mut lease, step == LeaseAction::Acquire);
+        self.set_holder(&mut lease, action == LeaseAction::Acquire);
         match self.api.replace(&self.name, &PostParams::default(), &lease).await {
             Ok(_) => Ok(true),
             // Another replica updated the Lease first and is the leader.
@@ -261,19 +261,20 @@ impl Elector {
             spec.acquire_time = Some(now.clone());
             spec.lease_transitions = Some(spec.lease_transitions.map_or(0, |count| count.saturating_add(1)));
         }
-        spec.holder_identity = Some(self.me.clone());
+        spec.holder_identity = Some(self.identity.clone());
         spec.lease_duration_seconds = i32::try_from(self.timing.lease_duration.as_secs()).ok();
         spec.renew_time = Some(now);
     }
 
     async fn give_up(&mut self) {
-        let led = self.leadership.is_leader();
+        let was_leader = self.leadership.is_leader();
         self.leadership.step_down();
-        if !led {
+        if !was_leader {
             return;
         }
         let Ok(Some(mut lease)) = self.api.get_opt(&self.name).await else { return };
-        let Some(spec) = lease.spec.as_mut().filter(|spec| spec.holder_identity.as_ref() == Some(&self.me)) else {
+        let Some(spec) = lease.spec.as_mut().filter(|spec| spec.holder_identity.as_ref() == Some(&self.identity))
+        else {
             return;
         };
         spec.holder_identity = None;

@@ -50,12 +50,12 @@ pub struct WatchNeeds {
 
 impl WatchNeeds {
     /// Determines from the configuration what needs to be watched.
-    pub fn from_config(config: &Config, costs: Option<DeletionCostCache>, left_out: CostExclusions) -> Self {
+    pub fn from_config(config: &Config, costs: Option<DeletionCostCache>, exclusions: CostExclusions) -> Self {
         let busy = config.busy_hints.enabled;
         let plans = config.consolidation.mode != ConsolidationMode::Off;
         // With every capability disabled, the webhook must still respond and become ready.
         let handovers = config.eviction_hold.enabled || !busy && costs.is_none() && !plans;
-        Self { handovers, holds: handovers || busy, costs, exclusions: left_out }
+        Self { handovers, holds: handovers || busy, costs, exclusions }
     }
 }
 
@@ -77,40 +77,40 @@ impl WatchHealth {
 
 /// Starts the watches for eviction decisions (for handovers, or only for busy pods), and the pod, node and ReplicaSet
 /// watches for deletion costs. Each kind is watched once, even if several capabilities read it.
-pub fn start_watches(watches: &Watches, index: &Index, resources: &Resources, purpose: &WatchNeeds) -> WatchHealth {
+pub fn start_watches(watches: &Watches, index: &Index, resources: &Resources, needs: &WatchNeeds) -> WatchHealth {
     let client = || watches.client.clone();
     let autoscalers = |scaler_kind| AutoscalerSink { index: index.clone(), scaler_kind };
     let index = || IndexSink(index.clone());
-    let both = || TeeSink(index(), CostSink(purpose.costs.clone()));
+    let both_caches = || TeeSink(index(), CostSink(needs.costs.clone()));
     let config = watcher::Config::default;
-    let (handovers, holds, costs) = (purpose.handovers, purpose.holds, purpose.costs.is_some());
-    let mut reading = WatchHealth::default();
+    let (handovers, holds, costs) = (needs.handovers, needs.holds, needs.costs.is_some());
+    let mut health = WatchHealth::default();
     let interner = Arc::<Interner>::default();
     if holds || costs {
-        let (left_out, interner) = (purpose.exclusions.clone(), Arc::clone(&interner));
+        let (cost_exclusions, interner) = (needs.exclusions.clone(), Arc::clone(&interner));
         let project = move |pod: &PodSubset| {
             let mut view = holds.then(|| project::pod(pod, costs));
-            let mut known = costs.then(|| project::cost::pod(pod, &left_out, Clock::wall()));
-            interner.pod(view.as_mut(), known.as_mut());
-            Some((view, known))
+            let mut cost_pod = costs.then(|| project::cost::pod(pod, &cost_exclusions, Clock::wall()));
+            interner.pod(view.as_mut(), cost_pod.as_mut());
+            Some((view, cost_pod))
         };
-        reading.add(watches.start("pods", Api::all(client()), config(), project, both()), holds, costs);
+        health.add(watches.start("pods", Api::all(client()), config(), project, both_caches()), holds, costs);
     }
     // Busy rules detect drains from nodes. Without this watch, they assume that every pod's node is being drained.
     if holds || costs {
-        let of_nodes = Arc::clone(&interner);
+        let node_interner = Arc::clone(&interner);
         let project = move |node: &NodeSubset| {
             let mut cost = costs.then(|| project::cost::node(node, Clock::wall()));
-            let mut seen = holds.then(|| ObservedNode { view: project::node(node), at: Clock::wall() });
-            if let Some(seen) = &mut seen {
-                of_nodes.node(&mut seen.view);
+            let mut observed = holds.then(|| ObservedNode { view: project::node(node), at: Clock::wall() });
+            if let Some(observed) = &mut observed {
+                node_interner.node(&mut observed.view);
             }
             if let Some(facts) = &mut cost {
-                of_nodes.node_facts(facts);
+                node_interner.node_facts(facts);
             }
-            Some((seen, cost))
+            Some((observed, cost))
         };
-        reading.add(watches.start("nodes", Api::all(client()), config(), project, both()), handovers, costs);
+        health.add(watches.start("nodes", Api::all(client()), config(), project, both_caches()), handovers, costs);
     }
     if handovers || costs {
         let project = move |set: &ReplicaSetSubset| {
@@ -124,28 +124,37 @@ pub fn start_watches(watches: &Watches, index: &Index, resources: &Resources, pu
             }
             Some((view, cost))
         };
-        reading.add(watches.start("ReplicaSets", Api::all(client()), config(), project, both()), handovers, costs);
+        health.add(
+            watches.start("ReplicaSets", Api::all(client()), config(), project, both_caches()),
+            handovers,
+            costs,
+        );
         // Deletion costs do not wait for Deployments or ReplicationControllers, which custom RBAC may not grant. A
         // ReplicaSet repeats its Deployment's annotations, and pods with an unknown owner keep their current cost.
-        let project = move |one: &DeploymentSubset| {
-            Some((handovers.then(|| project::deployment(one)), costs.then(|| project::cost::deployment(one))))
+        let project = move |object: &DeploymentSubset| {
+            Some((handovers.then(|| project::deployment(object)), costs.then(|| project::cost::deployment(object))))
         };
-        reading.add(watches.start("Deployments", Api::all(client()), config(), project, both()), handovers, false);
+        health.add(
+            watches.start("Deployments", Api::all(client()), config(), project, both_caches()),
+            handovers,
+            false,
+        );
     }
     if costs {
         let project = |set: &ReplicationControllerSubset| Some(project::cost::replication_controller(set));
-        watches.start("ReplicationControllers", Api::all(client()), config(), project, CostSink(purpose.costs.clone()));
+        watches.start("ReplicationControllers", Api::all(client()), config(), project, CostSink(needs.costs.clone()));
     }
     if holds {
-        reading.holds.push(watches.start("EvictionHolds", Api::all(client()), config(), hold, index()));
+        health.holds.push(watches.start("EvictionHolds", Api::all(client()), config(), hold, index()));
         // Optional, because custom RBAC may not grant access to namespaces.
-        let (api, ignored) = (Api::all(client()), |one: &Namespace| Some(IgnoredNamespace(one.name_any().into())));
-        reading
+        let (api, ignored) =
+            (Api::all(client()), |namespace: &Namespace| Some(IgnoredNamespace(namespace.name_any().into())));
+        health
             .holds
             .push(watches.start("namespaces", api, config().labels(IGNORE_SELECTOR), ignored, index()).optional());
     }
     if handovers {
-        reading.holds.extend([
+        health.holds.extend([
             watches.start("HandoverPolicies", Api::all(client()), config(), |object| Some(policy(object)), index()),
             watches.start(
                 "HorizontalPodAutoscalers",
@@ -180,9 +189,9 @@ pub fn start_watches(watches: &Watches, index: &Index, resources: &Resources, pu
                 index(),
             ),
         ];
-        reading.holds.extend(optional.map(Health::optional));
+        health.holds.extend(optional.map(Health::optional));
     }
-    reading
+    health
 }
 
 /// Returns the Eviction kind, pinned to the API version that Belay supports.
@@ -224,7 +233,7 @@ pub fn watch_busy_inputs(
     watches: &Watches,
     index: &Index,
     resources: &Resources,
-    selects: &Arc<Vec<RuleSelector>>,
+    selectors: &Arc<Vec<RuleSelector>>,
     rules: &Rules,
 ) -> RuleHealth {
     let pods: Api<DynamicObject> = Api::all_with(watches.client.clone(), &ApiResource::erase::<Pod>(&()));
@@ -242,11 +251,11 @@ pub fn watch_busy_inputs(
     let linked: BTreeMap<_, _> =
         labels.into_iter().map(|label| (label.clone(), watch_linked(watches, index, &pods, &label))).collect();
     let mut health = RuleHealth::default();
-    for (number, (rule, select)) in index.rules().iter().zip(selects.iter()).enumerate() {
-        health.pods.push(watch_rule(watches, index, &pods, number, &rule.spec.name, select, rules));
-        let of_rule = rule.owner_kinds().filter_map(|kind| owners.get(kind));
-        let of_rule = of_rule.chain(rule.spec.linked_label.as_ref().and_then(|label| linked.get(label)));
-        health.inputs.push(of_rule.cloned().collect());
+    for (rule_index, (rule, selector)) in index.rules().iter().zip(selectors.iter()).enumerate() {
+        health.pods.push(watch_rule(watches, index, &pods, rule_index, &rule.spec.name, selector, rules));
+        let owner_watches = rule.owner_kinds().filter_map(|kind| owners.get(kind));
+        let input_watches = owner_watches.chain(rule.spec.linked_label.as_ref().and_then(|label| linked.get(label)));
+        health.inputs.push(input_watches.cloned().collect());
     }
     health
 }
@@ -256,21 +265,22 @@ fn watch_rule(
     watches: &Watches,
     index: &Index,
     pods: &Api<DynamicObject>,
-    number: usize,
+    rule_index: usize,
     name: &str,
-    select: &RuleSelector,
-    excluding: &Rules,
+    rule_selector: &RuleSelector,
+    hold_rules: &Rules,
 ) -> Health {
-    let (rules, select_pod, excluding) = (Arc::clone(index.rules()), select.clone(), excluding.clone());
+    let (rules, rule_selector_copy, hold_rules) =
+        (Arc::clone(index.rules()), rule_selector.clone(), hold_rules.clone());
     let project = move |pod: &DynamicObject| {
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-        if !select_pod.covers(namespace) || excluding.excludes(namespace) {
+        if !rule_selector_copy.covers(namespace) || hold_rules.excludes(namespace) {
             return None;
         }
-        Some(project::busy::pod(pod, rules.get(number)?, Clock::wall()))
+        Some(project::busy::pod(pod, rules.get(rule_index)?, Clock::wall()))
     };
-    let config = watcher::Config::default().labels_from(&select.selector);
-    let sink = BusyPodSink { index: index.clone(), rule: number };
+    let config = watcher::Config::default().labels_from(&rule_selector.selector);
+    let sink = BusyPodSink { index: index.clone(), rule: rule_index };
     watches.start_named("busy pods", format!("pods of rule {name}").into(), pods.clone(), config, project, sink)
 }
 
@@ -280,8 +290,8 @@ fn watch_linked(watches: &Watches, index: &Index, pods: &Api<DynamicObject>, lab
     let (fields, key) = (sink.fields(), label.to_owned());
     let project = move |pod: &DynamicObject| project::busy::linked(pod, &key, &fields);
     let config = watcher::Config::default().labels(label);
-    let what = format!("pods linked by {label}").into();
-    watches.start_named("linked pods", what, pods.clone(), config, project, sink)
+    let display_name = format!("pods linked by {label}").into();
+    watches.start_named("linked pods", display_name, pods.clone(), config, project, sink)
 }
 
 /// Converts a HandoverPolicy for the cache. A policy written for a newer version of Belay can contain unknown values.

@@ -111,8 +111,8 @@ fn template_hash<T: for<'a> From<&'a str>>(meta: &ObjectMeta) -> Option<T> {
 }
 
 /// Truncates a third-party message to about [`MAX_QUOTE_BYTES`].
-pub fn truncate_message(words: &str) -> String {
-    words.char_indices().take_while(|(at, _)| *at < MAX_QUOTE_BYTES).map(|(_, letter)| letter).collect()
+pub fn truncate_message(text: &str) -> String {
+    text.char_indices().take_while(|(offset, _)| *offset < MAX_QUOTE_BYTES).map(|(_, letter)| letter).collect()
 }
 
 /// Returns the message of the condition with this type and status.
@@ -124,23 +124,24 @@ fn message<'a>(conditions: &'a [ConditionWithMessage], type_: &str, status: &str
 /// Returns the surge on a workload's own replica count, and the workload's copy of its autoscaler's surge.
 pub fn surges(meta: &ObjectMeta, now: Timestamp) -> (Option<SurgeRecord>, Option<SurgeRecord>) {
     let label: Option<String> = label(meta, SURGE_LABEL);
-    let copy =
-        |of: RaisedField| of.parse_label(label.as_deref(), meta.uid.as_deref().unwrap_or_default(), revision(meta));
+    let copy = |field: RaisedField| {
+        field.parse_label(label.as_deref(), meta.uid.as_deref().unwrap_or_default(), revision(meta))
+    };
     let record = surge::parse(annotation(meta, surge::SURGE_ANNOTATION));
-    let of_autoscaler = copy(RaisedField::Minimum).map(|copy| surge::from_copy_only(copy, now));
-    (surge::resolve(record, copy(RaisedField::Replicas), revision(meta), now), of_autoscaler)
+    let autoscaler_surge = copy(RaisedField::Minimum).map(|copy| surge::from_copy_only(copy, now));
+    (surge::resolve(record, copy(RaisedField::Replicas), revision(meta), now), autoscaler_surge)
 }
 
 /// Returns the UID of the controlling owner, if it is of this kind.
 pub(super) fn controller_uid<T: for<'a> From<&'a str>>(meta: &ObjectMeta, kind: &str) -> Option<T> {
     let owners = meta.owner_references.as_ref()?;
     let owner = owners.iter().find(|owner| owner.controller == Some(true))?;
-    let is_of_its_group = match kind {
+    let has_expected_group = match kind {
         "ReplicationController" => owner.api_version == "v1",
         "Rollout" => owner.api_version.starts_with("argoproj.io/"),
         _ => owner.api_version.starts_with("apps/"),
     };
-    (is_of_its_group && owner.kind == kind).then(|| owner.uid.as_str().into())
+    (has_expected_group && owner.kind == kind).then(|| owner.uid.as_str().into())
 }
 
 pub(super) fn condition<'a>(conditions: &'a [Condition], type_: &str) -> Option<&'a Condition> {
@@ -229,9 +230,9 @@ pub fn claim(claim: &ClaimSubset) -> Claim {
 /// Projects a StatefulSet.
 pub fn stateful_set(set: &StatefulSetSubset) -> StatefulSet {
     let object = object_ref(&set.metadata);
-    let mistake = annotation(&set.metadata, HANDOVER_ANNOTATION)
+    let error = annotation(&set.metadata, HANDOVER_ANNOTATION)
         .and_then(|value| stateful_set_annotation_error(&object.name, value));
-    StatefulSet { object, annotation_error: mistake }
+    StatefulSet { object, annotation_error: error }
 }
 
 fn bound(value: Option<&IntOrString>) -> IntOrPercent {

@@ -41,7 +41,7 @@ impl Settings {
     /// Derives the settings from a configuration, for Belay running in `own_namespace`.
     pub fn from_config(config: &Config, own_namespace: &str) -> Self {
         let history_ttl = SignedDuration::try_from(config.eviction_hold.history_ttl).unwrap_or(SignedDuration::MAX);
-        let doom = &config.eviction_hold.doom;
+        let node_removal = &config.eviction_hold.doom;
         Self {
             hold_enabled: config.eviction_hold.enabled,
             rules: config.rules(own_namespace),
@@ -49,10 +49,10 @@ impl Settings {
             handovers: HandoverRules {
                 history_ttl,
                 abandon_after: config.eviction_hold.scale.abandon_after(),
-                signal_stability: doom.stability(),
-                soft_signals: doom.soft_signals,
+                signal_stability: node_removal.stability(),
+                soft_signals: node_removal.soft_signals,
             },
-            signals: doom.signals(),
+            signals: node_removal.signals(),
             costs_are_ranked: config.deletion_cost.enabled,
         }
     }
@@ -69,17 +69,17 @@ pub async fn reload_on_change(
 ) {
     let mut reported: Option<String> = None;
     // The last contents read. Unchanged contents need no parsing and no compiling of expressions.
-    let mut seen: Option<String> = None;
+    let mut last_text: Option<String> = None;
     loop {
         tokio::select! {
             () = tokio::time::sleep(POLL) => {}
             () = stop.cancelled() => return,
         }
         let read = Config::read(&path);
-        if read.as_ref().ok().is_some_and(|text| seen.as_ref() == Some(text)) {
+        if read.as_ref().ok().is_some_and(|text| last_text.as_ref() == Some(text)) {
             continue;
         }
-        seen = read.as_ref().ok().cloned();
+        last_text = read.as_ref().ok().cloned();
         match read.and_then(|text| Config::parse(&path, &text)) {
             Ok(config) if config == current => reported = None,
             Ok(config) => {
@@ -87,8 +87,8 @@ pub async fn reload_on_change(
                 settings
                     .store(Arc::new(Settings { costs_are_ranked, ..Settings::from_config(&config, &own_namespace) }));
                 changed();
-                let fixed = Config { eviction_hold: config.eviction_hold.clone(), ..current.clone() } != config;
-                if fixed {
+                let needs_restart = Config { eviction_hold: config.eviction_hold.clone(), ..current.clone() } != config;
+                if needs_restart {
                     tracing::warn!(
                         "configuration reloaded; changes outside evictionHold take effect when this pod restarts"
                     );

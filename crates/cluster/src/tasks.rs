@@ -48,14 +48,8 @@ pub struct Tasks {
 
 impl Tasks {
     /// Creates a supervisor whose tasks can exit once `shutdown` is canceled.
-    pub fn new(ending: CancellationToken) -> Self {
-        Self {
-            shutdown: ending,
-            failed: CancellationToken::new(),
-            first_failed: Arc::default(),
-            runtime: None,
-            bulk: None,
-        }
+    pub fn new(shutdown: CancellationToken) -> Self {
+        Self { shutdown, failed: CancellationToken::new(), first_failed: Arc::default(), runtime: None, bulk: None }
     }
 
     /// Runs tasks on `runtime`, and on `bulk` [while they do bulk work](Self::spawn_with_bulk).
@@ -74,10 +68,10 @@ impl Tasks {
         let Some(bulk) = self.bulk.clone() else { return self.spawn(name, task) };
         self.spawn(name, async move {
             let mut task = Box::pin(task);
-            while let Some(going_on) = run_until(task, is_bulk.clone()).await {
+            while let Some(unfinished) = run_until(task, is_bulk.clone()).await {
                 let is_bulk = is_bulk.clone();
-                let Ok(Some(back)) = bulk.spawn(run_until(going_on, move || !is_bulk())).await else { return };
-                task = back;
+                let Ok(Some(returned)) = bulk.spawn(run_until(unfinished, move || !is_bulk())).await else { return };
+                task = returned;
             }
         })
     }
@@ -108,11 +102,11 @@ async fn run_until<F: Future<Output = ()>>(
     should_stop: impl Fn() -> bool,
 ) -> Option<Pin<Box<F>>> {
     let running = &mut task;
-    let goes_on = poll_fn(move |cx| match running.as_mut().poll(cx) {
+    let is_unfinished = poll_fn(move |cx| match running.as_mut().poll(cx) {
         Poll::Pending if !should_stop() => Poll::Pending,
         polled => Poll::Ready(polled.is_pending()),
     });
-    goes_on.await.then_some(task)
+    is_unfinished.await.then_some(task)
 }
 
 #[cfg(test)]

@@ -75,7 +75,7 @@ struct State {
     is_listing: bool,
     error: Option<String>,
     /// Since when the error has been one that needs intervention, such as a missing permission.
-    final_since: Option<Instant>,
+    needs_intervention_since: Option<Instant>,
     /// Since when the watch has been failing.
     failing_since: Option<Instant>,
 }
@@ -114,7 +114,7 @@ impl Health {
         let synced = self.is_synced();
         match (&self.state.lock().error, synced) {
             (_, true) => Ok(()),
-            (Some(trouble), false) => Err(format!("cache of {} has not synced: {trouble}", self.what)),
+            (Some(message), false) => Err(format!("cache of {} has not synced: {message}", self.what)),
             (None, false) => Err(format!("cache of {} has not synced yet", self.what)),
         }
     }
@@ -122,8 +122,8 @@ impl Health {
     /// Returns the current error if it has outlasted an API server restart, or is known to block the first sync.
     pub fn persistent_error(&self) -> Option<String> {
         let state = self.state.lock();
-        let lasts = state.failing_since.is_some_and(|since| since.elapsed() >= PERSISTENT_AFTER);
-        state.error.as_ref().filter(|_| lasts || self.settled.is_cancelled() && !state.synced).cloned()
+        let is_persistent = state.failing_since.is_some_and(|since| since.elapsed() >= PERSISTENT_AFTER);
+        state.error.as_ref().filter(|_| is_persistent || self.settled.is_cancelled() && !state.synced).cloned()
     }
 
     /// Returns whether the cache is up to date, as far as the watch can tell.
@@ -142,8 +142,9 @@ impl Health {
     /// because a starting API server denies all requests until it has loaded the RBAC roles.
     pub fn access_error(&self) -> Option<String> {
         let state = self.state.lock();
-        let is_believed = state.final_since.is_some_and(|since| !state.synced || since.elapsed() >= PERSISTENT_AFTER);
-        state.error.as_ref().filter(|_| is_believed).cloned()
+        let is_confirmed =
+            state.needs_intervention_since.is_some_and(|since| !state.synced || since.elapsed() >= PERSISTENT_AFTER);
+        state.error.as_ref().filter(|_| is_confirmed).cloned()
     }
 
     /// Returns whether the watch has failed and not yet recovered.
@@ -163,9 +164,9 @@ impl Health {
     }
 
     /// Records an error, and logs it if it is new. `is_final` means that the error needs intervention.
-    pub fn report_error(&self, trouble: &str, is_final: bool) {
-        if self.record_error(trouble, is_final) {
-            tracing::warn!(what = %self.what, error = %trouble, "watch failed; retrying");
+    pub fn report_error(&self, message: &str, is_final: bool) {
+        if self.record_error(message, is_final) {
+            tracing::warn!(what = %self.what, error = %message, "watch failed; retrying");
         }
     }
 
@@ -176,23 +177,23 @@ impl Health {
     }
 
     /// Records an error, and returns whether it differs from the previous one.
-    fn record_error(&self, trouble: &str, is_final: bool) -> bool {
+    fn record_error(&self, message: &str, is_final: bool) -> bool {
         let mut state = self.state.lock();
-        let lasts = state.failing_since.get_or_insert_with(Instant::now).elapsed() >= PERSISTENT_AFTER;
-        let news = state.error.as_deref() != Some(trouble);
+        let is_persistent = state.failing_since.get_or_insert_with(Instant::now).elapsed() >= PERSISTENT_AFTER;
+        let is_new = state.error.as_deref() != Some(message);
         self.failing.set(1);
-        state.error = Some(trouble.to_owned());
-        state.final_since = is_final.then(|| state.final_since.unwrap_or_else(Instant::now));
-        if is_final || lasts {
+        state.error = Some(message.to_owned());
+        state.needs_intervention_since = is_final.then(|| state.needs_intervention_since.unwrap_or_else(Instant::now));
+        if is_final || is_persistent {
             self.settled.cancel();
         }
-        news
+        is_new
     }
 
     fn clear_error(&self) -> bool {
         self.failing.set(0);
         let mut state = self.state.lock();
-        (state.failing_since, state.final_since) = (None, None);
+        (state.failing_since, state.needs_intervention_since) = (None, None);
         state.error.take().is_some()
     }
 }
@@ -201,21 +202,21 @@ impl Health {
 ///
 /// A decision based on a partial cache would treat objects that are not listed yet as deleted.
 pub async fn synced(health: &[Health], stop: &CancellationToken) -> bool {
-    all(health.iter().map(|health| &health.first_sync), stop).await
+    wait_for_all(health.iter().map(|health| &health.first_sync), stop).await
 }
 
 /// Waits until it is known for every watch whether it can sync. Returns false if `stop` is canceled first.
 pub async fn settled(health: impl Iterator<Item = &Health>, stop: &CancellationToken) -> bool {
-    all(health.map(|health| &health.settled), stop).await
+    wait_for_all(health.map(|health| &health.settled), stop).await
 }
 
 /// Waits until every watch has synced. Returns false on timeout.
-pub async fn synced_within(health: &[Health], patience: Duration) -> bool {
+pub async fn synced_within(health: &[Health], limit: Duration) -> bool {
     let never = CancellationToken::new();
-    tokio::time::timeout(patience, synced(health, &never)).await.is_ok()
+    tokio::time::timeout(limit, synced(health, &never)).await.is_ok()
 }
 
-async fn all(tokens: impl Iterator<Item = &CancellationToken>, stop: &CancellationToken) -> bool {
+async fn wait_for_all(tokens: impl Iterator<Item = &CancellationToken>, stop: &CancellationToken) -> bool {
     for token in tokens {
         tokio::select! {
             () = token.cancelled() => {}
@@ -290,8 +291,9 @@ impl Watches {
         V: Send + 'static,
     {
         let health = Health::new(Arc::clone(&what), self.metrics.watch_failing(what));
-        let (watching, watched) = (run(api, config, project, sink, health.clone(), self.stop.clone()), health.clone());
-        self.tasks.spawn_with_bulk(task, watching, move || watched.is_relisting());
+        let (watch_task, task_health) =
+            (run(api, config, project, sink, health.clone(), self.stop.clone()), health.clone());
+        self.tasks.spawn_with_bulk(task, watch_task, move || task_health.is_relisting());
         health
     }
 }
@@ -307,7 +309,7 @@ pub async fn run<K, V>(
 ) where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
 {
-    let mut pauses = backoff();
+    let mut delays = backoff();
     while !stop.is_cancelled() {
         let stream = watch_objects(api.clone(), config.clone());
         pin_mut!(stream);
@@ -323,7 +325,7 @@ pub async fn run<K, V>(
                 Some(Ok(event)) => {
                     // `Init` is emitted before the list request is sent, so it does not indicate recovery.
                     if !matches!(event, Event::Init) {
-                        pauses = backoff();
+                        delays = backoff();
                         if health.clear_error() {
                             tracing::info!(what = %health.what, "watch recovered");
                         }
@@ -351,7 +353,7 @@ pub async fn run<K, V>(
                     health.report_error(&describe(&error), is_denied(&error));
                     // Always wait, to avoid a tight loop if the API server rejects even a new list as too old.
                     tokio::select! {
-                        () = tokio::time::sleep(pauses.next().unwrap_or(MAX_BACKOFF)) => {}
+                        () = tokio::time::sleep(delays.next().unwrap_or(MAX_BACKOFF)) => {}
                         () = stop.cancelled() => return,
                     }
                     if is_gone(&error) {

@@ -81,9 +81,10 @@ impl Controller {
 
     fn decide(&self, key: &PodKey, now: Timestamp) -> NextStep {
         let settings = self.shared.settings.load();
-        self.shared.index.busy(key, |BusyFacts { governed, active_uid: living, holds }| {
-            let of_pod = |seen: &StateInputs<'_>| (seen.pod.uid.to_string(), seen.pod.resource_version.to_string());
-            let pod = governed.as_ref().map(|governed| of_pod(&governed.inputs));
+        self.shared.index.busy(key, |BusyFacts { governed, active_uid, holds }| {
+            let pod_version =
+                |inputs: &StateInputs<'_>| (inputs.pod.uid.to_string(), inputs.pod.resource_version.to_string());
+            let pod = governed.as_ref().map(|governed| pod_version(&governed.inputs));
             let versions = holds.iter().map(|hold| (hold.uid.clone(), hold.resource_version.clone())).chain(pod);
             if self.pending_writes.is_cache_stale(key, versions) {
                 return NextStep::Requeue(RETRY);
@@ -94,24 +95,24 @@ impl Controller {
             if governed.is_none() && holds.is_empty() {
                 return NextStep::Ungoverned;
             }
-            let number = governed.as_ref().map(|governed| governed.rule_index);
+            let rule_index = governed.as_ref().map(|governed| governed.rule_index);
             let siblings = governed.as_ref().map_or(0, |governed| governed.siblings);
             let node = governed.as_ref().map_or(NodeDrain::None, |governed| governed.node);
             let governed = governed.map(|governed| (governed.rule, governed.inputs));
             let history_ttl = settings.handovers.history_ttl;
-            let input = Input { governed, existing_uid: living, siblings, holds, node, history_ttl, now };
-            let before = self.state.memories.lock().get(key).cloned();
-            let plan = reconcile::reconcile(&input, before.as_ref());
-            let counted = number.zip(plan.state);
-            NextStep::Plan(Box::new(plan), before, counted)
+            let input = Input { governed, existing_uid: active_uid, siblings, holds, node, history_ttl, now };
+            let previous_memory = self.state.memories.lock().get(key).cloned();
+            let plan = reconcile::reconcile(&input, previous_memory.as_ref());
+            let rule_and_state = rule_index.zip(plan.state);
+            NextStep::Plan(Box::new(plan), previous_memory, rule_and_state)
         })
     }
 
     async fn reconcile_pod(&self, key: &PodKey) -> Option<Timestamp> {
         let now = Clock::wall();
-        let (plan, before, counted) = match self.decide(key, now) {
+        let (plan, previous_memory, rule_and_state) = match self.decide(key, now) {
             NextStep::Plan(plan, before, counted) => (plan, before, counted),
-            NextStep::Requeue(pause) => return now.saturating_add(pause).ok(),
+            NextStep::Requeue(delay) => return now.saturating_add(delay).ok(),
             NextStep::Ungoverned => {
                 self.update_state_gauge(key, None);
                 self.pending_writes.forget(key);
@@ -120,11 +121,11 @@ impl Controller {
                 return self.remove_hints(key, now).await;
             }
         };
-        self.update_state_gauge(key, counted);
-        self.count_foreign(key, counted.map(|(number, _)| number), &plan.foreign);
-        let mut wake = plan.wake_at;
+        self.update_state_gauge(key, rule_and_state);
+        self.count_foreign(key, rule_and_state.map(|(rule_index, _)| rule_index), &plan.foreign);
+        let mut requeue_at = plan.wake_at;
         if plan.state.is_none() {
-            wake = wake.into_iter().chain(self.remove_hints(key, now).await).min();
+            requeue_at = requeue_at.into_iter().chain(self.remove_hints(key, now).await).min();
         }
         let mut memory = plan.memory;
         for sequence in &plan.sequences {
@@ -140,9 +141,9 @@ impl Controller {
                 }
                 Err(error) => {
                     if is_patch {
-                        memory = memory.and_then(|memory| memory.after_failed_patch(before.as_ref()));
+                        memory = memory.and_then(|memory| memory.after_failed_patch(previous_memory.as_ref()));
                     }
-                    wake = wake.into_iter().chain([requeue_after_error(key, &error, now)]).min();
+                    requeue_at = requeue_at.into_iter().chain([requeue_after_error(key, &error, now)]).min();
                 }
             }
         }
@@ -151,7 +152,7 @@ impl Controller {
             Some(memory) => drop(memories.insert(key.clone(), memory)),
             None => drop(memories.remove(key)),
         }
-        wake
+        requeue_at
     }
 
     /// Removes Belay's hints from a pod that no rule governs any more.
@@ -195,7 +196,7 @@ impl Controller {
                         .map(|(key, value)| format!("{key}={}", value.as_deref().unwrap_or("(removed)")))
                         .filter(|hint| !hint.starts_with("belay.dev/managed"))
                         .collect();
-                    tracing::info!(pod = %key, hints = %hints.join(" "), "updated the pod's busy hints");
+                    tracing::info!(pod = %key, hints = %hints.join(" "), "updated the pod's eviction annotations and labels to match its busy state");
                 }
                 Action::DeleteOwner { kind, owner } => {
                     tracing::info!(pod = %key, %kind, owner = %owner.name, "retired an idle pod by deleting its owner");
@@ -214,18 +215,18 @@ impl Controller {
     }
 
     /// Updates the gauge of pods by rule and state.
-    fn update_state_gauge(&self, key: &PodKey, now: Option<(usize, State)>) {
+    fn update_state_gauge(&self, key: &PodKey, current: Option<(usize, State)>) {
         let mut states = self.state.states.lock();
-        let before = match now {
+        let previous = match current {
             Some(state) => states.insert(key.clone(), state),
             None => states.remove(key),
         };
-        if before == now {
+        if previous == current {
             return;
         }
-        for (counted, change) in [(before, -1), (now, 1)] {
-            if let Some((number, state)) = counted
-                && let Some(rule) = self.shared.index.rules().get(number)
+        for (rule_and_state, change) in [(previous, -1), (current, 1)] {
+            if let Some((rule_index, state)) = rule_and_state
+                && let Some(rule) = self.shared.index.rules().get(rule_index)
             {
                 self.shared.metrics.adjust_busy_pods(&rule.spec.name, state.as_str(), change);
             }
@@ -235,11 +236,11 @@ impl Controller {
 
 /// Returns whether this status update ends the hold. A hold that was released earlier has already been reported.
 fn is_ending(status: &HoldStatus) -> bool {
-    status.released_at.is_some_and(|at| status.completed_at.is_none_or(|completed| completed == at))
+    status.released_at.is_some_and(|released_at| status.completed_at.is_none_or(|completed| completed == released_at))
 }
 
 fn requeue_after_error(key: &PodKey, error: &ApplyError, now: Timestamp) -> Timestamp {
-    queue::handle_pod_write_error(key, "busy hints or EvictionHold", error, 0, now)
+    queue::handle_pod_write_error(key, "eviction annotations or EvictionHold", error, 0, now)
 }
 
 impl Reconciler for Controller {

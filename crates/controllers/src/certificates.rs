@@ -109,8 +109,8 @@ pub enum CaSource {
 
 impl CaSource {
     /// Creates a source that reads `ca.crt` in this directory.
-    pub fn files(folder: PathBuf) -> Self {
-        Self::Files(folder, None)
+    pub fn files(directory: PathBuf) -> Self {
+        Self::Files(directory, None)
     }
 
     /// Returns the reconcile interval when nothing changes.
@@ -134,20 +134,20 @@ impl Controller {
     pub async fn run(mut self, stop: CancellationToken) {
         let mut changes = self.trust.changes();
         let mut leadership = self.leadership.changes();
-        let mut reported: Option<String> = None;
+        let mut last_error: Option<String> = None;
         loop {
-            let pause = self.reconcile(&mut reported).await;
+            let delay = self.reconcile(&mut last_error).await;
             tokio::select! {
                 _ = changes.changed() => {}
                 _ = leadership.changed() => {}
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep(delay) => {}
                 () = stop.cancelled() => return,
             }
         }
     }
 
     /// Reconciles once and returns the delay until the next run. An error equal to `last_error` is not logged again.
-    async fn reconcile(&mut self, reported: &mut Option<String>) -> Duration {
+    async fn reconcile(&mut self, last_error: &mut Option<String>) -> Duration {
         if !self.leadership.is_leader() {
             self.clear_leader_state();
             return TICK;
@@ -159,17 +159,17 @@ impl Controller {
         match Box::pin(self.step()).await {
             Ok(true) => Duration::ZERO,
             Ok(false) => {
-                *reported = None;
+                *last_error = None;
                 self.source.tick()
             }
             Err(error) => {
-                self.report_error(&error, reported);
+                self.report_error(&error, last_error);
                 RETRY
             }
         }
     }
 
-    fn report_error(&self, error: &StepError, reported: &mut Option<String>) {
+    fn report_error(&self, error: &StepError, last_error: &mut Option<String>) {
         if error.is_benign() {
             return;
         }
@@ -179,9 +179,9 @@ impl Controller {
             self.metrics.rotation_step(Some(NO_STEP));
         }
         let text = error.to_string();
-        if reported.as_ref() != Some(&text) {
+        if last_error.as_ref() != Some(&text) {
             tracing::error!(error = %text, "failed to update the webhook certificates; retrying");
-            *reported = Some(text);
+            *last_error = Some(text);
         }
     }
 
@@ -189,8 +189,8 @@ impl Controller {
     fn clear_leader_state(&mut self) {
         self.metrics.certificate_validity(Role::Authority, None);
         self.metrics.rotation_step(None);
-        if let CaSource::Files(_, memory) = &mut self.source {
-            *memory = None;
+        if let CaSource::Files(_, ca_history) = &mut self.source {
+            *ca_history = None;
         }
     }
 
@@ -201,23 +201,23 @@ impl Controller {
                 let secret_name = secret_name.clone();
                 self.generated_ca_step(&secret_name).await
             }
-            CaSource::Files(folder, memory) => {
+            CaSource::Files(directory, memory) => {
                 let now = Clock::wall();
-                let found = read_ca_certificates(folder, now);
-                let longest = found.as_ref().ok().and_then(|authorities| external::longest_validity(authorities));
+                let read_result = read_ca_certificates(directory, now);
+                let longest = read_result.as_ref().ok().and_then(|cas| external::longest_validity(cas));
                 self.metrics.certificate_validity(Role::Authority, longest);
-                let authorities = found?;
-                let mut wanted = |live: &[LiveCaBundle]| Some(memory.as_mut()?.desired_bundle(&authorities, live, now));
-                if wanted(&self.trust.live_bundles()).is_some_and(|wanted| wanted.targets.is_empty()) {
+                let cas = read_result?;
+                let mut desired_for = |live: &[LiveCaBundle]| Some(memory.as_mut()?.desired_bundle(&cas, live, now));
+                if desired_for(&self.trust.live_bundles()).is_some_and(|desired| desired.targets.is_empty()) {
                     return Ok(false);
                 }
                 let live = read_configurations(&self.client, &self.configurations).await?;
-                let memory = memory.get_or_insert_with(|| ExternalCa::new(&authorities, &live.bundles, now));
-                let wanted = memory.desired_bundle(&authorities, &live.bundles, now);
-                if wanted.targets.is_empty() {
+                let memory = memory.get_or_insert_with(|| ExternalCa::new(&cas, &live.bundles, now));
+                let desired = memory.desired_bundle(&cas, &live.bundles, now);
+                if desired.targets.is_empty() {
                     return Ok(false);
                 }
-                self.patch(&live, &wanted.ca_bundle, &wanted.targets).await?;
+                self.patch(&live, &desired.ca_bundle, &desired.targets).await?;
                 log_step("PatchBundles");
                 Ok(true)
             }
@@ -226,14 +226,14 @@ impl Controller {
 
     /// Executes one step for a CA that Belay generates.
     async fn generated_ca_step(&self, secret_name: &str) -> Result<bool, StepError> {
-        let seen = match self.trust.secret() {
+        let cached_secret = match self.trust.secret() {
             Some(Err(damaged)) => return Err(StepError::Damaged(damaged)),
             Some(Ok(secret)) => Some(secret),
             None => None,
         };
-        let validity = seen.as_ref().map(|secret| secret.active().certificate().validity);
+        let validity = cached_secret.as_ref().map(|secret| secret.active().certificate().validity);
         self.metrics.certificate_validity(Role::Authority, validity);
-        let step = plan(seen.as_ref(), &self.trust.live_bundles(), Clock::wall());
+        let step = plan(cached_secret.as_ref(), &self.trust.live_bundles(), Clock::wall());
         self.metrics.rotation_step(Some(next_step_name(&step)));
         if matches!(step, Step::Wait { .. }) {
             return Ok(false);
@@ -247,8 +247,8 @@ impl Controller {
             Step::Wait { .. } => return Ok(false),
             Step::PatchBundles { ca_bundle, targets } => self.patch(&live, ca_bundle, targets).await?,
             _ => {
-                if let Some(written) = step.apply(parsed.as_ref(), "belay-ca", now)? {
-                    self.write(secret_name, secret, &written).await?;
+                if let Some(new_secret) = step.apply(parsed.as_ref(), "belay-ca", now)? {
+                    self.write(secret_name, secret, &new_secret).await?;
                 }
             }
         }
@@ -266,12 +266,12 @@ impl Controller {
     }
 
     /// Creates the Secret, or replaces it with the resource version of `existing` as a precondition.
-    async fn write(&self, name: &str, present: Option<Secret>, secret: &CaSecret) -> Result<(), StepError> {
+    async fn write(&self, name: &str, existing: Option<Secret>, secret: &CaSecret) -> Result<(), StepError> {
         let api: Api<Secret> = Api::namespaced(self.client.clone(), &self.namespace);
         let data = secret.to_data().into_iter().map(|(key, value)| (key, ByteString(value))).collect();
         let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
         let write = async {
-            match present {
+            match existing {
                 Some(mut object) => {
                     object.data = Some(data);
                     api.replace(name, &params, &object).await
@@ -293,11 +293,11 @@ impl Controller {
     /// Deployment, such as when the binary is run manually, the Secret remains until a user deletes it.
     async fn owner(&self) -> Option<OwnerReference> {
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
-        let sets: Api<ReplicaSet> = Api::namespaced(self.client.clone(), &self.namespace);
+        let replica_sets: Api<ReplicaSet> = Api::namespaced(self.client.clone(), &self.namespace);
         let pod = pods.get_opt(self.pod_name.as_deref()?).await.ok().flatten()?;
-        let set = pod.owner_references().iter().find(|owner| owner.kind == "ReplicaSet")?.name.clone();
-        let set = sets.get_opt(&set).await.ok().flatten()?;
-        let owner = set.owner_references().iter().find(|owner| owner.kind == "Deployment")?.clone();
+        let replica_set_name = pod.owner_references().iter().find(|owner| owner.kind == "ReplicaSet")?.name.clone();
+        let replica_set = replica_sets.get_opt(&replica_set_name).await.ok().flatten()?;
+        let owner = replica_set.owner_references().iter().find(|owner| owner.kind == "Deployment")?.clone();
         Some(OwnerReference { controller: None, block_owner_deletion: None, ..owner })
     }
 
@@ -343,8 +343,8 @@ impl Controller {
 }
 
 /// Reads the CA certificates from the directory.
-fn read_ca_certificates(folder: &Path, now: Timestamp) -> Result<Vec<Certificate>, StepError> {
-    Ok(external::parse_cas(&mounted::read_ca_bundle(folder)?, now)?)
+fn read_ca_certificates(directory: &Path, now: Timestamp) -> Result<Vec<Certificate>, StepError> {
+    Ok(external::parse_cas(&mounted::read_ca_bundle(directory)?, now)?)
 }
 
 fn log_step(step: &'static str) {

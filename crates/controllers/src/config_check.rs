@@ -19,7 +19,7 @@ pub async fn run(shared: Shared, config: Config, own_pod: OwnPod, stop: Cancella
 }
 
 async fn report(shared: &Shared, config: &Config, own_pod: &OwnPod) {
-    if shared.leadership.changes().wait_for(|leads| *leads).await.is_err() {
+    if shared.leadership.changes().wait_for(|is_leader| *is_leader).await.is_err() {
         return;
     }
     let (schemas, unread) = schemas::read(&shared.client, config.owner_kinds().collect()).await;

@@ -100,7 +100,7 @@ impl RankingSchedule {
 #[derive(Default)]
 struct LastReported {
     order: Vec<Box<str>>,
-    at: Option<Timestamp>,
+    order_reported_at: Option<Timestamp>,
     error: Option<String>,
 }
 
@@ -114,8 +114,8 @@ impl Controller {
         writes_per_second: u32,
     ) -> Self {
         let rate = TokenBucket::new(writes_per_second);
-        let (written, remembered) = (PendingWrites::default(), ControllerState::default());
-        Self { shared, costs, health, own_pod, rate, pending_writes: written, state: remembered }
+        let (pending_writes, state) = (PendingWrites::default(), ControllerState::default());
+        Self { shared, costs, health, own_pod, rate, pending_writes, state }
     }
 
     /// Runs until `stop` is cancelled, then finishes the reconciles in progress.
@@ -123,8 +123,8 @@ impl Controller {
         let (leadership, health) = (Arc::clone(&self.shared.leadership), self.health.clone());
         loop {
             tokio::select! {
-                filled = synced(&health, &stop) => {
-                    if !filled {
+                is_synced = synced(&health, &stop) => {
+                    if !is_synced {
                         return;
                     }
                     break;
@@ -141,12 +141,12 @@ impl Controller {
     ///
     /// On the leader, this also reports a new watch failure or a missing permission to patch pods.
     fn has_failing_watch(&self) -> bool {
-        let unseen = self.health.iter().find_map(|health| Some((&health.what, health.persistent_error()?)));
-        let has_failing_watch = unseen.is_some();
+        let failing_watch = self.health.iter().find_map(|health| Some((&health.what, health.persistent_error()?)));
+        let has_failing_watch = failing_watch.is_some();
         if !self.shared.leadership.is_leader() {
             return has_failing_watch;
         }
-        let trouble = match unseen {
+        let trouble = match failing_watch {
             Some((what, trouble)) => {
                 Some(format!("Stopped ranking nodes and updating pod deletion costs: cannot watch {what}: {trouble}"))
             }
@@ -154,8 +154,8 @@ impl Controller {
                 self.state.denials.error_message().map(|trouble| format!("Cannot update pod deletion costs: {trouble}"))
             }
         };
-        let mut told = self.state.last_reported.lock();
-        if told.error != trouble {
+        let mut last_reported = self.state.last_reported.lock();
+        if last_reported.error != trouble {
             if let Some(trouble) = &trouble {
                 tracing::warn!(error = %trouble, "cannot update pod deletion costs; until the error is fixed, scale-downs may not empty nodes in order");
                 self.shared.applier.publish_distinct_event(&self.own_pod.event(
@@ -167,7 +167,7 @@ impl Controller {
             } else {
                 tracing::info!("resumed updating pod deletion costs");
             }
-            told.error = trouble;
+            last_reported.error = trouble;
         }
         has_failing_watch
     }
@@ -179,12 +179,12 @@ impl Controller {
 
     /// Ranks the nodes if anything changed. Returns the pods to reconcile.
     fn rank(&self, now: Timestamp) -> BTreeSet<PodKey> {
-        let everything = self.state.full_resync.swap(false, Ordering::Relaxed);
-        let (look, took) = self.costs.reconcile(now);
-        let ReconcileOutcome { ranked, mut pods, pause_changes: stand_downs, steered } = look;
-        let seconds = took.as_secs_f64();
-        let stood_down = self.costs.read(|cluster| {
-            if everything {
+        let full_resync = self.state.full_resync.swap(false, Ordering::Relaxed);
+        let (outcome, duration) = self.costs.reconcile(now);
+        let ReconcileOutcome { ranked, mut pods, pause_changes, steered } = outcome;
+        let seconds = duration.as_secs_f64();
+        let paused_counts = self.costs.read(|cluster| {
+            if full_resync {
                 pods = cluster.pending_writes();
             }
             // Drop the state of deleted pods.
@@ -194,27 +194,27 @@ impl Controller {
         });
         if self.state.leading.load(Ordering::Relaxed) {
             let metrics = &self.shared.metrics;
-            let taken_over = self.state.is_new_leader.swap(false, Ordering::Relaxed);
+            let is_new_leader = self.state.is_new_leader.swap(false, Ordering::Relaxed);
             match ranked {
-                Some(ranked) if taken_over => metrics.cost_ranking(seconds, 0, ranked.renumbered),
+                Some(ranked) if is_new_leader => metrics.cost_ranking(seconds, 0, ranked.renumbered),
                 Some(ranked) => metrics.cost_ranking(seconds, ranked.changed_nodes, ranked.renumbered),
                 None => metrics.cost_pass_unchanged(),
             }
             // The pods have the previous leader's values, regardless of what this replica ranked as a follower.
-            if taken_over {
+            if is_new_leader {
                 metrics.cost_changed_nodes(self.count_nodes(&pods));
             }
             // A new leader must export the node counts even if its ranking has not changed.
-            if ranked.is_some() || everything {
+            if ranked.is_some() || full_resync {
                 self.costs.read(|cluster| metrics.cost_nodes(&count_nodes_by_group(cluster)));
             }
-            metrics.set_costs_paused(stood_down.0, stood_down.1);
+            metrics.set_costs_paused(paused_counts.0, paused_counts.1);
             self.report_order(now);
             for steered in &steered {
                 self.report_negative_cost(steered);
             }
-            for stand_down in &stand_downs {
-                self.report_pause(stand_down);
+            for pause_change in &pause_changes {
+                self.report_pause(pause_change);
             }
         }
         pods.into_iter().map(|(namespace, name)| PodKey::new(&namespace, &name)).collect()
@@ -259,7 +259,7 @@ impl Controller {
         });
         let (write, value) = match plan? {
             Ok(plan) => plan,
-            Err(pause) => return now.saturating_add(pause).ok(),
+            Err(delay) => return now.saturating_add(delay).ok(),
         };
         let (superseded, result) = self.shared.applier.perform(&write.sequence).await;
         self.pending_writes.add(key, superseded);
@@ -269,11 +269,11 @@ impl Controller {
             Ok(()) => {
                 self.state.denials.record_success();
                 self.state.failures.forget(key);
-                let mut all = self.state.removals.lock();
+                let mut removals_by_pod = self.state.removals.lock();
                 if removals.1.is_empty() {
-                    all.remove(key);
+                    removals_by_pod.remove(key);
                 } else {
-                    all.insert(key.clone(), removals);
+                    removals_by_pod.insert(key.clone(), removals);
                 }
                 if write.yielded {
                     metrics.cost_conflict();
@@ -286,8 +286,8 @@ impl Controller {
             Err(error) => match self.state.denials.record_error(&error) {
                 Some(pause) => time_after(pause),
                 None => {
-                    let before = self.state.failures.add(key);
-                    Some(queue::handle_pod_write_error(key, "deletion cost", &error, before, now))
+                    let previous_failures = self.state.failures.add(key);
+                    Some(queue::handle_pod_write_error(key, "deletion cost", &error, previous_failures, now))
                 }
             },
         }
@@ -303,8 +303,8 @@ impl Controller {
 }
 
 /// Returns the wall-clock time after `delay`.
-fn time_after(pause: Duration) -> Option<Timestamp> {
-    Clock::wall().saturating_add(SignedDuration::try_from(pause).ok()?).ok()
+fn time_after(delay: Duration) -> Option<Timestamp> {
+    Clock::wall().saturating_add(SignedDuration::try_from(delay).ok()?).ok()
 }
 
 impl Reconciler for Controller {
@@ -317,10 +317,10 @@ impl Reconciler for Controller {
             None => {
                 let now = Clock::wall();
                 let next = self.costs.read(|cluster| cluster.next_reconcile(now));
-                let pause = Duration::try_from(next.duration_since(now)).unwrap_or_default();
+                let delay = Duration::try_from(next.duration_since(now)).unwrap_or_default();
                 tokio::select! {
                     () = self.costs.changed() => {}
-                    () = tokio::time::sleep(pause) => {}
+                    () = tokio::time::sleep(delay) => {}
                 }
                 // Store the time, because any other wakeup of the loop cancels this future.
                 *self.state.schedule.lock().due.get_or_insert_with(|| Instant::now() + DEBOUNCE)
@@ -331,12 +331,12 @@ impl Reconciler for Controller {
 
     fn take(&self) -> BTreeSet<PodKey> {
         let now = Instant::now();
-        let mut looks = self.state.schedule.lock();
-        if looks.is_debouncing(now) && !self.state.full_resync.load(Ordering::Relaxed) {
+        let mut schedule = self.state.schedule.lock();
+        if schedule.is_debouncing(now) && !self.state.full_resync.load(Ordering::Relaxed) {
             return BTreeSet::new();
         }
-        *looks = RankingSchedule { last: Some(now), due: None };
-        drop(looks);
+        *schedule = RankingSchedule { last: Some(now), due: None };
+        drop(schedule);
         self.rank_if_synced()
     }
 
@@ -352,14 +352,15 @@ impl Reconciler for Controller {
     /// only misses a chance to empty a node.
     fn is_urgent(&self, key: &PodKey) -> bool {
         self.costs.read(|cluster| {
-            let asked = cluster.pending_write(&key.namespace, &key.name);
-            asked.is_some_and(|(known, desired)| desired.is_none_or(|value| value > known.pod.cost_owner.effective()))
+            let pending_write = cluster.pending_write(&key.namespace, &key.name);
+            pending_write
+                .is_some_and(|(known, desired)| desired.is_none_or(|value| value > known.pod.cost_owner.effective()))
         })
     }
 
     fn observe(&self, leading: bool) {
-        let led = self.state.leading.swap(leading, Ordering::Relaxed);
-        if leading && !led {
+        let was_leading = self.state.leading.swap(leading, Ordering::Relaxed);
+        if leading && !was_leading {
             self.state.is_new_leader.store(true, Ordering::Relaxed);
             // The previous leader already reported this order.
             let order = self.costs.read(|cluster| cluster.ranking().order().map(Into::into).collect());

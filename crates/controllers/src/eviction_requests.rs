@@ -48,22 +48,22 @@ struct EvictionState {
     evictions: Vec<EvictionView>,
     holds: Vec<HoldView>,
     /// Names of the holds whose handovers have started.
-    begun: BTreeSet<String>,
+    started_holds: BTreeSet<String>,
 }
 
 impl EvictionState {
-    fn from_cache(requested: &PodEvictions<'_>) -> Self {
-        let begun = requested.holds.iter().filter(|hold| has_begun(hold, requested.workload));
+    fn from_cache(cached: &PodEvictions<'_>) -> Self {
+        let started = cached.holds.iter().filter(|hold| has_begun(hold, cached.workload));
         Self {
-            evictions: requested.evictions.iter().map(|&one| one.clone()).collect(),
-            begun: begun.map(|hold| hold.name.clone()).collect(),
-            holds: requested.holds.iter().map(|&one| one.clone()).collect(),
+            evictions: cached.evictions.iter().map(|&eviction| eviction.clone()).collect(),
+            started_holds: started.map(|hold| hold.name.clone()).collect(),
+            holds: cached.holds.iter().map(|&hold| hold.clone()).collect(),
         }
     }
 
     fn versions(&self) -> impl Iterator<Item = (String, String)> {
         let holds = self.holds.iter().map(|hold| (hold.uid.clone(), hold.resource_version.clone()));
-        let objects = self.evictions.iter().map(|one| &one.object);
+        let objects = self.evictions.iter().map(|eviction| &eviction.object);
         holds.chain(objects.map(|object| (object.uid.clone(), object.resource_version.clone())))
     }
 }
@@ -85,44 +85,44 @@ impl Controller {
             // An Eviction that is not cached may still exist, so keep its hold. The next list enqueues the pod.
             return None;
         }
-        let known = self.shared.index.with_evictions(key, EvictionState::from_cache);
-        if self.pending_writes.is_cache_stale(key, known.versions()) {
+        let cached = self.shared.index.with_evictions(key, EvictionState::from_cache);
+        if self.pending_writes.is_cache_stale(key, cached.versions()) {
             return now.saturating_add(RETRY).ok();
         }
-        let holds: Vec<_> = known.holds.iter().collect();
-        let evictions: Vec<_> = known.evictions.iter().collect();
+        let holds: Vec<_> = cached.holds.iter().collect();
+        let evictions: Vec<_> = cached.evictions.iter().collect();
         if evictions.is_empty() && holds.is_empty() {
             self.pending_writes.forget(key);
             return None;
         }
-        let begun = |hold: &HoldView| known.begun.contains(&hold.name);
+        let begun = |hold: &HoldView| cached.started_holds.contains(&hold.name);
         let mut plans = vec![Plan { sequences: withdrawn(&evictions, &holds, begun), ..Plan::default() }];
         for eviction in evictions {
-            let of_pod = |hold: &&HoldView| hold.spec.victim_uid == eviction.pod_uid;
-            let begun = holds.iter().copied().filter(of_pod).any(begun);
+            let is_for_pod = |hold: &&HoldView| hold.spec.victim_uid == eviction.pod_uid;
+            let begun = holds.iter().copied().filter(is_for_pod).any(begun);
             let input = Input { eviction, holds: &holds, begun, decision: None, now };
             let mut plan: Plan = respond(&input);
             if plan.needs_answer {
-                let asked = self.answer_eviction(eviction, now).await;
-                plan = respond(&Input { decision: Some(&asked), ..input });
+                let answer = self.answer_eviction(eviction, now).await;
+                plan = respond(&Input { decision: Some(&answer), ..input });
             }
             plans.push(plan);
         }
-        let mut failed = None;
+        let mut retry_at = None;
         for plan in &plans {
             for sequence in &plan.sequences {
-                let Err(error) = self.perform(key, sequence, &known.evictions).await else { continue };
-                let again = queue::retry_at(&error, now);
-                failed = Some(failed.map_or(again, |earlier: Timestamp| earlier.min(again)));
-                let is_hold = sequence.iter().any(|action| matches!(action, Action::CreateHold { .. }));
-                if is_hold && !error.is_benign() && !plan.fallback.is_empty() {
+                let Err(error) = self.perform(key, sequence, &cached.evictions).await else { continue };
+                let next_attempt = queue::retry_at(&error, now);
+                retry_at = Some(retry_at.map_or(next_attempt, |earlier: Timestamp| earlier.min(next_attempt)));
+                let creates_hold = sequence.iter().any(|action| matches!(action, Action::CreateHold { .. }));
+                if creates_hold && !error.is_benign() && !plan.fallback.is_empty() {
                     // If this also fails, both sequences are retried.
-                    let _ = self.perform(key, &plan.fallback, &known.evictions).await;
+                    let _ = self.perform(key, &plan.fallback, &cached.evictions).await;
                 }
             }
         }
         // After a failure, use its retry delay. An earlier attempt would fail again.
-        failed.or_else(|| plans.iter().filter_map(|plan| plan.wake_at).min())
+        retry_at.or_else(|| plans.iter().filter_map(|plan| plan.wake_at).min())
     }
 
     async fn perform(&self, key: &PodKey, sequence: &[Action], evictions: &[EvictionView]) -> Result<(), ApplyError> {
@@ -171,11 +171,11 @@ impl Controller {
                     tracing::info!(pod = %key, why = %report.message, "passed the EvictionRequest to the next responder");
                 }
                 Action::Respond { eviction, report } => {
-                    let before = evictions.iter().find(|known| known.object == *eviction);
-                    if let Some(before) = before.filter(|before| before.reported.heartbeat.is_none()) {
+                    let previous = evictions.iter().find(|known| known.object == *eviction);
+                    if let Some(previous) = previous.filter(|before| before.reported.heartbeat.is_none()) {
                         self.shared.metrics.responded("Held");
                         tracing::info!(
-                            pod = %key, requesters = %before.requesters, awaited = %report.message,
+                            pod = %key, requesters = %previous.requesters, awaited = %report.message,
                             "holding the EvictionRequest"
                         );
                     }

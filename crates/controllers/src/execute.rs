@@ -60,7 +60,7 @@ pub struct Controller {
     options: PlanOptions,
     executes: bool,
     deadline: Duration,
-    turns: PoolRotation,
+    pool_rotation: PoolRotation,
     /// The API server's error, if it permanently rejected the last write.
     refusal: Option<String>,
 }
@@ -77,30 +77,30 @@ enum Requeue {
 impl Controller {
     pub fn new(shared: Shared, planner: Planner, config: &Consolidation, busy_pods: BusyPods) -> Self {
         let (options, executes) = (config.options(), config.mode == ConsolidationMode::Execute);
-        let (deadline, turns) = (config.deadline, PoolRotation::default());
-        Self { shared, planner, busy_pods, options, executes, deadline, turns, refusal: None }
+        let (deadline, pool_rotation) = (config.deadline, PoolRotation::default());
+        Self { shared, planner, busy_pods, options, executes, deadline, pool_rotation, refusal: None }
     }
 
     /// Runs until `stop` is cancelled. It can stop between any two writes, because the next leader resumes the command.
     pub async fn run(mut self, stop: CancellationToken) {
-        let (mut leads, mut changes) = (self.shared.leadership.changes(), self.planner.changes());
+        let (mut leadership, mut changes) = (self.shared.leadership.changes(), self.planner.changes());
         let work = async {
             loop {
                 changes.mark_unchanged();
-                let again = self.reconcile().await;
-                let pause = async {
-                    match again {
-                        Requeue::After(pause) => tokio::time::sleep(pause).await,
-                        Requeue::OnChange(pause) => {
-                            tokio::time::sleep(pause).await;
+                let requeue = self.reconcile().await;
+                let wait = async {
+                    match requeue {
+                        Requeue::After(delay) => tokio::time::sleep(delay).await,
+                        Requeue::OnChange(delay) => {
+                            tokio::time::sleep(delay).await;
                             drop(tokio::time::timeout(RESYNC_INTERVAL, changes.changed()).await);
                         }
                         Requeue::OnLeadershipChange => std::future::pending().await,
                     }
                 };
                 tokio::select! {
-                    () = pause => {}
-                    Ok(()) = leads.changed() => self.refusal = None,
+                    () = wait => {}
+                    Ok(()) = leadership.changed() => self.refusal = None,
                 }
             }
         };
@@ -131,28 +131,28 @@ impl Controller {
 
     async fn try_reconcile(&mut self) -> Result<Requeue, ApplyError> {
         let plan = ensure(&self.shared.client, &self.shared.applier).await?;
-        let seen = observe::observe(&self.shared.client, &self.planner, &plan).await?;
+        let observed = observe::observe(&self.shared.client, &self.planner, &plan).await?;
         // If the cache was lost in the meantime, it returned no objects. That does not mean that they were deleted.
         if !self.planner.is_synced() {
             return Ok(Requeue::After(POLL_INTERVAL));
         }
         let refusal = self.refusal.as_deref();
-        let input = Input { observed: &seen, executes: self.executes, refusal, verdict: None, now: Clock::wall() };
+        let input = Input { observed: &observed, executes: self.executes, refusal, verdict: None, now: Clock::wall() };
         let mut next = consolidation::next(&input);
-        if let Next::Validate(question) = &next {
-            let verdict = self.validate(question).await?;
+        if let Next::Validate(request) = &next {
+            let verdict = self.validate(request).await?;
             next = consolidation::next(&Input { verdict: verdict.as_ref(), now: Clock::wall(), ..input });
         }
         match next {
             Next::Idle => self.start_next_command().await,
             Next::Wait | Next::Validate(_) => Ok(Requeue::After(POLL_INTERVAL)),
-            Next::Write(actions) => self.write(&seen, &actions).await,
+            Next::Write(actions) => self.write(&observed, &actions).await,
         }
     }
 
     /// Starts the next command, if there is one.
     async fn start_next_command(&mut self) -> Result<Requeue, ApplyError> {
-        let begun = Instant::now();
+        let search_start = Instant::now();
         self.back_off_undone_pools();
         let chosen = if self.executes { self.choose().await } else { Some((Vec::new(), None)) };
         let Some((refused, command)) = chosen else { return Ok(Requeue::After(RETRY)) };
@@ -161,32 +161,32 @@ impl Controller {
         if plan.status.refused != refused {
             plan = self.publish_refused_pools(&refused).await?;
         }
-        let seen = belay_cluster::live::commands::recorded_state(Some(&plan));
+        let observed = belay_cluster::live::commands::recorded_state(Some(&plan));
         let Some(command) = command else {
-            let pause = IDLE_INTERVAL.max(begun.elapsed() * SEARCH_PAUSE_FACTOR).min(RESYNC_INTERVAL);
-            return Ok(if self.executes { Requeue::OnChange(pause) } else { Requeue::OnLeadershipChange });
+            let delay = IDLE_INTERVAL.max(search_start.elapsed() * SEARCH_PAUSE_FACTOR).min(RESYNC_INTERVAL);
+            return Ok(if self.executes { Requeue::OnChange(delay) } else { Requeue::OnLeadershipChange });
         };
         let (Some(object), None, Some(sources)) =
-            (&seen.plan, &seen.execution, observe::sources(&self.planner, &command.nodes).await)
+            (&observed.plan, &observed.execution, observe::sources(&self.planner, &command.nodes).await)
         else {
             return Ok(Requeue::After(POLL_INTERVAL));
         };
         let replacement = command.replacement.as_ref().map(|replacement| &*replacement.node_pool);
         let actions = consolidation::begin(object, sources, command.node_pools.clone(), replacement, Clock::wall());
-        let again = self.write(&seen, &actions).await?;
+        let requeue = self.write(&observed, &actions).await?;
         command.node_pools.iter().for_each(|pool| self.shared.metrics.command_started(pool, command.decision));
-        Ok(again)
+        Ok(requeue)
     }
 
     /// Backs off from NodePools in which Karpenter removed a replacement node. Karpenter consolidates only the
     /// NodePools that are not in `Execute` mode.
     fn back_off_undone_pools(&mut self) {
-        let is_undone = |new: &Replacement| {
-            let claim = self.planner.object(Kind::NodeClaim, &new.node_claim);
-            !self.options.execute_node_pools.contains(&new.node_pool)
+        let is_undone = |replacement: &Replacement| {
+            let claim = self.planner.object(Kind::NodeClaim, &replacement.node_claim);
+            !self.options.execute_node_pools.contains(&replacement.node_pool)
                 && claim.is_none_or(|claim| claim.metadata().deletion_timestamp.is_some())
         };
-        for Replacement { node_pool, node_claim } in self.turns.back_off_from_undone(is_undone, Clock::wall()) {
+        for Replacement { node_pool, node_claim } in self.pool_rotation.back_off_from_undone(is_undone, Clock::wall()) {
             tracing::warn!(
                 node_pool,
                 node_claim,
@@ -199,15 +199,15 @@ impl Controller {
         let plans: Api<ConsolidationPlan> = Api::all(self.shared.client.clone());
         let patch = Patch::Merge(json!({ "status": { "refused": (!refused.is_empty()).then_some(refused) } }));
         let params = belay_patch_params();
-        let written = plans.patch_status(NAME, &params, &patch);
-        let plan = self.shared.applier.write("ConsolidationPlanStatus", OBJECT.to_owned(), written).await?;
+        let request = plans.patch_status(NAME, &params, &patch);
+        let plan = self.shared.applier.write("ConsolidationPlanStatus", OBJECT.to_owned(), request).await?;
         for RefusedNodePool { node_pool, message } in refused {
             tracing::warn!(node_pool, why = message, "skipping a NodePool listed in consolidation.executeNodePools");
         }
         Ok(plan)
     }
 
-    async fn write(&mut self, seen: &ObservedState, actions: &[Action]) -> Result<Requeue, ApplyError> {
+    async fn write(&mut self, observed: &ObservedState, actions: &[Action]) -> Result<Requeue, ApplyError> {
         let (has_changed, shared) = (&AtomicBool::new(false), &self.shared);
         let result = commands::perform_in_order(actions, |action| async move {
             match action {
@@ -227,17 +227,19 @@ impl Controller {
         let result = result.await;
         match &result {
             Ok(()) => self.refusal = None,
-            Err(error @ (ApplyError::Forbidden { .. } | ApplyError::Refused { .. })) if seen.execution.is_some() => {
+            Err(error @ (ApplyError::Forbidden { .. } | ApplyError::Refused { .. }))
+                if observed.execution.is_some() =>
+            {
                 self.refusal = Some(error.to_string());
             }
             Err(_) => {}
         }
         result?;
-        if let Some(ended) = &seen.execution
+        if let Some(finished) = &observed.execution
             && actions.iter().any(|action| matches!(action, Action::Record { execution: None, .. }))
         {
-            let unplanned = observe::unplanned_node_claims(&self.planner, ended).await;
-            self.turns.record_finished(ended, &unplanned, Clock::wall());
+            let unplanned = observe::unplanned_node_claims(&self.planner, finished).await;
+            self.pool_rotation.record_finished(finished, &unplanned, Clock::wall());
             self.planner.request_replan();
         }
         Ok(Requeue::After(if has_changed.load(Ordering::Relaxed) { WATCH_DELAY } else { POLL_INTERVAL }))

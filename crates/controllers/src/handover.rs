@@ -47,7 +47,7 @@ pub struct Controller {
     /// Writes that the cache does not reflect yet.
     pending_writes: PendingWrites<WorkloadKey>,
     /// Pods whose deletion cost is written by another part of Belay.
-    left_out: CostExclusions,
+    cost_exclusions: CostExclusions,
     /// Workloads whose restart or surge the API server rejects.
     refusals: Refusals,
     /// Autoscaler surge records that were copied to workloads.
@@ -59,14 +59,14 @@ struct PodQuery {
     /// The Deployment's selector, in `labelSelector` syntax.
     selector: String,
     /// UIDs of its ReplicaSets.
-    sets: BTreeSet<Arc<str>>,
+    replica_set_uids: BTreeSet<Arc<str>>,
 }
 
 impl PodQuery {
     fn new(workload: &Workload<'_>) -> Self {
         Self {
             selector: workload.deployment.query.clone(),
-            sets: workload.replica_sets.iter().map(|set| set.uid.clone()).collect(),
+            replica_set_uids: workload.replica_sets.iter().map(|set| set.uid.clone()).collect(),
         }
     }
 }
@@ -81,11 +81,11 @@ struct Decision {
 }
 
 impl Controller {
-    pub fn new(shared: Shared, left_out: CostExclusions) -> Self {
+    pub fn new(shared: Shared, cost_exclusions: CostExclusions) -> Self {
         Self {
             shared,
             pending_writes: PendingWrites::default(),
-            left_out,
+            cost_exclusions,
             refusals: Refusals::default(),
             copies: SurgeCopies::default(),
         }
@@ -125,15 +125,15 @@ impl Controller {
                 }
             }
         }
-        let performed = self.perform(key, &plan, now).await;
-        plan.wake_at.into_iter().chain(retry).chain(performed).min()
+        let write_retry = self.perform(key, &plan, now).await;
+        plan.wake_at.into_iter().chain(retry).chain(write_retry).min()
     }
 
     /// Returns whether the workload is a Rollout and Rollouts cannot be watched, so it must not be treated as deleted.
     /// It is reconciled when the watch recovers. Until then, the webhook enforces the deadlines of its holds.
     fn is_unwatched(&self, key: &WorkloadKey) -> bool {
-        let mut unseen = self.shared.health.iter().filter(|health| health.is_skipped());
-        unseen.any(|health| *health.what == project::rollout::kind().to_string())
+        let mut skipped_watches = self.shared.health.iter().filter(|health| health.is_skipped());
+        skipped_watches.any(|health| *health.what == project::rollout::kind().to_string())
             && key.name.starts_with(&*WorkloadKind::Rollout.qualified(""))
     }
 
@@ -147,23 +147,23 @@ impl Controller {
             let autoscaler = autoscaler.map(|autoscaler| &autoscaler.object);
             let autoscaler = autoscaler.map(|object| (&object.uid, &object.resource_version));
             let owned = |(uid, version): (&String, &String)| (uid.clone(), version.clone());
-            let numbers: Vec<_> = deployment.into_iter().chain(autoscaler).map(owned).collect();
-            let of_holds = holds.iter().map(|(hold, _)| owned((&hold.uid, &hold.resource_version)));
-            if self.pending_writes.is_cache_stale(key, of_holds.chain(numbers.iter().cloned())) {
+            let scaler_versions: Vec<_> = deployment.into_iter().chain(autoscaler).map(owned).collect();
+            let hold_versions = holds.iter().map(|(hold, _)| owned((&hold.uid, &hold.resource_version)));
+            if self.pending_writes.is_cache_stale(key, hold_versions.chain(scaler_versions.iter().cloned())) {
                 let plan = Plan { wake_at: now.saturating_add(RETRY).ok(), ..Plan::default() };
-                return Decision { plan, pods: None, scaler_versions: numbers };
+                return Decision { plan, pods: None, scaler_versions };
             }
-            let acts = settings.hold_enabled && !settings.rules.excludes(&key.namespace);
-            let protection = protection.filter(|_| acts);
-            let (refused, rules) = (self.refusals.get(key), &settings.handovers);
-            let refused = refused.as_deref();
-            let mut plan = reconcile(&Input { workload, protection, holds, live, refused, rules, now });
+            let is_enabled = settings.hold_enabled && !settings.rules.excludes(&key.namespace);
+            let protection = protection.filter(|_| is_enabled);
+            let (rejection, rules) = (self.refusals.get(key), &settings.handovers);
+            let rejection = rejection.as_deref();
+            let mut plan = reconcile(&Input { workload, protection, holds, live, refused: rejection, rules, now });
             // `leftover` came from an earlier cache read, and the Deployment may have been created since.
             if let Some(autoscaler) = leftover.as_ref().filter(|_| workload.is_none()) {
                 plan.sequences.push(scale::leftover(autoscaler));
             }
             let pods = workload.filter(|_| plan.needs_live_pods).map(PodQuery::new);
-            Decision { plan, pods, scaler_versions: numbers }
+            Decision { plan, pods, scaler_versions }
         })
     }
 
@@ -175,16 +175,18 @@ impl Controller {
         now: Timestamp,
     ) -> Result<Vec<LivePod>, ApplyError> {
         let api: Api<PodSubset> = Api::namespaced(self.shared.client.clone(), &key.namespace);
-        let selected = ListParams::default().labels(&pods.selector);
-        let found = with_timeout(format!("the pods of Deployment {key}"), api.list(&selected)).await?;
-        let found = found.items.iter().map(|pod| project::cost::live_pod(pod, &self.left_out, now));
+        let params = ListParams::default().labels(&pods.selector);
+        let list = with_timeout(format!("the pods of Deployment {key}"), api.list(&params)).await?;
+        let live_pods = list.items.iter().map(|pod| project::cost::live_pod(pod, &self.cost_exclusions, now));
         // The selector may also match another workload's pods.
-        Ok(found.filter(|pod| pod.pod.set.as_ref().is_some_and(|set| pods.sets.contains(set))).collect())
+        Ok(live_pods
+            .filter(|pod| pod.pod.set.as_ref().is_some_and(|set| pods.replica_set_uids.contains(set)))
+            .collect())
     }
 
     /// Executes a plan. If anything failed, returns the time to retry.
     async fn perform(&self, key: &WorkloadKey, plan: &Plan, now: Timestamp) -> Option<Timestamp> {
-        let mut wake: Option<Timestamp> = None;
+        let mut retry_at: Option<Timestamp> = None;
         for sequence in plan.sequences.iter().filter(|sequence| !self.copies.exceeds_write_limit(key, sequence)) {
             let (superseded, result) = self.shared.applier.perform(sequence).await;
             self.pending_writes.add(key, superseded);
@@ -200,24 +202,25 @@ impl Controller {
                     } else {
                         tracing::warn!(workload = %key, %error, "handover step failed; retrying");
                     }
-                    let news = self.refusals.record_failure(key, sequence, &error);
-                    if let Some(why) = &news {
-                        self.report_refusal(key, sequence, why);
+                    let new_rejection = self.refusals.record_failure(key, sequence, &error);
+                    if let Some(message) = &new_rejection {
+                        self.report_refusal(key, sequence, message);
                     }
                     // Requeue soon so that the holds' messages show the rejection.
-                    let again = if news.is_some() { now.saturating_add(RETRY).ok() } else { None };
-                    wake = wake.into_iter().chain([again.unwrap_or_else(|| queue::retry_at(&error, now))]).min();
+                    let early_retry = if new_rejection.is_some() { now.saturating_add(RETRY).ok() } else { None };
+                    retry_at =
+                        retry_at.into_iter().chain([early_retry.unwrap_or_else(|| queue::retry_at(&error, now))]).min();
                 }
             }
         }
-        wake
+        retry_at
     }
 
-    fn report_refusal(&self, key: &WorkloadKey, sequence: &[Action], why: &str) {
+    fn report_refusal(&self, key: &WorkloadKey, sequence: &[Action], message: &str) {
         let default = &self.shared.settings.load().default_policy;
         let regarding =
             self.shared.index.with_deployment(key, default, |selected, _, _| Reference::workload(selected.deployment));
-        let (reason, action, what) = if sequence.iter().any(|action| matches!(action, Action::PatchTemplate { .. })) {
+        let (reason, action, field) = if sequence.iter().any(|action| matches!(action, Action::PatchTemplate { .. })) {
             ("RestartRefused", "Restart", "pod template")
         } else {
             ("SurgeRefused", "Surge", "replica count")
@@ -229,7 +232,7 @@ impl Controller {
             warning: true,
             reason,
             action,
-            note: format!("Failed to update the {what} for a handover (Belay keeps retrying): {why}"),
+            note: format!("Failed to update the {field} for a handover (Belay keeps retrying): {message}"),
         });
     }
 

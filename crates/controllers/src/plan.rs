@@ -65,34 +65,37 @@ pub struct Controller {
 struct PlanOutcome {
     plan: Plan,
     pools: BTreeMap<String, PoolSummary>,
-    next_moment: Option<Timestamp>,
+    next_change_at: Option<Timestamp>,
     /// The pods that were treated as busy.
     busy_pods: Vec<(String, String)>,
     /// The cache's change counter at the start of the run.
     changes: u64,
-    took: Duration,
+    duration: Duration,
 }
 
 impl PlanOutcome {
     fn has_same_inputs(&self, later: &Self) -> bool {
         (self.changes, &self.busy_pods) == (later.changes, &later.busy_pods)
-            && self.next_moment.is_none_or(|moment| later.plan.planned_for < moment)
+            && self.next_change_at.is_none_or(|moment| later.plan.planned_for < moment)
     }
 }
 
 impl Controller {
     /// Runs until `stop` is cancelled.
     pub async fn run(self, stop: CancellationToken) {
-        let mut leads = self.leadership.changes();
-        while matches!(stop.run_until_cancelled(async { leads.wait_for(|it| *it).await.is_ok() }).await, Some(true)) {
-            let gone = Arc::new(Notify::new());
+        let mut leadership = self.leadership.changes();
+        while matches!(
+            stop.run_until_cancelled(async { leadership.wait_for(|it| *it).await.is_ok() }).await,
+            Some(true)
+        ) {
+            let plan_deleted = Arc::new(Notify::new());
             let health = Health::new("ConsolidationPlan", self.metrics.watch_failing("ConsolidationPlan".into()));
             let api: Api<ConsolidationPlan> = Api::all(self.publisher.client.clone());
             let config = watcher::Config::default().fields(&format!("metadata.name={NAME}"));
             tokio::select! {
-                _ = leads.wait_for(|leads| !*leads) => {}
-                () = watches::run(api, config, |_| Some(()), DeletionSink(Arc::clone(&gone)), health.clone(), stop.clone()) => {}
-                () = self.run_as_leader(&gone) => {}
+                _ = leadership.wait_for(|is_leader| !*is_leader) => {}
+                () = watches::run(api, config, |_| Some(()), DeletionSink(Arc::clone(&plan_deleted)), health.clone(), stop.clone()) => {}
+                () = self.run_as_leader(&plan_deleted) => {}
             }
             health.mark_absent();
             self.metrics.clear_plan();
@@ -100,29 +103,31 @@ impl Controller {
         }
     }
 
-    async fn run_as_leader(&self, gone: &Notify) {
+    async fn run_as_leader(&self, plan_deleted: &Notify) {
         let (mut changes, mut options) = (self.planner.changes(), self.config.options());
-        let mut standing: Option<PlanOutcome> = None;
+        let mut previous: Option<PlanOutcome> = None;
         loop {
             let new = self.compute_plan_when_synced(&options, &mut changes).await;
-            let (pause, is_cut) = (sleep(self.config.interval), new.plan.next_lane.is_some());
+            let (min_interval, is_incomplete) = (sleep(self.config.interval), new.plan.next_lane.is_some());
             options.begin_with.clone_from(&new.plan.next_lane);
-            let made = &*match standing.take() {
+            let outcome = &*match previous.take() {
                 Some(old) if old.has_same_inputs(&new) && status::is_no_better(&old.plan, &new.plan) => {
-                    standing.insert(old)
+                    previous.insert(old)
                 }
-                _ => standing.insert(new),
+                _ => previous.insert(new),
             };
-            let published =
-                status::published(&made.plan, made.pools.values().filter_map(|it| it.kept_by.clone()).collect());
-            let mut is_published = self.publish(made, &published).await;
-            let due = async {
-                pause.await;
-                if !is_cut {
+            let published = status::published(
+                &outcome.plan,
+                outcome.pools.values().filter_map(|pool| pool.kept_by.clone()).collect(),
+            );
+            let mut is_published = self.publish(outcome, &published).await;
+            let next_plan_due = async {
+                min_interval.await;
+                if !is_incomplete {
                     tokio::select! {
                         _ = changes.changed() => {}
-                        () = sleep_until_wall_time(made.next_moment) => {}
-                        () = self.wait_for_busy_pods_change(&made.busy_pods) => {}
+                        () = sleep_until_wall_time(outcome.next_change_at) => {}
+                        () = self.wait_for_busy_pods_change(&outcome.busy_pods) => {}
                     }
                 }
             };
@@ -131,10 +136,10 @@ impl Controller {
                 tokio::select! {
                     () = &mut due => break,
                     () = self.planner.replan_requested() => break,
-                    () = gone.notified() => {}
+                    () = plan_deleted.notified() => {}
                     () = sleep(RETRY), if !is_published => {}
                 }
-                is_published = self.publish(made, &published).await;
+                is_published = self.publish(outcome, &published).await;
             }
         }
     }
@@ -144,7 +149,7 @@ impl Controller {
     async fn wait_for_busy_pods_change(&self, known: &[(String, String)]) {
         loop {
             let busy_pods = self.busy_pods.clone();
-            if tokio::task::spawn_blocking(move || busy_pods.list()).await.is_ok_and(|now| now != known) {
+            if tokio::task::spawn_blocking(move || busy_pods.list()).await.is_ok_and(|current| current != known) {
                 return;
             }
             sleep(self.config.interval).await;
@@ -153,14 +158,14 @@ impl Controller {
 
     /// Computes a plan as soon as the cache is synced.
     async fn compute_plan_when_synced(&self, options: &PlanOptions, changes: &mut watch::Receiver<u64>) -> PlanOutcome {
-        let (since, mut told) = (Instant::now(), None);
+        let (start, mut last_logged) = (Instant::now(), None);
         loop {
             changes.mark_unchanged();
             match self.compute_plan(options.clone()).await {
-                Ok(made) => return made,
-                Err(why) if since.elapsed() >= SYNC_WARNING_DELAY && told.as_ref() != Some(&why) => {
+                Ok(outcome) => return outcome,
+                Err(why) if start.elapsed() >= SYNC_WARNING_DELAY && last_logged.as_ref() != Some(&why) => {
                     tracing::warn!(%why, "cannot compute a consolidation plan; keeping the previous plan");
-                    told = Some(why);
+                    last_logged = Some(why);
                 }
                 Err(_) => {}
             }
@@ -177,24 +182,24 @@ impl Controller {
         let (busy_pods, changes) = (self.busy_pods.clone(), *self.planner.changes().borrow());
         let job = self.planner.run(
             |_| true,
-            move |cluster, about, has_time| {
-                let begun = Instant::now();
+            move |cluster, input_info, has_time| {
+                let start = Instant::now();
                 let options = PlanOptions { busy_pods: busy_pods.list(), ..options };
                 let mut plan = plan(cluster, &options, has_time);
-                about.add_unread_reasons(&EXTRA_INPUTS, &mut plan.unread);
+                input_info.add_unread_reasons(&EXTRA_INPUTS, &mut plan.unread);
                 let pools = by_pool(cluster, &options, &plan);
-                let (next_moment, busy_pods) = (next_change_time(cluster), options.busy_pods);
-                PlanOutcome { plan, pools, next_moment, busy_pods, changes, took: begun.elapsed() }
+                let (next_change_at, busy_pods) = (next_change_time(cluster), options.busy_pods);
+                PlanOutcome { plan, pools, next_change_at, busy_pods, changes, duration: start.elapsed() }
             },
         );
-        let JobResult { result: mut made, is_current } = job.await?;
-        made.plan.exhausted &= is_current;
-        self.metrics.planned(made.plan.planned_for, made.took);
-        Ok(made)
+        let JobResult { result: mut outcome, is_current } = job.await?;
+        outcome.plan.exhausted &= is_current;
+        self.metrics.planned(outcome.plan.planned_for, outcome.duration);
+        Ok(outcome)
     }
 
     /// Publishes the plan. Returns `false` if the caller must retry.
-    async fn publish(&self, made: &PlanOutcome, published: &Published) -> bool {
+    async fn publish(&self, outcome: &PlanOutcome, published: &Published) -> bool {
         let is_written = match self.publisher.publish(published).await {
             Ok(is_written) => is_written,
             Err(error) => {
@@ -202,13 +207,13 @@ impl Controller {
                 return false;
             }
         };
-        self.metrics.published(&made.plan, &made.pools);
-        let command = made.plan.command.as_ref();
+        self.metrics.published(&outcome.plan, &outcome.pools);
+        let command = outcome.plan.command.as_ref();
         let nodes: Vec<String> = command.iter().flat_map(|command| command.nodes.clone()).collect();
-        let is_another = std::mem::replace(&mut *self.last_command_nodes.lock(), nodes.clone()) != nodes;
+        let is_new_command = std::mem::replace(&mut *self.last_command_nodes.lock(), nodes.clone()) != nodes;
         if is_written {
             tracing::debug!(nodes = published.total.nodes, "updated the ConsolidationPlan");
-            command.filter(|_| is_another).inspect(|command| self.metrics.pools_chosen(&command.node_pools));
+            command.filter(|_| is_new_command).inspect(|command| self.metrics.pools_chosen(&command.node_pools));
         }
         true
     }
@@ -218,8 +223,8 @@ impl Controller {
 async fn sleep_until_wall_time(moment: Option<Timestamp>) {
     let Some(moment) = moment else { return std::future::pending().await };
     // Sleep in steps, because the wall clock can be adjusted.
-    while let Ok(left) = Duration::try_from(moment.duration_since(Clock::wall())) {
-        sleep(left.min(SYNC_WARNING_DELAY)).await;
+    while let Ok(remaining) = Duration::try_from(moment.duration_since(Clock::wall())) {
+        sleep(remaining.min(SYNC_WARNING_DELAY)).await;
     }
 }
 

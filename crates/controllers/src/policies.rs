@@ -57,11 +57,11 @@ impl Controller {
         if !synced(&self.shared.health, &stop).await {
             return;
         }
-        let mut again: BTreeSet<Box<str>> = BTreeSet::new();
-        let mut told = BTreeMap::new();
+        let mut retry_namespaces: BTreeSet<Box<str>> = BTreeSet::new();
+        let mut reported = BTreeMap::new();
         let mut retry_at = Instant::now();
         loop {
-            let retry = if again.is_empty() { retry_at + NEVER } else { retry_at };
+            let retry = if retry_namespaces.is_empty() { retry_at + NEVER } else { retry_at };
             tokio::select! {
                 () = self.shared.dirty.policies_changed() => tokio::time::sleep(DEBOUNCE).await,
                 () = tokio::time::sleep_until(retry) => {}
@@ -74,20 +74,20 @@ impl Controller {
             }
             if !self.shared.leadership.is_leader() {
                 self.shared.dirty.take_policies();
-                again.clear();
+                retry_namespaces.clear();
                 continue;
             }
             let mut due = self.shared.dirty.take_policies();
             if Instant::now() >= retry_at {
-                due.append(&mut again);
+                due.append(&mut retry_namespaces);
             }
             for namespace in due {
                 if stop.is_cancelled() {
                     return;
                 }
-                self.report_ignored_annotations(&namespace, &mut told);
+                self.report_ignored_annotations(&namespace, &mut reported);
                 if !self.reconcile_namespace(&namespace).await {
-                    again.insert(namespace);
+                    retry_namespaces.insert(namespace);
                     retry_at = Instant::now() + RETRY;
                 }
             }
@@ -95,10 +95,10 @@ impl Controller {
     }
 
     /// Publishes one Event for each handover annotation that has no effect.
-    fn report_ignored_annotations(&self, namespace: &str, told: &mut BTreeMap<Box<str>, Vec<(Reference, String)>>) {
-        let (before, mistakes) =
-            (told.remove(namespace).unwrap_or_default(), self.shared.index.annotation_errors(namespace));
-        for (regarding, note) in mistakes.iter().filter(|mistake| !before.contains(mistake)).cloned() {
+    fn report_ignored_annotations(&self, namespace: &str, reported: &mut BTreeMap<Box<str>, Vec<(Reference, String)>>) {
+        let (previous, mistakes) =
+            (reported.remove(namespace).unwrap_or_default(), self.shared.index.annotation_errors(namespace));
+        for (regarding, note) in mistakes.iter().filter(|mistake| !previous.contains(mistake)).cloned() {
             self.shared.applier.publish_distinct_event(&Event {
                 namespace: namespace.to_owned(),
                 regarding,
@@ -110,7 +110,7 @@ impl Controller {
             });
         }
         if !mistakes.is_empty() {
-            told.insert(namespace.into(), mistakes);
+            reported.insert(namespace.into(), mistakes);
         }
     }
 
@@ -165,12 +165,12 @@ fn status_update(
         Target::Name(_) | Target::Labels(_) => None,
     };
     let targets: Vec<_> = state.deployments.iter().map(|selected| selected.target(abandon_after, now)).collect();
-    let before = policy.status.clone().unwrap_or_default();
+    let current_status = policy.status.clone().unwrap_or_default();
     let conditions = policy_status::conditions(&policy.view, invalid, excluded, &targets)
         .into_iter()
-        .map(|condition| to_api_condition(condition, &before.conditions, policy.generation, now))
+        .map(|condition| to_api_condition(condition, &current_status.conditions, policy.generation, now))
         .collect();
-    let last = state.last_released.map(|hold| api::LastHandover {
+    let last_handover = state.last_released.map(|hold| api::LastHandover {
         victim: hold.spec.victim_name.clone(),
         workload: hold.spec.workload.name.clone(),
         outcome: hold.status.outcome.map_or("Released", belay_decide::view::hold::Outcome::as_str).to_owned(),
@@ -181,9 +181,9 @@ fn status_update(
         observed_generation: Some(policy.generation),
         conditions,
         // Keep `lastHandover` after its hold is deleted.
-        last_handover: last.or(before.last_handover.clone()),
+        last_handover: last_handover.or(current_status.last_handover.clone()),
     };
-    (status != before).then(|| Update {
+    (status != current_status).then(|| Update {
         name: policy.view.name.clone(),
         uid: policy.uid.clone(),
         resource_version: policy.resource_version.clone(),
@@ -192,19 +192,19 @@ fn status_update(
 }
 
 /// Converts a condition to its API form. `lastTransitionTime` changes only when the status does.
-fn to_api_condition(new: Condition, before: &[ApiCondition], generation: i64, now: Timestamp) -> ApiCondition {
+fn to_api_condition(new: Condition, previous: &[ApiCondition], generation: i64, now: Timestamp) -> ApiCondition {
     let status = match new.status {
         Some(true) => "True",
         Some(false) => "False",
         None => "Unknown",
     };
-    let same = before.iter().find(|old| old.type_ == new.kind && old.status == status);
+    let unchanged = previous.iter().find(|old| old.type_ == new.kind && old.status == status);
     ApiCondition {
         type_: new.kind.to_owned(),
         status: status.to_owned(),
         reason: new.reason.to_owned(),
         message: new.message,
-        last_transition_time: same.map_or(Time(now), |old| old.last_transition_time.clone()),
+        last_transition_time: unchanged.map_or(Time(now), |old| old.last_transition_time.clone()),
         observed_generation: Some(generation),
     }
 }

@@ -47,9 +47,9 @@ impl Controller {
     pub async fn run(mut self, stop: CancellationToken) {
         let mut leadership = self.leadership.changes();
         loop {
-            let pause = if self.leadership.is_leader() {
+            let delay = if self.leadership.is_leader() {
                 tokio::select! {
-                    pause = self.probe() => pause,
+                    delay = self.probe() => delay,
                     () = stop.cancelled() => return,
                 }
             } else {
@@ -60,7 +60,7 @@ impl Controller {
             };
             tokio::select! {
                 _ = leadership.changed() => {}
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep(delay) => {}
                 () = stop.cancelled() => return,
             }
         }
@@ -68,28 +68,28 @@ impl Controller {
 
     /// Probes once and returns the delay until the next probe.
     async fn probe(&mut self) -> Duration {
-        let ProbeOutcome { verdict, unread } = self.prober.probe().await;
+        let ProbeOutcome { verdict, unread: config_error } = self.prober.probe().await;
         if self.leadership.is_leader() {
-            if self.last_config_error != unread {
-                if let Some(problem) = &unread {
+            if self.last_config_error != config_error {
+                if let Some(problem) = &config_error {
                     tracing::warn!(
                         %problem,
                         "cannot read the webhook configuration; the self-probe cannot verify that evictions use the \
                          endpoint it tests"
                     );
                 }
-                self.last_config_error = unread;
+                self.last_config_error = config_error;
             }
             self.metrics.probed(verdict.result(), verdict.is_reached(), Clock::wall());
-            if let Some(news) = self.memory.observe(&verdict) {
-                self.report(news, &verdict);
+            if let Some(transition) = self.memory.observe(&verdict) {
+                self.report(transition, &verdict);
             }
         }
         if verdict.is_reached() == Some(true) { self.interval } else { self.interval.min(RETRY_INTERVAL) }
     }
 
-    fn report(&self, news: Transition, verdict: &Verdict) {
-        let (warning, reason) = match news {
+    fn report(&self, transition: Transition, verdict: &Verdict) {
+        let (warning, reason) = match transition {
             Transition::Lost => {
                 tracing::warn!(why = %verdict, "the API server cannot reach the webhook");
                 (true, "WebhookNotReached")

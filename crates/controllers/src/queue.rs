@@ -71,8 +71,8 @@ pub trait Reconciler {
 }
 
 /// Runs the reconciler until `stop` is cancelled, then finishes the reconciles in progress.
-pub async fn run<W: Reconciler>(work: W, leadership: &Leadership, health: &[Health], stop: CancellationToken) {
-    let mut wakes = RequeueTimers::default();
+pub async fn run<W: Reconciler>(reconciler: W, leadership: &Leadership, health: &[Health], stop: CancellationToken) {
+    let mut timers = RequeueTimers::default();
     let mut changes = leadership.changes();
     if !synced(health, &stop).await {
         return;
@@ -80,50 +80,50 @@ pub async fn run<W: Reconciler>(work: W, leadership: &Leadership, health: &[Heal
     // There is no notification if leadership was acquired before this subscription.
     changes.mark_changed();
     let mut in_flight = FuturesUnordered::new();
-    let mut busy: HashSet<W::Key> = HashSet::new();
+    let mut in_flight_keys: HashSet<W::Key> = HashSet::new();
     let mut due = DueQueue::default();
     // Set at the start and while this replica is a follower, because changes may have been missed.
-    let mut missed = true;
+    let mut needs_resync = true;
     loop {
-        let sleep = wakes.sleep(Clock::wall());
+        let sleep = timers.sleep(Clock::wall());
         tokio::select! {
-            () = work.changed() => {}
+            () = reconciler.changed() => {}
             () = tokio::time::sleep(sleep) => {}
             _ = changes.changed() => {}
-            Some((key, wake)) = in_flight.next() => {
-                busy.remove(&key);
-                if let Some(at) = wake {
-                    wakes.insert(key, at);
+            Some((key, requeue_at)) = in_flight.next() => {
+                in_flight_keys.remove(&key);
+                if let Some(at) = requeue_at {
+                    timers.insert(key, at);
                 }
             }
             () = stop.cancelled() => break,
         }
         let leading = leadership.is_leader();
-        work.observe(leading);
+        reconciler.observe(leading);
         if !leading {
             // Discard the changes. The next leader reconciles every key anyway.
-            work.take();
+            reconciler.take();
             due = DueQueue::default();
-            wakes = RequeueTimers::default();
-            missed = true;
+            timers = RequeueTimers::default();
+            needs_resync = true;
             continue;
         }
-        if std::mem::take(&mut missed) {
-            work.enqueue_all();
+        if std::mem::take(&mut needs_resync) {
+            reconciler.enqueue_all();
         }
         let now = Clock::wall();
-        for key in work.take().into_iter().chain(wakes.take_due(now)) {
-            let is_urgent = work.is_urgent(&key);
+        for key in reconciler.take().into_iter().chain(timers.take_due(now)) {
+            let is_urgent = reconciler.is_urgent(&key);
             due.insert(key, is_urgent);
         }
-        let room = CONCURRENCY.saturating_sub(busy.len());
-        for key in due.take(room, &busy) {
-            wakes.remove(&key);
-            busy.insert(key.clone());
-            let work = &work;
+        let free_slots = CONCURRENCY.saturating_sub(in_flight_keys.len());
+        for key in due.take(free_slots, &in_flight_keys) {
+            timers.remove(&key);
+            in_flight_keys.insert(key.clone());
+            let reconciler = &reconciler;
             in_flight.push(async move {
-                let wake = work.reconcile(&key).await;
-                (key, wake)
+                let requeue_at = reconciler.reconcile(&key).await;
+                (key, requeue_at)
             });
         }
     }
@@ -155,25 +155,25 @@ impl<K: Clone + Eq + Hash> DueQueue<K> {
     }
 
     /// Removes and returns up to `limit` keys, skipping those in `in_flight`.
-    fn take(&mut self, room: usize, busy: &HashSet<K>) -> Vec<K> {
+    fn take(&mut self, limit: usize, in_flight: &HashSet<K>) -> Vec<K> {
         let mut taken = Vec::new();
         for (queue, is_urgent) in [(&mut self.urgent, true), (&mut self.others, false)] {
-            let mut later = VecDeque::new();
-            while taken.len() < room
+            let mut deferred = VecDeque::new();
+            while taken.len() < limit
                 && let Some(key) = queue.pop_front()
             {
                 if self.queued.get(&key) != Some(&is_urgent) {
                     continue;
                 }
-                if busy.contains(&key) {
-                    later.push_back(key);
+                if in_flight.contains(&key) {
+                    deferred.push_back(key);
                 } else {
                     self.queued.remove(&key);
                     taken.push(key);
                 }
             }
-            later.append(queue);
-            *queue = later;
+            deferred.append(queue);
+            *queue = deferred;
         }
         taken
     }
@@ -181,34 +181,34 @@ impl<K: Clone + Eq + Hash> DueQueue<K> {
 
 /// The requeue time of each key, ordered by time.
 struct RequeueTimers<K> {
-    at: BTreeMap<K, Timestamp>,
-    order: BTreeSet<(Timestamp, K)>,
+    by_key: BTreeMap<K, Timestamp>,
+    by_time: BTreeSet<(Timestamp, K)>,
 }
 
 impl<K> Default for RequeueTimers<K> {
     fn default() -> Self {
-        Self { at: BTreeMap::new(), order: BTreeSet::new() }
+        Self { by_key: BTreeMap::new(), by_time: BTreeSet::new() }
     }
 }
 
 impl<K: Clone + Ord> RequeueTimers<K> {
     fn insert(&mut self, key: K, at: Timestamp) {
         self.remove(&key);
-        self.order.insert((at, key.clone()));
-        self.at.insert(key, at);
+        self.by_time.insert((at, key.clone()));
+        self.by_key.insert(key, at);
     }
 
     fn remove(&mut self, key: &K) {
-        if let Some(at) = self.at.remove(key) {
-            self.order.remove(&(at, key.clone()));
+        if let Some(at) = self.by_key.remove(key) {
+            self.by_time.remove(&(at, key.clone()));
         }
     }
 
     fn take_due(&mut self, now: Timestamp) -> BTreeSet<K> {
         let mut due = BTreeSet::new();
-        while self.order.first().is_some_and(|(at, _)| *at <= now) {
-            if let Some((_, key)) = self.order.pop_first() {
-                self.at.remove(&key);
+        while self.by_time.first().is_some_and(|(at, _)| *at <= now) {
+            if let Some((_, key)) = self.by_time.pop_first() {
+                self.by_key.remove(&key);
                 due.insert(key);
             }
         }
@@ -216,7 +216,7 @@ impl<K: Clone + Ord> RequeueTimers<K> {
     }
 
     fn sleep(&self, now: Timestamp) -> Duration {
-        let Some((next, _)) = self.order.first() else { return MAX_SLEEP };
+        let Some((next, _)) = self.by_time.first() else { return MAX_SLEEP };
         // Sleep slightly longer, so that the timer is due on wakeup.
         let wait = Duration::try_from(next.duration_since(now)).unwrap_or_default();
         wait.saturating_add(Duration::from_millis(5)).min(MAX_SLEEP)
@@ -225,31 +225,37 @@ impl<K: Clone + Ord> RequeueTimers<K> {
 
 /// Returns the time to retry a failed write.
 pub fn retry_at(error: &ApplyError, now: Timestamp) -> Timestamp {
-    now.saturating_add(pause_after(error)).unwrap_or(Timestamp::MAX)
+    now.saturating_add(retry_delay(error)).unwrap_or(Timestamp::MAX)
 }
 
-fn pause_after(error: &ApplyError) -> SignedDuration {
+fn retry_delay(error: &ApplyError) -> SignedDuration {
     // A restarting API server is back within seconds, and a drain may be waiting for this write.
-    let soon = error.is_benign() || matches!(error, ApplyError::Unreachable { .. });
-    if soon { RETRY } else { RETRY_REFUSED }
+    let is_transient = error.is_benign() || matches!(error, ApplyError::Unreachable { .. });
+    if is_transient { RETRY } else { RETRY_REFUSED }
 }
 
 /// Logs a failed write of `what` to a pod and returns the time to retry. The delay doubles for each of the
 /// `previous_failures`, which counts consecutive failures.
-pub fn handle_pod_write_error(pod: &PodKey, what: &str, error: &ApplyError, before: u32, now: Timestamp) -> Timestamp {
+pub fn handle_pod_write_error(
+    pod: &PodKey,
+    what: &str,
+    error: &ApplyError,
+    previous_failures: u32,
+    now: Timestamp,
+) -> Timestamp {
     if error.is_benign() {
         tracing::debug!(%pod, %error, "write skipped; requeueing");
     } else {
         tracing::warn!(%pod, what, %error, "failed to reconcile the pod; retrying");
     }
-    let (first, longest) = match error {
+    let (initial_delay, max_delay) = match error {
         ApplyError::Refused { .. } => (RETRY_POD, MAX_BACKOFF),
-        ApplyError::Unreachable { .. } => (pause_after(error), MAX_UNREACHABLE_BACKOFF),
-        _ => (pause_after(error), MAX_BACKOFF),
+        ApplyError::Unreachable { .. } => (retry_delay(error), MAX_UNREACHABLE_BACKOFF),
+        _ => (retry_delay(error), MAX_BACKOFF),
     };
     // Ten doublings already exceed every maximum backoff.
-    let factor = 1 << before.min(10);
-    now.saturating_add((first * factor).min(longest)).unwrap_or(Timestamp::MAX)
+    let factor = 1 << previous_failures.min(10);
+    now.saturating_add((initial_delay * factor).min(max_delay)).unwrap_or(Timestamp::MAX)
 }
 
 /// The number of consecutive failed writes for each key.
@@ -264,11 +270,11 @@ impl<K> Default for Failures<K> {
 impl<K: Clone + Eq + Hash> Failures<K> {
     /// Records a failure and returns the previous count.
     pub fn add(&self, key: &K) -> u32 {
-        let mut all = self.0.lock();
-        let count = all.entry(key.clone()).or_default();
-        let before = *count;
-        *count = before.saturating_add(1);
-        before
+        let mut counts = self.0.lock();
+        let count = counts.entry(key.clone()).or_default();
+        let previous = *count;
+        *count = previous.saturating_add(1);
+        previous
     }
 
     /// Resets the count after a successful write, or when no write is needed any more.
@@ -302,8 +308,8 @@ impl<K: Clone + Eq + Hash> PendingWrites<K> {
     /// Records the versions that a write superseded.
     pub fn add(&self, key: &K, superseded: Vec<Superseded>) {
         if !superseded.is_empty() {
-            let mut all = self.0.lock();
-            let (since, known) = all.entry(key.clone()).or_insert_with(|| (Instant::now(), Vec::new()));
+            let mut pending = self.0.lock();
+            let (since, known) = pending.entry(key.clone()).or_insert_with(|| (Instant::now(), Vec::new()));
             *since = Instant::now();
             known.extend(superseded);
         }
@@ -312,12 +318,12 @@ impl<K: Clone + Eq + Hash> PendingWrites<K> {
     /// Returns whether any of these cached `(UID, version)` pairs has been superseded. Clears the key's entry once the
     /// cache has caught up or the wait has timed out.
     pub fn is_cache_stale(&self, key: &K, mut versions: impl Iterator<Item = (String, String)>) -> bool {
-        let mut all = self.0.lock();
-        let Some((since, superseded)) = all.get(key) else { return false };
-        let awaited =
+        let mut pending = self.0.lock();
+        let Some((since, superseded)) = pending.get(key) else { return false };
+        let is_stale =
             versions.any(|(uid, version)| superseded.iter().any(|old| old.uid == uid && old.version == version));
-        if !awaited || since.elapsed() > CACHE_SYNC_TIMEOUT {
-            all.remove(key);
+        if !is_stale || since.elapsed() > CACHE_SYNC_TIMEOUT {
+            pending.remove(key);
             return false;
         }
         true

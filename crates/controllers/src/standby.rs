@@ -28,11 +28,11 @@ impl Sink<Replica> for Replicas {
     }
 
     fn apply(&mut self, replica: Replica) {
-        self.0.send_modify(|all| drop(all.insert(replica.pod.name.clone(), replica)));
+        self.0.send_modify(|replicas| drop(replicas.insert(replica.pod.name.clone(), replica)));
     }
 
     fn delete(&mut self, replica: Replica) {
-        self.0.send_modify(|all| drop(all.remove(&replica.pod.name)));
+        self.0.send_modify(|replicas| drop(replicas.remove(&replica.pod.name)));
     }
 }
 
@@ -67,8 +67,8 @@ impl Controller {
         let mut leadership = self.shared.leadership.changes();
         loop {
             let actions = standby::assign(self.replicas.borrow_and_update().values());
-            let is_due = self.shared.leadership.is_leader() && !actions.is_empty();
-            if is_due
+            let has_writes = self.shared.leadership.is_leader() && !actions.is_empty();
+            if has_writes
                 && let (_, Err(error)) = self.shared.applier.perform(&actions).await
                 && !error.is_benign()
             {
@@ -77,7 +77,7 @@ impl Controller {
             tokio::select! {
                 Ok(()) = self.replicas.changed() => {}
                 Ok(()) = leadership.changed() => {}
-                () = tokio::time::sleep(RETRY), if is_due => {}
+                () = tokio::time::sleep(RETRY), if has_writes => {}
                 () = stop.cancelled() => return,
             }
         }

@@ -28,11 +28,11 @@ impl DoNotDisrupt {
         if value == "true" {
             return Self::Always;
         }
-        let Some(time) = duration::parse(value).filter(SignedDuration::is_positive) else {
+        let Some(period) = duration::parse(value).filter(SignedDuration::is_positive) else {
             return Self::Unreadable;
         };
         let Some(started) = started else { return Self::NotStarted };
-        match started.checked_add(time) {
+        match started.checked_add(period) {
             Ok(until) if until <= now => Self::Expired,
             Ok(until) => Self::Until(until),
             // The end time overflows the timestamp range.

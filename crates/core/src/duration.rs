@@ -18,9 +18,9 @@ pub fn parse(text: &str) -> Option<SignedDuration> {
     }
     let mut total: u128 = 0;
     while !rest.is_empty() {
-        let (nanos, after) = parse_component(rest)?;
+        let (nanos, remaining) = parse_component(rest)?;
         total = total.checked_add(nanos)?;
-        rest = after;
+        rest = remaining;
     }
     // Go's durations are 64-bit nanoseconds.
     let nanos =
@@ -52,12 +52,12 @@ fn parse_component(text: &str) -> Option<(u128, &str)> {
     let whole: u128 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
     // An hour has fewer than 10^13 ns: digits after the eighteenth cannot matter.
     let fraction = &fraction[..fraction.len().min(18)];
-    let part = if fraction.is_empty() {
+    let fraction_nanos = if fraction.is_empty() {
         0
     } else {
         fraction.parse::<u128>().ok()? * scale / 10_u128.pow(u32::try_from(fraction.len()).ok()?)
     };
-    Some((whole.checked_mul(scale)?.checked_add(part)?, after))
+    Some((whole.checked_mul(scale)?.checked_add(fraction_nanos)?, after))
 }
 
 fn split_digits(text: &str) -> (&str, &str) {

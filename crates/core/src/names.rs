@@ -8,12 +8,13 @@ const MAX_SUBDOMAIN_LEN: usize = 253;
 
 /// Returns whether `text` is a valid DNS label, such as a namespace name.
 pub fn is_dns_label(text: &str) -> bool {
-    text.len() <= MAX_LABEL_LEN && is_word(text, is_lowercase_alphanumeric, b"-")
+    text.len() <= MAX_LABEL_LEN && is_valid_segment(text, is_lowercase_alphanumeric, b"-")
 }
 
 /// Returns whether `text` is a valid DNS subdomain, such as an API group.
 pub fn is_dns_subdomain(text: &str) -> bool {
-    text.len() <= MAX_SUBDOMAIN_LEN && text.split('.').all(|part| is_word(part, is_lowercase_alphanumeric, b"-"))
+    text.len() <= MAX_SUBDOMAIN_LEN
+        && text.split('.').all(|part| is_valid_segment(part, is_lowercase_alphanumeric, b"-"))
 }
 
 pub fn is_label_key(text: &str) -> bool {
@@ -22,15 +23,16 @@ pub fn is_label_key(text: &str) -> bool {
 }
 
 pub fn is_label_value(text: &str) -> bool {
-    text.is_empty() || (text.len() <= MAX_LABEL_LEN && is_word(text, |byte| byte.is_ascii_alphanumeric(), b"-_."))
+    text.is_empty()
+        || (text.len() <= MAX_LABEL_LEN && is_valid_segment(text, |byte| byte.is_ascii_alphanumeric(), b"-_."))
 }
 
 fn is_lowercase_alphanumeric(byte: u8) -> bool {
     byte.is_ascii_lowercase() || byte.is_ascii_digit()
 }
 
-fn is_word(text: &str, is_letter: fn(u8) -> bool, within: &[u8]) -> bool {
+fn is_valid_segment(text: &str, is_alphanumeric: fn(u8) -> bool, inner_symbols: &[u8]) -> bool {
     let ends = [text.bytes().next(), text.bytes().next_back()];
-    ends.into_iter().all(|end| end.is_some_and(is_letter))
-        && text.bytes().all(|byte| is_letter(byte) || within.contains(&byte))
+    ends.into_iter().all(|end| end.is_some_and(is_alphanumeric))
+        && text.bytes().all(|byte| is_alphanumeric(byte) || inner_symbols.contains(&byte))
 }

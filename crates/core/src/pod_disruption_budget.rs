@@ -21,11 +21,11 @@ pub enum Blocked {
 /// Returns why a pod that these budgets select cannot be evicted, or `None` if it can be.
 pub fn blocks(budgets: impl IntoIterator<Item = BudgetStatus>, is_ready: bool) -> Option<Blocked> {
     let mut budgets = budgets.into_iter();
-    let only = budgets.next()?;
+    let budget = budgets.next()?;
     if budgets.next().is_some() {
         return Some(Blocked::SeveralBudgets);
     }
-    (only.is_exhausted && (is_ready || !only.allows_unready_eviction)).then_some(Blocked::Exhausted)
+    (budget.is_exhausted && (is_ready || !budget.allows_unready_eviction)).then_some(Blocked::Exhausted)
 }
 
 #[cfg(test)]

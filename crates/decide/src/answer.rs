@@ -207,9 +207,9 @@ pub struct Held {
 const RELEASE_IS_NEAR: SignedDuration = SignedDuration::from_secs(3);
 
 /// Formats a time for messages. Includes the date only if the time is at least a day from `now`.
-pub fn format_time(at: Timestamp, now: Timestamp) -> String {
-    let near = at.duration_since(now).abs() < SignedDuration::from_hours(24);
-    at.strftime(if near { "%H:%M:%SZ" } else { "%Y-%m-%d %H:%M:%SZ" }).to_string()
+pub fn format_time(time: Timestamp, now: Timestamp) -> String {
+    let near = time.duration_since(now).abs() < SignedDuration::from_hours(24);
+    time.strftime(if near { "%H:%M:%SZ" } else { "%Y-%m-%d %H:%M:%SZ" }).to_string()
 }
 
 impl Held {
@@ -242,11 +242,11 @@ impl Held {
         victim: &PodView,
         reason: &'static str,
         awaited: String,
-        comes_at: Option<Timestamp>,
+        available_at: Option<Timestamp>,
         deadline: Timestamp,
         now: Timestamp,
     ) -> Self {
-        let is_near = comes_at.is_some_and(|at| at.duration_since(now) <= RELEASE_IS_NEAR);
+        let is_near = available_at.is_some_and(|at| at.duration_since(now) <= RELEASE_IS_NEAR);
         let message = format!(
             "belay: holding {}: {awaited}; released by {} at the latest",
             victim.name,

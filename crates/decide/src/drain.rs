@@ -48,8 +48,8 @@ pub fn is_unrequested(hold: &HoldView) -> bool {
 
 /// Returns the time of the last recorded eviction request for the held pod.
 pub(crate) fn last_request(hold: &HoldView) -> Timestamp {
-    let recorded = (!hold.status.phase.is_released()).then_some(hold.created_at);
-    hold.status.last_requested_at.into_iter().chain(recorded).fold(hold.spec.requested_at, Timestamp::max)
+    let created = (!hold.status.phase.is_released()).then_some(hold.created_at);
+    hold.status.last_requested_at.into_iter().chain(created).fold(hold.spec.requested_at, Timestamp::max)
 }
 
 /// Returns when the hold's drain ends if no further request arrives.
@@ -91,8 +91,9 @@ impl<'a> Drain<'a> {
         abandon_after: SignedDuration,
         now: Moment,
     ) -> Self {
-        let goes_on = |memory: &LocalHoldState| now.uptime.saturating_sub(memory.last) < abandon_after.unsigned_abs();
-        let memory = memory.copied().filter(goes_on);
+        let is_current_drain =
+            |memory: &LocalHoldState| now.uptime.saturating_sub(memory.last) < abandon_after.unsigned_abs();
+        let memory = memory.copied().filter(is_current_drain);
         // The time since which this replica has received requests continuously, whether or not they could be recorded.
         let since = memory.map_or(now.wall, |memory| memory.first.wall.min(now.wall));
         let (hold, record) = match hold {

@@ -200,8 +200,8 @@ fn hold_or_release(
     now: Moment,
 ) -> Decision {
     let limit = Duration::from_secs(u64::from(protection.settings.readiness_deadline_seconds));
-    let first = LocalHoldState { first: now, last: now.uptime, limit, released: false };
-    let memory = LocalHoldState { last: now.uptime, ..drain.memory.unwrap_or(first) };
+    let initial_memory = LocalHoldState { first: now, last: now.uptime, limit, released: false };
+    let memory = LocalHoldState { last: now.uptime, ..drain.memory.unwrap_or(initial_memory) };
     let (hold, record) = (drain.effective_hold(), drain.record);
     let release = |reason: Allowed| Decision {
         answer: Answer::Allow(reason),
@@ -211,19 +211,23 @@ fn hold_or_release(
     if let Some(failed) = hold.filter(|hold| hold.status.outcome.is_some_and(Outcome::is_failure)) {
         return release(Allowed::ReleasedUnreplaced(failed.allow_message(drain.abandon_after)));
     }
-    let scales = protection.settings.mode == Mode::Scale;
-    let let_go = scales && scale::is_released_by_surge(workload, &victim.uid);
-    if memory.released || let_go || hold.is_some_and(|hold| hold.status.phase.is_released()) {
+    let uses_scale = protection.settings.mode == Mode::Scale;
+    let is_released_by_surge = uses_scale && scale::is_released_by_surge(workload, &victim.uid);
+    if memory.released || is_released_by_surge || hold.is_some_and(|hold| hold.status.phase.is_released()) {
         return release(Allowed::Released);
     }
-    let leaving = victim.node.as_deref().and_then(|node| workload.node_removals.get(node));
-    let until = leaving.and_then(|leaving| leaving.until());
-    let bounds =
-        Bounds::earliest(&memory, drain.hold, record.map(|record| (record.requested_at, record.deadline)), until);
+    let removal = victim.node.as_deref().and_then(|node| workload.node_removals.get(node));
+    let node_deadline = removal.and_then(|leaving| leaving.until());
+    let bounds = Bounds::earliest(
+        &memory,
+        drain.hold,
+        record.map(|record| (record.requested_at, record.deadline)),
+        node_deadline,
+    );
     let situation = situation(workload, victim, now.wall);
     // With Scale, several held pods can depend on one surge pod, so only the controller's record can release one.
     if let Situation::Served { by } = situation
-        && !scales
+        && !uses_scale
     {
         return release(Allowed::ReplacementAvailable { replacement: by.name.to_string() });
     }
@@ -235,12 +239,12 @@ fn hold_or_release(
         return release(Allowed::NotRecorded);
     }
     if record.is_some_and(|record| record.second_try && !record.rolled_back)
-        && !scales
+        && !uses_scale
         && situation.is_newest_revision()
     {
         return release(Allowed::Reverted);
     }
-    let told = if scales {
+    let denial = if uses_scale {
         let awaited = scale::awaited(workload, victim, now.wall);
         Held::awaiting_surge_pod(workload, victim, &awaited, bounds.deadline, now.wall)
     } else {
@@ -248,7 +252,7 @@ fn hold_or_release(
     };
     let refusal = hold.map(|hold| &hold.status).filter(|status| status.is_refused()).map(|status| &*status.message);
     let unsupported = unsupported.filter(|_| workload.deployment.is_observed());
-    let answer = Answer::Hold(told.with_blocker(victim, unsupported, refusal, now.wall));
+    let answer = Answer::Hold(denial.with_blocker(victim, unsupported, refusal, now.wall));
     let spec = hold.is_none().then(|| HoldSpec {
         victim_name: victim.name.to_string(),
         victim_uid: victim.uid.to_string(),
@@ -297,16 +301,16 @@ impl Bounds {
         memory: &LocalHoldState,
         hold: Option<&HoldView>,
         record: Option<(Timestamp, Timestamp)>,
-        until: Option<Timestamp>,
+        node_deadline: Option<Timestamp>,
     ) -> Self {
         let seconds = u32::try_from(memory.limit.as_secs()).unwrap_or(u32::MAX);
-        let own = (memory.first.wall, deadline(memory.first.wall, seconds));
-        let recorded = hold.map(|hold| (hold.spec.requested_at, hold.spec.deadline));
-        let all = [Some(own), recorded, record];
+        let from_memory = (memory.first.wall, deadline(memory.first.wall, seconds));
+        let from_hold = hold.map(|hold| (hold.spec.requested_at, hold.spec.deadline));
+        let all = [Some(from_memory), from_hold, record];
         let known = || all.iter().flatten();
         Self {
-            requested_at: known().map(|(at, _)| *at).min().unwrap_or(own.0),
-            deadline: known().map(|(_, until)| *until).chain(until).min().unwrap_or(own.1),
+            requested_at: known().map(|(at, _)| *at).min().unwrap_or(from_memory.0),
+            deadline: known().map(|(_, until)| *until).chain(node_deadline).min().unwrap_or(from_memory.1),
         }
     }
 

@@ -67,17 +67,17 @@ pub struct HandoverState<'a> {
 /// Returns the sorted nodes that a new pod should avoid: the nodes of held pods and, up to the limit, other nodes that
 /// are being removed.
 pub fn nodes_to_avoid(workload: &HandoverState<'_>) -> Vec<String> {
-    let running = workload.holds.iter().filter(|hold| hold.status.phase != Phase::Completed);
-    let victims = running.map(|hold| &*hold.spec.victim_node).filter(|node| !node.is_empty());
-    let mut nodes: Vec<String> = victims.map(str::to_owned).collect();
+    let unfinished = workload.holds.iter().filter(|hold| hold.status.phase != Phase::Completed);
+    let held_pod_nodes = unfinished.map(|hold| &*hold.spec.victim_node).filter(|node| !node.is_empty());
+    let mut nodes: Vec<String> = held_pod_nodes.map(str::to_owned).collect();
     nodes.sort_unstable();
     nodes.dedup();
     for node in workload.leaving_nodes {
         if nodes.is_empty() || nodes.len() >= MAX_NODES {
             break;
         }
-        if let Err(at) = nodes.binary_search_by_key(node, String::as_str) {
-            nodes.insert(at, (*node).to_owned());
+        if let Err(position) = nodes.binary_search_by_key(node, String::as_str) {
+            nodes.insert(position, (*node).to_owned());
         }
     }
     nodes.retain(|node| node.len() <= LONGEST_LABEL_VALUE);
@@ -87,7 +87,7 @@ pub fn nodes_to_avoid(workload: &HandoverState<'_>) -> Vec<String> {
 /// A JSON Patch that makes a pod avoid nodes: one `add` operation, repeated `times` times.
 #[derive(Clone, Copy, Debug)]
 pub struct AffinityPatch<'a> {
-    site: InsertionPoint,
+    insertion_point: InsertionPoint,
     nodes: &'a [String],
     times: usize,
 }
@@ -95,11 +95,14 @@ pub struct AffinityPatch<'a> {
 impl AffinityPatch<'_> {
     /// Writes the operations as JSON array elements, without the brackets.
     pub fn write(&self, json: &mut Vec<u8>) {
-        let [path, before, behind] = self.site;
-        for time in 0..self.times {
-            extend(json, [if time == 0 { "" } else { "," }, r#"{"op":"add","path":""#, path, r#"","value":"#, before]);
+        let [path, prefix, suffix] = self.insertion_point;
+        for repetition in 0..self.times {
+            extend(
+                json,
+                [if repetition == 0 { "" } else { "," }, r#"{"op":"add","path":""#, path, r#"","value":"#, prefix],
+            );
             write_term(json, self.nodes);
-            extend(json, [behind, "}"]);
+            extend(json, [suffix, "}"]);
         }
     }
 }
@@ -127,8 +130,8 @@ pub fn patch<'a>(nodes: &'a [String], affinity: Option<&Value>) -> Option<Affini
         return None;
     }
     let affinity = affinity.unwrap_or(&Value::Null);
-    let wishes = &affinity["nodeAffinity"][PREFERRED];
-    let site = match (affinity, &affinity["nodeAffinity"], wishes) {
+    let preferred_terms = &affinity["nodeAffinity"][PREFERRED];
+    let insertion_point = match (affinity, &affinity["nodeAffinity"], preferred_terms) {
         (Value::Null, ..) => AFFINITY,
         (Value::Object(_), Value::Null, _) => NODE_AFFINITY,
         (_, Value::Object(_), Value::Null) => TERMS,
@@ -137,9 +140,14 @@ pub fn patch<'a>(nodes: &'a [String], affinity: Option<&Value>) -> Option<Affini
         _ => return None,
     };
     // The pod's own preferences could all favor the held pod's node, so repeat the term until it outweighs them.
-    let weights = wishes.as_array().into_iter().flatten().filter_map(|wish| wish["weight"].as_u64());
+    let weights =
+        preferred_terms.as_array().into_iter().flatten().filter_map(|preference| preference["weight"].as_u64());
     let total: u64 = weights.map(|weight| weight.min(WEIGHT)).sum();
-    Some(AffinityPatch { site, nodes, times: usize::try_from(total / WEIGHT + 1).unwrap_or(1).min(MAX_TERMS) })
+    Some(AffinityPatch {
+        insertion_point,
+        nodes,
+        times: usize::try_from(total / WEIGHT + 1).unwrap_or(1).min(MAX_TERMS),
+    })
 }
 
 fn term(nodes: &[String]) -> Option<Value> {

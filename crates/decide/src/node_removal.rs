@@ -44,10 +44,10 @@ pub struct NodeRemoval {
 impl NodeRemoval {
     /// Updates the `previous` state with the current signals. `since` is kept if the softness and notice period are
     /// unchanged, even if the signal is a different one. Otherwise `since` is reset to `now`.
-    pub fn observe(before: Option<&Self>, judged: SignalSummary, now: Timestamp) -> Self {
-        let goes_on = before.filter(|before| before.soft == judged.soft && before.notice == judged.notice);
-        let since = goes_on.map_or(now, |before| before.since);
-        let SignalSummary { by, soft, notice, deadline, only_cordoned } = judged;
+    pub fn observe(previous: Option<&Self>, summary: SignalSummary, now: Timestamp) -> Self {
+        let continued = previous.filter(|previous| previous.soft == summary.soft && previous.notice == summary.notice);
+        let since = continued.map_or(now, |previous| previous.since);
+        let SignalSummary { by, soft, notice, deadline, only_cordoned } = summary;
         Self { by: by.into(), since, soft, notice, deadline, only_cordoned }
     }
 
@@ -192,12 +192,14 @@ pub struct SignalSummary {
 impl Signal {
     /// Evaluates this signal for a node that has it.
     fn evaluate(&self, node: &NodeView) -> SignalSummary {
-        let judged =
+        let summary =
             SignalSummary { by: self.by.into(), soft: self.soft, notice: self.notice, ..SignalSummary::default() };
         match node.preemption.filter(|_| self.key == PREEMPTION_SCHEDULED) {
-            Some(Preemption::Advisory) => SignalSummary { soft: true, notice: None, ..judged },
-            Some(Preemption::Notice(Some(at))) => SignalSummary { deadline: at.checked_sub(AZURE_STOP).ok(), ..judged },
-            _ => judged,
+            Some(Preemption::Advisory) => SignalSummary { soft: true, notice: None, ..summary },
+            Some(Preemption::Notice(Some(preemption_time))) => {
+                SignalSummary { deadline: preemption_time.checked_sub(AZURE_STOP).ok(), ..summary }
+            }
+            _ => summary,
         }
     }
 }
@@ -218,30 +220,30 @@ pub fn evaluate_signals(node: &NodeView, signals: &Signals) -> Option<SignalSumm
     let conditions = signals.conditions.iter().filter(|kind| has_condition(kind));
     let conditions =
         conditions.map(|kind| SignalSummary { by: format!("condition {kind}").into(), ..SignalSummary::default() });
-    let replaced = |signal: &Signal| match signal.kind {
+    let is_overridden = |signal: &Signal| match signal.kind {
         SignalKind::Taint => signals.taints.iter().any(|(key, _)| key == signal.key),
         SignalKind::Condition => signals.conditions.iter().any(|kind| kind == signal.key),
     };
-    let known = SIGNALS
+    let built_in = SIGNALS
         .iter()
         .filter(|signal| match signal.kind {
             SignalKind::Taint => has_taint(signal.key),
             SignalKind::Condition => has_condition(signal.key),
         })
-        .filter(|signal| !replaced(signal))
+        .filter(|signal| !is_overridden(signal))
         .map(|signal| signal.evaluate(node));
-    let others = taints.chain(conditions).chain(known);
-    let only_cordoned = others.clone().all(|judged| judged.soft);
+    let others = taints.chain(conditions).chain(built_in);
+    let only_cordoned = others.clone().all(|summary| summary.soft);
     let cordon =
         node.unschedulable.then(|| SignalSummary { by: "cordoned".into(), only_cordoned, ..SignalSummary::default() });
     let all = cordon.into_iter().chain(others);
     // `min_by_key` returns the first of several equal elements.
-    all.min_by_key(|judged| (judged.soft, judged.notice.unwrap_or(SignedDuration::MAX)))
+    all.min_by_key(|summary| (summary.soft, summary.notice.unwrap_or(SignedDuration::MAX)))
 }
 
 /// Returns why a node is being removed, or `None` if it is not. Ignores configured signals and soft signals.
 pub fn reason(node: &NodeView) -> Option<Cow<'static, str>> {
-    evaluate_signals(node, &Signals::default()).filter(|judged| !judged.soft).map(|judged| judged.by)
+    evaluate_signals(node, &Signals::default()).filter(|summary| !summary.soft).map(|judged| judged.by)
 }
 
 #[cfg(test)]

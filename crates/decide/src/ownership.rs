@@ -74,9 +74,9 @@ pub struct Record(BTreeMap<Key, Option<String>>);
 impl Record {
     /// Parses the annotation. An invalid record is treated as empty, so all present values belong to other clients.
     pub fn parse(annotation: Option<&str>) -> Self {
-        let read: Option<BTreeMap<String, Option<String>>> =
+        let entries: Option<BTreeMap<String, Option<String>>> =
             annotation.and_then(|text| serde_json::from_str(text).ok());
-        Self(read.into_iter().flatten().map(|(key, value)| (Key::parse(&key), value)).collect())
+        Self(entries.into_iter().flatten().map(|(key, value)| (Key::parse(&key), value)).collect())
     }
 
     /// Returns the annotation's value, or `None` if the record is empty.
@@ -114,8 +114,8 @@ impl Record {
     #[must_use]
     pub fn split_off(&mut self, is_taken: impl Fn(&Key, Option<&str>) -> bool) -> Self {
         let all = std::mem::take(&mut self.0).into_iter();
-        let (taken, left) = all.partition(|(key, value)| is_taken(key, value.as_deref()));
-        self.0 = left;
+        let (taken, remaining) = all.partition(|(key, value)| is_taken(key, value.as_deref()));
+        self.0 = remaining;
         Self(taken)
     }
 
@@ -149,7 +149,7 @@ pub fn holder(record: &Record, key: &Key, present: Option<&str>) -> Holder {
 /// more attempts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Removals {
-    found: BTreeMap<Key, Vec<Removal>>,
+    by_key: BTreeMap<Key, Vec<Removal>>,
     version: Box<str>,
 }
 
@@ -168,17 +168,17 @@ impl Removals {
     }
 
     fn add(&mut self, key: &Key, now: Timestamp) -> usize {
-        let found = self.found.entry(key.clone()).or_default();
-        found.retain(|removal| now.duration_since(removal.at) < REMOVAL_WINDOW);
-        if found.last().is_none_or(|last| last.version != self.version) {
-            found.push(Removal { at: now, version: self.version.clone() });
+        let removals = self.by_key.entry(key.clone()).or_default();
+        removals.retain(|removal| now.duration_since(removal.at) < REMOVAL_WINDOW);
+        if removals.last().is_none_or(|last| last.version != self.version) {
+            removals.push(Removal { at: now, version: self.version.clone() });
         }
-        found.len()
+        removals.len()
     }
 
     /// Returns whether no removal was observed.
     pub fn is_empty(&self) -> bool {
-        self.found.is_empty()
+        self.by_key.is_empty()
     }
 }
 
@@ -245,11 +245,11 @@ pub fn reconcile(
 
 /// Returns the changes that remove every key that still has the value Belay wrote.
 pub fn remove_owned(record: &Record, present: &BTreeMap<Key, String>) -> BTreeMap<Key, Option<String>> {
-    let ours = record.keys().filter(|key| {
+    let owned_keys = record.keys().filter(|key| {
         let present = present.get(*key).map(String::as_str);
         present.is_some() && holder(record, key, present) == Holder::Belay
     });
-    ours.map(|key| (key.clone(), None)).collect()
+    owned_keys.map(|key| (key.clone(), None)).collect()
 }
 
 impl Outcome {

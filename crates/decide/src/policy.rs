@@ -155,7 +155,7 @@ pub fn protection(
     }
     let mode = annotation.and_then(Mode::parse);
     let scale_disabled = default.settings.scale_disabled;
-    let settings = |of: &Settings| Settings { mode: mode.unwrap_or(of.mode), scale_disabled, ..of.clone() };
+    let settings = |base: &Settings| Settings { mode: mode.unwrap_or(base.mode), scale_disabled, ..base.clone() };
     if let Some(policy) = effective_policy(policies) {
         let source = Source::Policy(policy.name.clone());
         return Some(Protection { source, settings: settings(&policy.settings) });
@@ -323,18 +323,18 @@ fn supports_scale(deployment: &DeploymentView, autoscaler: Option<&AutoscalerVie
 fn supports_restart(deployment: &DeploymentView, autoscaler: Option<&AutoscalerView>) -> Result<(), Unsupported> {
     // If the mode changed during a surge, ignore the surge replicas, which are about to be removed.
     let surges = [deployment.surge.as_ref(), autoscaler.and_then(|autoscaler| autoscaler.surge.as_ref())];
-    let ours = surges
+    let active_surge = surges
         .into_iter()
         .flatten()
         .find(|surge| surge.is_raised() && surge.workload == deployment.uid && surge.raised() == deployment.replicas);
-    let replicas = ours.map_or(deployment.replicas, |surge| surge.base);
+    let replicas = active_surge.map_or(deployment.replicas, |surge| surge.base);
     if replicas > 1 {
         return Err(Unsupported::MoreThanOneReplica(replicas));
     }
     if deployment.paused {
         return Err(Unsupported::Paused);
     }
-    if deployment.strategy.max_unavailable_pods(replicas).is_some_and(|missing| missing > 0) {
+    if deployment.strategy.max_unavailable_pods(replicas).is_some_and(|unavailable| unavailable > 0) {
         return Err(Unsupported::LossyStrategy);
     }
     Ok(())

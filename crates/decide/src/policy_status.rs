@@ -97,10 +97,10 @@ impl Target<'_> {
     /// Describes how many pods can be unavailable in a rollout, for example `web (1 of 4)`. Returns `None` if none can
     /// be, or if the strategy is Recreate. Uses the autoscaler's maximum, so that scaling does not cause status writes.
     fn describe_max_unavailable(&self) -> Option<String> {
-        let own = self.deployment.surge.as_ref().map_or(self.deployment.replicas, |surge| surge.base);
-        let replicas = self.autoscaler.map_or(own, |autoscaler| autoscaler.maximum).max(1);
-        let missing = self.deployment.strategy.max_unavailable_pods(replicas)?;
-        (missing > 0).then(|| format!("{} ({} of {replicas})", self.deployment.name, missing.min(replicas)))
+        let base_replicas = self.deployment.surge.as_ref().map_or(self.deployment.replicas, |surge| surge.base);
+        let replicas = self.autoscaler.map_or(base_replicas, |autoscaler| autoscaler.maximum).max(1);
+        let unavailable = self.deployment.strategy.max_unavailable_pods(replicas)?;
+        (unavailable > 0).then(|| format!("{} ({} of {replicas})", self.deployment.name, unavailable.min(replicas)))
     }
 }
 
@@ -139,12 +139,12 @@ fn target_conditions(policy: &PolicyView, invalid: Option<&str>, targets: &[Targ
         message: message.to_owned(),
     };
     if let Some(problem) = invalid {
-        let refuse =
+        let false_condition =
             |kind| Condition { kind, status: Some(false), reason: "InvalidPolicy", message: problem.to_owned() };
         return [
-            refuse("TargetSupported"),
+            false_condition("TargetSupported"),
             unknown("ZeroDowntimeUpdateStrategy", "InvalidPolicy", problem),
-            refuse("Protected"),
+            false_condition("Protected"),
         ];
     }
     if targets.is_empty() {
@@ -153,12 +153,12 @@ fn target_conditions(policy: &PolicyView, invalid: Option<&str>, targets: &[Targ
         } else {
             "no Deployment in this namespace matches spec.selector"
         };
-        let refuse =
+        let false_condition =
             |kind| Condition { kind, status: Some(false), reason: "TargetNotFound", message: message.to_owned() };
         return [
-            refuse("TargetSupported"),
+            false_condition("TargetSupported"),
             unknown("ZeroDowntimeUpdateStrategy", "TargetNotFound", message),
-            refuse("Protected"),
+            false_condition("Protected"),
         ];
     }
     [supported_condition(policy, targets), strategy_condition(policy, targets), protected_condition(policy, targets)]
@@ -169,13 +169,13 @@ fn supported_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition
     let kind = "TargetSupported";
     let failing: Vec<_> = targets
         .iter()
-        .filter_map(|target| target.supported(target.settings(policy)).err().map(|why| (target, why)))
-        .filter(|(_, why)| *why != Unsupported::LossyStrategy)
+        .filter_map(|target| target.supported(target.settings(policy)).err().map(|unsupported| (target, unsupported)))
+        .filter(|(_, unsupported)| *unsupported != Unsupported::LossyStrategy)
         .collect();
     match failing.first() {
-        Some((_, why)) => {
-            let message = format!("{}: {}", names(failing.iter().map(|(target, _)| *target)), why.advice());
-            Condition { kind, status: Some(false), reason: why.reason(), message }
+        Some((_, unsupported)) => {
+            let message = format!("{}: {}", names(failing.iter().map(|(target, _)| *target)), unsupported.advice());
+            Condition { kind, status: Some(false), reason: unsupported.reason(), message }
         }
         None => {
             let message = format!("{} can be handed over", names(targets.iter()));
@@ -222,51 +222,54 @@ fn strategy_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition 
 
 fn protected_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
     let kind = "Protected";
-    let refuse = |reason, message| Condition { kind, status: Some(false), reason, message };
+    let false_condition = |reason, message| Condition { kind, status: Some(false), reason, message };
     for target in targets {
         let deployment = target.deployment;
         match target.protection.map(|protection| &protection.source) {
             None => {
                 let message =
                     format!("{} is opted out by its annotation {}", deployment.name, policy::HANDOVER_ANNOTATION);
-                return refuse("OptedOut", message);
+                return false_condition("OptedOut", message);
             }
             Some(Source::Policy(name)) if *name != policy.name => {
                 let message = format!("HandoverPolicy {name} takes precedence for {}", deployment.name);
-                return refuse("GovernedByAnotherPolicy", message);
+                return false_condition("GovernedByAnotherPolicy", message);
             }
             Some(_) => {}
         }
-        if let Err(why) = target.supported(target.settings(policy)) {
-            return refuse(why.reason(), format!("{}: {}", deployment.name, why.advice()));
+        if let Err(unsupported) = target.supported(target.settings(policy)) {
+            return false_condition(unsupported.reason(), format!("{}: {}", deployment.name, unsupported.advice()));
         }
         if let Some(hold) = target.draining.iter().find(|hold| hold.status.outcome.is_some_and(Outcome::is_failure)) {
-            return refuse("Released", format!("{}: {}", deployment.name, hold.allow_message(target.abandon_after)));
+            return false_condition(
+                "Released",
+                format!("{}: {}", deployment.name, hold.allow_message(target.abandon_after)),
+            );
         }
     }
-    let of_mode = |mode: Mode| targets.iter().filter(move |target| target.settings(policy).mode == mode);
-    let by_restart = of_mode(Mode::Restart).next().map(|_| {
+    let with_mode = |mode: Mode| targets.iter().filter(move |target| target.settings(policy).mode == mode);
+    let by_restart = with_mode(Mode::Restart).next().map(|_| {
         format!(
             "evictions of {} wait for a restart of the Deployment to replace the pod",
-            names(of_mode(Mode::Restart))
+            names(with_mode(Mode::Restart))
         )
     });
-    let surges: Vec<_> = of_mode(Mode::Scale).map(|target| describe_surge(target, target.settings(policy))).collect();
+    let surges: Vec<_> = with_mode(Mode::Scale).map(|target| describe_surge(target, target.settings(policy))).collect();
     let by_scale = (!surges.is_empty())
         .then(|| format!("evictions of {} wait until a surge pod is available", join_truncated(&surges)));
-    let both: Vec<_> = by_restart.into_iter().chain(by_scale).collect();
-    let by_itself = match policy.settings.trigger {
+    let mode_clauses: Vec<_> = by_restart.into_iter().chain(by_scale).collect();
+    let trigger_clause = match policy.settings.trigger {
         Trigger::OnEviction => "",
         Trigger::OnNodeRemoval => {
             "; Belay also replaces a pod without an eviction when its node is about to be removed"
         }
     };
-    let promise = format!(
-        "{}, for at most {}s per drain{by_itself}",
-        both.join(", "),
+    let summary = format!(
+        "{}, for at most {}s per drain{trigger_clause}",
+        mode_clauses.join(", "),
         policy.settings.readiness_deadline_seconds
     );
-    let rarely = targets.first().map(|target| {
+    let deadline_note = targets.first().map(|target| {
         format!(
             "the deadline resets after {:#} (abandonAfter) without an eviction request, so a client that retries less \
              often is denied until a replacement pod can start",
@@ -274,21 +277,21 @@ fn protected_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition
         )
     });
     let caveats = targets.iter().flat_map(Target::caveats).take(MAX_LISTED);
-    let message = std::iter::once(promise).chain(caveats).chain(rarely).collect::<Vec<_>>().join("; ");
+    let message = std::iter::once(summary).chain(caveats).chain(deadline_note).collect::<Vec<_>>().join("; ");
     Condition { kind, status: Some(true), reason: "Protected", message }
 }
 
 /// Describes a workload's surge, for example `web (3 replicas, 4 during a handover)`. Omits the replica count if an
 /// autoscaler controls it, because it changes frequently.
 fn describe_surge(target: &Target<'_>, settings: &Settings) -> String {
-    let (deployment, more) = (target.deployment, settings.surge_replicas);
+    let (deployment, added) = (target.deployment, settings.surge_replicas);
     match target.autoscaler {
         None => {
             let base = deployment.surge.as_ref().map_or(deployment.replicas, |record| record.base);
-            format!("{} ({base} replicas, {} during a handover)", deployment.name, base.saturating_add(more))
+            format!("{} ({base} replicas, {} during a handover)", deployment.name, base.saturating_add(added))
         }
         Some(autoscaler) => format!(
-            "{} (adds {more} by raising the minimum of {} {}, up to {} replicas)",
+            "{} (adds {added} by raising the minimum of {} {}, up to {} replicas)",
             deployment.name,
             autoscaler.scaler_kind.kind(),
             autoscaler.object.name,
@@ -302,9 +305,9 @@ fn names<'a>(targets: impl Iterator<Item = &'a Target<'a>>) -> String {
     join_truncated(&all)
 }
 
-fn join_truncated(all: &[String]) -> String {
-    let shown = all.iter().take(MAX_LISTED).map(String::as_str).collect::<Vec<_>>().join(", ");
-    match all.len().checked_sub(MAX_LISTED) {
+fn join_truncated(items: &[String]) -> String {
+    let shown = items.iter().take(MAX_LISTED).map(String::as_str).collect::<Vec<_>>().join(", ");
+    match items.len().checked_sub(MAX_LISTED) {
         Some(more) if more > 0 => format!("{shown} and {more} more"),
         _ => shown,
     }

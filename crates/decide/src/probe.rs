@@ -259,7 +259,7 @@ impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Reached { replica } => write!(f, "the API server can reach the webhook: replica {replica} responded"),
-            Self::NotReached(miss) => write!(f, "{miss}"),
+            Self::NotReached(reason) => write!(f, "{reason}"),
             Self::Refused { message } => write!(f, "the API server rejected the probe request: {message}"),
             Self::Unreachable { message } => write!(f, "the API server is unavailable or throttling: {message}"),
         }
@@ -269,7 +269,7 @@ impl fmt::Display for Verdict {
 /// The state kept between probes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProbeHistory {
-    misses: u32,
+    consecutive_failures: u32,
     inconclusive: u32,
     last_reported: LastReported,
 }
@@ -299,12 +299,12 @@ pub enum Transition {
 impl ProbeHistory {
     /// Records a verdict, and returns the change to report, if any. A single failure is not reported.
     pub fn observe(&mut self, verdict: &Verdict) -> Option<Transition> {
-        (self.misses, self.inconclusive) = match verdict.is_reached() {
+        (self.consecutive_failures, self.inconclusive) = match verdict.is_reached() {
             Some(true) => (0, 0),
-            Some(false) => (self.misses.saturating_add(1), 0),
-            None => (self.misses, self.inconclusive.saturating_add(1)),
+            Some(false) => (self.consecutive_failures.saturating_add(1), 0),
+            None => (self.consecutive_failures, self.inconclusive.saturating_add(1)),
         };
-        let (last_reported, news) = if self.misses >= FAILURE_THRESHOLD {
+        let (last_reported, transition) = if self.consecutive_failures >= FAILURE_THRESHOLD {
             (LastReported::NotReached, Transition::Lost)
         } else if self.inconclusive >= FAILURE_THRESHOLD {
             (LastReported::Unknown, Transition::Unknown)
@@ -313,6 +313,6 @@ impl ProbeHistory {
         } else {
             return None;
         };
-        (std::mem::replace(&mut self.last_reported, last_reported) != last_reported).then_some(news)
+        (std::mem::replace(&mut self.last_reported, last_reported) != last_reported).then_some(transition)
     }
 }

@@ -140,7 +140,7 @@ impl PodFacts<'_> {
         self.labels.get(key).map(String::as_str)
     }
 
-    fn is_of_daemon_set(&self) -> bool {
+    fn is_daemon_set_pod(&self) -> bool {
         self.controller_kind == Some("DaemonSet")
     }
 

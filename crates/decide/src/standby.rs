@@ -41,19 +41,19 @@ fn assign_revision(mut replicas: Vec<&Replica>) -> Vec<Action> {
     replicas.sort_by_key(|replica| &replica.pod.name);
     let is_in = |replica: &Replica, group| replica.group.as_deref() == Some(group);
     let mut sizes = GROUPS.map(|group| (replicas.iter().filter(|replica| is_in(replica, group)).count(), group));
-    let are_together = replicas.len() > 1 && sizes.iter().any(|(size, _)| *size == replicas.len());
-    if are_together {
+    let all_in_one_group = replicas.len() > 1 && sizes.iter().any(|(size, _)| *size == replicas.len());
+    if all_in_one_group {
         replicas.truncate(1);
     } else {
         replicas.retain(|replica| !GROUPS.into_iter().any(|group| is_in(replica, group)));
     }
-    let join = |replica: &Replica| {
+    let join_smaller_group = |replica: &Replica| {
         let (size, group) = sizes.iter_mut().min()?;
         *size += 1;
         let changes = BTreeMap::from([(Key::label(STANDBY_LABEL), Some((*group).to_owned()))]);
         Some(Action::PatchPod { pod: replica.pod.clone(), changes })
     };
-    replicas.into_iter().filter_map(join).collect()
+    replicas.into_iter().filter_map(join_smaller_group).collect()
 }
 
 #[cfg(test)]

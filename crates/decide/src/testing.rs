@@ -217,8 +217,9 @@ impl Scene {
         let mut scene = Self::rolling();
         scene.deployment.status.replicas = 2;
         scene.deployment.status.updated = 1;
-        let coming = PodView { phase: PodPhase::Pending, ready_since: None, ..pod(REPLACEMENT, NEW, "node-2") };
-        scene.pods.push(coming);
+        let replacement_pod =
+            PodView { phase: PodPhase::Pending, ready_since: None, ..pod(REPLACEMENT, NEW, "node-2") };
+        scene.pods.push(replacement_pod);
         scene
     }
 
@@ -272,11 +273,11 @@ impl Scene {
     /// Runs one reconcile with a history TTL of one hour.
     pub(crate) fn plan(&self) -> Plan {
         let workload = self.workload();
-        let of = |hold: &HoldView| self.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
+        let held_pod = |hold: &HoldView| self.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
         reconcile(&Input {
             workload: Some(&workload),
             protection: self.protection.as_ref(),
-            holds: self.holds.iter().map(|hold| (hold, of(hold))).collect(),
+            holds: self.holds.iter().map(|hold| (hold, held_pod(hold))).collect(),
             live: None,
             refused: None,
             rules: &HandoverRules::default(),
@@ -285,8 +286,8 @@ impl Scene {
     }
 
     /// Returns the scene after applying a modification.
-    pub(crate) fn with(mut self, bend: impl FnOnce(&mut Self)) -> Self {
-        bend(&mut self);
+    pub(crate) fn with(mut self, mutate: impl FnOnce(&mut Self)) -> Self {
+        mutate(&mut self);
         self
     }
 }
@@ -308,12 +309,14 @@ pub(crate) fn record() -> HandoverRecord {
 
 /// Renders a plan as one string per action, for comparison in table tests.
 pub(crate) fn describe_plan(plan: &Plan) -> Vec<Vec<String>> {
-    let words = |action: &Action| match action {
+    let describe_action = |action: &Action| match action {
         Action::UpdateHold { hold, status } => format!("{}: {} {}", hold.name, status.phase.as_str(), status.reason),
         Action::DeleteHold { hold } => format!("{}: delete", hold.name),
         Action::PatchTemplate { slot, records, .. } => {
-            let of = |one: &HandoverRecord| format!("{}{}", one.victim, if one.rolled_back { " undone" } else { "" });
-            let records: Vec<_> = records.iter().map(of).collect();
+            let describe_record = |restart: &HandoverRecord| {
+                format!("{}{}", restart.victim, if restart.rolled_back { " undone" } else { "" })
+            };
+            let records: Vec<_> = records.iter().map(describe_record).collect();
             format!("template: slot {}, records {}", slot.as_deref().unwrap_or("none"), records.join(" "))
         }
         Action::CreateHold { spec, .. } => format!("{}: hold, {}", spec.victim_name, spec.trigger.as_str()),
@@ -333,12 +336,12 @@ pub(crate) fn describe_plan(plan: &Plan) -> Vec<Vec<String>> {
         Action::DeleteOwner { kind, owner } => format!("{kind} {}: delete", owner.name),
         Action::RecordRequest { hold, .. } => format!("{}: asked for", hold.name),
         Action::Respond { eviction, report } => {
-            let word = if report.completed.is_some() { "completed" } else { "heartbeat" };
-            format!("{}: {word}: {}", eviction.name, report.message)
+            let state = if report.completed.is_some() { "completed" } else { "heartbeat" };
+            format!("{}: {state}: {}", eviction.name, report.message)
         }
         Action::Event(event) => format!("{}: {}", if event.warning { "warning" } else { "event" }, event.reason),
     };
-    plan.sequences.iter().map(|sequence| sequence.iter().map(words).collect()).collect()
+    plan.sequences.iter().map(|sequence| sequence.iter().map(describe_action).collect()).collect()
 }
 
 /// Returns the state of a node that has been cordoned long enough to start a handover immediately.
@@ -362,6 +365,6 @@ pub(crate) fn decide_eviction(
     now: crate::drain::Moment,
 ) -> crate::hold::Decision {
     let decision = crate::hold::decide(request, rules, facts, memory, now);
-    let verdict = crate::eviction::decide(crate::eviction::BusyRuleResult::NoRule, || Some(decision.clone()));
-    crate::hold::Decision { answer: verdict.answer_to(request, None).expect("a policy was evaluated"), ..decision }
+    let outcome = crate::eviction::decide(crate::eviction::BusyRuleResult::NoRule, || Some(decision.clone()));
+    crate::hold::Decision { answer: outcome.answer_to(request, None).expect("a policy was evaluated"), ..decision }
 }

@@ -288,8 +288,8 @@ impl IntOrPercent {
             Self::Int(count) => count,
             Self::Percent(percent) => {
                 let product = i64::from(percent) * i64::from(replicas);
-                let whole = if round_up { (product + 99) / 100 } else { product / 100 };
-                i32::try_from(whole).unwrap_or(i32::MAX)
+                let rounded = if round_up { (product + 99) / 100 } else { product / 100 };
+                i32::try_from(rounded).unwrap_or(i32::MAX)
             }
         }
     }
@@ -305,8 +305,8 @@ impl Strategy {
             Self::Recreate => None,
             Self::RollingUpdate { max_surge, max_unavailable } => {
                 let surge = max_surge.scaled(replicas, true);
-                let missing = max_unavailable.scaled(replicas, false);
-                Some(if surge == 0 && missing == 0 { 1 } else { missing })
+                let unavailable = max_unavailable.scaled(replicas, false);
+                Some(if surge == 0 && unavailable == 0 { 1 } else { unavailable })
             }
         }
     }

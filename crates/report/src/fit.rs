@@ -24,14 +24,14 @@ impl HumanReadable for FitReport {
             .flat_map(|fresh| fresh.nodes.iter().map(|node| (&*node.name, &*fresh.node_pool)))
             .collect();
         verdict(page, self, &pools);
-        let (placed, left): (Vec<&PodFit>, Vec<&PodFit>) = self.pods.iter().partition(|pod| pod.fits);
-        let is_alone = self.pods.len() == 1;
-        reasons(page, "Cannot schedule", &left, is_alone, |pod| &pod.because);
+        let (placed, unplaced): (Vec<&PodFit>, Vec<&PodFit>) = self.pods.iter().partition(|pod| pod.fits);
+        let is_single_pod = self.pods.len() == 1;
+        reasons(page, "Cannot schedule", &unplaced, is_single_pod, |pod| &pod.because);
         fresh_nodes(page, &self.fresh_nodes);
-        if !is_alone {
+        if !is_single_pod {
             placements(page, &placed, &pools);
         }
-        reasons(page, "Existing nodes reject", &placed, is_alone, |pod| &pod.pending_because);
+        reasons(page, "Existing nodes reject", &placed, is_single_pod, |pod| &pod.pending_because);
         words::unpredictable(page, &self.unpredictable);
         words::unread(page, &self.unread);
     }
@@ -42,10 +42,10 @@ fn pool_of<'a>(pod: &PodFit, pools: &Pools<'a>) -> Option<&'a str> {
 }
 
 fn verdict(page: &mut Page, report: &FitReport, pools: &Pools<'_>) {
-    let (all, placed) = (report.pods.len(), report.pods.iter().filter(|pod| pod.fits).count());
-    let on_fresh = report.pods.iter().filter(|pod| pool_of(pod, pools).is_some()).count();
-    let fresh = counted(report.fresh_nodes.iter().map(|fresh| fresh.count).sum(), "new node");
-    let tone = match (placed < all, on_fresh) {
+    let (total, placed) = (report.pods.len(), report.pods.iter().filter(|pod| pod.fits).count());
+    let on_new_nodes = report.pods.iter().filter(|pod| pool_of(pod, pools).is_some()).count();
+    let new_nodes = counted(report.fresh_nodes.iter().map(|new_nodes| new_nodes.count).sum(), "new node");
+    let tone = match (placed < total, on_new_nodes) {
         (true, _) => Tone::Bad,
         (false, 0) => Tone::Good,
         (false, _) => Tone::Waiting,
@@ -68,55 +68,56 @@ fn verdict(page: &mut Page, report: &FitReport, pools: &Pools<'_>) {
                 page.line(2, &words::devices(&pod.devices));
             }
         }
-        _ if placed == 0 => page.verdict(&format!("None of {all} pods"), "fits", tone, ""),
+        _ if placed == 0 => page.verdict(&format!("None of {total} pods"), "fits", tone, ""),
         _ => {
-            let how_many = if placed == all { format!("All {all} pods") } else { format!("{placed} of {all} pods") };
-            let on_what = match (placed - on_fresh, on_fresh) {
+            let how_many =
+                if placed == total { format!("All {total} pods") } else { format!("{placed} of {total} pods") };
+            let location = match (placed - on_new_nodes, on_new_nodes) {
                 (_, 0) => " on existing nodes".to_owned(),
-                (0, _) => format!(" on {fresh}"),
-                (existing, _) => format!(": {existing} on existing nodes, {on_fresh} on {fresh}"),
+                (0, _) => format!(" on {new_nodes}"),
+                (existing, _) => format!(": {existing} on existing nodes, {on_new_nodes} on {new_nodes}"),
             };
-            page.verdict(&how_many, if placed == 1 { "fits" } else { "fit" }, tone, &on_what);
+            page.verdict(&how_many, if placed == 1 { "fits" } else { "fit" }, tone, &location);
         }
     }
 }
 
 /// Writes why nodes reject pods, for the largest groups of pods that have the same reasons.
-fn reasons(page: &mut Page, title: &str, pods: &[&PodFit], is_alone: bool, of: fn(&PodFit) -> &[Because]) {
-    let alike = |pod: &&PodFit| -> Vec<_> {
-        let words = |one: &Because| (one.reason, one.node_pool.clone(), without_name(&one.message, &pod.pod));
-        of(pod).iter().map(words).collect()
+fn reasons(page: &mut Page, title: &str, pods: &[&PodFit], is_single_pod: bool, reasons_of: fn(&PodFit) -> &[Because]) {
+    let group_key = |pod: &&PodFit| -> Vec<_> {
+        let reason_key = |one: &Because| (one.reason, one.node_pool.clone(), without_name(&one.message, &pod.pod));
+        reasons_of(pod).iter().map(reason_key).collect()
     };
-    let mut groups = grouped(pods.iter().copied().filter(|pod| !pod.fits || !of(pod).is_empty()), alike);
+    let mut groups = grouped(pods.iter().copied().filter(|pod| !pod.fits || !reasons_of(pod).is_empty()), group_key);
     groups.sort_by_key(|(_, group)| Reverse(group.len()));
     for (_, group) in groups.iter().take(MAX_GROUPS) {
         let Some(first) = group.first() else { continue };
         page.gap();
-        let whom = if is_alone { "the pod".to_owned() } else { first_and_count(&first.pod, group.len()) };
-        page.heading(&format!("{title} {whom}"), "");
-        let rows = of(first).iter().map(|one| {
-            let nodes = match (&one.node_pool, one.nodes, &one.example) {
+        let subject = if is_single_pod { "the pod".to_owned() } else { first_and_count(&first.pod, group.len()) };
+        page.heading(&format!("{title} {subject}"), "");
+        let rows = reasons_of(first).iter().map(|cause| {
+            let nodes = match (&cause.node_pool, cause.nodes, &cause.example) {
                 (Some(pool), ..) => format!("new nodes in {pool}"),
                 (None, Some(count), Some(example)) => first_and_count(example, count),
                 (None, Some(count), None) => count.to_string(),
                 (None, None, _) => "all".to_owned(),
             };
-            Row::new([one.reason.as_str(), &nodes]).note(&one.message)
+            Row::new([cause.reason.as_str(), &nodes]).note(&cause.message)
         });
         page.table(&["REASON", "NODES"], "MESSAGE", &rows.collect::<Vec<_>>());
-        if of(first).is_empty() {
+        if reasons_of(first).is_empty() {
             page.line(2, "The input has no nodes, and no pool that is known to launch a suitable node.");
         }
     }
-    let left_out: usize = groups.iter().skip(MAX_GROUPS).map(|(_, group)| group.len()).sum();
-    if left_out > 0 {
+    let omitted: usize = groups.iter().skip(MAX_GROUPS).map(|(_, group)| group.len()).sum();
+    if omitted > 0 {
         page.gap();
-        page.heading(&format!("{title} {}", counted(left_out, "more pod")), " (see -o json)");
+        page.heading(&format!("{title} {}", counted(omitted, "more pod")), " (see -o json)");
     }
 }
 
-fn fresh_nodes(page: &mut Page, all: &[FreshNodes]) {
-    if all.is_empty() {
+fn fresh_nodes(page: &mut Page, pools: &[FreshNodes]) {
+    if pools.is_empty() {
         return;
     }
     page.gap();
@@ -125,7 +126,7 @@ fn fresh_nodes(page: &mut Page, all: &[FreshNodes]) {
         [] => "-".to_owned(),
         _ => abbreviated_list(names.iter().map(String::as_str).collect()),
     };
-    let rows = all.iter().map(|fresh| {
+    let rows = pools.iter().map(|fresh| {
         Row::new([fresh.node_pool.clone(), fresh.count.to_string(), listed(&fresh.zones)])
             .note(listed(&fresh.instance_types))
     });
@@ -141,8 +142,8 @@ fn placements(page: &mut Page, pods: &[&PodFit], pools: &Pools<'_>) {
     page.heading("Placements", "");
     if pods.len() <= MAX_ROWS {
         let rows = pods.iter().map(|pod| {
-            let on = format!("{}{}", pod.on.as_deref().unwrap_or("-"), if pod.bound { " (bound)" } else { "" });
-            Row::new([&pod.pod, &on]).note(words::devices(&pod.devices))
+            let node = format!("{}{}", pod.on.as_deref().unwrap_or("-"), if pod.bound { " (bound)" } else { "" });
+            Row::new([&pod.pod, &node]).note(words::devices(&pod.devices))
         });
         let has_devices = pods.iter().any(|pod| !pod.devices.is_empty());
         page.table(&["POD", "NODE"], if has_devices { "DEVICES" } else { "" }, &rows.collect::<Vec<_>>());
@@ -153,11 +154,11 @@ fn placements(page: &mut Page, pods: &[&PodFit], pools: &Pools<'_>) {
     let rows = groups.iter().take(MAX_ROWS).filter_map(|((_, pool), group)| {
         let first = group.first()?;
         let nodes = grouped(group, |pod| &pod.on).len();
-        let on = match pool {
+        let location = match pool {
             Some(pool) => format!("{} in {pool}", counted(nodes, "new node")),
             None => first_and_count(first.on.as_deref()?, nodes),
         };
-        Some(Row::new([first_and_count(&first.pod, group.len()), on]))
+        Some(Row::new([first_and_count(&first.pod, group.len()), location]))
     });
     page.table(&["PODS", "NODES"], "", &rows.collect::<Vec<_>>());
     write_omitted_count(page, groups.iter().skip(MAX_ROWS).map(|(_, group)| group.len()).sum(), "pod");

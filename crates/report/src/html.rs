@@ -46,8 +46,8 @@ struct Page<'a> {
 pub fn page(plan: &Plan, nodes: &[NodePicture]) -> askama::Result<String> {
     let style = format!("{}{}", include_str!("html/style.css"), bar::widths());
     let commands: Vec<&CommandReport> = plan.command.iter().chain(&plan.further).collect();
-    let mut stage = NodeStates::new(nodes);
-    let steps = steps::steps(&commands, &mut stage);
+    let mut node_states = NodeStates::new(nodes);
+    let steps = steps::steps(&commands, &mut node_states);
     let page = Page {
         plan,
         planned_for: plan.planned_for.strftime("%Y-%m-%d %H:%M UTC").to_string(),
@@ -55,7 +55,7 @@ pub fn page(plan: &Plan, nodes: &[NodePicture]) -> askama::Result<String> {
         style_digest: sha256(&style),
         summary: summary::Summary::new(&commands, nodes),
         steps,
-        unchanged: unchanged::Unchanged::new(&stage, &plan.excluded),
+        unchanged: unchanged::Unchanged::new(&node_states, &plan.excluded),
         lanes: why::Lanes::new(&plan.lanes),
         excluded_title: text::counted(plan.excluded.len(), "excluded node", "excluded nodes"),
         excluded: why::by_reason(&plan.excluded),

@@ -119,10 +119,10 @@ impl Page {
         let widths: Vec<usize> = (0..head.cells.len())
             .map(|column| all().map(|row| row.cells.get(column).map_or(0, |cell| columns(cell))).max().unwrap_or(0))
             .collect();
-        let of_cells = INDENT + widths.iter().sum::<usize>() + 2 * widths.len().saturating_sub(1);
-        let of_notes = all().map(|row| columns(&row.note)).max().unwrap_or(0);
+        let cells_width = INDENT + widths.iter().sum::<usize>() + 2 * widths.len().saturating_sub(1);
+        let notes_width = all().map(|row| columns(&row.note)).max().unwrap_or(0);
         let fits = |width: usize| self.width.is_none_or(|terminal| width <= terminal);
-        let (cells_fit, all_fits) = (fits(of_cells), fits(of_cells + 2 + of_notes));
+        let (cells_fit, all_fits) = (fits(cells_width), fits(cells_width + 2 + notes_width));
         for row in all().skip(usize::from(!cells_fit)) {
             if cells_fit {
                 let cells = self.cells(row, &widths);
@@ -146,8 +146,8 @@ impl Page {
     }
 
     fn cells(&self, row: &Row, widths: &[usize]) -> String {
-        let cells = row.cells.iter().zip(widths).enumerate().map(|(number, (cell, width))| {
-            let tone = row.tone.and_then(|(column, tone)| (column == number).then_some(tone));
+        let cells = row.cells.iter().zip(widths).enumerate().map(|(index, (cell, width))| {
+            let tone = row.tone.and_then(|(column, tone)| (column == index).then_some(tone));
             let filler = " ".repeat(width.saturating_sub(columns(cell)));
             self.painted(cell, tone) + &filler
         });
@@ -155,8 +155,8 @@ impl Page {
     }
 
     fn wrapped(&mut self, indent: usize, text: &str, tone: Option<Tone>) {
-        let room = self.width.map(|width| width.saturating_sub(indent));
-        for line in wrap(&escape_invisible(text), room) {
+        let max_width = self.width.map(|width| width.saturating_sub(indent));
+        for line in wrap(&escape_invisible(text), max_width) {
             let line = self.painted(&line, tone);
             self.push(&format!("{:indent$}{line}", ""));
         }
@@ -201,12 +201,12 @@ fn columns(text: &str) -> usize {
 }
 
 /// Wraps text between words into lines of at most `max_width` columns. A longer word gets its own line.
-fn wrap(text: &str, room: Option<usize>) -> Vec<String> {
-    let Some(room) = room.filter(|room| columns(text) > *room) else { return vec![text.to_owned()] };
+fn wrap(text: &str, max_width: Option<usize>) -> Vec<String> {
+    let Some(limit) = max_width.filter(|room| columns(text) > *room) else { return vec![text.to_owned()] };
     let mut lines = Vec::new();
     let mut line = String::new();
     for word in text.split(' ') {
-        if !line.is_empty() && columns(&line) + 1 + columns(word) > room {
+        if !line.is_empty() && columns(&line) + 1 + columns(word) > limit {
             lines.push(std::mem::take(&mut line));
         }
         if !line.is_empty() {

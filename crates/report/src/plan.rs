@@ -44,7 +44,7 @@ fn savings(command: &CommandReport) -> String {
 }
 
 fn headline(page: &mut Page, command: &CommandReport, further: &[CommandReport]) {
-    let what = match &command.replacement {
+    let replacement_text = match &command.replacement {
         Some(replacement) => {
             let types = replacement.instance_types.first().map_or("", |name| name);
             format!(" and replaced by one {types} in pool {}", replacement.node_pool)
@@ -55,7 +55,7 @@ fn headline(page: &mut Page, command: &CommandReport, further: &[CommandReport])
         &format!("{} can be removed", nodes(command.nodes.len())),
         "now",
         Tone::Good,
-        &format!("{what}{}", savings(command)),
+        &format!("{replacement_text}{}", savings(command)),
     );
     let more: usize = further.iter().map(|command| command.nodes.len()).sum();
     if more > 0 {
@@ -74,8 +74,8 @@ fn moves(page: &mut Page, step: &str, command: &CommandReport) {
     for node in &command.nodes {
         by_node.entry(node).or_default();
     }
-    for one in &command.moves {
-        *by_node.entry(&one.from).or_default().entry(&one.to).or_default() += 1;
+    for pod_move in &command.moves {
+        *by_node.entry(&pod_move.from).or_default().entry(&pod_move.to).or_default() += 1;
     }
     let rows: Vec<Row> = by_node
         .into_iter()
@@ -145,16 +145,17 @@ fn excluded(page: &mut Page, excluded: &[Excluded]) {
     page.gap();
     page.heading("Excluded nodes", "");
     let mut reasons: BTreeMap<Reason, Vec<&Excluded>> = BTreeMap::new();
-    for one in excluded {
-        reasons.entry(one.reason).or_default().push(one);
+    for node in excluded {
+        reasons.entry(node.reason).or_default().push(node);
     }
     let rows: Vec<Row> = reasons
         .into_iter()
         .map(|(reason, nodes)| {
             let names = abbreviated_list(nodes.iter().map(|one| &*one.node).collect());
             let first = nodes[0];
-            let is_all = nodes.iter().all(|one| one.message == first.message);
-            let because = if is_all { first.message.clone() } else { format!("{}: {}", first.node, first.message) };
+            let is_same_message = nodes.iter().all(|one| one.message == first.message);
+            let because =
+                if is_same_message { first.message.clone() } else { format!("{}: {}", first.node, first.message) };
             Row::new([reason.as_str(), &nodes.len().to_string(), &names]).note(because)
         })
         .collect();

@@ -11,11 +11,11 @@ impl HumanReadable for TemplateReport {
             page.heading("No NodePools or node groups found", "");
             page.line(2, "Specify a node name, or set --group-label to the label that identifies your node groups.");
         }
-        for (number, one) in self.templates.iter().enumerate() {
-            if number > 0 {
+        for (index, node) in self.templates.iter().enumerate() {
+            if index > 0 {
                 page.gap();
             }
-            template(page, one);
+            template(page, node);
         }
         words::unpredictable(page, &self.unpredictable);
         words::unread(page, &self.unread);
@@ -23,9 +23,9 @@ impl HumanReadable for TemplateReport {
 }
 
 fn template(page: &mut Page, node: &NodeTemplate) {
-    let of = node.node_pool.as_ref().map(|pool| format!(" in pool {pool}")).unwrap_or_default();
+    let pool_suffix = node.node_pool.as_ref().map(|pool| format!(" in pool {pool}")).unwrap_or_default();
     let type_ = node.instance_type.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
-    page.heading(&format!("New node{of}"), &type_);
+    page.heading(&format!("New node{pool_suffix}"), &type_);
     let mut free = vec![amounts(&node.free)];
     if !node.devices.is_empty() {
         let count = node.devices.iter().filter(|device| device.free).count();
@@ -72,20 +72,20 @@ fn pods(page: &mut Page, pods: &[TemplatePod]) {
         page.line(2, "No DaemonSet pods or static pods will run on this node.");
     }
     let rows = pods.iter().map(|pod| {
-        let asked = |name: &str| pod.requests.get(name).map_or("-", String::as_str);
+        let requested = |name: &str| pod.requests.get(name).map_or("-", String::as_str);
         let source = match (pod.source, pod.missing) {
             (PodSource::Static, _) => "static",
             (PodSource::DaemonSet, false) => "DaemonSet",
             (PodSource::DaemonSet, true) => "DaemonSet, missing",
         };
-        let row = Row::new([&pod.pod, source, asked("cpu"), asked("memory")]);
+        let row = Row::new([&pod.pod, source, requested("cpu"), requested("memory")]);
         if let Some(no_room) = &pod.because {
             let note = format!("does not fit ({}): {}", no_room.reason.as_str(), no_room.message);
             return row.note(note).with_tone(0, Tone::Bad);
         }
         let others = pod.requests.iter().filter(|(name, _)| !matches!(name.as_str(), "cpu" | "memory" | "pods"));
-        let besides = [amounts(others), words::devices(&pod.devices)];
-        row.note(besides.into_iter().filter(|words| !words.is_empty()).collect::<Vec<_>>().join("; "))
+        let details = [amounts(others), words::devices(&pod.devices)];
+        row.note(details.into_iter().filter(|words| !words.is_empty()).collect::<Vec<_>>().join("; "))
     });
     page.table(&["POD", "SOURCE", "CPU", "MEMORY"], "DETAILS", &rows.collect::<Vec<_>>());
 }
@@ -113,8 +113,8 @@ fn state(device: &TemplateDevice) -> String {
         ("tainted", taints(&device.taints)),
         ("inferred", if device.inferred { "from an allocation".to_owned() } else { String::new() }),
     ];
-    let parts = parts.into_iter().filter(|(_, words)| !words.is_empty());
-    parts.map(|(what, words)| format!("{what} {words}")).collect::<Vec<_>>().join("; ")
+    let parts = parts.into_iter().filter(|(_, value)| !value.is_empty());
+    parts.map(|(label, value)| format!("{label} {value}")).collect::<Vec<_>>().join("; ")
 }
 
 #[cfg(test)]

@@ -18,8 +18,8 @@ const NAMES_WIDTH: usize = 48;
 pub const MAX_ROWS: usize = 20;
 
 /// Formats a count, such as `1 node` or `2 nodes`.
-pub fn counted(count: usize, what: &str) -> String {
-    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
+pub fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Lists the first few names and counts the rest.
@@ -32,15 +32,15 @@ pub fn abbreviated_list(mut names: Vec<&str>) -> String {
 }
 
 /// Groups items by key, in order of first appearance.
-pub fn grouped<T, K: Clone + Eq + Hash>(all: impl IntoIterator<Item = T>, key: impl Fn(&T) -> K) -> Vec<(K, Vec<T>)> {
-    let (mut groups, mut places) = (Vec::new(), HashMap::new());
-    for one in all {
-        let place = *places.entry(key(&one)).or_insert_with_key(|key| {
+pub fn grouped<T, K: Clone + Eq + Hash>(items: impl IntoIterator<Item = T>, key: impl Fn(&T) -> K) -> Vec<(K, Vec<T>)> {
+    let (mut groups, mut indices) = (Vec::new(), HashMap::new());
+    for item in items {
+        let index = *indices.entry(key(&item)).or_insert_with_key(|key| {
             groups.push((key.clone(), Vec::new()));
             groups.len() - 1
         });
-        if let Some((_, group)) = groups.get_mut(place) {
-            group.push(one);
+        if let Some((_, group)) = groups.get_mut(index) {
+            group.push(item);
         }
     }
     groups
@@ -59,9 +59,9 @@ pub fn without_name(message: &str, pod: &str) -> String {
 }
 
 /// Writes how many items were omitted, if any.
-pub fn write_omitted_count(page: &mut Page, count: usize, what: &str) {
+pub fn write_omitted_count(page: &mut Page, count: usize, noun: &str) {
     if count > 0 {
-        page.line(2, &format!("and {} (see -o json)", counted(count, &format!("more {what}"))));
+        page.line(2, &format!("and {} (see -o json)", counted(count, &format!("more {noun}"))));
     }
 }
 
@@ -81,8 +81,13 @@ pub fn unpredictable(page: &mut Page, all: &[Unpredictable]) {
     }
     page.gap();
     page.heading("Cannot be predicted for new nodes", "");
-    let groups = grouped(all, |one| {
-        (one.reason, &one.node_pool, &one.claim, without_name(&one.message, one.pod.as_deref().unwrap_or_default()))
+    let groups = grouped(all, |entry| {
+        (
+            entry.reason,
+            &entry.node_pool,
+            &entry.claim,
+            without_name(&entry.message, entry.pod.as_deref().unwrap_or_default()),
+        )
     });
     let rows = groups.iter().take(MAX_ROWS).filter_map(|(_, group)| {
         let first = group.first()?;

@@ -52,9 +52,9 @@ pub struct Builder {
     devices: DeviceObjects,
     nominations: Vec<Event>,
     pods: Vec<PodEntry>,
-    pod_numbers: HashMap<(Name, Name), usize>,
+    pod_indexes: HashMap<(Name, Name), usize>,
     shapes: Vec<Arc<Shape>>,
-    shape_numbers: HashMap<Arc<Shape>, u32>,
+    shape_indexes: HashMap<Arc<Shape>, u32>,
     types: Vec<InstanceType>,
     metrics: KarpenterMetrics,
     /// Kinds that were read, including those with no objects.
@@ -66,8 +66,8 @@ impl Builder {
     pub fn add_object(&mut self, object: Object) {
         self.read_kinds.insert(object.kind());
         let name = object.metadata().name.clone();
-        let of_namespace = (object.metadata().namespace.clone(), name.clone());
-        let full_name = format!("{}/{}", of_namespace.0, name);
+        let namespaced_key = (object.metadata().namespace.clone(), name.clone());
+        let full_name = format!("{}/{}", namespaced_key.0, name);
         match object {
             Object::Node(node) => drop(self.nodes.insert(name, *node)),
             Object::Pod(pod) => self.add_pod(&pod),
@@ -78,8 +78,8 @@ impl Builder {
             }
             Object::NodePool(pool) => drop(self.pools.insert(name, *pool)),
             Object::NodeClaim(claim) => drop(self.claims.insert(name, *claim)),
-            Object::PodDisruptionBudget(budget) => drop(self.budgets.insert(of_namespace, *budget)),
-            Object::DaemonSet(set) => drop(self.daemon_sets.insert(of_namespace, *set)),
+            Object::PodDisruptionBudget(budget) => drop(self.budgets.insert(namespaced_key, *budget)),
+            Object::DaemonSet(set) => drop(self.daemon_sets.insert(namespaced_key, *set)),
             Object::PersistentVolumeClaim(claim) => drop(self.storage.claims.insert(full_name, *claim)),
             Object::PersistentVolume(volume) => drop(self.storage.volumes.insert(name, *volume)),
             Object::StorageClass(class) => drop(self.storage.classes.insert(name, *class)),
@@ -88,13 +88,13 @@ impl Builder {
             Object::VolumeAttachment(attachment) => self.storage.attachments.push(*attachment),
             Object::Event(event) => self.nominations.push(*event),
             Object::LimitRange(range) => {
-                drop(self.admission.limit_ranges.entry(of_namespace.0).or_default().insert(name, *range));
+                drop(self.admission.limit_ranges.entry(namespaced_key.0).or_default().insert(name, *range));
             }
             Object::RuntimeClass(class) => drop(self.admission.runtime_classes.insert(name, *class)),
             Object::PriorityClass(class) => drop(self.admission.priority_classes.insert(name, *class)),
             Object::ResourceSlice(slice) => drop(self.devices.slices.insert(name, *slice)),
-            Object::ResourceClaim(claim) => drop(self.devices.claims.insert(of_namespace, *claim)),
-            Object::ResourceClaimTemplate(template) => drop(self.devices.templates.insert(of_namespace, *template)),
+            Object::ResourceClaim(claim) => drop(self.devices.claims.insert(namespaced_key, *claim)),
+            Object::ResourceClaimTemplate(template) => drop(self.devices.templates.insert(namespaced_key, *template)),
             Object::DeviceClass(class) => drop(self.devices.classes.insert(name, *class)),
             Object::DeviceTaintRule(rule) => drop(self.devices.taint_rules.insert(name, *rule)),
         }
@@ -107,9 +107,9 @@ impl Builder {
         if let Object::PersistentVolumeClaim(claim) = &mut object {
             self.storage.admit(claim);
         }
-        let seen = self.read_kinds.clone();
+        let previous_read_kinds = self.read_kinds.clone();
         self.add_object(object);
-        self.read_kinds = seen;
+        self.read_kinds = previous_read_kinds;
     }
 
     /// Records that all objects of this kind were read, even if there are none.
@@ -128,9 +128,9 @@ impl Builder {
     }
 
     /// Returns the index of a pod that has not finished.
-    fn pod_number(&self, namespace: &str, name: &str) -> Option<usize> {
-        let number = *self.pod_numbers.get(&self.names.find(namespace).zip(self.names.find(name))?)?;
-        (!self.pods[number].is_gone).then_some(number)
+    fn pod_index(&self, namespace: &str, name: &str) -> Option<usize> {
+        let index = *self.pod_indexes.get(&self.names.find(namespace).zip(self.names.find(name))?)?;
+        (!self.pods[index].is_gone).then_some(index)
     }
 
     /// Converts a pod to an entry. Returns `None` if the pod has finished and will not be recreated.
@@ -142,11 +142,11 @@ impl Builder {
     fn add_pod(&mut self, pod: &Pod) {
         let entry = self.entry(pod);
         let key = (self.names.intern(&pod.metadata.namespace), self.names.intern(&pod.metadata.name));
-        match (self.pod_numbers.get(&key), entry) {
-            (Some(number), Some(entry)) => self.pods[*number] = entry,
-            (Some(number), None) => self.pods[*number].is_gone = true,
+        match (self.pod_indexes.get(&key), entry) {
+            (Some(index), Some(entry)) => self.pods[*index] = entry,
+            (Some(index), None) => self.pods[*index].is_gone = true,
             (None, Some(entry)) => {
-                self.pod_numbers.insert(key, self.pods.len());
+                self.pod_indexes.insert(key, self.pods.len());
                 self.pods.push(entry);
             }
             (None, None) => {}
@@ -161,13 +161,13 @@ impl Builder {
     }
 
     fn intern(&mut self, shape: Shape) -> u32 {
-        if let Some(number) = self.shape_numbers.get(&shape) {
-            return *number;
+        if let Some(index) = self.shape_indexes.get(&shape) {
+            return *index;
         }
-        let (shape, number) = (Arc::new(shape), self.shapes.len() as u32);
+        let (shape, new_index) = (Arc::new(shape), self.shapes.len() as u32);
         self.shapes.push(Arc::clone(&shape));
-        self.shape_numbers.insert(shape, number);
-        number
+        self.shape_indexes.insert(shape, new_index);
+        new_index
     }
 
     /// Returns the index of a resource, registering it on first use.
@@ -176,19 +176,19 @@ impl Builder {
             self.resources = WELL_KNOWN_RESOURCES.iter().map(|name| self.names.intern(name)).collect();
         }
         let name = self.names.intern(name);
-        let place = self.resources.iter().position(|other| *other == name).unwrap_or_else(|| {
+        let index = self.resources.iter().position(|other| *other == name).unwrap_or_else(|| {
             self.resources.push(name);
             self.resources.len() - 1
         });
-        Resource(place as u16)
+        Resource(index as u16)
     }
 
     /// Interns a pod's requests and adds one unit of the `pods` resource.
     fn requests(&mut self, requests: &Resources) -> Requests {
-        let mut all = vec![(self.resource("pods"), 1000)];
-        let asked = requests.iter().filter(|(name, amount)| amount.milli() > 0 && *name != "pods");
-        all.extend(asked.map(|(name, amount)| (self.resource(name), amount.milli())));
-        all.sort_unstable();
-        all.into()
+        let mut amounts = vec![(self.resource("pods"), 1000)];
+        let nonzero = requests.iter().filter(|(name, amount)| amount.milli() > 0 && *name != "pods");
+        amounts.extend(nonzero.map(|(name, amount)| (self.resource(name), amount.milli())));
+        amounts.sort_unstable();
+        amounts.into()
     }
 }

@@ -32,22 +32,22 @@ struct PodResult {
 }
 
 /// Simulates where the queried pods would be scheduled at time `now`.
-pub fn fit(mut builder: Builder, now: Timestamp, options: Options, question: FitQuery) -> Result<FitReport, NotFound> {
-    builder.add_fit_targets(question)?;
+pub fn fit(mut builder: Builder, now: Timestamp, options: Options, query: FitQuery) -> Result<FitReport, NotFound> {
+    builder.add_fit_targets(query)?;
     let (cluster, _) = builder.finish_for(Purpose::Fit, now, options);
     let queue = scheduling_queue(&cluster);
-    let mut run = FitRun { cluster: &cluster, scheduler: Scheduler::new(&cluster), known: HashMap::new() };
+    let mut run = FitRun { cluster: &cluster, scheduler: Scheduler::new(&cluster), cached_results: HashMap::new() };
     // DaemonSet pods are placed first, regardless of priority, to reserve their capacity.
     let (mut waiting, others): (Vec<PodId>, Vec<PodId>) = queue.iter().partition(|pod| cluster.pods[**pod].is_daemon());
     waiting.extend(others);
-    let mut answers = HashMap::new();
+    let mut results = HashMap::new();
     loop {
         let before = waiting.len();
         waiting.retain(|pod| {
-            let answer = run.schedule_pod(*pod);
-            let has_seat = answer.placement.is_some();
-            answers.insert(*pod, answer);
-            !has_seat
+            let result = run.schedule_pod(*pod);
+            let is_placed = result.placement.is_some();
+            results.insert(*pod, result);
+            !is_placed
         });
         // kube-scheduler retries a pod after the pods that it depends on are scheduled.
         let has_placed = waiting.len() < before;
@@ -56,18 +56,18 @@ pub fn fit(mut builder: Builder, now: Timestamp, options: Options, question: Fit
             break;
         }
     }
-    Ok(describe::describe(&cluster, &run.scheduler, &queue, &answers))
+    Ok(describe::describe(&cluster, &run.scheduler, &queue, &results))
 }
 
 /// Returns the pods in kube-scheduler's queue order: highest priority, then oldest, then by name. Pods that do not
 /// exist yet are the newest, and their numeric suffixes are compared as numbers.
 fn scheduling_queue(cluster: &Cluster) -> Vec<PodId> {
-    let asked = cluster.pods.iter_enumerated().filter(|(_, pod)| pod.fit_target != FitTarget::No);
-    let mut queue: Vec<PodId> = asked.map(|(number, _)| number).collect();
+    let targets = cluster.pods.iter_enumerated().filter(|(_, pod)| pod.fit_target != FitTarget::No);
+    let mut queue: Vec<PodId> = targets.map(|(id, _)| id).collect();
     queue.sort_by_cached_key(|pod| {
         let pod = &cluster.pods[*pod];
         let name = cluster.text(pod.name);
-        let stem = if pod.created.is_some() { name } else { name.trim_end_matches(|one: char| one.is_ascii_digit()) };
+        let stem = if pod.created.is_some() { name } else { name.trim_end_matches(|c: char| c.is_ascii_digit()) };
         (
             Reverse(pod.priority),
             pod.created.unwrap_or(Timestamp::MAX),
@@ -85,45 +85,50 @@ struct FitRun<'a> {
     scheduler: Scheduler<'a>,
     /// The last result for each group of equivalent pods that no existing node accepted. Nodes only fill up, so they
     /// also reject the next equivalent pod, unless it depends on other pods.
-    known: HashMap<PlacementKey, PodResult>,
+    cached_results: HashMap<PlacementKey, PodResult>,
 }
 
 impl FitRun<'_> {
-    fn schedule_pod(&mut self, number: PodId) -> PodResult {
-        let (pod, scheduler) = (&self.cluster.pods[number], &mut self.scheduler);
+    fn schedule_pod(&mut self, pod_id: PodId) -> PodResult {
+        let (pod, scheduler) = (&self.cluster.pods[pod_id], &mut self.scheduler);
         if let Some(node) = pod.node {
             return PodResult { placement: Some(Placement::Node(node)), ..PodResult::default() };
         }
-        if let Some(why) = scheduler.blocker(number) {
-            let because =
-                Because { reason: why.reason, nodes: None, example: None, node_pool: None, message: why.message };
+        if let Some(blocker) = scheduler.blocker(pod_id) {
+            let because = Because {
+                reason: blocker.reason,
+                nodes: None,
+                example: None,
+                node_pool: None,
+                message: blocker.message,
+            };
             return PodResult { node_refusals: [because].into(), ..PodResult::default() };
         }
         if pod.is_daemon() {
-            let seat = scheduler.place_on_node(number);
-            let is_told = seat.is_none() && pod.fit_target == FitTarget::Yes;
-            let node_refusals = if is_told { scheduler.node_refusals(number).into() } else { Rc::default() };
-            return PodResult { placement: seat, node_refusals, ..PodResult::default() };
+            let placement = scheduler.place_on_node(pod_id);
+            let is_reported = placement.is_none() && pod.fit_target == FitTarget::Yes;
+            let node_refusals = if is_reported { scheduler.node_refusals(pod_id).into() } else { Rc::default() };
+            return PodResult { placement, node_refusals, ..PodResult::default() };
         }
-        let (known, may_fit_later) = (self.known.get(&pod.placement_key()), scheduler.may_fit_later(number));
-        if let Some(known) = known.filter(|known| known.placement.is_none() && !may_fit_later) {
-            return known.clone();
+        let (cached, may_fit_later) = (self.cached_results.get(&pod.placement_key()), scheduler.may_fit_later(pod_id));
+        if let Some(previous) = cached.filter(|known| known.placement.is_none() && !may_fit_later) {
+            return previous.clone();
         }
-        if let Some(seat) = scheduler.place_on_node(number) {
-            return PodResult { placement: Some(seat), ..PodResult::default() };
+        if let Some(on_existing_node) = scheduler.place_on_node(pod_id) {
+            return PodResult { placement: Some(on_existing_node), ..PodResult::default() };
         }
-        let node_refusals = match known {
-            Some(known) => Rc::clone(&known.node_refusals),
-            None => scheduler.node_refusals(number).into(),
+        let node_refusals = match cached {
+            Some(previous_result) => Rc::clone(&previous_result.node_refusals),
+            None => scheduler.node_refusals(pod_id).into(),
         };
-        let seat = scheduler.place_on_new_node(number);
-        let pool_refusals = match known {
-            _ if seat.is_some() => Rc::default(),
-            Some(known) if known.placement.is_none() => Rc::clone(&known.pool_refusals),
-            _ => scheduler.pool_refusals(number).into(),
+        let on_new_node = scheduler.place_on_new_node(pod_id);
+        let pool_refusals = match cached {
+            _ if on_new_node.is_some() => Rc::default(),
+            Some(unplaced) if unplaced.placement.is_none() => Rc::clone(&unplaced.pool_refusals),
+            _ => scheduler.pool_refusals(pod_id).into(),
         };
-        let answer = PodResult { placement: seat, node_refusals, pool_refusals };
-        self.known.insert(pod.placement_key(), answer.clone());
-        answer
+        let result = PodResult { placement: on_new_node, node_refusals, pool_refusals };
+        self.cached_results.insert(pod.placement_key(), result.clone());
+        result
     }
 }

@@ -20,19 +20,19 @@ impl Name {
 /// The interned strings of a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
-    numbers: HashMap<Arc<str>, Name>,
+    by_text: HashMap<Arc<str>, Name>,
     texts: Vec<Arc<str>>,
 }
 
 impl Names {
     pub(crate) fn intern(&mut self, text: &str) -> Name {
-        if let Some(known) = self.numbers.get(text) {
+        if let Some(known) = self.by_text.get(text) {
             return *known;
         }
         let name = Name(self.texts.len() as u32);
         let text: Arc<str> = text.into();
         self.texts.push(Arc::clone(&text));
-        self.numbers.insert(text, name);
+        self.by_text.insert(text, name);
         name
     }
 
@@ -43,7 +43,7 @@ impl Names {
 
     /// Looks up a string without interning it.
     pub(crate) fn find(&self, text: &str) -> Option<Name> {
-        self.numbers.get(text).copied()
+        self.by_text.get(text).copied()
     }
 
     /// Returns all interned strings.

@@ -8,23 +8,23 @@ pub(crate) struct NodeSet(Vec<u64>);
 
 impl NodeSet {
     /// Creates an empty set for a cluster with `node_count` nodes.
-    pub(crate) fn none(nodes: usize) -> Self {
-        Self(vec![0; nodes.div_ceil(64)])
+    pub(crate) fn none(node_count: usize) -> Self {
+        Self(vec![0; node_count.div_ceil(64)])
     }
 
     /// Creates the set of all `node_count` nodes.
-    pub(crate) fn all(nodes: usize) -> Self {
-        let mut words = vec![u64::MAX; nodes.div_ceil(64)];
-        if let (Some(last), rest @ 1..) = (words.last_mut(), nodes % 64) {
+    pub(crate) fn all(node_count: usize) -> Self {
+        let mut words = vec![u64::MAX; node_count.div_ceil(64)];
+        if let (Some(last), rest @ 1..) = (words.last_mut(), node_count % 64) {
             *last = (1 << rest) - 1;
         }
         Self(words)
     }
 
     /// Creates the set of nodes for which `is_in` returns true.
-    pub(crate) fn from_fn(nodes: usize, mut is_in: impl FnMut(NodeId) -> bool) -> Self {
-        let mut set = Self::none(nodes);
-        NodeId::all(nodes).filter(|&node| is_in(node)).for_each(|node| set.insert(node));
+    pub(crate) fn from_fn(node_count: usize, mut is_in: impl FnMut(NodeId) -> bool) -> Self {
+        let mut set = Self::none(node_count);
+        NodeId::all(node_count).filter(|&node| is_in(node)).for_each(|node| set.insert(node));
         set
     }
 
@@ -77,12 +77,12 @@ impl NodeSet {
 
     /// Returns the nodes in ascending order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.0.iter().enumerate().flat_map(|(place, word)| {
+        self.0.iter().enumerate().flat_map(|(word_index, word)| {
             let mut rest = *word;
             std::iter::from_fn(move || {
                 let bit = rest.trailing_zeros();
                 rest &= rest.wrapping_sub(1);
-                (bit < 64).then_some(NodeId::from_index(place * 64 + bit as usize))
+                (bit < 64).then_some(NodeId::from_index(word_index * 64 + bit as usize))
             })
         })
     }

@@ -41,41 +41,47 @@ pub struct Amounts {
 impl Cluster {
     /// Returns all nodes with their pods, sorted by node name. NodeClaims that have no Node yet are omitted.
     pub fn picture(&self) -> Vec<NodePicture> {
-        let amounts = |of: &dyn Fn(Resource) -> i64| Amounts {
-            cpu: Quantity::from_milli(of(Resource(0))),
-            memory: Quantity::from_milli(of(Resource(1))),
+        let to_amounts = |milli_of: &dyn Fn(Resource) -> i64| Amounts {
+            cpu: Quantity::from_milli(milli_of(Resource(0))),
+            memory: Quantity::from_milli(milli_of(Resource(1))),
         };
-        let text = |name: Option<crate::names::Name>| name.map(|name| self.text(name).to_owned());
+        let to_text = |name: Option<crate::names::Name>| name.map(|name| self.text(name).to_owned());
         let nodes = self.nodes.iter_enumerated().filter(|(_, node)| node.has_node_object);
         let mut nodes: Vec<NodePicture> = nodes
-            .map(|(number, node)| {
+            .map(|(node_id, node)| {
                 let pods = node.pods.iter().map(|pod| (*pod, &self.pods[*pod]));
                 let pods: Vec<PodPicture> = pods
-                    .map(|(number, pod)| {
+                    .map(|(pod_id, pod)| {
                         let requests = &self.shape(pod).requests;
-                        let of = |resource| {
-                            requests.iter().find(|(one, _)| *one == resource).map_or(0, |(_, amount)| *amount)
+                        let pod_request = |resource| {
+                            requests
+                                .iter()
+                                .find(|(requested, _)| *requested == resource)
+                                .map_or(0, |(_, amount)| *amount)
                         };
                         PodPicture {
-                            name: self.pod_name(number),
-                            requests: amounts(&of),
+                            name: self.pod_name(pod_id),
+                            requests: to_amounts(&pod_request),
                             is_node_bound: !pod.is_movable,
                         }
                     })
                     .collect();
-                let taken = |resource: Resource| -> i64 {
-                    let of =
-                        |pod: &PodId| self.shape(&self.pods[*pod]).requests.iter().find(|(one, _)| *one == resource);
-                    node.pods.iter().filter_map(of).map(|(_, amount)| amount).sum()
+                let total_requested = |resource: Resource| -> i64 {
+                    let find_request = |pod: &PodId| {
+                        self.shape(&self.pods[*pod]).requests.iter().find(|(requested, _)| *requested == resource)
+                    };
+                    node.pods.iter().filter_map(find_request).map(|(_, amount)| amount).sum()
                 };
-                let free = self.free_of(number);
-                let has = |resource: Resource| free.get(resource.0 as usize).map_or(0, |free| free + taken(resource));
+                let free = self.free_of(node_id);
+                let allocatable_of = |resource: Resource| {
+                    free.get(resource.0 as usize).map_or(0, |free| free + total_requested(resource))
+                };
                 NodePicture {
                     name: self.text(node.name).to_owned(),
                     pool: node.pool.map(|pool| self.text(self.pools[pool].name).to_owned()),
-                    zone: text(node.zone),
-                    instance_type: text(node.instance_type),
-                    allocatable: amounts(&has),
+                    zone: to_text(node.zone),
+                    instance_type: to_text(node.instance_type),
+                    allocatable: to_amounts(&allocatable_of),
                     pods,
                 }
             })

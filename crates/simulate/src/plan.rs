@@ -98,8 +98,8 @@ pub fn plan(cluster: &Cluster, options: &PlanOptions, has_time: &mut dyn FnMut()
     simulator.set_limits(options.placement_limits());
     search(&context, &mut lanes, &mut simulator, has_time);
     // The next plan starts with the unfinished lane that simulated the fewest sets, so that plans reach every lane.
-    let open = lanes.iter().filter(|lane| !lane.is_finished());
-    let next_lane = open.min_by_key(|lane| lane.sets).map(|lane| lane.name.clone());
+    let unfinished = lanes.iter().filter(|lane| !lane.is_finished());
+    let next_lane = unfinished.min_by_key(|lane| lane.sets).map(|lane| lane.name.clone());
     lanes.sort_by_key(|lane| lane.place);
     let commands = choose(&context, &lanes, &mut simulator);
     describe::describe(&context, lanes, &commands, &excluded, next_lane, &mut simulator)
@@ -121,15 +121,15 @@ fn search(
         }
     }
     loop {
-        let mut is_busy = false;
+        let mut has_stepped = false;
         for lane in lanes.iter_mut().filter(|lane| !lane.is_finished()) {
             if !has_time() {
                 return;
             }
             lane.step(context, simulator);
-            is_busy = true;
+            has_stepped = true;
         }
-        if !is_busy {
+        if !has_stepped {
             return;
         }
     }
@@ -137,27 +137,29 @@ fn search(
 
 /// Returns the best command, followed by the commands that remain valid after it.
 fn choose(context: &PlanContext<'_>, lanes: &[Lane], simulator: &mut Simulator<'_>) -> Vec<Command> {
-    let mut found: Vec<&Command> = lanes.iter().flat_map(|lane| &lane.found).collect();
-    found.sort_by(|one, other| one.compare(other, context));
+    let mut commands: Vec<&Command> = lanes.iter().flat_map(|lane| &lane.found).collect();
+    commands.sort_by(|one, other| one.compare(other, context));
     let mut chosen: Vec<Command> = Vec::new();
-    let (cluster, mut left) = (context.cluster, context.budgets.remaining());
-    for command in found {
+    let (cluster, mut remaining_budget) = (context.cluster, context.budgets.remaining());
+    for command in commands {
         if chosen.is_empty() {
-            left.take_all(context, &command.set);
+            remaining_budget.take_all(context, &command.set);
             simulator.commit(&command.nodes(context), &command.fit);
             chosen.push(command.clone());
             continue;
         }
         // Skip the command if an earlier command removes one of its nodes or moves pods to it.
         let is_touched = |node: NodeId| chosen.iter().any(|earlier| earlier.touches(context, node));
-        if command.nodes(context).into_iter().any(is_touched) || !left.clone().take_all(context, &command.set) {
+        if command.nodes(context).into_iter().any(is_touched)
+            || !remaining_budget.clone().take_all(context, &command.set)
+        {
             continue;
         }
         if let Ok(mut valid) = Command::simulate(context, simulator, &command.set)
             && !chosen.iter().any(|earlier| earlier.shares_limits(&valid, cluster))
         {
             valid.lane.clone_from(&command.lane);
-            left.take_all(context, &valid.set);
+            remaining_budget.take_all(context, &valid.set);
             simulator.commit(&valid.nodes(context), &valid.fit);
             chosen.push(valid);
         }

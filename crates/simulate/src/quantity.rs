@@ -106,17 +106,17 @@ impl Scale {
             return 0;
         }
         let Ok(value) = digits.parse::<u128>() else { return i64::MAX };
-        let places = i32::try_from(fraction.len()).unwrap_or(0);
+        let decimal_places = i32::try_from(fraction.len()).unwrap_or(0);
         let (factor, power) = match self {
-            Self::Binary(bits) => (1_u128 << bits, 3 - places),
-            Self::Decimal(power) => (1, power.saturating_add(3 - places)),
+            Self::Binary(bits) => (1_u128 << bits, 3 - decimal_places),
+            Self::Decimal(power) => (1, power.saturating_add(3 - decimal_places)),
         };
         let Some(value) = value.checked_mul(factor) else { return i64::MAX };
-        let ten = |power: i32| 10_u128.checked_pow(power.unsigned_abs());
+        let power_of_ten = |power: i32| 10_u128.checked_pow(power.unsigned_abs());
         let milli = if power >= 0 {
-            ten(power).and_then(|factor| value.checked_mul(factor))
+            power_of_ten(power).and_then(|factor| value.checked_mul(factor))
         } else {
-            Some(ten(power).map_or(1, |divisor| value.div_ceil(divisor)))
+            Some(power_of_ten(power).map_or(1, |divisor| value.div_ceil(divisor)))
         };
         milli.and_then(|milli| i64::try_from(milli).ok()).unwrap_or(i64::MAX)
     }

@@ -25,20 +25,20 @@ const ANY: u64 = 1 << 63;
 const YEARS: i16 = 5;
 
 struct Bounds {
-    lowest: u32,
-    highest: u32,
+    min: u32,
+    max: u32,
     names: &'static [&'static str],
 }
 
-const MINUTES: Bounds = Bounds { lowest: 0, highest: 59, names: &[] };
-const HOURS: Bounds = Bounds { lowest: 0, highest: 23, names: &[] };
-const DAYS: Bounds = Bounds { lowest: 1, highest: 31, names: &[] };
+const MINUTES: Bounds = Bounds { min: 0, max: 59, names: &[] };
+const HOURS: Bounds = Bounds { min: 0, max: 23, names: &[] };
+const DAYS: Bounds = Bounds { min: 1, max: 31, names: &[] };
 const MONTHS: Bounds = Bounds {
-    lowest: 1,
-    highest: 12,
+    min: 1,
+    max: 12,
     names: &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"],
 };
-const WEEKDAYS: Bounds = Bounds { lowest: 0, highest: 6, names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] };
+const WEEKDAYS: Bounds = Bounds { min: 0, max: 6, names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] };
 
 impl Schedule {
     /// Parses five fields or a descriptor such as `@daily`. Returns `None` if Karpenter would also reject the schedule.
@@ -54,11 +54,11 @@ impl Schedule {
         let fields: Vec<&str> = fields.split_whitespace().collect();
         let [minutes, hours, days, months, weekdays] = fields[..] else { return None };
         Some(Self {
-            minutes: field(minutes, &MINUTES)?,
-            hours: field(hours, &HOURS)?,
-            days: field(days, &DAYS)?,
-            months: field(months, &MONTHS)?,
-            weekdays: field(weekdays, &WEEKDAYS)?,
+            minutes: parse_field(minutes, &MINUTES)?,
+            hours: parse_field(hours, &HOURS)?,
+            days: parse_field(days, &DAYS)?,
+            months: parse_field(months, &MONTHS)?,
+            weekdays: parse_field(weekdays, &WEEKDAYS)?,
         })
     }
 
@@ -68,7 +68,7 @@ impl Schedule {
     /// is later than now, and gets the zero time (`pkg/apis/v1/nodepool.go`, `IsActive`).
     pub(crate) fn is_active(&self, length: SignedDuration, now: Timestamp) -> bool {
         let since = now.checked_sub(length).unwrap_or(Timestamp::MIN);
-        self.next_after(since).is_none_or(|hit| hit <= now)
+        self.next_after(since).is_none_or(|occurrence| occurrence <= now)
     }
 
     /// Returns the first occurrence after `time`, or `None` if there is none within five years.
@@ -78,8 +78,8 @@ impl Schedule {
         let mut date = time.date();
         let mut earliest = Some(time);
         while date.year() <= last_year {
-            if let Some(hit) = self.first_on(date, earliest) {
-                return TimeZone::UTC.to_timestamp(hit).ok();
+            if let Some(occurrence) = self.first_on(date, earliest) {
+                return TimeZone::UTC.to_timestamp(occurrence).ok();
             }
             date = date.checked_add(1.day()).ok()?;
             earliest = None;
@@ -89,57 +89,57 @@ impl Schedule {
 
     /// Returns the first occurrence on `date` that is later than `after`.
     fn first_on(&self, date: Date, after: Option<DateTime>) -> Option<DateTime> {
-        if !has(self.months, date.month()) || !self.has_day(date) {
+        if !has_bit(self.months, date.month()) || !self.has_day(date) {
             return None;
         }
-        let hours = (0..24_i8).filter(|&hour| has(self.hours, hour));
+        let hours = (0..24_i8).filter(|&hour| has_bit(self.hours, hour));
         let times = hours.flat_map(|hour| {
-            let minutes = (0..60_i8).filter(|&minute| has(self.minutes, minute));
+            let minutes = (0..60_i8).filter(|&minute| has_bit(self.minutes, minute));
             minutes.map(move |minute| date.at(hour, minute, 0, 0))
         });
-        times.into_iter().find(|&hit| after.is_none_or(|after| hit > after))
+        times.into_iter().find(|&occurrence| after.is_none_or(|after| occurrence > after))
     }
 
     fn has_day(&self, date: Date) -> bool {
-        let day = has(self.days, date.day());
-        let weekday = has(self.weekdays, date.weekday().to_sunday_zero_offset());
+        let day = has_bit(self.days, date.day());
+        let weekday = has_bit(self.weekdays, date.weekday().to_sunday_zero_offset());
         if self.days & ANY != 0 || self.weekdays & ANY != 0 { day && weekday } else { day || weekday }
     }
 }
 
-fn has(field: u64, number: i8) -> bool {
+fn has_bit(field: u64, number: i8) -> bool {
     field & (1 << number) != 0
 }
 
-fn field(text: &str, bounds: &Bounds) -> Option<u64> {
-    text.split(',').filter(|part| !part.is_empty()).try_fold(0, |all, part| Some(all | range(part, bounds)?))
+fn parse_field(text: &str, bounds: &Bounds) -> Option<u64> {
+    text.split(',').filter(|part| !part.is_empty()).try_fold(0, |all, part| Some(all | parse_range(part, bounds)?))
 }
 
-fn range(text: &str, bounds: &Bounds) -> Option<u64> {
+fn parse_range(text: &str, bounds: &Bounds) -> Option<u64> {
     let (range, step) = match text.split_once('/') {
         Some((range, step)) => (range, Some(step.parse::<u32>().ok()?)),
         None => (text, None),
     };
-    let (from, to, any) = match range.split_once('-') {
-        None if matches!(range, "*" | "?") => (bounds.lowest, bounds.highest, true),
+    let (from, to, is_wildcard) = match range.split_once('-') {
+        None if matches!(range, "*" | "?") => (bounds.min, bounds.max, true),
         None => {
-            let from = number(range, bounds)?;
+            let from = parse_number(range, bounds)?;
             // `5/15` means from 5 to the end.
-            (from, if step.is_some() { bounds.highest } else { from }, false)
+            (from, if step.is_some() { bounds.max } else { from }, false)
         }
-        Some((from, to)) => (number(from, bounds)?, number(to, bounds)?, false),
+        Some((from, to)) => (parse_number(from, bounds)?, parse_number(to, bounds)?, false),
     };
     let step = step.unwrap_or(1);
-    if from < bounds.lowest || to > bounds.highest || from > to || step == 0 {
+    if from < bounds.min || to > bounds.max || from > to || step == 0 {
         return None;
     }
     let bits = (from..=to).step_by(step as usize).fold(0, |bits, number| bits | 1 << number);
-    Some(if any && step == 1 { bits | ANY } else { bits })
+    Some(if is_wildcard && step == 1 { bits | ANY } else { bits })
 }
 
-fn number(text: &str, bounds: &Bounds) -> Option<u32> {
+fn parse_number(text: &str, bounds: &Bounds) -> Option<u32> {
     let named = bounds.names.iter().position(|name| text.eq_ignore_ascii_case(name));
-    named.map_or_else(|| text.parse().ok(), |place| Some(place as u32 + bounds.lowest))
+    named.map_or_else(|| text.parse().ok(), |index| Some(index as u32 + bounds.min))
 }
 
 #[cfg(test)]

@@ -119,7 +119,7 @@ pub(crate) struct Simulator<'a> {
     /// A device selector of the most recently tried pod failed to evaluate, so a new node would not help.
     selector_failed: bool,
     /// Nodes removed by committed commands.
-    gone: Vec<NodeId>,
+    committed_removals: Vec<NodeId>,
     /// The number of nodes launched by committed commands.
     launched: u32,
     /// Restrictions in addition to the scheduler's rules.
@@ -133,9 +133,9 @@ pub(crate) struct Simulator<'a> {
     /// The devices allocated in the current simulation.
     grants: Vec<(PodId, Grant)>,
     /// The undo log for `counts`, as (group, value, change).
-    counted: Vec<(u32, Name, i32)>,
+    count_undo_log: Vec<(u32, Name, i32)>,
     /// The undo log for `attached`.
-    attachments: Vec<(NodeId, Name)>,
+    attachment_undo_log: Vec<(NodeId, Name)>,
     /// The new node of the current simulation.
     new_node: Option<NewNode>,
     /// A scratch set that is reused for each pod.
@@ -145,31 +145,31 @@ pub(crate) struct Simulator<'a> {
 impl<'a> Simulator<'a> {
     pub(crate) fn new(cluster: &'a Cluster) -> Self {
         let nodes = &cluster.nodes;
-        let takes_some = NodeSet::from_fn(nodes.len(), |node| !nodes[node].is_deleting);
-        let mut takes_all = takes_some.clone();
-        takes_all.subtract(&NodeSet::from_fn(nodes.len(), |node| nodes[node].is_settling));
+        let not_deleting = NodeSet::from_fn(nodes.len(), |node| !nodes[node].is_deleting);
+        let mut settled_nodes = not_deleting.clone();
+        settled_nodes.subtract(&NodeSet::from_fn(nodes.len(), |node| nodes[node].is_settling));
         let moves_anyway = |pod: &Pod| {
             pod.is_provisionable || (pod.moves_on_drain && pod.node.is_some_and(|node| nodes[node].is_deleting))
         };
-        let always = cluster.pods.iter_enumerated().filter(|(_, pod)| moves_anyway(pod)).map(|(number, _)| number);
+        let must_move = cluster.pods.iter_enumerated().filter(|(_, pod)| moves_anyway(pod)).map(|(pod_id, _)| pod_id);
         Self {
             cluster,
             free: FreeResources::new(cluster.free.clone(), cluster.resources.len()),
             counts: cluster.topology.counts.clone(),
             levels: vec![[None, None]; cluster.shapes.len()],
-            accepts_any_pod: takes_all,
-            accepts_pending_pods: takes_some,
-            unplaced_pods: always.collect(),
+            accepts_any_pod: settled_nodes,
+            accepts_pending_pods: not_deleting,
+            unplaced_pods: must_move.collect(),
             placeable: None,
             uses_karpenter_rules: false,
             bounds: Bounds::default(),
             removed: Vec::new(),
             launched: 0,
             placed: Vec::new(),
-            counted: Vec::new(),
-            attachments: Vec::new(),
+            count_undo_log: Vec::new(),
+            attachment_undo_log: Vec::new(),
             attached: HashMap::new(),
-            gone: Vec::new(),
+            committed_removals: Vec::new(),
             with_ports: HashMap::new(),
             claims: Claims::new(cluster),
             lacks_devices: None,
@@ -185,17 +185,18 @@ impl<'a> Simulator<'a> {
         let PlacementLimits { destinations, isolation, keeps_claims, avoids_empty_nodes, only_deletes } = limits;
         let (cluster, nodes) = (self.cluster, &self.cluster.nodes);
         // A replacement node accepts the pods that it was launched for, as it did in the plan.
-        let of_pool = |pool: PoolId| {
+        let nodes_in_pool = |pool: PoolId| {
             NodeSet::from_fn(nodes.len(), |node| nodes[node].pool == Some(pool) || nodes[node].is_replacement)
         };
-        let may_go_as_empty = |node: &crate::cluster::Node| {
+        let is_removable_as_empty = |node: &crate::cluster::Node| {
             node.is_managed
                 && node.blocking_annotation.is_none()
                 && !node.is_replacement
                 && cluster.disruption_cost(node) <= 1.0
         };
-        let avoided = avoids_empty_nodes.then(|| NodeSet::from_fn(nodes.len(), |node| may_go_as_empty(&nodes[node])));
-        let pools = (destinations == Destinations::NodePool).then(|| cluster.pools.ids().map(of_pool).collect());
+        let avoided =
+            avoids_empty_nodes.then(|| NodeSet::from_fn(nodes.len(), |node| is_removable_as_empty(&nodes[node])));
+        let pools = (destinations == Destinations::NodePool).then(|| cluster.pools.ids().map(nodes_in_pool).collect());
         self.bounds = Bounds { pools, isolation, keeps_claims, avoided, only_deletes };
     }
 
@@ -225,11 +226,11 @@ impl<'a> Simulator<'a> {
             self.launched += 1;
         }
         self.placeable = None;
-        self.gone.extend_from_slice(nodes);
+        self.committed_removals.extend_from_slice(nodes);
         // Discard the undo logs.
         self.claims.commit();
-        self.counted.clear();
-        self.attachments.clear();
+        self.count_undo_log.clear();
+        self.attachment_undo_log.clear();
         self.placed.clear();
     }
 
@@ -262,9 +263,9 @@ impl<'a> Simulator<'a> {
     pub(crate) fn first_on_new_node(&mut self, nodes: &[NodeId]) -> Option<(PodId, ReasonDetail)> {
         let _ = self.run(nodes);
         let first = self.placed.iter().find(|(_, place)| *place == Place::NewNode).map(|(pod, _)| *pod);
-        let found = first.map(|pod| (pod, self.explain_pod(pod)));
+        let explained = first.map(|pod| (pod, self.explain_pod(pod)));
         self.undo();
-        found
+        explained
     }
 
     /// Discards all committed commands.
@@ -311,9 +312,9 @@ impl<'a> Simulator<'a> {
     fn place_all(&mut self, pods: Vec<PodId>) -> Result<(), Failure> {
         let mut queue: VecDeque<(PodId, usize)> = pods.into_iter().map(|pod| (pod, 0)).collect();
         let mut failed = Vec::new();
-        while let Some((pod, length)) = queue.pop_front() {
+        while let Some((pod, queue_len_at_last_try)) = queue.pop_front() {
             // Every remaining pod has been tried since the last successful placement.
-            if length == queue.len() + 1 {
+            if queue_len_at_last_try == queue.len() + 1 {
                 failed.push((pod, Cause::NoPlace));
                 failed.extend(queue.drain(..).map(|(pod, _)| (pod, Cause::NoPlace)));
                 break;
@@ -341,18 +342,22 @@ impl<'a> Simulator<'a> {
     }
 
     fn place(&mut self, pod: PodId) -> Result<(), Cause> {
-        let of = &self.cluster.pods[pod];
+        let pod_info = &self.cluster.pods[pod];
         if (self.has_claims(pod) && self.bounds.keeps_claims) || self.unresolved_dependency(pod).is_some() {
             return Err(Cause::NoPlace);
         }
         // By default, Karpenter launches no node for a pending pod with ResourceClaims.
-        let may_launch =
-            self.uses_karpenter_rules && !self.bounds.only_deletes && !(of.is_provisionable && self.has_claims(pod));
-        let levels = self.levels_of(of.shape);
+        let may_launch = self.uses_karpenter_rules
+            && !self.bounds.only_deletes
+            && !(pod_info.is_provisionable && self.has_claims(pod));
+        let levels = self.levels_of(pod_info.shape);
         for level in &*levels {
             if let Some(node) = self.find_node(pod, level) {
                 // A pod that is pending or already being evicted can wait for the node to initialize.
-                if !self.cluster.nodes[node].is_initialized && !self.is_on_deleting_node(of) && !of.is_provisionable {
+                if !self.cluster.nodes[node].is_initialized
+                    && !self.is_on_deleting_node(pod_info)
+                    && !pod_info.is_provisionable
+                {
                     return Err(Cause::NotStarted(node));
                 }
                 self.bind(pod, node);
@@ -369,10 +374,10 @@ impl<'a> Simulator<'a> {
     /// Returns why a pod cannot be scheduled on any node, if one of its ResourceClaims or volumes is unusable.
     fn unresolved_dependency(&self, pod: PodId) -> Option<ReasonDetail> {
         let volumes = self.cluster.pods[pod].volumes;
-        let problem = volumes.and_then(|of| self.cluster.volumes.by_pod[of as usize].problem.as_ref());
-        let of_volumes =
+        let problem = volumes.and_then(|index| self.cluster.volumes.by_pod[index as usize].problem.as_ref());
+        let volume_problem =
             problem.map(|problem| ReasonDetail { reason: Reason::VolumeNotFound, message: problem.to_string() });
-        self.claims_of(pod).and_then(|claims| Some(claims.not_found()?.1)).or(of_volumes)
+        self.claims_of(pod).and_then(|claims| Some(claims.not_found()?.1)).or(volume_problem)
     }
 
     fn levels_of(&mut self, shape: u32) -> Rc<[Level]> {

@@ -44,12 +44,12 @@ enum Subject {
 struct PredictedNode {
     pool: Option<PoolId>,
     /// The reference node. `None` if the prediction is based on the NodePool and an instance type.
-    model: Option<ReferenceNode>,
+    reference: Option<ReferenceNode>,
     instance_type: Option<Name>,
     node_spec: NewNodeSpec,
     /// `None` if no instance type is known.
     allocatable: Option<Box<[i64]>>,
-    carried: DaemonOverhead,
+    overhead: DaemonOverhead,
 }
 
 /// Predicts a new node for each named pool or reference node. Without names, it predicts one for every pool.
@@ -59,20 +59,20 @@ pub fn templates(
     options: Options,
     names: &[String],
 ) -> Result<TemplateReport, NotFound> {
-    let (mut cluster, rest) = builder.finish_for(Purpose::Fit, now, options);
+    let (mut cluster, input) = builder.finish_for(Purpose::Fit, now, options);
     let subjects: Vec<Subject> = match names {
         [] => cluster.pools.ids().map(Subject::Pool).collect(),
         names => names.iter().map(|name| resolve_subject(&cluster, name)).collect::<Result<_, _>>()?,
     };
-    let predicted = predict(&mut cluster, &rest, &subjects);
-    let published = crate::fresh::published::PublishedDevices::new(&rest.devices);
+    let predicted = predict(&mut cluster, &input, &subjects);
+    let published = crate::fresh::published::PublishedDevices::new(&input.devices);
     let mut unpredictable = BTreeSet::new();
     let mut templates = Vec::new();
-    for one in &predicted {
-        let pool = one.pool.map(|pool| cluster.pool_name(pool));
-        unpredictable.extend(output::all_unpredictable(&cluster.names, pool, &one.carried));
-        let differences = differences::differences(&cluster, &published, one);
-        templates.push(NodeTemplate { differences, ..describe::describe(&cluster, &rest, one) });
+    for prediction in &predicted {
+        let pool = prediction.pool.map(|pool| cluster.pool_name(pool));
+        unpredictable.extend(output::all_unpredictable(&cluster.names, pool, &prediction.overhead));
+        let differences = differences::differences(&cluster, &published, prediction);
+        templates.push(NodeTemplate { differences, ..describe::describe(&cluster, &input, prediction) });
     }
     let mut unread = unread::unread(&cluster, QueryKind::Template);
     unread.extend(predicted.iter().any(|one| one.allocatable.is_none()).then(unread::instance_types));
@@ -97,18 +97,18 @@ fn resolve_subject(cluster: &Cluster, name: &str) -> Result<Subject, NotFound> {
     })
 }
 
-fn predict(cluster: &mut Cluster, rest: &PredictorInput, subjects: &[Subject]) -> Vec<PredictedNode> {
+fn predict(cluster: &mut Cluster, input: &PredictorInput, subjects: &[Subject]) -> Vec<PredictedNode> {
     let sources: Vec<Source> = subjects.iter().filter_map(|subject| source(cluster, *subject)).collect();
-    let mut predictor = Predictor::new(cluster, rest);
+    let mut predictor = Predictor::new(cluster, input);
     let predicted = sources.into_iter().map(|source| {
-        let Source { pool, model, of_pool } = source;
+        let Source { pool, reference: model, launch: of_pool } = source;
         let stem = pool.map(|pool| predictor.pools[pool].name);
         let stem = stem.or_else(|| Some(predictor.nodes[model.as_ref()?.node].name)).unwrap_or(Name::NONE);
         let name = output::new_node_name(predictor.names.text(stem), 1);
         let name = predictor.names.intern(&name);
         let (names, nodes) = (&mut *predictor.names, predictor.nodes);
-        let of_object = pool.and_then(|pool| predictor.pools[pool].object.as_ref());
-        let taints = of_object
+        let node_pool = pool.and_then(|pool| predictor.pools[pool].object.as_ref());
+        let taints = node_pool
             .map(|pool| pool.spec.template.spec.taints.iter().map(|taint| Taint::from_object(names, taint)).collect());
         let taints = taints.or_else(|| Some(model.as_ref()?.taints(names, nodes))).unwrap_or_default();
         let static_pods = model.as_ref().map(|model| predictor.static_pods(model)).unwrap_or_default();
@@ -124,13 +124,14 @@ fn predict(cluster: &mut Cluster, rest: &PredictorInput, subjects: &[Subject]) -
         labels.retain(|(key, _)| *key != host);
         labels.push((host, name));
         labels.sort_unstable();
-        let likeness = NewNodeSpec { name, labels: labels.into(), taints };
+        let node_spec = NewNodeSpec { name, labels: labels.into(), taints };
         let machine = predictor.machine(model.as_ref(), instance_type);
-        let boundless = vec![i64::MAX; predictor.resources.len()];
-        let matches = |names: &Names, term: &[Expression]| likeness.matches(names, term);
-        let empty = EmptyNode { allocatable: allocatable.as_deref().unwrap_or(&boundless), machine, matches: &matches };
-        let carried = predictor.place_daemons(&empty, &static_pods, &predictor.daemon_sets(&likeness, model.as_ref()));
-        Some(PredictedNode { pool, model, instance_type, node_spec: likeness, allocatable, carried })
+        let unlimited = vec![i64::MAX; predictor.resources.len()];
+        let matches = |names: &Names, term: &[Expression]| node_spec.matches(names, term);
+        let empty = EmptyNode { allocatable: allocatable.as_deref().unwrap_or(&unlimited), machine, matches: &matches };
+        let overhead =
+            predictor.place_daemons(&empty, &static_pods, &predictor.daemon_sets(&node_spec, model.as_ref()));
+        Some(PredictedNode { pool, reference: model, instance_type, node_spec, allocatable, overhead })
     });
     predicted.flatten().collect()
 }
@@ -138,9 +139,9 @@ fn predict(cluster: &mut Cluster, rest: &PredictorInput, subjects: &[Subject]) -
 /// The inputs from which a template is predicted.
 struct Source {
     pool: Option<PoolId>,
-    model: Option<ReferenceNode>,
+    reference: Option<ReferenceNode>,
     /// Set if the NodePool is a better source than any of its nodes.
-    of_pool: Option<NodePoolLaunch>,
+    launch: Option<NodePoolLaunch>,
 }
 
 /// The node that a NodePool would launch first.
@@ -151,55 +152,59 @@ struct NodePoolLaunch {
 }
 
 fn source(cluster: &Cluster, subject: Subject) -> Option<Source> {
-    let number = match subject {
+    let pool_id = match subject {
         Subject::Node(node) => {
             let pool = cluster.nodes[node].pool;
             let others = pool.and_then(|pool| ReferenceNode::for_pool(&cluster.names, &cluster.nodes, pool));
             let others = others.into_iter().flat_map(|model| model.peers).filter(|other| *other != node);
             let others = others.filter(|other| cluster.nodes[*other].is_healthy());
-            let model = ReferenceNode { node, peers: [node].into_iter().chain(others).collect() };
-            return Some(Source { pool, model: Some(model), of_pool: None });
+            let reference = ReferenceNode { node, peers: [node].into_iter().chain(others).collect() };
+            return Some(Source { pool, reference: Some(reference), launch: None });
         }
-        Subject::Pool(number) => number,
+        Subject::Pool(id) => id,
     };
-    let model = ReferenceNode::for_pool(&cluster.names, &cluster.nodes, number);
-    let of_node_pools = cluster.offers.templates.iter().chain(&cluster.offers.without_types);
-    let template = of_node_pools.into_iter().find(|template| template.pool == number && !template.is_node_group);
-    let of_pool = template.map(|template| first_launched(cluster, template)).filter(|of_pool| match &model {
+    let reference_node = ReferenceNode::for_pool(&cluster.names, &cluster.nodes, pool_id);
+    let all_templates = cluster.offers.templates.iter().chain(&cluster.offers.without_types);
+    let template = all_templates.into_iter().find(|template| template.pool == pool_id && !template.is_node_group);
+    let launch = template.map(|template| first_launched(cluster, template)).filter(|of_pool| match &reference_node {
         Some(model) => !cluster.nodes[model.node].is_healthy() && of_pool.allocatable.is_some(),
         None => true,
     });
-    (model.is_some() || of_pool.is_some()).then_some(Source { pool: Some(number), model, of_pool })
+    (reference_node.is_some() || launch.is_some()).then_some(Source {
+        pool: Some(pool_id),
+        reference: reference_node,
+        launch,
+    })
 }
 
 /// Chooses the cheapest instance type that fits the DaemonSet and static pods, and its cheapest offering.
 fn first_launched(cluster: &Cluster, template: &Template) -> NodePoolLaunch {
-    let one = |number: u32| &cluster.offers.types[number as usize];
+    let type_of = |number: u32| &cluster.offers.types[number as usize];
     let mut types: Vec<u32> = template.types.iter().map(|(number, _)| *number).collect();
     price::sort_by_price(cluster, &template.requirements, &mut types);
-    let pending = |number: &&u32| {
-        let carried = template.types.iter().filter(|(other, _)| other == *number);
-        let pods = carried.flat_map(|(_, carried)| &template.overheads[*carried as usize].pods);
+    let unplaced_daemons = |number: &&u32| {
+        let entries = template.types.iter().filter(|(other, _)| other == *number);
+        let pods = entries.flat_map(|(_, overhead_id)| &template.overheads[*overhead_id as usize].pods);
         pods.filter(|(_, outcome)| !outcome.uses_resources()).count()
     };
-    let chosen = types.iter().min_by_key(pending).map(|number| one(*number));
-    let mut all: Requirements = template.requirements.clone();
+    let chosen = types.iter().min_by_key(unplaced_daemons).map(|number| type_of(*number));
+    let mut combined: Requirements = template.requirements.clone();
     if let Some(chosen) = chosen {
         let price = |offer: &&crate::cluster::offers::Offer| offer.price.unwrap_or(f64::MAX);
         let offer =
             chosen.offers_for(cluster, &template.requirements).min_by(|one, other| price(one).total_cmp(&price(other)));
-        all.add_all(&cluster.names, &chosen.requirements);
+        combined.add_all(&cluster.names, &chosen.requirements);
         if let Some(offer) = offer {
-            all.add_all(&cluster.names, &offer.requirements);
+            combined.add_all(&cluster.names, &offer.requirements);
         }
     }
-    let listed = all.iter().filter(|(_, requirement)| requirement.is_listed());
+    let listed = combined.iter().filter(|(_, requirement)| requirement.is_listed());
     let first = |values: &[Name]| values.iter().copied().min_by_key(|value| cluster.text(*value));
     let mut labels: Vec<_> =
         listed.filter_map(|(key, requirement)| Some((key, first(requirement.values())?))).collect();
     // Every kubelet sets the OS label, and DaemonSets select on it. Assume Linux if the pool does not specify an OS.
     let os = cluster.names.find("kubernetes.io/os").zip(cluster.names.find("linux"));
-    labels.extend(os.filter(|(key, _)| all.get(*key).is_none()));
+    labels.extend(os.filter(|(key, _)| combined.get(*key).is_none()));
     NodePoolLaunch {
         labels: labels.into(),
         instance_type: chosen.map(|chosen| chosen.name),

@@ -41,14 +41,14 @@ pub(crate) struct Scene {
 }
 
 /// Recursively merges `overrides` into `base`.
-pub(crate) fn merge(base: &mut Value, over: &Value) {
-    match (base, over) {
-        (Value::Object(base), Value::Object(over)) => {
-            for (key, value) in over {
+pub(crate) fn merge(base: &mut Value, overrides: &Value) {
+    match (base, overrides) {
+        (Value::Object(base), Value::Object(override_fields)) => {
+            for (key, value) in override_fields {
                 merge(base.entry(key.clone()).or_insert(Value::Null), value);
             }
         }
-        (base, over) => *base = over.clone(),
+        (base, replacement) => *base = replacement.clone(),
     }
 }
 
@@ -66,24 +66,24 @@ impl Scene {
     }
 
     /// Merges `overrides` into the last object with this name.
-    pub(crate) fn change(mut self, name: &str, over: &Value) -> Self {
-        merge(self.objects.iter_mut().rfind(|object| object["metadata"]["name"] == name).unwrap(), over);
+    pub(crate) fn change(mut self, name: &str, overrides: &Value) -> Self {
+        merge(self.objects.iter_mut().rfind(|object| object["metadata"]["name"] == name).unwrap(), overrides);
         self
     }
 
     /// Adds a NodePool with a disruption budget of 100%.
-    pub(crate) fn pool(self, name: &str, over: &Value) -> Self {
+    pub(crate) fn pool(self, name: &str, overrides: &Value) -> Self {
         let mut pool = json!({
             "kind": "NodePool", "metadata": {"name": name},
             "spec": {"disruption": {"consolidateAfter": "0s", "budgets": [{"nodes": "100%"}]},
                 "template": {"spec": {"nodeClassRef": {"group": "x", "kind": "Class", "name": "default"}}}},
         });
-        merge(&mut pool, over);
+        merge(&mut pool, overrides);
         self.with(pool)
     }
 
     /// Adds a Karpenter node and its NodeClaim.
-    pub(crate) fn node(self, name: &str, pool: &str, over: &Value) -> Self {
+    pub(crate) fn node(self, name: &str, pool: &str, overrides: &Value) -> Self {
         let mut node = json!({
             "kind": "Node",
             "metadata": {"name": name, "labels": {
@@ -99,7 +99,7 @@ impl Scene {
                 "conditions": [{"type": "Ready", "status": "True"}],
             },
         });
-        merge(&mut node, over);
+        merge(&mut node, overrides);
         let claim = json!({
             "kind": "NodeClaim", "metadata": {"name": format!("claim-{name}")},
             "status": {"providerID": format!("x://{name}"), "nodeName": name, "conditions": [
@@ -111,8 +111,8 @@ impl Scene {
     }
 
     /// Adds a node in a node group.
-    pub(crate) fn group_node(self, name: &str, group: &str, over: &Value) -> Self {
-        let mut scene = self.node(name, "", over);
+    pub(crate) fn group_node(self, name: &str, group: &str, overrides: &Value) -> Self {
+        let mut scene = self.node(name, "", overrides);
         scene.objects.pop();
         let labels = scene.objects.last_mut().unwrap()["metadata"]["labels"].as_object_mut().unwrap();
         labels.retain(|key, _| !key.starts_with("karpenter.sh/"));
@@ -121,7 +121,7 @@ impl Scene {
     }
 
     /// Adds a running ReplicaSet pod.
-    pub(crate) fn pod(self, name: &str, node: &str, cpu: &str, over: &Value) -> Self {
+    pub(crate) fn pod(self, name: &str, node: &str, cpu: &str, overrides: &Value) -> Self {
         let mut pod = json!({
             "kind": "Pod",
             "metadata": {"name": name, "namespace": "shop", "uid": name, "creationTimestamp": "2026-12-24T00:00:00Z",
@@ -131,38 +131,39 @@ impl Scene {
             "status": {"phase": "Running", "startTime": "2026-12-24T00:00:00Z",
                 "conditions": [{"type": "Ready", "status": "True"}]},
         });
-        merge(&mut pod, over);
+        merge(&mut pod, overrides);
         self.with(pod)
     }
 
     /// Adds `count` pending pods, named `NAME-1` and so on.
-    pub(crate) fn pending(self, name: &str, count: usize, cpu: &str, over: &Value) -> Self {
+    pub(crate) fn pending(self, name: &str, count: usize, cpu: &str, overrides: &Value) -> Self {
         let unscheduled = json!({"status": {"phase": "Pending", "startTime": null,
             "conditions": [{"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}]}});
         (1..=count).fold(self, |scene, number| {
             let name = format!("{name}-{number}");
-            scene.pod(&name, "", cpu, over).change(&name, &unscheduled)
+            scene.pod(&name, "", cpu, overrides).change(&name, &unscheduled)
         })
     }
 
     /// Adds a DaemonSet, and merges `overrides` into its pod spec.
-    pub(crate) fn daemon_set(self, name: &str, cpu: &str, over: &Value) -> Self {
+    pub(crate) fn daemon_set(self, name: &str, cpu: &str, overrides: &Value) -> Self {
         let mut spec = json!({"containers": [{"name": "main", "resources": {"requests": {"cpu": cpu}}}]});
-        merge(&mut spec, over);
+        merge(&mut spec, overrides);
         self.with(json!({"kind": "DaemonSet", "metadata": {"name": name, "namespace": "shop"},
             "spec": {"template": {"metadata": {"labels": {"app": name}}, "spec": spec}}}))
     }
 
     /// Adds a running DaemonSet pod named `SET-NODE`.
-    pub(crate) fn daemon_pod(self, set: &str, node: &str, cpu: &str, over: &Value) -> Self {
+    pub(crate) fn daemon_pod(self, set: &str, node: &str, cpu: &str, overrides: &Value) -> Self {
         let (name, owner) =
             (format!("{set}-{node}"), json!([{"apiVersion": "apps/v1", "kind": "DaemonSet", "name": set}]));
-        self.pod(&name, node, cpu, over).change(&name, &json!({"metadata": {"ownerReferences": owner}}))
+        self.pod(&name, node, cpu, overrides).change(&name, &json!({"metadata": {"ownerReferences": owner}}))
     }
 
     /// Adds an instance type with on-demand offerings in these zones.
     pub(crate) fn offer(mut self, name: &str, cpu: i64, price: f64, zones: &[&str]) -> Self {
-        let is = |key: &str, values: &[&str]| crate::objects::Requirement::one_of(key, values.iter().copied());
+        let requirement_in =
+            |key: &str, values: &[&str]| crate::objects::Requirement::one_of(key, values.iter().copied());
         let amounts = |cpu: i64| {
             BTreeMap::from([
                 ("cpu".to_owned(), crate::quantity::Quantity::from_units(cpu)),
@@ -173,9 +174,9 @@ impl Scene {
         self.types.push(InstanceType {
             name: name.to_owned(),
             requirements: vec![
-                is("node.kubernetes.io/instance-type", &[name]),
-                is("topology.kubernetes.io/zone", zones),
-                is("karpenter.sh/capacity-type", &["on-demand"]),
+                requirement_in("node.kubernetes.io/instance-type", &[name]),
+                requirement_in("topology.kubernetes.io/zone", zones),
+                requirement_in("karpenter.sh/capacity-type", &["on-demand"]),
             ],
             capacity: amounts(cpu),
             allocatable: Some(amounts(cpu)),
@@ -183,8 +184,8 @@ impl Scene {
                 .iter()
                 .map(|zone| Offering {
                     requirements: vec![
-                        is("topology.kubernetes.io/zone", &[zone]),
-                        is("karpenter.sh/capacity-type", &["on-demand"]),
+                        requirement_in("topology.kubernetes.io/zone", &[zone]),
+                        requirement_in("karpenter.sh/capacity-type", &["on-demand"]),
                     ],
                     price: Some(price),
                     is_available: true,
@@ -198,9 +199,9 @@ impl Scene {
     /// Returns the same objects in another order.
     pub(crate) fn shuffled(&self, mut seed: u64) -> Self {
         let mut shuffled = self.clone();
-        for place in (1..shuffled.objects.len()).rev() {
+        for index in (1..shuffled.objects.len()).rev() {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            shuffled.objects.swap(place, (seed >> 33) as usize % (place + 1));
+            shuffled.objects.swap(index, (seed >> 33) as usize % (index + 1));
         }
         shuffled
     }
@@ -224,8 +225,8 @@ impl Scene {
         self.fit_query(FitQuery::default())
     }
 
-    pub(crate) fn fit_query(&self, question: FitQuery) -> FitReport {
-        fit(self.builder(), now(), self.options.clone(), question).unwrap()
+    pub(crate) fn fit_query(&self, query: FitQuery) -> FitReport {
+        fit(self.builder(), now(), self.options.clone(), query).unwrap()
     }
 
     /// Returns the node templates of all pools.

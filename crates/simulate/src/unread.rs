@@ -28,9 +28,9 @@ pub(crate) enum QueryKind {
 type Row = (Kind, bool, &'static str);
 
 /// Returns the missing kinds that affect the result.
-pub(crate) fn unread(cluster: &Cluster, needs: QueryKind) -> Vec<Unread> {
-    let own = if needs == QueryKind::Plan { plan_rows(cluster) } else { new_node_rows(cluster) };
-    let rows = own.into_iter().chain(placement_rows(cluster, needs)).chain(device_rows(cluster, needs));
+pub(crate) fn unread(cluster: &Cluster, query: QueryKind) -> Vec<Unread> {
+    let query_rows = if query == QueryKind::Plan { plan_rows(cluster) } else { new_node_rows(cluster) };
+    let rows = query_rows.into_iter().chain(placement_rows(cluster, query)).chain(device_rows(cluster, query));
     let mut rows: Vec<Row> = rows.filter(|(kind, matters, _)| *matters && !cluster.read_kinds.contains(kind)).collect();
     // List the least important kinds last.
     rows.sort_by_key(|(kind, ..)| match kind {
@@ -93,19 +93,19 @@ fn new_node_rows(cluster: &Cluster) -> Vec<Row> {
     ]
 }
 
-fn placement_rows(cluster: &Cluster, needs: QueryKind) -> Vec<Row> {
-    let is_placed = |pod: &&crate::cluster::Pod| match needs {
+fn placement_rows(cluster: &Cluster, query: QueryKind) -> Vec<Row> {
+    let is_placed = |pod: &&crate::cluster::Pod| match query {
         QueryKind::Plan => true,
         QueryKind::Fit => pod.fit_target != crate::cluster::FitTarget::No,
         QueryKind::Template => false,
     };
     let has_volumes = cluster.pods.iter().filter(is_placed).any(|pod| pod.volumes.is_some());
-    let has_selectors = needs != QueryKind::Template
+    let has_selectors = query != QueryKind::Template
         && cluster.shapes.iter().any(|shape| {
             let terms = shape.affinity.iter().chain(&shape.anti_affinity);
             terms.into_iter().any(|term| term.selector.namespace_selector.is_some())
         });
-    let without_volumes = match needs {
+    let without_volumes = match query {
         QueryKind::Plan => "volume topology is unknown, so pods with PersistentVolumeClaims are not moved",
         _ => "volume topology is unknown, so pods with PersistentVolumeClaims may be reported as unschedulable",
     };
@@ -123,22 +123,27 @@ fn placement_rows(cluster: &Cluster, needs: QueryKind) -> Vec<Row> {
     ]
 }
 
-fn device_rows(cluster: &Cluster, needs: QueryKind) -> Vec<Row> {
-    let of_pods = cluster.pods.iter().flat_map(|pod| &pod.claim_names);
-    let named: Vec<&ClaimName> = of_pods.chain(cluster.daemons.iter().flat_map(|daemon| &daemon.claim_names)).collect();
-    let has_claims = !named.is_empty() || !cluster.devices.pod_claims.is_empty();
+fn device_rows(cluster: &Cluster, query: QueryKind) -> Vec<Row> {
+    let pod_claim_names = cluster.pods.iter().flat_map(|pod| &pod.claim_names);
+    let claim_names: Vec<&ClaimName> =
+        pod_claim_names.chain(cluster.daemons.iter().flat_map(|daemon| &daemon.claim_names)).collect();
+    let has_claims = !claim_names.is_empty() || !cluster.devices.pod_claims.is_empty();
     let has_classes = cluster.read_kinds.contains(&Kind::DeviceClass);
     vec![
         (
             Kind::ResourceSlice,
-            has_claims || (needs == QueryKind::Template && has_classes),
+            has_claims || (query == QueryKind::Template && has_classes),
             "nodes are assumed to have no devices",
         ),
         (Kind::DeviceClass, has_claims, "no ResourceClaim can be allocated"),
-        (Kind::ResourceClaim, named.iter().any(|one| one.claim.is_some()), "it is unknown which devices are in use"),
+        (
+            Kind::ResourceClaim,
+            claim_names.iter().any(|one| one.claim.is_some()),
+            "it is unknown which devices are in use",
+        ),
         (
             Kind::ResourceClaimTemplate,
-            named.iter().any(|one| one.template.is_some()),
+            claim_names.iter().any(|one| one.template.is_some()),
             "templates are inferred from the ResourceClaims of existing pods; without such a pod, a new pod's device \
              requests are unknown",
         ),

@@ -61,14 +61,14 @@ impl Cluster {
     /// # Errors
     /// Fails if the cluster contains a Belay configuration that cannot be parsed.
     pub fn anonymised(mut self) -> Result<Self, ReadError> {
-        self.rename().map_err(|trouble| trouble.in_file("the input"))?;
+        self.rename().map_err(|error| error.in_file("the input"))?;
         Ok(self)
     }
 
     fn rename(&mut self) -> Result<(), LineError> {
         let (mut names, mut claims) = (NameCollector::default(), Claims::default());
         for (kind, json) in self.objects.lines() {
-            let mut object = parsed(json)?;
+            let mut object = parse_json(json)?;
             claims.record(kind, &object);
             fields::rename(kind, &mut object, &mut names);
         }
@@ -82,7 +82,7 @@ impl Cluster {
         }
         let mut renamed = Store::default();
         for (kind, json) in std::mem::take(&mut self.objects).into_lines() {
-            let mut object = parsed(&json)?;
+            let mut object = parse_json(&json)?;
             let claim = claims.find(kind, &object).cloned();
             fields::rename(kind, &mut object, &mut names);
             if let Some(claim) = claim {
@@ -101,6 +101,6 @@ impl Cluster {
     }
 }
 
-fn parsed(json: &str) -> Result<Value, Cause> {
+fn parse_json(json: &str) -> Result<Value, Cause> {
     serde_json::from_str(json).map_err(|error| Cause::Malformed(error.to_string()))
 }

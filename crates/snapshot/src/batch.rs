@@ -33,7 +33,7 @@ pub(super) struct Batch {
 
 #[derive(Clone, Copy, Debug)]
 struct Item {
-    begin: usize,
+    start: usize,
     end: usize,
     syntax: Syntax,
     read_as: ReadAs,
@@ -42,9 +42,9 @@ struct Item {
 
 impl Batch {
     pub(super) fn add(&mut self, text: &str, syntax: Syntax, read_as: ReadAs, line: u64) {
-        let begin = self.text.len();
+        let start = self.text.len();
         self.text.push_str(text);
-        self.items.push(Item { begin, end: self.text.len(), syntax, read_as, line });
+        self.items.push(Item { start, end: self.text.len(), syntax, read_as, line });
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -58,32 +58,32 @@ impl Batch {
         let text = self.text.as_str();
         let mut parts = self.items.chunks(self.items.len().div_ceil(cores).max(1));
         let first = parts.next().unwrap_or_default();
-        let read = thread::scope(|scope| {
-            let others: Vec<_> = parts
+        let result = thread::scope(|scope| {
+            let workers: Vec<_> = parts
                 .map(|part| (part, thread::Builder::new().spawn_scoped(scope, || read_part(text, part))))
                 .collect();
-            let mut all = read_part(text, first)?;
-            for (part, other) in others {
-                all.extend(match other {
-                    Ok(other) => other.join().unwrap_or_else(|panic| resume_unwind(panic))?,
+            let mut decoded = read_part(text, first)?;
+            for (part, spawned) in workers {
+                decoded.extend(match spawned {
+                    Ok(handle) => handle.join().unwrap_or_else(|panic| resume_unwind(panic))?,
                     // The thread could not be spawned.
                     Err(_) => read_part(text, part)?,
                 });
             }
-            Ok(all)
+            Ok(decoded)
         });
         self.text.clear();
         self.items.clear();
-        read
+        result
     }
 }
 
 fn read_part(text: &str, items: &[Item]) -> Result<Vec<Decoded>, LineError> {
-    let read = |item: &Item| {
-        let text = text.get(item.begin..item.end).unwrap_or_default();
+    let decode_item = |item: &Item| {
+        let text = text.get(item.start..item.end).unwrap_or_default();
         decode_for_storage(text, item.syntax, item.read_as, item.line).transpose()
     };
-    items.iter().filter_map(read).collect()
+    items.iter().filter_map(decode_item).collect()
 }
 
 /// Decodes an object into its stored form. Returns `None` if the object is ignored.
@@ -94,8 +94,9 @@ pub(super) fn decode_for_storage(
     line: u64,
 ) -> Result<Option<Decoded>, LineError> {
     use super::decode::Parsed::{Configuration, Header, Manifest, Object};
-    let found = decode(text, syntax, read_as).map_err(|(inner, cause)| LineError::at(line + inner - 1, cause))?;
-    Ok(match found {
+    let parsed = decode(text, syntax, read_as)
+        .map_err(|(relative_line, cause)| LineError::at(line + relative_line - 1, cause))?;
+    Ok(match parsed {
         Some(Object(object)) => {
             let entry = Entry::from_object(&object).map_err(|cause| LineError::at(line, cause))?;
             Some(Decoded::Object(entry))

@@ -51,29 +51,31 @@ pub struct Configuration {
 
 /// Returns the object's `apiVersion` and `kind`.
 pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Malformed> {
-    let mut found = TypeMeta::default();
+    let mut type_meta = TypeMeta::default();
     // The visitor aborts with an error as soon as both are known.
-    let is_whole = match syntax {
-        Syntax::Flow => TypeMetaVisitor(&mut found).deserialize(&mut serde_json::Deserializer::from_str(text)).is_ok(),
-        Syntax::Block => plain::read(text, TypeMetaVisitor(&mut found)).is_ok(),
+    let read_to_end = match syntax {
+        Syntax::Flow => {
+            TypeMetaVisitor(&mut type_meta).deserialize(&mut serde_json::Deserializer::from_str(text)).is_ok()
+        }
+        Syntax::Block => plain::read(text, TypeMetaVisitor(&mut type_meta)).is_ok(),
     };
-    if is_whole || found.is_complete() {
-        return Ok(found);
+    if read_to_end || type_meta.is_complete() {
+        return Ok(type_meta);
     }
-    found = TypeMeta::default();
-    let slow = full_yaml::read(text, TypeMetaVisitor(&mut found));
-    match slow {
-        Err(wrong) if !found.is_complete() => Err(wrong),
-        _ => Ok(found),
+    type_meta = TypeMeta::default();
+    let full_result = full_yaml::read(text, TypeMetaVisitor(&mut type_meta));
+    match full_result {
+        Err(error) if !type_meta.is_complete() => Err(error),
+        _ => Ok(type_meta),
     }
 }
 
 /// Decodes an object according to `read_as`. Returns `None` if the object is ignored.
 pub(super) fn decode(text: &str, syntax: Syntax, read_as: ReadAs) -> Result<Option<Parsed>, (u64, Cause)> {
-    let wrong = |wrong: Malformed| (wrong.line, Cause::Malformed(wrong.message));
+    let to_cause = |wrong: Malformed| (wrong.line, Cause::Malformed(wrong.message));
     match read_as {
         ReadAs::Object(kind, upgrade) | ReadAs::Manifest(kind, upgrade) => {
-            let mut object = read(text, syntax, kind).map_err(wrong)?;
+            let mut object = read(text, syntax, kind).map_err(to_cause)?;
             if let Some(upgrade) = upgrade {
                 upgrade(&mut object);
             }
@@ -81,23 +83,23 @@ pub(super) fn decode(text: &str, syntax: Syntax, read_as: ReadAs) -> Result<Opti
                 // An object with only a `generateName` is skipped, because nothing can refer to it.
                 return Ok((!object.metadata().name.is_empty()).then_some(Parsed::Manifest(Manifest::Object(object))));
             }
-            let counts = !matches!(&object, Object::Event(event) if event.reason != NOMINATED);
-            Ok(counts.then_some(Parsed::Object(object)))
+            let is_relevant = !matches!(&object, Object::Event(event) if event.reason != NOMINATED);
+            Ok(is_relevant.then_some(Parsed::Object(object)))
         }
         ReadAs::Workload(kind) => {
-            let workload = Workload::read(kind, text, syntax).map_err(wrong)?;
+            let workload = Workload::read(kind, text, syntax).map_err(to_cause)?;
             Ok(Some(Parsed::Manifest(Manifest::Workload(Box::new(workload)))))
         }
-        ReadAs::ConfigMap => Ok(configuration(text, syntax).map_err(wrong)?.map(Parsed::Configuration)),
+        ReadAs::ConfigMap => Ok(configuration(text, syntax).map_err(to_cause)?.map(Parsed::Configuration)),
         ReadAs::Header => {
-            let Format { format } = read(text, syntax, of_type()).map_err(wrong)?;
+            let Format { format } = read(text, syntax, of_type()).map_err(to_cause)?;
             if format > FORMAT {
                 return Err((1, Cause::UnsupportedFormat(format)));
             }
-            Ok(Some(Parsed::Header(read(text, syntax, of_type()).map_err(wrong)?)))
+            Ok(Some(Parsed::Header(read(text, syntax, of_type()).map_err(to_cause)?)))
         }
         ReadAs::Status => {
-            let Status { message } = read(text, syntax, of_type()).map_err(wrong)?;
+            let Status { message } = read(text, syntax, of_type()).map_err(to_cause)?;
             Err((1, Cause::Failure(message)))
         }
         ReadAs::List | ReadAs::Other => Ok(None),

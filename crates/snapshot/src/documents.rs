@@ -21,10 +21,10 @@ use super::text::Text;
 const LOG_START: &[u8] = b"==== START logs for container ";
 
 /// Reads all documents in `text`.
-pub(super) fn read(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineError> {
-    while let Some(begin) = next_section(text)? {
-        match begin {
-            Section::Document(syntax) => read_document(text, gathering, syntax)?,
+pub(super) fn read(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError> {
+    while let Some(section) = next_section(text)? {
+        match section {
+            Section::Document(syntax) => read_document(text, collector, syntax)?,
             Section::Log => skip_log(text)?,
         }
     }
@@ -40,33 +40,34 @@ enum Section {
 /// Advances to the first brace or first line of the next document or log.
 fn next_section(text: &mut Text<'_>) -> Result<Option<Section>, LineError> {
     loop {
-        let mut at = 0;
-        while text.byte(at)?.is_some_and(|byte| byte.is_ascii_whitespace()) {
-            at += 1;
+        let mut offset = 0;
+        while text.byte(offset)?.is_some_and(|byte| byte.is_ascii_whitespace()) {
+            offset += 1;
         }
-        if let Some(b'{' | b'[') = text.byte(at)? {
-            text.advance(at);
+        if let Some(b'{' | b'[') = text.byte(offset)? {
+            text.advance(offset);
             return Ok(Some(Section::Document(Syntax::Flow)));
         }
-        let begin = text.rest()[..at].iter().rposition(|byte| *byte == b'\n').map_or(0, |line_feed| line_feed + 1);
-        text.advance(begin);
-        let at = at - begin;
-        let Some(first) = text.byte(at)? else { return Ok(None) };
+        let line_start =
+            text.rest()[..offset].iter().rposition(|byte| *byte == b'\n').map_or(0, |line_feed| line_feed + 1);
+        text.advance(line_start);
+        let indent = offset - line_start;
+        let Some(first) = text.byte(indent)? else { return Ok(None) };
         if first == 0 {
             return Err(LineError::at(text.line(), Cause::Nul));
         }
-        let end = text.line_end(at).map_err(|cause| LineError::at(text.line(), cause))?;
-        let line = text.rest()[at..end].trim_ascii_end();
+        let end = text.line_end(indent).map_err(|cause| LineError::at(text.line(), cause))?;
+        let line = text.rest()[indent..end].trim_ascii_end();
         if line.starts_with(LOG_START) {
             return Ok(Some(Section::Log));
         }
-        let is_mark = block::is_document_marker(&text.rest()[..end]);
-        let behind = line.get(3..).unwrap_or_default().trim_ascii_start();
-        if is_mark && !behind.is_empty() && !behind.starts_with(b"#") {
+        let is_marker = block::is_document_marker(&text.rest()[..end]);
+        let after_marker = line.get(3..).unwrap_or_default().trim_ascii_start();
+        if is_marker && !after_marker.is_empty() && !after_marker.starts_with(b"#") {
             // A document can start on the same line as its `---` marker.
-            let behind = end - at - behind.len();
-            text.advance(at + behind.min(end - at));
-        } else if is_mark || line.starts_with(b"#") || line.starts_with(b"%") {
+            let content_offset = end - indent - after_marker.len();
+            text.advance(indent + content_offset.min(end - indent));
+        } else if is_marker || line.starts_with(b"#") || line.starts_with(b"%") {
             text.advance(end);
         } else if let Some(cause) = stray_lines::check_line(line) {
             return Err(LineError::at(text.line(), cause));
@@ -77,62 +78,63 @@ fn next_section(text: &mut Text<'_>) -> Result<Option<Section>, LineError> {
 }
 
 /// Reads a document item by item. Falls back to the full parser if items cannot be parsed separately, as with aliases.
-fn read_document(text: &mut Text<'_>, gathering: &mut Collector, syntax: Syntax) -> Result<(), LineError> {
+fn read_document(text: &mut Text<'_>, collector: &mut Collector, syntax: Syntax) -> Result<(), LineError> {
     text.set_checkpoint();
-    let (length, manifests, objects) = (gathering.store.len(), gathering.manifests.len(), gathering.objects);
-    let read = match syntax {
-        Syntax::Flow => flow::document(text, gathering),
-        Syntax::Block => block::document(text, gathering),
+    let (store_len, manifest_count, object_count) =
+        (collector.store.len(), collector.manifests.len(), collector.objects);
+    let result = match syntax {
+        Syntax::Flow => flow::document(text, collector),
+        Syntax::Block => block::document(text, collector),
     };
-    let Err(trouble) = read else { return Ok(()) };
-    let may_be_whole = match trouble.cause {
+    let Err(fast_error) = result else { return Ok(()) };
+    let full_parser_may_succeed = match fast_error.cause {
         Cause::Malformed(_) => true,
         // The scanner misreads a brace or quote inside an unquoted scalar.
         Cause::Truncated(_) => syntax == Syntax::Flow,
         _ => false,
     };
-    if !may_be_whole || !text.rewind() {
-        return Err(trouble);
+    if !full_parser_may_succeed || !text.rewind() {
+        return Err(fast_error);
     }
-    gathering.store.truncate(length);
-    gathering.manifests.truncate(manifests);
-    gathering.objects = objects;
-    match read_with_full_parser(text, gathering, syntax) {
+    collector.store.truncate(store_len);
+    collector.manifests.truncate(manifest_count);
+    collector.objects = object_count;
+    match read_with_full_parser(text, collector, syntax) {
         Err(LineError { cause: Cause::Malformed(message), .. }) if message != full_yaml::EXPANSION_TOO_LARGE => {
-            Err(trouble)
+            Err(fast_error)
         }
-        Err(LineError { cause: Cause::ObjectTooLarge, .. }) => Err(trouble),
+        Err(LineError { cause: Cause::ObjectTooLarge, .. }) => Err(fast_error),
         result => result,
     }
 }
 
 /// Reads an entire document with the full YAML parser.
-fn read_with_full_parser(text: &mut Text<'_>, gathering: &mut Collector, syntax: Syntax) -> Result<(), LineError> {
+fn read_with_full_parser(text: &mut Text<'_>, collector: &mut Collector, syntax: Syntax) -> Result<(), LineError> {
     let (line, end) = (text.line(), block::document_end(text)?);
     let document = std::str::from_utf8(&text.rest()[..end]).map_err(|_| LineError::at(line, Cause::Encoding))?;
-    let mut list = ListReader::new(gathering, Syntax::Flow, line, &TypeMeta::default());
+    let mut list = ListReader::new(collector, Syntax::Flow, line, &TypeMeta::default());
     let mut rest = None;
-    let mut trouble = None;
-    let read = full_yaml::document(document, &mut |part| match part {
-        Part::Item(json) => list.item(json.as_bytes(), line).map_err(|error| trouble = Some(error)).is_ok(),
+    let mut item_error = None;
+    let result = full_yaml::document(document, &mut |part| match part {
+        Part::Item(json) => list.item(json.as_bytes(), line).map_err(|error| item_error = Some(error)).is_ok(),
         Part::Rest { json, has_items } => {
             rest = Some((json.to_owned(), has_items));
             true
         }
     });
-    if let Some(trouble) = trouble {
-        return Err(trouble);
+    if let Some(error) = item_error {
+        return Err(error);
     }
-    read.map_err(|wrong| LineError::at(line + wrong.line - 1, Cause::Malformed(wrong.message)))?;
+    result.map_err(|malformed| LineError::at(line + malformed.line - 1, Cause::Malformed(malformed.message)))?;
     if let Some((json, has_items)) = rest {
-        let type_ = type_of(&json, Syntax::Flow).unwrap_or_default();
-        if has_items && syntax == Syntax::Block && type_.is_truncated_list() {
+        let type_meta = type_of(&json, Syntax::Flow).unwrap_or_default();
+        if has_items && syntax == Syntax::Block && type_meta.is_truncated_list() {
             return Err(LineError::at(line, Cause::Truncated("a list")));
         }
-        if has_items || type_.kind.ends_with("List") {
-            list.end(&type_)?;
+        if has_items || type_meta.kind.ends_with("List") {
+            list.end(&type_meta)?;
         } else {
-            gathering.read_single(json.as_bytes(), Syntax::Flow, line)?;
+            collector.read_single(json.as_bytes(), Syntax::Flow, line)?;
         }
     }
     text.advance(end);
@@ -143,15 +145,15 @@ fn read_with_full_parser(text: &mut Text<'_>, gathering: &mut Collector, syntax:
 fn skip_log(text: &mut Text<'_>) -> Result<(), LineError> {
     let line = text.line();
     let end = text.line_end(0)?;
-    let mark = text.rest()[..end].trim_ascii_end().to_vec();
-    let mark = [b"==== END", mark.get(b"==== START".len()..).unwrap_or_default()].concat();
+    let start_marker = text.rest()[..end].trim_ascii_end().to_vec();
+    let end_marker = [b"==== END", start_marker.get(b"==== START".len()..).unwrap_or_default()].concat();
     text.advance(end);
     loop {
-        if let Some(found) = memmem::find(text.rest(), &mark) {
-            text.advance(found + mark.len());
+        if let Some(offset) = memmem::find(text.rest(), &end_marker) {
+            text.advance(offset + end_marker.len());
             return Ok(());
         }
-        text.advance(text.rest().len().saturating_sub(mark.len()));
+        text.advance(text.rest().len().saturating_sub(end_marker.len()));
         if !text.read_more()? {
             return Err(LineError::at(line, Cause::Truncated("a container log")));
         }

@@ -39,7 +39,7 @@ pub enum Cause {
     #[error("input is empty; check whether the command that produced it failed")]
     Empty,
     /// Standard input was specified more than once.
-    #[error("the stream can be read only once; specify `-` only once")]
+    #[error("standard input or a pipe can be read only once; specify `-` only once")]
     StdinRepeated,
     /// The input contains NUL bytes.
     #[error("input contains NUL bytes, so it is binary or corrupt; export or copy it again")]

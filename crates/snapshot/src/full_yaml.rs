@@ -16,10 +16,12 @@ use super::stray_lines::TAB;
 /// Maximum nesting depth: more than any object needs, and small enough for a thread's stack.
 const MAX_DEPTH: usize = 64;
 
+const MISSING_KEY: &str = "invalid YAML: expected a key, so this line may be indented wrongly";
+
 /// Maximum size of a document in bytes, after aliases are expanded.
 const MAX_EXPANDED_BYTES: usize = 8 * limits::MAX_DOCUMENT_BYTES;
 
-fn parser_options(aliases: usize) -> Options {
+fn parser_options(alias_limit: usize) -> Options {
     options! {
         budget: budget! {
             max_events: usize::MAX,
@@ -27,7 +29,7 @@ fn parser_options(aliases: usize) -> Options {
             max_total_scalar_bytes: usize::MAX,
             max_total_comment_bytes: usize::MAX,
             max_depth: MAX_DEPTH,
-            max_aliases: aliases,
+            max_aliases: alias_limit,
             // `MAX_EXPANDED_BYTES` limits alias expansion.
             enforce_alias_anchor_ratio: false,
         },
@@ -46,8 +48,8 @@ fn parser_options(aliases: usize) -> Options {
 
 fn to_malformed(error: &Error, text: &str) -> Malformed {
     let line = error.location().map_or(1, |location| location.line());
-    if let Some(blank) = whitespace_problem(text, line) {
-        return Malformed { line, message: blank.to_owned() };
+    if let Some(problem) = whitespace_problem(text, line) {
+        return Malformed { line, message: problem.to_owned() };
     }
     let mut cause = error;
     while let Error::AliasError { error, .. } | Error::WithSnippet { error, .. } = cause {
@@ -63,16 +65,17 @@ fn to_malformed(error: &Error, text: &str) -> Malformed {
     };
     let message = message.lines().next().unwrap_or_default();
     let message = message.rsplit_once(" at line ").map_or(message, |(message, _)| message);
+    let message = if message.ends_with("did not find expected key") { MISSING_KEY } else { message };
     Malformed { line, message: message.to_owned() }
 }
 
 /// Returns a message if the failing line has a no-break space or is indented with a tab.
 fn whitespace_problem(text: &str, line: u64) -> Option<&'static str> {
     let line = text.lines().nth(usize::try_from(line).ok()?.checked_sub(1)?)?;
-    let begin = line.len() - line.trim_start().len();
+    let indent = line.len() - line.trim_start().len();
     if line.contains('\u{a0}') {
         Some("found a no-break space (U+00A0) instead of a space, possibly copied from a web page")
-    } else if line.get(..begin)?.contains('\t') {
+    } else if line.get(..indent)?.contains('\t') {
         Some(TAB)
     } else {
         None
@@ -100,7 +103,9 @@ pub(super) fn read_erased<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S)
 }
 
 /// The starts of the parser's messages that address Rust programmers, and what [`read`] reports for the same errors.
-const FOR_USERS: [(&str, &str); 2] = [
+const FOR_USERS: [(&str, &str); 4] = [
+    ("invalid u32", "invalid number (a whole number, 0 or greater, expected)"),
+    ("invalid i32", "invalid number (a whole number expected)"),
     ("cannot deserialize null", "null is not allowed here"),
     ("invalid boolean", "invalid boolean (true or false expected)"),
 ];
@@ -109,8 +114,8 @@ const FOR_USERS: [(&str, &str); 2] = [
 fn recover(error: &str, text: &str) -> Malformed {
     // Each level of nesting can append its own location. The first one is the location of the cause.
     let (mut message, mut line) = (error.lines().next().unwrap_or_default(), None);
-    while let Some((before, at)) = split_location(message) {
-        (message, line) = (before, Some(at));
+    while let Some((before, cause_line)) = split_location(message) {
+        (message, line) = (before, Some(cause_line));
     }
     // Syntax errors and exceeded limits do not depend on the type, so parsing again finds them with their cause.
     match read(text, PhantomData::<IgnoredAny>) {
@@ -133,8 +138,8 @@ fn split_location(message: &str) -> Option<(&str, u64)> {
 
 /// Parses an entire document and calls `on_part` with each list item as JSON, then with the rest of the document.
 /// Parsing stops if `on_part` returns `false`.
-pub(super) fn document(text: &str, give: &mut dyn FnMut(Part<'_>) -> bool) -> Result<(), Malformed> {
-    let document = Document { give, left: MAX_EXPANDED_BYTES };
+pub(super) fn document(text: &str, on_part: &mut dyn FnMut(Part<'_>) -> bool) -> Result<(), Malformed> {
+    let document = Document { on_part, remaining_bytes: MAX_EXPANDED_BYTES };
     serde_saphyr::with_deserializer_from_str_with_options(text, parser_options(usize::MAX), |deserializer| {
         document.deserialize(deserializer)
     })
@@ -150,18 +155,19 @@ pub(super) enum Part<'a> {
 }
 
 struct Document<'a> {
-    give: &'a mut dyn FnMut(Part<'_>) -> bool,
-    left: usize,
+    on_part: &'a mut dyn FnMut(Part<'_>) -> bool,
+    remaining_bytes: usize,
 }
 
 impl Document<'_> {
-    fn give<E: serde::de::Error>(&mut self, part: Part<'_>) -> Result<(), E> {
-        if (self.give)(part) { Ok(()) } else { Err(E::custom("")) }
+    fn emit<E: serde::de::Error>(&mut self, part: Part<'_>) -> Result<(), E> {
+        if (self.on_part)(part) { Ok(()) } else { Err(E::custom("")) }
     }
 
     /// Subtracts the size of `json` from the expansion limit.
-    fn count<E: serde::de::Error>(&mut self, json: &str) -> Result<(), E> {
-        self.left = self.left.checked_sub(json.len()).ok_or_else(|| E::custom(EXPANSION_TOO_LARGE))?;
+    fn charge<E: serde::de::Error>(&mut self, json: &str) -> Result<(), E> {
+        self.remaining_bytes =
+            self.remaining_bytes.checked_sub(json.len()).ok_or_else(|| E::custom(EXPANSION_TOO_LARGE))?;
         Ok(())
     }
 }
@@ -189,7 +195,7 @@ impl<'de> Visitor<'de> for Document<'_> {
     /// Reads a top-level sequence as a list without `apiVersion` and `kind`.
     fn visit_seq<A: SeqAccess<'de>>(mut self, items: A) -> Result<(), A::Error> {
         Items(&mut self).visit_seq(items)?;
-        self.give(Part::Rest { json: "{}", has_items: true })
+        self.emit(Part::Rest { json: "{}", has_items: true })
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<(), A::Error> {
@@ -208,8 +214,8 @@ impl<'de> Visitor<'de> for Document<'_> {
             map.next_value_seed(Json(&mut json))?;
         }
         json.push('}');
-        self.count(&json)?;
-        self.give(Part::Rest { json: &json, has_items })
+        self.charge(&json)?;
+        self.emit(Part::Rest { json: &json, has_items })
     }
 }
 
@@ -239,8 +245,8 @@ impl<'de> Visitor<'de> for Items<'_, '_> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         let mut json = String::new();
         while items.next_element_seed(Json(&mut json))?.is_some() {
-            self.0.count(&json)?;
-            self.0.give(Part::Item(&json))?;
+            self.0.charge(&json)?;
+            self.0.emit(Part::Item(&json))?;
             json.clear();
         }
         Ok(())
@@ -296,10 +302,10 @@ impl<'de> Visitor<'de> for Json<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         self.0.push('[');
-        let begin = self.0.len();
+        let start = self.0.len();
         loop {
             let before = self.0.len();
-            if before > begin {
+            if before > start {
                 self.0.push(',');
             }
             if items.next_element_seed(Json(self.0))?.is_none() {
@@ -313,9 +319,9 @@ impl<'de> Visitor<'de> for Json<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         self.0.push('{');
-        let begin = self.0.len();
+        let start = self.0.len();
         while let Some(key) = map.next_key::<String>()? {
-            if self.0.len() > begin {
+            if self.0.len() > start {
                 self.0.push(',');
             }
             push(self.0, &key)?;

@@ -72,37 +72,43 @@ pub fn load(path: &Path) -> Result<Vec<InstanceType>, ReadError> {
 /// # Errors
 /// See [`load`].
 pub fn from_text(name: &str, text: &str) -> Result<Vec<InstanceType>, ReadError> {
-    parse(text).map_err(|trouble| trouble.in_file(name))
+    parse(text).map_err(|error| error.in_file(name))
 }
 
 /// Parses and validates instance types.
 pub(super) fn parse(text: &str) -> Result<Vec<InstanceType>, LineError> {
     let types = read(text, Syntax::Flow, std::marker::PhantomData::<Vec<InstanceType>>);
     let mut types =
-        types.map_err(|wrong| LineError::at(wrong.line, Cause::Malformed(format!("{}; {FORMAT}", wrong.message))))?;
-    for type_ in &mut types {
-        let wrong =
-            |problem: &str| LineError::from(Cause::Malformed(format!("instance type {:?} {problem}", type_.name)));
-        if type_.offerings.iter().filter_map(|offering| offering.price).any(|price| !price.is_finite() || price < 0.0) {
-            return Err(wrong("has a negative or non-finite price"));
+        types.map_err(|error| LineError::at(error.line, Cause::Malformed(format!("{}; {FORMAT}", error.message))))?;
+    for instance_type in &mut types {
+        let invalid = |problem: &str| {
+            LineError::from(Cause::Malformed(format!("instance type {:?} {problem}", instance_type.name)))
+        };
+        if instance_type
+            .offerings
+            .iter()
+            .filter_map(|offering| offering.price)
+            .any(|price| !price.is_finite() || price < 0.0)
+        {
+            return Err(invalid("has a negative or non-finite price"));
         }
-        if type_.offerings.is_empty() {
-            return Err(wrong("has no offerings"));
+        if instance_type.offerings.is_empty() {
+            return Err(invalid("has no offerings"));
         }
-        if type_.offerings.iter().any(|offering| offering.price.is_none()) {
-            return Err(wrong("has an offering without a Price"));
+        if instance_type.offerings.iter().any(|offering| offering.price.is_none()) {
+            return Err(invalid("has an offering without a Price"));
         }
-        let asked = type_.offerings.iter().flat_map(|offering| &offering.requirements);
-        if let Some(other) = asked.into_iter().find(|one| one.operator != "In") {
-            return Err(wrong(&format!(
+        let requirements = instance_type.offerings.iter().flat_map(|offering| &offering.requirements);
+        if let Some(unsupported) = requirements.into_iter().find(|requirement| requirement.operator != "In") {
+            return Err(invalid(&format!(
                 "has an offering with operator {:?}, but only In is supported",
-                other.operator
+                unsupported.operator
             )));
         }
-        if type_.resource_slices.iter().flat_map(|slice| &slice.devices).any(|device| device.name.is_empty()) {
-            return Err(wrong("has a device without a name in its resourceSlices"));
+        if instance_type.resource_slices.iter().flat_map(|slice| &slice.devices).any(|device| device.name.is_empty()) {
+            return Err(invalid("has a device without a name in its resourceSlices"));
         }
-        type_.resources.entry("pods".to_owned()).or_insert(Quantity::from_units(DEFAULT_MAX_PODS));
+        instance_type.resources.entry("pods".to_owned()).or_insert(Quantity::from_units(DEFAULT_MAX_PODS));
     }
     if types.is_empty() {
         return Err(Cause::Malformed("no instance types found".to_owned()).into());
@@ -112,15 +118,15 @@ pub(super) fn parse(text: &str) -> Result<Vec<InstanceType>, LineError> {
 
 /// Converts to the simulation's type. Its requirements include the union of its offerings' requirements.
 impl From<InstanceType> for belay_simulate::InstanceType {
-    fn from(of: InstanceType) -> Self {
-        let mut requirements = vec![Requirement::one_of(INSTANCE_TYPE, vec![of.name.clone()])];
-        if !of.architecture.is_empty() {
-            requirements.push(Requirement::one_of("kubernetes.io/arch", vec![of.architecture]));
+    fn from(instance_type: InstanceType) -> Self {
+        let mut requirements = vec![Requirement::one_of(INSTANCE_TYPE, vec![instance_type.name.clone()])];
+        if !instance_type.architecture.is_empty() {
+            requirements.push(Requirement::one_of("kubernetes.io/arch", vec![instance_type.architecture]));
         }
-        if !of.operating_systems.is_empty() {
-            requirements.push(Requirement::one_of("kubernetes.io/os", of.operating_systems));
+        if !instance_type.operating_systems.is_empty() {
+            requirements.push(Requirement::one_of("kubernetes.io/os", instance_type.operating_systems));
         }
-        for offered in of.offerings.iter().flat_map(|offering| &offering.requirements) {
+        for offered in instance_type.offerings.iter().flat_map(|offering| &offering.requirements) {
             match requirements.iter_mut().find(|known| known.key == offered.key) {
                 Some(known) => {
                     for value in &offered.values {
@@ -136,18 +142,18 @@ impl From<InstanceType> for belay_simulate::InstanceType {
             requirements: offering
                 .requirements
                 .into_iter()
-                .map(|one| Requirement::one_of(&one.key, one.values))
+                .map(|requirement| Requirement::one_of(&requirement.key, requirement.values))
                 .collect(),
             price: offering.price,
             is_available: offering.available,
         };
         Self {
-            name: of.name,
+            name: instance_type.name,
             requirements,
-            capacity: of.resources,
-            allocatable: of.allocatable,
-            offerings: of.offerings.into_iter().map(offering).collect(),
-            resource_slices: of.resource_slices,
+            capacity: instance_type.resources,
+            allocatable: instance_type.allocatable,
+            offerings: instance_type.offerings.into_iter().map(offering).collect(),
+            resource_slices: instance_type.resource_slices,
         }
     }
 }

@@ -24,7 +24,7 @@ pub const NO_METRICS: &str = "no Karpenter metrics found; expected the output of
 /// # Errors
 /// Fails if the file has no Karpenter metrics, or an invalid sample.
 pub fn load(path: &Path) -> Result<KarpenterMetrics, ReadError> {
-    let all = || {
+    let read_metrics = || {
         let (mut text, mut samples) = (Source::Path(path.to_owned()).open()?, Samples::default());
         while text.byte(0)?.is_some() {
             let end = text.line_end(0)?;
@@ -34,7 +34,7 @@ pub fn load(path: &Path) -> Result<KarpenterMetrics, ReadError> {
         }
         samples.0.ok_or_else(|| LineError::from(Cause::Malformed(NO_METRICS.to_owned())))
     };
-    all().map_err(|trouble: LineError| trouble.in_file(&path.display().to_string()))
+    read_metrics().map_err(|error: LineError| error.in_file(&path.display().to_string()))
 }
 
 /// A line-by-line parser for the Prometheus text format. Contains `None` until it reads a Karpenter metric.
@@ -52,34 +52,38 @@ impl Samples {
 
     /// Reads one line, including its line feed.
     pub fn add_line(&mut self, line: &[u8]) -> Result<(), String> {
-        let is_whole = line.ends_with(b"\n");
+        let has_line_feed = line.ends_with(b"\n");
         let Some(line) = line.trim_ascii().strip_prefix(b"karpenter_") else { return Ok(()) };
         let metrics = self.0.get_or_insert_default();
         let line = String::from_utf8_lossy(line);
         let (name, rest) = line.split_at(line.find(['{', ' ']).unwrap_or(line.len()));
-        let note: RecordFn = match name {
-            "voluntary_disruption_consolidation_timeouts_total" => |all, one| one.add_to(&mut all.failures.timeouts),
+        let record: RecordFn = match name {
+            "voluntary_disruption_consolidation_timeouts_total" => {
+                |totals, metric| metric.add_to(&mut totals.failures.timeouts)
+            }
             "voluntary_disruption_failed_validations_total" => {
-                |all, one| one.add_to(&mut all.failures.failed_validations)
+                |totals, metric| metric.add_to(&mut totals.failures.failed_validations)
             }
-            "voluntary_disruption_queue_failures_total" => |all, one| one.add_to(&mut all.failures.failed_launches),
+            "voluntary_disruption_queue_failures_total" => {
+                |totals, metric| metric.add_to(&mut totals.failures.failed_launches)
+            }
             "cloudprovider_instance_type_cpu_cores" => {
-                |all, one| one.instance_type(all).map(|of| of.cpu_cores = one.value as u32)
+                |totals, metric| metric.instance_type(totals).map(|reported| reported.cpu_cores = metric.value as u32)
             }
-            "cloudprovider_instance_type_memory_bytes" => {
-                |all, one| one.instance_type(all).map(|of| of.memory_bytes = one.value as u64)
-            }
+            "cloudprovider_instance_type_memory_bytes" => |totals, metric| {
+                metric.instance_type(totals).map(|reported| reported.memory_bytes = metric.value as u64)
+            },
             "cloudprovider_instance_type_offering_available" => {
-                |all, one| one.offering(all).map(|of| of.available = one.value > 0.0)
+                |totals, metric| metric.offering(totals).map(|offering| offering.available = metric.value > 0.0)
             }
             // Karpenter reports 0 if the price is unknown.
-            "cloudprovider_instance_type_offering_price_estimate" => {
-                |all, one| one.offering(all).map(|of| of.price = (one.value > 0.0).then_some(one.value))
-            }
+            "cloudprovider_instance_type_offering_price_estimate" => |totals, metric| {
+                metric.offering(totals).map(|offering| offering.price = (metric.value > 0.0).then_some(metric.value))
+            },
             _ => return Ok(()),
         };
-        let noted = Sample::parse(rest).filter(|_| is_whole).and_then(|sample| note(metrics, &sample));
-        noted.ok_or_else(|| format!("invalid sample of karpenter_{name}: missing label, value or trailing newline"))
+        let recorded = Sample::parse(rest).filter(|_| has_line_feed).and_then(|sample| record(metrics, &sample));
+        recorded.ok_or_else(|| format!("invalid sample of karpenter_{name}: missing label, value or trailing newline"))
     }
 }
 
@@ -109,12 +113,12 @@ impl<'a> Sample<'a> {
         Some(())
     }
 
-    fn instance_type<'m>(&self, all: &'m mut KarpenterMetrics) -> Option<&'m mut ReportedType> {
-        Some(all.instance_types.entry(self.label("instance_type")?.to_owned()).or_default())
+    fn instance_type<'m>(&self, metrics: &'m mut KarpenterMetrics) -> Option<&'m mut ReportedType> {
+        Some(metrics.instance_types.entry(self.label("instance_type")?.to_owned()).or_default())
     }
 
-    fn offering<'m>(&self, all: &'m mut KarpenterMetrics) -> Option<&'m mut ReportedOffering> {
-        let of_zone = self.instance_type(all)?.offerings.entry(self.label("zone")?.to_owned()).or_default();
-        Some(of_zone.entry(self.label("capacity_type")?.to_owned()).or_default())
+    fn offering<'m>(&self, metrics: &'m mut KarpenterMetrics) -> Option<&'m mut ReportedOffering> {
+        let zone_offerings = self.instance_type(metrics)?.offerings.entry(self.label("zone")?.to_owned()).or_default();
+        Some(zone_offerings.entry(self.label("capacity_type")?.to_owned()).or_default())
     }
 }

@@ -84,11 +84,12 @@ impl TypeMeta {
 
     /// Returns the workload type that this is a typo or obsolete name for. Ignoring the object would omit its pods.
     pub(super) fn likely_intended(&self) -> Option<Self> {
-        let of_apps = ["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet"].map(|kind| ("apps/v1", kind));
-        let mut all = of_apps.into_iter().chain([("batch/v1", "Job"), ("batch/v1", "CronJob"), ("v1", "Pod")]);
+        let apps_types = ["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet"].map(|kind| ("apps/v1", kind));
+        let mut workload_types =
+            apps_types.into_iter().chain([("batch/v1", "Job"), ("batch/v1", "CronJob"), ("v1", "Pod")]);
         // Groups with a dot belong to CRDs, which can use any kind name.
         let (version, kind) =
-            all.find(|(_, kind)| kind.eq_ignore_ascii_case(&self.kind) && !self.group().contains('.'))?;
+            workload_types.find(|(_, kind)| kind.eq_ignore_ascii_case(&self.kind) && !self.group().contains('.'))?;
         Some(Self { api_version: version.to_owned(), kind: kind.to_owned() })
     }
 

@@ -77,8 +77,11 @@ impl InputInfo {
 
     /// Returns the warnings to show to the user.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        let nothing = self.kinds.is_empty().then(|| "the input has no objects of any kind that Belay uses".to_owned());
-        self.file_warnings.iter().cloned().chain(self.conflict.as_ref().map(ToString::to_string)).chain(nothing)
+        let no_objects = self.kinds.is_empty().then(|| {
+            "the input has no Nodes, Pods or other kinds that Belay uses; create a cluster dump with `belay snapshot`"
+                .to_owned()
+        });
+        self.file_warnings.iter().cloned().chain(self.conflict.as_ref().map(ToString::to_string)).chain(no_objects)
     }
 }
 
@@ -93,11 +96,11 @@ pub struct Cluster {
 ///
 /// # Errors
 /// Fails if a source cannot be read or does not contain valid objects.
-pub fn read(sources: &[Source], take: &mut dyn FnMut(Object)) -> Result<InputInfo, ReadError> {
+pub fn read(sources: &[Source], on_object: &mut dyn FnMut(Object)) -> Result<InputInfo, ReadError> {
     let cluster = Cluster::read(sources)?;
-    let about = cluster.info.clone();
-    cluster.for_each_object(take)?;
-    Ok(about)
+    let info = cluster.info.clone();
+    cluster.for_each_object(on_object)?;
+    Ok(info)
 }
 
 /// Reads a small file into a string, in any supported encoding or compression.
@@ -105,7 +108,7 @@ pub fn read(sources: &[Source], take: &mut dyn FnMut(Object)) -> Result<InputInf
 /// # Errors
 /// Fails if the file is not text, is empty, or exceeds the size limit for one object.
 pub fn read_to_string(path: &Path) -> Result<String, ReadError> {
-    let all = || {
+    let read_all = || {
         let mut text = Source::Path(path.to_owned()).open()?;
         while text.read_more()? {}
         if text.rest().trim_ascii().is_empty() {
@@ -113,7 +116,7 @@ pub fn read_to_string(path: &Path) -> Result<String, ReadError> {
         }
         String::from_utf8(text.rest().to_vec()).map_err(|_| Cause::Encoding)
     };
-    all().map_err(|cause| LineError::from(cause).in_file(&path.display().to_string()))
+    read_all().map_err(|cause| LineError::from(cause).in_file(&path.display().to_string()))
 }
 
 impl Cluster {
@@ -122,23 +125,23 @@ impl Cluster {
     /// # Errors
     /// Fails if a source cannot be read or does not contain valid objects.
     pub fn read(sources: &[Source]) -> Result<Self, ReadError> {
-        let mut gathering = Collector::default();
-        let mut oddities = Vec::new();
+        let mut collector = Collector::default();
+        let mut warnings = Vec::new();
         Source::ensure_stdin_once(sources)?;
         for source in sources {
             for file in source.files()? {
                 let text = file.open().map_err(LineError::from);
-                let read = text.and_then(|text| read_text(text, file.in_directory, &mut gathering));
-                if !read.map_err(|trouble| trouble.in_file(&file.name()))? {
-                    oddities.push(format!("{} is empty; the command that produced it may have failed", file.name()));
+                let has_content = text.and_then(|text| read_text(text, file.in_directory, &mut collector));
+                if !has_content.map_err(|error| error.in_file(&file.name()))? {
+                    warnings.push(format!("{} is empty; the command that produced it may have failed", file.name()));
                 }
-                if std::mem::take(&mut gathering.may_be_truncated) {
-                    oddities.push(format!("{} does not end with a newline and may be truncated", file.name()));
+                if std::mem::take(&mut collector.may_be_truncated) {
+                    warnings.push(format!("{} does not end with a newline and may be truncated", file.name()));
                 }
             }
         }
-        let mut cluster = Self::from_collector(gathering);
-        cluster.info.file_warnings = oddities;
+        let mut cluster = Self::from_collector(collector);
+        cluster.info.file_warnings = warnings;
         Ok(cluster)
     }
 
@@ -147,29 +150,27 @@ impl Cluster {
     /// # Errors
     /// Fails if the input does not contain valid objects.
     pub fn from_reader(name: &str, text: impl io::Read) -> Result<Self, ReadError> {
-        let mut gathering = Collector::default();
-        let read = source::open_text(text).map_err(LineError::from);
-        let _ =
-            read.and_then(|text| read_text(text, false, &mut gathering)).map_err(|trouble| trouble.in_file(name))?;
-        Ok(Self::from_collector(gathering))
+        let mut collector = Collector::default();
+        let opened = source::open_text(text).map_err(LineError::from);
+        let _ = opened.and_then(|text| read_text(text, false, &mut collector)).map_err(|error| error.in_file(name))?;
+        Ok(Self::from_collector(collector))
     }
 
-    fn from_collector(mut gathering: Collector) -> Self {
-        let contradiction = gathering.store.sort_and_dedup();
-        let Collector { store, header, configurations, kinds, .. } = gathering;
-        Self {
-            info: InputInfo { header, configurations, kinds, conflict: contradiction, file_warnings: Vec::new() },
-            objects: store,
-        }
+    fn from_collector(mut collector: Collector) -> Self {
+        let conflict = collector.store.sort_and_dedup();
+        let Collector { store, header, configurations, kinds, .. } = collector;
+        Self { info: InputInfo { header, configurations, kinds, conflict, file_warnings: Vec::new() }, objects: store }
     }
 
     /// Calls `on_object` with each object, sorted by kind, namespace and name.
     ///
     /// # Errors
     /// Fails only if Belay has a bug.
-    pub fn for_each_object(self, take: &mut dyn FnMut(Object)) -> Result<(), ReadError> {
+    pub fn for_each_object(self, on_object: &mut dyn FnMut(Object)) -> Result<(), ReadError> {
         for object in self.objects.into_objects() {
-            take(object.map_err(|error| LineError::from(Cause::Malformed(error.to_string())).in_file("the input"))?);
+            on_object(
+                object.map_err(|error| LineError::from(Cause::Malformed(error.to_string())).in_file("the input"))?,
+            );
         }
         Ok(())
     }
@@ -177,15 +178,15 @@ impl Cluster {
 
 /// Reads one file, and returns `false` if it is empty. A file in a directory can be empty or contain any well-formed
 /// text, but a file that the user specified must contain objects.
-fn read_text(mut text: Text<'_>, is_of_folder: bool, gathering: &mut Collector) -> Result<bool, LineError> {
+fn read_text(mut text: Text<'_>, in_directory: bool, collector: &mut Collector) -> Result<bool, LineError> {
     let is_empty = text.byte(SNIFF_BYTES)?.is_none() && text.rest().trim_ascii().is_empty();
     if let Some(cause) = stray_lines::detect_binary(text.rest()) {
         return Err(cause.into());
     }
-    gathering.objects = 0;
-    documents::read(&mut text, gathering)?;
-    match gathering.objects {
-        0 if is_of_folder => Ok(!is_empty),
+    collector.objects = 0;
+    documents::read(&mut text, collector)?;
+    match collector.objects {
+        0 if in_directory => Ok(!is_empty),
         0 if is_empty => Err(Cause::Empty.into()),
         0 => Err(Cause::NoKind.into()),
         _ => Ok(true),

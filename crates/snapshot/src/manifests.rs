@@ -34,7 +34,7 @@ const NAMESPACED: [Kind; 7] = [
 /// Manifests that were read.
 #[derive(Debug)]
 pub struct Manifests {
-    all: Vec<Manifest>,
+    manifests: Vec<Manifest>,
     /// The sources that contain no workload or DaemonSet.
     without_pods: Vec<String>,
 }
@@ -94,20 +94,20 @@ impl Manifests {
     /// Fails if a source cannot be read or does not contain valid objects.
     pub fn read(sources: &[Source]) -> Result<Self, ReadError> {
         Source::ensure_stdin_once(sources)?;
-        let mut gathering = Collector::for_manifests();
+        let mut collector = Collector::for_manifests();
         let mut without_pods = Vec::new();
         for source in sources {
-            let before = gathering.manifests.len();
+            let before = collector.manifests.len();
             for file in source.files()? {
                 let text = file.open().map_err(LineError::from);
-                let read = text.and_then(|text| read_text(text, file.in_directory, &mut gathering));
-                read.map_err(|trouble| trouble.in_file(&file.name()))?;
+                let result = text.and_then(|text| read_text(text, file.in_directory, &mut collector));
+                result.map_err(|error| error.in_file(&file.name()))?;
             }
-            if !gathering.manifests.iter().skip(before).any(Manifest::creates_pods) {
+            if !collector.manifests.iter().skip(before).any(Manifest::creates_pods) {
                 without_pods.push(source.name());
             }
         }
-        Ok(Self { all: gathering.manifests, without_pods })
+        Ok(Self { manifests: collector.manifests, without_pods })
     }
 
     /// Reads manifests from a reader. `name` identifies the input in errors.
@@ -115,10 +115,10 @@ impl Manifests {
     /// # Errors
     /// Fails if the input does not contain valid objects.
     pub fn from_reader(name: &str, text: impl std::io::Read) -> Result<Self, ReadError> {
-        let mut gathering = Collector::for_manifests();
-        let read = source::open_text(text).map_err(LineError::from);
-        read.and_then(|text| read_text(text, false, &mut gathering)).map_err(|trouble| trouble.in_file(name))?;
-        Ok(Self { all: gathering.manifests, without_pods: Vec::new() })
+        let mut collector = Collector::for_manifests();
+        let opened = source::open_text(text).map_err(LineError::from);
+        opened.and_then(|text| read_text(text, false, &mut collector)).map_err(|error| error.in_file(name))?;
+        Ok(Self { manifests: collector.manifests, without_pods: Vec::new() })
     }
 
     /// Returns the objects that the manifests would create, with `namespace` as the default. The last duplicate wins.
@@ -128,18 +128,19 @@ impl Manifests {
     pub fn apply(self, namespace: &str) -> Result<Applied, LimitExceeded> {
         let mut applied = Applied::default();
         let mut workloads: Vec<Workload> = Vec::new();
-        let mut places = HashMap::new();
+        let mut indexes = HashMap::new();
         let mut daemon_sets = BTreeMap::new();
-        for manifest in self.all {
+        for manifest in self.manifests {
             match manifest {
                 Manifest::Workload(mut workload) => {
                     if workload.namespace.is_empty() {
                         namespace.clone_into(&mut workload.namespace);
                     }
                     let key = (workload.kind, workload.namespace.clone(), workload.name.clone());
-                    let end = workloads.len();
-                    let place = if workload.is_generated { end } else { *places.entry(key).or_insert(end) };
-                    match workloads.get_mut(place) {
+                    let next_index = workloads.len();
+                    let index =
+                        if workload.is_generated { next_index } else { *indexes.entry(key).or_insert(next_index) };
+                    match workloads.get_mut(index) {
                         Some(earlier) => *earlier = *workload,
                         None => workloads.push(*workload),
                     }
@@ -158,7 +159,7 @@ impl Manifests {
         applied.remarks =
             self.without_pods.iter().map(|name| format!("{name} contains no pods or workloads")).collect();
         applied.remarks.extend(applied.objects.0.values().filter_map(|new| empty_claim_warning(&new.object)));
-        applied.create_pods(&workloads, &places)?;
+        applied.create_pods(&workloads, &indexes)?;
         Ok(applied)
     }
 }
@@ -177,9 +178,9 @@ fn empty_claim_warning(object: &Object) -> Option<String> {
         _ => return None,
     };
     let (kind, meta) = (object.kind().name(), object.metadata());
-    let remark =
+    let warning =
         || format!("{kind} {}/{} requests no devices: {path}.devices.requests is empty", meta.namespace, meta.name);
-    spec.devices.requests.is_empty().then(remark)
+    spec.devices.requests.is_empty().then(warning)
 }
 
 fn key(object: &Object) -> (Kind, String, String) {
@@ -198,8 +199,8 @@ fn as_created(mut object: Object, namespace: &str) -> Object {
     }
     match &mut object {
         Object::ResourceClaim(claim) => claim.status = <_>::default(),
-        Object::Namespace(one) => {
-            one.metadata.labels.insert(NAMESPACE_NAME.to_owned(), one.metadata.name.clone());
+        Object::Namespace(namespace_object) => {
+            namespace_object.metadata.labels.insert(NAMESPACE_NAME.to_owned(), namespace_object.metadata.name.clone());
         }
         _ => {}
     }
@@ -211,45 +212,46 @@ impl Applied {
     fn create_pods(
         &mut self,
         workloads: &[Workload],
-        places: &HashMap<(WorkloadKind, String, String), usize>,
+        indexes: &HashMap<(WorkloadKind, String, String), usize>,
     ) -> Result<(), LimitExceeded> {
         let has_own_name = |workload: &Workload| workload.kind == WorkloadKind::Pod && !workload.is_generated;
-        let of_pods = workloads.iter().filter(|one| has_own_name(one));
-        let taken: HashSet<(&str, &str)> = of_pods.map(|pod| (&*pod.namespace, &*pod.name)).collect();
+        let named_pods = workloads.iter().filter(|candidate| has_own_name(candidate));
+        let taken_names: HashSet<(&str, &str)> = named_pods.map(|pod| (&*pod.namespace, &*pod.name)).collect();
         // Workloads with the same name share a counter, so that pod names are unique.
         let mut counts: HashMap<(&str, &str), u64> = HashMap::new();
         let (mut pods, mut bytes) = (0, 0);
-        for (place, workload) in workloads.iter().enumerate() {
+        for (index, workload) in workloads.iter().enumerate() {
             let Workload { kind, namespace, name, replicas, .. } = workload;
-            let called = format!("{kind:?} {namespace}/{name}");
-            let referred = |name: &String| {
-                let place = places.get(&(WorkloadKind::Deployment, namespace.clone(), name.clone()))?;
-                workloads.get(*place)?.template.as_ref()
+            let display_name = format!("{kind:?} {namespace}/{name}");
+            let template_of_deployment = |name: &String| {
+                let deployment_index = indexes.get(&(WorkloadKind::Deployment, namespace.clone(), name.clone()))?;
+                workloads.get(*deployment_index)?.template.as_ref()
             };
-            let template = workload.template.as_ref().or_else(|| referred(workload.template_source.as_ref()?));
+            let template =
+                workload.template.as_ref().or_else(|| template_of_deployment(workload.template_source.as_ref()?));
             let Some(template) = template.filter(|_| *replicas > 0) else {
-                self.remarks.push(format!("{called} creates no pods: {}", no_pods_reason(workload)));
+                self.remarks.push(format!("{display_name} creates no pods: {}", no_pods_reason(workload)));
                 continue;
             };
-            let maker = ReplicaBuilder::new(workload, template, place);
-            (pods, bytes) = (pods + replicas, bytes + replicas * maker.size);
+            let builder = ReplicaBuilder::new(workload, template, index);
+            (pods, bytes) = (pods + replicas, bytes + replicas * builder.size);
             if pods > limits::MAX_MANIFEST_PODS {
-                return Err(LimitExceeded::Pods { workload: called, pods });
+                return Err(LimitExceeded::Pods { workload: display_name, pods });
             }
             if bytes > limits::MAX_MANIFEST_POD_BYTES {
-                return Err(LimitExceeded::Bytes(called));
+                return Err(LimitExceeded::Bytes(display_name));
             }
             let count = counts.entry((namespace, name)).or_default();
             let mut next_name = || loop {
                 *count += 1;
                 let numbered = format!("{name}-{count}");
-                if !taken.contains(&(namespace.as_str(), numbered.as_str())) {
+                if !taken_names.contains(&(namespace.as_str(), numbered.as_str())) {
                     break numbered;
                 }
             };
-            for number in 0..*replicas {
-                let entry = if has_own_name(workload) { name.clone() } else { next_name() };
-                let (pod, claims) = maker.replica(number, &entry);
+            for replica_index in 0..*replicas {
+                let pod_name = if has_own_name(workload) { name.clone() } else { next_name() };
+                let (pod, claims) = builder.replica(replica_index, &pod_name);
                 self.pods.push(pod);
                 for object in claims.into_iter().map(Object::from) {
                     self.objects.0.entry(key(&object)).or_insert(NewObject { object, created_by_controller: true });

@@ -52,7 +52,7 @@ pub(super) fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Res
 
 /// Returns whether the text has a carriage return without a line feed, which YAML also treats as a line break.
 fn has_lone_return(text: &[u8]) -> bool {
-    memchr_iter(b'\r', text).any(|at| text.get(at + 1) != Some(&b'\n'))
+    memchr_iter(b'\r', text).any(|offset| text.get(offset + 1) != Some(&b'\n'))
 }
 
 /// A value that has not been parsed yet.
@@ -173,8 +173,8 @@ impl<'de> Deserializer<'de> for Node<'_, 'de> {
             Position::Below { .. } => match self.shape()? {
                 Shape::Scalar(_) => visitor.visit_none(),
                 Shape::Map { indent } | Shape::List { indent } => {
-                    let floor = self.min_indent.min(indent);
-                    visitor.visit_some(Node { lines: self.lines, min_indent: floor, position: Position::Here })
+                    let min_indent = self.min_indent.min(indent);
+                    visitor.visit_some(Node { lines: self.lines, min_indent, position: Position::Here })
                 }
             },
             _ => visitor.visit_some(self),
@@ -239,9 +239,9 @@ impl<'de> MapAccess<'de> for Entries<'_, 'de> {
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, NeedsFullParser> {
-        let place =
+        let position =
             if self.value.is_empty() { Position::Below { is_value: true } } else { Position::Inline(self.value) };
-        seed.deserialize(Node { lines: self.lines, min_indent: self.indent + 1, position: place })
+        seed.deserialize(Node { lines: self.lines, min_indent: self.indent + 1, position })
     }
 }
 
@@ -262,15 +262,15 @@ impl<'de> SeqAccess<'de> for Items<'_, 'de> {
         if indent > self.indent {
             return Err(NeedsFullParser);
         }
-        let behind = text.get(1..).unwrap_or_default().trim_start_matches(' ');
-        let place = if behind.is_empty() {
+        let after_dash = text.get(1..).unwrap_or_default().trim_start_matches(' ');
+        let position = if after_dash.is_empty() {
             Position::Below { is_value: false }
-        } else if is_item(behind) || entry(behind)?.is_some() {
-            self.lines.line = Some(Line { indent: indent + text.len() - behind.len(), text: behind });
+        } else if is_item(after_dash) || entry(after_dash)?.is_some() {
+            self.lines.line = Some(Line { indent: indent + text.len() - after_dash.len(), text: after_dash });
             Position::Here
         } else {
-            Position::Inline(behind)
+            Position::Inline(after_dash)
         };
-        seed.deserialize(Node { lines: self.lines, min_indent: self.indent + 1, position: place }).map(Some)
+        seed.deserialize(Node { lines: self.lines, min_indent: self.indent + 1, position }).map(Some)
     }
 }

@@ -51,8 +51,8 @@ pub(super) struct InputFile {
 impl Source {
     /// Fails if standard input is specified more than once.
     pub(super) fn ensure_stdin_once(sources: &[Self]) -> Result<(), ReadError> {
-        let is_twice = sources.iter().filter(|source| **source == Self::Stdin).count() > 1;
-        if is_twice { Err(LineError::from(Cause::StdinRepeated).in_file(STDIN)) } else { Ok(()) }
+        let is_repeated = sources.iter().filter(|source| **source == Self::Stdin).count() > 1;
+        if is_repeated { Err(LineError::from(Cause::StdinRepeated).in_file(STDIN)) } else { Ok(()) }
     }
 
     /// Returns whether `path` is an existing file with a supported extension.
@@ -93,10 +93,10 @@ impl Source {
 
 /// Recursively collects the supported files in a directory. Skips hidden entries, and symlinks to directories because
 /// they can form cycles.
-fn walk(folder: &Path, files: &mut Vec<InputFile>) -> Result<(), ReadError> {
-    let refused = |error: io::Error| LineError::from(Cause::Io(error)).in_file(&folder.display().to_string());
-    let entries = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-    let mut entries = entries.map_err(refused)?;
+fn walk(directory: &Path, files: &mut Vec<InputFile>) -> Result<(), ReadError> {
+    let read_error = |error: io::Error| LineError::from(Cause::Io(error)).in_file(&directory.display().to_string());
+    let entries = fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+    let mut entries = entries.map_err(read_error)?;
     entries.sort_by_key(fs::DirEntry::file_name);
     for entry in entries {
         let name = entry.file_name().to_string_lossy().to_lowercase();
@@ -104,7 +104,7 @@ fn walk(folder: &Path, files: &mut Vec<InputFile>) -> Result<(), ReadError> {
         if name.starts_with('.') {
             continue;
         }
-        if entry.file_type().map_err(refused)?.is_dir() {
+        if entry.file_type().map_err(read_error)?.is_dir() {
             walk(&path, files)?;
         } else if has_supported_extension(&name) && path.is_file() {
             files.push(InputFile { path: Some(path), in_directory: true });
@@ -136,11 +136,11 @@ impl InputFile {
 
 /// Opens the input as text, decompressing it if it is gzip.
 pub(super) fn open_text<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
-    let (begin, input) = peek_prefix(input)?;
-    if begin.starts_with(&GZIP) {
-        let packed = CountingReader { input, bytes: 0 };
+    let (prefix, input) = peek_prefix(input)?;
+    if prefix.starts_with(&GZIP) {
+        let compressed = CountingReader { input, bytes: 0 };
         decoded(LimitedGzReader {
-            text: MultiGzDecoder::new(BufReader::with_capacity(GZIP_BUFFER_BYTES, packed)),
+            decoder: MultiGzDecoder::new(BufReader::with_capacity(GZIP_BUFFER_BYTES, compressed)),
             bytes: 0,
         })
     } else {
@@ -156,37 +156,37 @@ struct CountingReader<R> {
 
 impl<R: Read> Read for CountingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.input.read(buffer)?;
-        self.bytes += read as u64;
-        Ok(read)
+        let count = self.input.read(buffer)?;
+        self.bytes += count as u64;
+        Ok(count)
     }
 }
 
 /// A gzip reader that fails if the compression ratio exceeds the limit.
 struct LimitedGzReader<R> {
-    text: MultiGzDecoder<BufReader<CountingReader<R>>>,
+    decoder: MultiGzDecoder<BufReader<CountingReader<R>>>,
     bytes: u64,
 }
 
 impl<R: Read> Read for LimitedGzReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.text.read(buffer)?;
-        self.bytes += read as u64;
-        let packed = self.text.get_ref().get_ref().bytes;
-        if self.bytes > limits::RATIO_CHECK_MIN_BYTES && self.bytes / limits::MAX_COMPRESSION_RATIO > packed {
+        let count = self.decoder.read(buffer)?;
+        self.bytes += count as u64;
+        let compressed_bytes = self.decoder.get_ref().get_ref().bytes;
+        if self.bytes > limits::RATIO_CHECK_MIN_BYTES && self.bytes / limits::MAX_COMPRESSION_RATIO > compressed_bytes {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
-        Ok(read)
+        Ok(count)
     }
 }
 
 /// Converts the input to UTF-8 without a byte order mark.
 fn decoded<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
-    let (begin, mut input) = peek_prefix(input)?;
-    match encoding(&begin) {
+    let (prefix, mut input) = peek_prefix(input)?;
+    match encoding(&prefix) {
         Some(encoding) => Ok(Text::new(DecodeReaderBytesBuilder::new().encoding(Some(encoding)).build(input))),
         None => {
-            if begin.starts_with(b"\xef\xbb\xbf") {
+            if prefix.starts_with(b"\xef\xbb\xbf") {
                 io::copy(&mut input.by_ref().take(3), &mut io::sink())?;
             }
             Ok(Text::new(input))
@@ -195,8 +195,8 @@ fn decoded<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
 }
 
 /// Detects UTF-16 from its byte order mark or from the NUL byte in each ASCII character. Returns `None` for UTF-8.
-fn encoding(begin: &[u8]) -> Option<&'static Encoding> {
-    match *begin {
+fn encoding(prefix: &[u8]) -> Option<&'static Encoding> {
+    match *prefix {
         [0xff, 0xfe, ..] => Some(UTF_16LE),
         [0xfe, 0xff, ..] => Some(UTF_16BE),
         [first, 0, second, 0] if first != 0 && second != 0 => Some(UTF_16LE),
@@ -207,7 +207,7 @@ fn encoding(begin: &[u8]) -> Option<&'static Encoding> {
 
 /// Returns the first four bytes, and a reader for the entire input.
 fn peek_prefix<'a>(mut input: impl Read + 'a) -> Result<(Vec<u8>, impl Read + 'a), Cause> {
-    let mut begin = Vec::with_capacity(4);
-    input.by_ref().take(4).read_to_end(&mut begin).map_err(Cause::from_read_error)?;
-    Ok((begin.clone(), Cursor::new(begin).chain(input)))
+    let mut prefix = Vec::with_capacity(4);
+    input.by_ref().take(4).read_to_end(&mut prefix).map_err(Cause::from_read_error)?;
+    Ok((prefix.clone(), Cursor::new(prefix).chain(input)))
 }

@@ -54,19 +54,19 @@ impl Entry {
 
     /// Creates an entry from an object's JSON.
     pub(super) fn new(kind: Kind, mut text: String, namespace: &str, name: &str) -> Self {
-        let json = text.len();
+        let json_len = text.len();
         text.push_str(namespace);
         text.push(SEPARATOR);
         text.push_str(name);
         // Copy the text, because shrinking the allocation may not free its spare capacity.
-        Self { kind, created: None, version: None, text: Box::from(text.as_str()), json_len: json }
+        Self { kind, created: None, version: None, text: Box::from(text.as_str()), json_len }
     }
 
     pub(super) fn kind(&self) -> Kind {
         self.kind
     }
 
-    fn name(&self) -> &str {
+    fn namespace_and_name(&self) -> &str {
         self.text.get(self.json_len..).unwrap_or_default()
     }
 
@@ -76,7 +76,7 @@ impl Entry {
 
     /// Returns the key that sorts by kind, namespace and name.
     fn sort_key(&self) -> (Kind, &str) {
-        (self.kind, self.name())
+        (self.kind, self.namespace_and_name())
     }
 
     /// Compares two versions of an object. The newer one is greater. They are equal if the metadata cannot decide.
@@ -130,24 +130,24 @@ impl Store {
 
     /// Sorts the entries and keeps the newest version of each object, or the last one read if that is unknown.
     pub(super) fn sort_and_dedup(&mut self) -> Option<VersionConflict> {
-        self.entries.sort_by(|one, other| one.sort_key().cmp(&other.sort_key()));
-        let mut contradiction: Option<VersionConflict> = None;
+        self.entries.sort_by(|entry, other| entry.sort_key().cmp(&other.sort_key()));
+        let mut conflict: Option<VersionConflict> = None;
         self.entries.dedup_by(|later, kept| {
             if later.sort_key() != kept.sort_key() {
                 return false;
             }
-            let age = later.cmp_recency(kept);
-            if age == Ordering::Equal && later.json() != kept.json() {
-                let name = kept.name().trim_start_matches(SEPARATOR).replace(SEPARATOR, "/");
+            let recency = later.cmp_recency(kept);
+            if recency == Ordering::Equal && later.json() != kept.json() {
+                let name = kept.namespace_and_name().trim_start_matches(SEPARATOR).replace(SEPARATOR, "/");
                 let first = || format!("{} {name}", kept.kind.name());
-                contradiction.get_or_insert_with(|| VersionConflict { objects: 0, first: first() }).objects += 1;
+                conflict.get_or_insert_with(|| VersionConflict { objects: 0, first: first() }).objects += 1;
             }
-            if age != Ordering::Less {
+            if recency != Ordering::Less {
                 std::mem::swap(later, kept);
             }
             true
         });
-        contradiction
+        conflict
     }
 
     /// Returns the kind and JSON of each object.

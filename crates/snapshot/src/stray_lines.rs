@@ -22,11 +22,11 @@ const FAILURES: [&str; 5] = [
 ];
 
 /// Returns an error if the first bytes of a file show that it is not text.
-pub(super) fn detect_binary(begin: &[u8]) -> Option<Cause> {
-    if ARCHIVE_MAGIC.iter().any(|packed| begin.starts_with(packed)) || begin.get(257..262) == Some(b"ustar") {
+pub(super) fn detect_binary(prefix: &[u8]) -> Option<Cause> {
+    if ARCHIVE_MAGIC.iter().any(|magic| prefix.starts_with(magic)) || prefix.get(257..262) == Some(b"ustar") {
         return Some(Cause::UnsupportedArchive);
     }
-    let nuls = begin.iter().take(EXCERPT_CHARS).filter(|byte| **byte == 0).count();
+    let nuls = prefix.iter().take(EXCERPT_CHARS).filter(|byte| **byte == 0).count();
     (nuls > 0).then_some(Cause::Nul)
 }
 
@@ -71,15 +71,15 @@ pub(super) fn check_line(line: &[u8]) -> Option<Cause> {
 
 /// Returns whether the line is a table header, such as `NAME   STATUS   ROLES`.
 fn is_table(text: &str) -> bool {
-    let is_head = |word: &str| word.bytes().all(|byte| byte.is_ascii_uppercase() || b"-()".contains(&byte));
+    let is_column_title = |word: &str| word.bytes().all(|byte| byte.is_ascii_uppercase() || b"-()".contains(&byte));
     let mut words = text.split_whitespace();
-    matches!(words.next(), Some("NAME" | "NAMESPACE" | "LAST")) && words.all(is_head)
+    matches!(words.next(), Some("NAME" | "NAMESPACE" | "LAST")) && words.all(is_column_title)
 }
 
 /// Returns whether the line is `klog` output, such as `W1224 12:00:00.000000    1234 warnings.go:70] …`.
 fn is_log(text: &str) -> bool {
-    let begin: Vec<u8> = text.bytes().take(6).collect();
-    matches!(begin.as_slice(), [b'I' | b'W' | b'E' | b'F', digits @ .., b' '] if digits.len() == 4 && digits.iter().all(u8::is_ascii_digit))
+    let prefix: Vec<u8> = text.bytes().take(6).collect();
+    matches!(prefix.as_slice(), [b'I' | b'W' | b'E' | b'F', digits @ .., b' '] if digits.len() == 4 && digits.iter().all(u8::is_ascii_digit))
 }
 
 fn excerpt(text: &str) -> String {

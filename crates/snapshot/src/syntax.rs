@@ -25,16 +25,16 @@ pub(super) fn read<'de, S: DeserializeSeed<'de> + Copy>(
         return plain::read(text, seed).or_else(|_| full_yaml::read_erased(text, seed));
     }
     seed.deserialize(&mut serde_json::Deserializer::from_str(text)).or_else(|error| {
-        let wrong = || {
+        let json_error = || {
             let message = error.to_string();
             let message = message.rsplit_once(" at line ").map_or(message.as_str(), |(message, _)| message);
             Malformed { line: error.line().max(1) as u64, message: message.to_owned() }
         };
         // After a JSON syntax error, try flow-style YAML, which `kubectl get -o kyaml` writes.
         if error.classify() == Category::Data {
-            Err(wrong())
+            Err(json_error())
         } else {
-            full_yaml::read_erased(text, seed).map_err(|_| wrong())
+            full_yaml::read_erased(text, seed).map_err(|_| json_error())
         }
     })
 }

@@ -14,16 +14,16 @@ use belay_testing::TempDir;
 fn read_paths(paths: &[&Path]) -> Result<(Vec<Object>, InputInfo), String> {
     let sources: Vec<Source> = paths.iter().map(|path| Source::from(path.to_path_buf())).collect();
     let mut objects = Vec::new();
-    let about = read(&sources, &mut |object| objects.push(object)).map_err(|error| error.to_string())?;
-    Ok((objects, about))
+    let info = read(&sources, &mut |object| objects.push(object)).map_err(|error| error.to_string())?;
+    Ok((objects, info))
 }
 
 /// Reads `bytes` from a temporary file, and strips the directory from errors.
 fn read_bytes(name: &str, bytes: &[u8]) -> Result<(Vec<Object>, InputInfo), String> {
-    let folder = TempDir::new();
-    let file = folder.path().join(name);
+    let dir = TempDir::new();
+    let file = dir.path().join(name);
     std::fs::write(&file, bytes).unwrap();
-    read_paths(&[&file]).map_err(|error| error.replace(&format!("{}/", folder.path().display()), ""))
+    read_paths(&[&file]).map_err(|error| error.replace(&format!("{}/", dir.path().display()), ""))
 }
 
 /// Returns the objects' names, such as `Pod shop/web-1`.

@@ -14,7 +14,7 @@ const CHUNK: u64 = 256 << 10;
 pub(super) struct Text<'a> {
     input: Box<dyn Read + 'a>,
     buffer: Vec<u8>,
-    at: usize,
+    position: usize,
     line: u64,
     /// The saved position and its line number.
     checkpoint: Option<(usize, u64)>,
@@ -27,7 +27,7 @@ impl<'a> Text<'a> {
         Self {
             input: Box::new(input),
             buffer: Vec::new(),
-            at: 0,
+            position: 0,
             line: 1,
             checkpoint: None,
             ended: false,
@@ -47,12 +47,12 @@ impl<'a> Text<'a> {
 
     /// Returns the line number of the byte at `offset`.
     pub(super) fn line_at(&self, offset: usize) -> u64 {
-        self.line + lines(&self.rest()[..offset.min(self.rest().len())])
+        self.line + count_line_feeds(&self.rest()[..offset.min(self.rest().len())])
     }
 
     /// Returns the buffered bytes from the current position.
     pub(super) fn rest(&self) -> &[u8] {
-        &self.buffer[self.at..]
+        &self.buffer[self.position..]
     }
 
     /// Reads another chunk into the buffer. Returns `false` at the end of the input.
@@ -67,19 +67,22 @@ impl<'a> Text<'a> {
         if self.rest().len() > limits::MAX_OBJECT_BYTES {
             return Err(Cause::ObjectTooLarge);
         }
-        let done = self.checkpoint.map_or(self.at, |(at, _)| at);
-        if done > self.buffer.len() / 2 {
-            self.buffer.drain(..done);
-            self.at -= done;
+        let consumed = self.checkpoint.map_or(self.position, |(at, _)| at);
+        if consumed > self.buffer.len() / 2 {
+            self.buffer.drain(..consumed);
+            self.position -= consumed;
             self.checkpoint = self.checkpoint.map(|(_, line)| (0, line));
         }
         if is_too_long {
             self.buffer.shrink_to(0);
         }
-        let read = self.input.by_ref().take(CHUNK).read_to_end(&mut self.buffer).map_err(Cause::from_read_error)?;
-        self.ended = read == 0;
-        self.remaining_bytes =
-            self.remaining_bytes.checked_sub(read as u64).filter(|left| *left > 0).ok_or(Cause::FileTooLarge)?;
+        let count = self.input.by_ref().take(CHUNK).read_to_end(&mut self.buffer).map_err(Cause::from_read_error)?;
+        self.ended = count == 0;
+        self.remaining_bytes = self
+            .remaining_bytes
+            .checked_sub(count as u64)
+            .filter(|remaining| *remaining > 0)
+            .ok_or(Cause::FileTooLarge)?;
         Ok(!self.ended)
     }
 
@@ -95,14 +98,14 @@ impl<'a> Text<'a> {
 
     /// Returns the offset after the next line feed from `offset`, or the end of the input.
     pub(super) fn line_end(&mut self, offset: usize) -> Result<usize, Cause> {
-        let mut seen = offset;
+        let mut searched = offset;
         loop {
-            if let Some(found) = self.rest().get(seen..).and_then(|rest| memchr(b'\n', rest)) {
-                return Ok(seen + found + 1);
+            if let Some(position) = self.rest().get(searched..).and_then(|rest| memchr(b'\n', rest)) {
+                return Ok(searched + position + 1);
             }
-            seen = self.rest().len();
+            searched = self.rest().len();
             if !self.read_more()? {
-                return Ok(seen);
+                return Ok(searched);
             }
         }
     }
@@ -110,23 +113,23 @@ impl<'a> Text<'a> {
     /// Advances the current position by `bytes`.
     pub(super) fn advance(&mut self, bytes: usize) {
         let bytes = bytes.min(self.rest().len());
-        self.line += lines(&self.rest()[..bytes]);
-        self.at += bytes;
+        self.line += count_line_feeds(&self.rest()[..bytes]);
+        self.position += bytes;
     }
 
     /// Saves the current position for [`Text::rewind`].
     pub(super) fn set_checkpoint(&mut self) {
-        self.checkpoint = Some((self.at, self.line));
+        self.checkpoint = Some((self.position, self.line));
     }
 
     /// Returns to the checkpoint. Returns `false` if it was discarded because the document is too large.
     pub(super) fn rewind(&mut self) -> bool {
-        let Some((at, line)) = self.checkpoint.take() else { return false };
-        (self.at, self.line) = (at, line);
+        let Some((position, line)) = self.checkpoint.take() else { return false };
+        (self.position, self.line) = (position, line);
         true
     }
 }
 
-fn lines(text: &[u8]) -> u64 {
+fn count_line_feeds(text: &[u8]) -> u64 {
     memchr_iter(b'\n', text).count() as u64
 }

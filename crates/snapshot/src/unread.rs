@@ -23,12 +23,14 @@ impl InputInfo {
 
     /// Appends the reason, if known, to each entry in `unread`. `other_inputs` lists inputs that are not planner kinds,
     /// each with a message about its effect. They are added to `unread` if the header reports them as not read.
-    pub fn add_unread_reasons(&self, besides: &[(&str, &str)], unread: &mut Vec<Unread>) {
-        let besides = besides.iter().filter(|(kind, _)| self.why_unread(kind).is_some());
-        unread.extend(besides.map(|&(kind, message)| Unread { kind: kind.to_owned(), message: message.to_owned() }));
+    pub fn add_unread_reasons(&self, other_inputs: &[(&str, &str)], unread: &mut Vec<Unread>) {
+        let unread_inputs = other_inputs.iter().filter(|(kind, _)| self.why_unread(kind).is_some());
+        unread.extend(
+            unread_inputs.map(|&(kind, message)| Unread { kind: kind.to_owned(), message: message.to_owned() }),
+        );
         for unread in unread {
-            if let Some(because) = self.why_unread(&unread.kind) {
-                unread.message = format!("{} ({because})", unread.message);
+            if let Some(reason) = self.why_unread(&unread.kind) {
+                unread.message = format!("{} ({reason})", unread.message);
             }
         }
     }

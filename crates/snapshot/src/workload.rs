@@ -201,20 +201,21 @@ impl Workload {
         .into();
         self.is_indexed = spec.completion_mode.as_deref() == Some("Indexed");
         self.first_ordinal = spec.ordinals.and_then(|ordinals| ordinals.start).unwrap_or_default().into();
-        self.template_source = spec.workload_ref.and_then(|of| of.name);
+        self.template_source = spec.workload_ref.and_then(|reference| reference.name);
         let claims = spec.volume_claim_templates.into_iter().flatten();
-        self.volume_claim_templates = claims.filter_map(|one| Some(claim(one.metadata?.name?, one.spec))).collect();
+        self.volume_claim_templates =
+            claims.filter_map(|template| Some(claim(template.metadata?.name?, template.spec))).collect();
     }
 }
 
 impl Template {
-    fn from_raw(written: RawObject<PodSpec>, volumes: Vec<Volume>) -> Option<Self> {
-        let meta = written.metadata.unwrap_or_default();
+    fn from_raw(raw: RawObject<PodSpec>, volumes: Vec<Volume>) -> Option<Self> {
+        let meta = raw.metadata.unwrap_or_default();
         let ephemeral = |volume: Volume| Some(claim(volume.name, volume.ephemeral?.volume_claim_template?.spec));
         Some(Self {
             labels: meta.labels.unwrap_or_default(),
             annotations: meta.annotations.unwrap_or_default(),
-            spec: written.spec.filter(|spec| !spec.containers.is_empty())?,
+            spec: raw.spec.filter(|spec| !spec.containers.is_empty())?,
             ephemeral: volumes.into_iter().filter_map(ephemeral).collect(),
         })
     }

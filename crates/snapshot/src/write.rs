@@ -33,24 +33,28 @@ impl Cluster {
     pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
         write!(out, "{{\"apiVersion\":\"v1\",\"kind\":\"List\",\"items\":[")?;
         let mut comma = "";
-        let mut line = |api_version: &str, kind: &str, json: &str| {
-            let begin = write!(out, "{comma}\n{{\"apiVersion\":\"{api_version}\",\"kind\":\"{kind}\",");
+        let mut write_item = |api_version: &str, kind: &str, json: &str| {
+            let result = write!(out, "{comma}\n{{\"apiVersion\":\"{api_version}\",\"kind\":\"{kind}\",");
             comma = ",";
-            begin.and_then(|()| out.write_all(json.get(1..).unwrap_or_default().as_bytes()))
+            result.and_then(|()| out.write_all(json.get(1..).unwrap_or_default().as_bytes()))
         };
-        line(header::API_VERSION, header::KIND, &text(&self.info.header())?)?;
+        write_item(header::API_VERSION, header::KIND, &to_json(&self.info.header())?)?;
         for configuration in &self.info.configurations {
             let metadata = json!({"name": configuration.name, "namespace": configuration.namespace, "labels": {PART_OF_LABEL.0: PART_OF_LABEL.1}});
-            line("v1", "ConfigMap", &text(&json!({"metadata": metadata, "data": {CONFIG_KEY: configuration.text}}))?)?;
+            write_item(
+                "v1",
+                "ConfigMap",
+                &to_json(&json!({"metadata": metadata, "data": {CONFIG_KEY: configuration.text}}))?,
+            )?;
         }
         for (kind, json) in self.objects.lines() {
-            line(&api_version(kind), kind.name(), json)?;
+            write_item(&api_version(kind), kind.name(), json)?;
         }
         writeln!(out, "\n]}}")
     }
 }
 
-fn text(value: &impl Serialize) -> io::Result<String> {
+fn to_json(value: &impl Serialize) -> io::Result<String> {
     Ok(serde_json::to_string(value)?)
 }
 

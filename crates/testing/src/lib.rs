@@ -21,9 +21,9 @@ impl TempDir {
     pub fn new() -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let folder = std::env::temp_dir().join(format!("belay-test-{}-{number}", std::process::id()));
-        std::fs::create_dir_all(&folder).expect("failed to create the temporary directory");
-        Self(folder)
+        let dir = std::env::temp_dir().join(format!("belay-test-{}-{number}", std::process::id()));
+        std::fs::create_dir_all(&dir).expect("failed to create the temporary directory");
+        Self(dir)
     }
 
     /// Returns the path of the directory.

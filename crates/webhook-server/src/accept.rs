@@ -19,23 +19,23 @@ const BACK_OFF: (Duration, Duration) = (Duration::from_millis(5), Duration::from
 
 /// Accepts connections until `stop` completes. Then accepts the backlog, because dropping the listener would reset it.
 pub(super) async fn until(
-    over: impl Future<Output = ()>,
+    stop: impl Future<Output = ()>,
     listener: &TcpListener,
     shared: &Shared,
     start: impl Fn(OwnedSemaphorePermit, TcpStream),
 ) {
-    let room = Arc::new(Semaphore::new(shared.options.max_connections));
-    let mut over = pin!(over);
+    let slots = Arc::new(Semaphore::new(shared.options.max_connections));
+    let mut stop = pin!(stop);
     let mut back_off = BACK_OFF.0;
     loop {
         let accepted = async {
-            let permit = acquire_slot(&room, shared).await?;
+            let permit = acquire_slot(&slots, shared).await?;
             let (stream, _) = listener.accept().await?;
             Ok((permit, stream))
         };
         let accepted = tokio::select! {
             biased;
-            () = &mut over => break,
+            () = &mut stop => break,
             accepted = accepted => accepted,
         };
         match accepted {
@@ -48,14 +48,14 @@ pub(super) async fn until(
                 shared.telemetry.accept_failed();
                 tracing::warn!(%error, pause = ?back_off, "failed to accept a connection; retrying");
                 tokio::select! {
-                    () = &mut over => break,
+                    () = &mut stop => break,
                     () = sleep(back_off) => {}
                 }
                 back_off = (back_off * 2).min(BACK_OFF.1);
             }
         }
     }
-    while let Ok(permit) = Arc::clone(&room).try_acquire_owned() {
+    while let Ok(permit) = Arc::clone(&slots).try_acquire_owned() {
         match listener.accept().now_or_never() {
             Some(Ok((stream, _))) => start(permit, stream),
             Some(Err(error)) if is_connection_error(&error) => {}
@@ -65,21 +65,21 @@ pub(super) async fn until(
 }
 
 /// Waits for a connection slot. If all slots are in use, requests that an idle connection close.
-async fn acquire_slot(room: &Arc<Semaphore>, shared: &Shared) -> Result<OwnedSemaphorePermit, Error> {
-    if let Ok(permit) = Arc::clone(room).try_acquire_owned() {
+async fn acquire_slot(slots: &Arc<Semaphore>, shared: &Shared) -> Result<OwnedSemaphorePermit, Error> {
+    if let Ok(permit) = Arc::clone(slots).try_acquire_owned() {
         return Ok(permit);
     }
-    let spare_after = shared.options.reclaim_idle_after;
-    let mut looking = interval(spare_after.max(BACK_OFF.0));
-    let permit = Arc::clone(room).acquire_owned();
+    let idle_for = shared.options.reclaim_idle_after;
+    let mut check_interval = interval(idle_for.max(BACK_OFF.0));
+    let permit = Arc::clone(slots).acquire_owned();
     let mut permit = pin!(permit);
     loop {
         tokio::select! {
             biased;
             // The semaphore is never closed, so this does not fail.
             permit = &mut permit => return permit.map_err(Error::other),
-            _ = looking.tick() => {
-                if shared.connections.close_one_idle(spare_after) {
+            _ = check_interval.tick() => {
+                if shared.connections.close_one_idle(idle_for) {
                     shared.telemetry.idle_connection_closed();
                 }
             }

@@ -46,19 +46,19 @@ pub(super) async fn run(shared: Arc<Shared>, stream: TcpStream, phase: watch::Re
     let _open = shared.telemetry.connection();
     // Responses are small and latency-sensitive. If the socket is already closed, the next read reports it.
     let _ = stream.set_nodelay(true);
-    let place = shared.connections.register();
-    let Some(tls) = shared.tls.clone() else { return serve(&shared, &place, stream, false, phase).await };
-    let mut cut = phase.clone();
+    let slot = shared.connections.register();
+    let Some(tls) = shared.tls.clone() else { return serve(&shared, &slot, stream, false, phase).await };
+    let mut abort_phase = phase.clone();
     let handshake = timeout(shared.options.handshake_timeout, handshake(&tls, stream));
     let finished = tokio::select! {
         finished = handshake => finished,
-        () = place.close_requested() => return,
-        () = reached(&mut cut, Phase::Aborting) => return count_aborted(&shared, 0),
+        () = slot.close_requested() => return,
+        () = reached(&mut abort_phase, Phase::Aborting) => return count_aborted(&shared, 0),
     };
     match finished.unwrap_or(Err("Timeout")) {
         Ok(stream) => {
             let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-            serve(&shared, &place, stream, is_h2, phase).await;
+            serve(&shared, &slot, stream, is_h2, phase).await;
         }
         Err(reason) => {
             shared.telemetry.handshake_failed(reason);
@@ -101,14 +101,14 @@ fn log_refusal(shared: &Shared) {
 
 async fn serve<S>(
     shared: &Arc<Shared>,
-    place: &ConnectionSlot<'_>,
+    slot: &ConnectionSlot<'_>,
     stream: S,
     is_h2: bool,
     phase: watch::Receiver<Phase>,
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let activity = &place.activity;
+    let activity = &slot.activity;
     let head_timeout = (!is_h2).then_some(shared.options.head_timeout);
     let stream = StallTimer::new(stream, shared.options.stall_timeout);
     let io = TokioIo::new(HeadTimer::new(stream, head_timeout, Arc::clone(activity)));
@@ -118,12 +118,12 @@ async fn serve<S>(
     });
     let builder = builder(shared, is_h2);
     let mut connection = pin!(builder.serve_connection(io, service));
-    let (mut leave, mut cut) = (phase.clone(), phase);
-    let leave_at = if is_h2 { Phase::Lingering } else { Phase::Closing };
-    let mut is_leaving = false;
+    let (mut shutdown_phase, mut abort_phase) = (phase.clone(), phase);
+    let shut_down_at = if is_h2 { Phase::Lingering } else { Phase::Closing };
+    let mut is_shutting_down = false;
     let idle_timeout = shared.options.idle_timeout;
     let mut idle = interval_at(Instant::now() + idle_timeout, idle_timeout);
-    let mut heads = 0;
+    let mut heads_at_last_tick = 0;
     loop {
         tokio::select! {
             // Poll the connection first, so that it is not closed as idle when a request has just arrived.
@@ -134,32 +134,32 @@ async fn serve<S>(
                 }
                 return;
             }
-            () = shutdown_requested(&mut leave, leave_at, activity), if !is_leaving => {
-                is_leaving = true;
+            () = shutdown_requested(&mut shutdown_phase, shut_down_at, activity), if !is_shutting_down => {
+                is_shutting_down = true;
                 connection.as_mut().graceful_shutdown();
             }
             // If a request has arrived in the meantime, the accept loop picks another connection to close.
-            () = place.close_requested() => {
+            () = slot.close_requested() => {
                 if activity.active() == 0 {
-                    if is_leaving || !is_h2 {
+                    if is_shutting_down || !is_h2 {
                         return;
                     }
                     // The client retries requests that race with GOAWAY. If it ignores GOAWAY, the next close request drops it.
-                    is_leaving = true;
+                    is_shutting_down = true;
                     connection.as_mut().graceful_shutdown();
                 }
             }
-            () = reached(&mut cut, Phase::Aborting) => return count_aborted(shared, activity.active()),
+            () = reached(&mut abort_phase, Phase::Aborting) => return count_aborted(shared, activity.active()),
             // hyper enforces the idle timeout for HTTP/1.1, but not for HTTP/2.
             _ = idle.tick(), if is_h2 => {
-                if heads == activity.heads() && activity.active() == 0 {
-                    if is_leaving {
+                if heads_at_last_tick == activity.heads() && activity.active() == 0 {
+                    if is_shutting_down {
                         return;
                     }
-                    is_leaving = true;
+                    is_shutting_down = true;
                     connection.as_mut().graceful_shutdown();
                 }
-                heads = activity.heads();
+                heads_at_last_tick = activity.heads();
             }
         }
     }
@@ -174,14 +174,14 @@ fn builder(shared: &Shared, is_h2: bool) -> Builder<TokioExecutor> {
     builder
 }
 
-async fn shutdown_requested(phase: &mut watch::Receiver<Phase>, at: Phase, activity: &Activity) {
-    reached(phase, at).await;
+async fn shutdown_requested(phase: &mut watch::Receiver<Phase>, target: Phase, activity: &Activity) {
+    reached(phase, target).await;
     activity.wait_for_first_request().await;
 }
 
 /// Waits until the server reaches the `target` phase or a later one. Never completes if the server was dropped.
-async fn reached(phase: &mut watch::Receiver<Phase>, at: Phase) {
-    if phase.wait_for(|phase| *phase >= at).await.is_err() {
+async fn reached(phase: &mut watch::Receiver<Phase>, target: Phase) {
+    if phase.wait_for(|phase| *phase >= target).await.is_err() {
         std::future::pending::<()>().await;
     }
 }

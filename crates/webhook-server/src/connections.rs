@@ -19,7 +19,7 @@ use super::head_timer::Activity;
 #[derive(Default)]
 pub(super) struct Connections {
     members: Mutex<HashMap<u64, Member>>,
-    next: AtomicU64,
+    next_id: AtomicU64,
 }
 
 struct Member {
@@ -30,7 +30,7 @@ struct Member {
 /// A connection's registration, which is removed on drop.
 pub(super) struct ConnectionSlot<'a> {
     connections: &'a Connections,
-    number: u64,
+    id: u64,
     pub(super) activity: Arc<Activity>,
     close: Arc<Notify>,
 }
@@ -38,10 +38,10 @@ pub(super) struct ConnectionSlot<'a> {
 impl Connections {
     /// Registers a new connection.
     pub(super) fn register(&self) -> ConnectionSlot<'_> {
-        let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let (activity, go) = (Arc::new(Activity::default()), Arc::new(Notify::new()));
-        self.members.lock().insert(number, Member { activity: Arc::clone(&activity), close: Arc::clone(&go) });
-        ConnectionSlot { connections: self, number, activity, close: go }
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let (activity, close) = (Arc::new(Activity::default()), Arc::new(Notify::new()));
+        self.members.lock().insert(id, Member { activity: Arc::clone(&activity), close: Arc::clone(&close) });
+        ConnectionSlot { connections: self, id, activity, close }
     }
 
     /// Requests that one connection close if it has been idle for `idle_for`. Returns false if there is none.
@@ -52,9 +52,9 @@ impl Connections {
         let now = Instant::now();
         let members = self.members.lock();
         let idle = members.values().filter_map(|member| Some((member.activity.idle_since()?, member)));
-        let missed_least = idle.min_by_key(|(since, member)| (member.activity.heads() > 0, *since));
-        let spare = missed_least.filter(|(since, _)| now.duration_since(*since) >= idle_for);
-        spare.inspect(|(_, member)| member.close.notify_one()).is_some()
+        let best_candidate = idle.min_by_key(|(since, member)| (member.activity.heads() > 0, *since));
+        let closable = best_candidate.filter(|(since, _)| now.duration_since(*since) >= idle_for);
+        closable.inspect(|(_, member)| member.close.notify_one()).is_some()
     }
 }
 
@@ -67,6 +67,6 @@ impl ConnectionSlot<'_> {
 
 impl Drop for ConnectionSlot<'_> {
     fn drop(&mut self) {
-        self.connections.members.lock().remove(&self.number);
+        self.connections.members.lock().remove(&self.id);
     }
 }

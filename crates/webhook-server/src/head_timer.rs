@@ -21,7 +21,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 pub(super) struct Activity {
     heads: AtomicUsize,
     active: AtomicUsize,
-    first: SetOnce<()>,
+    first_request: SetOnce<()>,
     /// When the connection was opened or its last request finished.
     idle_since: Mutex<Instant>,
 }
@@ -31,7 +31,7 @@ impl Default for Activity {
         Self {
             heads: AtomicUsize::new(0),
             active: AtomicUsize::new(0),
-            first: SetOnce::new(),
+            first_request: SetOnce::new(),
             idle_since: Mutex::new(Instant::now()),
         }
     }
@@ -46,7 +46,7 @@ impl Activity {
         self.active.fetch_add(1, Ordering::Relaxed);
         if self.heads.fetch_add(1, Ordering::Relaxed) == 0 {
             // Cannot fail: only the first request sets it.
-            let _ = self.first.set(());
+            let _ = self.first_request.set(());
         }
         InFlightGuard(self)
     }
@@ -67,7 +67,7 @@ impl Activity {
     }
 
     pub(super) async fn wait_for_first_request(&self) {
-        self.first.wait().await;
+        self.first_request.wait().await;
     }
 }
 

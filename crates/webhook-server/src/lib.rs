@@ -186,8 +186,8 @@ impl Server {
     /// Sets the handler for requests that were fully read but got no response from the router. It should be fast and
     /// infallible. If it panics, the server responds with HTTP 500.
     #[must_use]
-    pub fn fallback(mut self, answer: impl Fn(Unserved<'_>) -> Response + Send + Sync + 'static) -> Self {
-        self.fallback = Some(Arc::new(answer));
+    pub fn fallback(mut self, handler: impl Fn(Unserved<'_>) -> Response + Send + Sync + 'static) -> Self {
+        self.fallback = Some(Arc::new(handler));
         self
     }
 
@@ -228,9 +228,9 @@ impl Server {
             sleep(linger).await;
         };
         accept::until(lingered, &listener, &shared, |permit, stream| {
-            let life = connection::run(Arc::clone(&shared), stream, phase.subscribe());
+            let serve_connection = connection::run(Arc::clone(&shared), stream, phase.subscribe());
             tasks.spawn(async move {
-                life.await;
+                serve_connection.await;
                 drop(permit);
             });
         })

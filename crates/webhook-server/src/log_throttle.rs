@@ -21,10 +21,10 @@ impl LogThrottle {
     /// Returns whether the message should be logged now. Returns true at most once per minute.
     pub fn is_due(&self) -> bool {
         let now = Instant::now();
-        let mut told = self.0.lock();
-        let is_due = told.is_none_or(|told| now.duration_since(told) >= MIN_INTERVAL);
+        let mut last_logged = self.0.lock();
+        let is_due = last_logged.is_none_or(|logged_at| now.duration_since(logged_at) >= MIN_INTERVAL);
         if is_due {
-            *told = Some(now);
+            *last_logged = Some(now);
         }
         is_due
     }

@@ -86,9 +86,9 @@ async fn respond(shared: &Shared, request: Request<Incoming>) -> Response {
     let (parts, incoming) = request.into_parts();
     let may_wait = parts.version <= Version::HTTP_11;
     let read = with_deadline(deadline, pin!(read(shared, incoming, permit.is_ok(), may_wait))).await;
-    let (body, _room) = match read.unwrap_or(Err(BodyError::Slow)) {
+    let (body, _reservation) = match read.unwrap_or(Err(BodyError::Slow)) {
         Ok(read) => read,
-        Err(unread) => return reject_body(shared, &unread),
+        Err(error) => return reject_body(shared, &error),
     };
     let uri = parts.uri.clone();
     let content_type = parts.headers.get(CONTENT_TYPE).cloned();
@@ -164,7 +164,7 @@ async fn read(
     if expected.is_some_and(|bytes| bytes > limit.saturating_mul(DISCARD_FACTOR)) {
         return Err(BodyError::TooLarge);
     }
-    let room = match expected {
+    let reservation = match expected {
         Some(bytes) if bytes > limit => None,
         _ => BodyMemory::reserve(shared, expected, is_in_flight, may_wait).await,
     };
@@ -175,14 +175,14 @@ async fn read(
         if size > limit.saturating_mul(DISCARD_FACTOR) {
             return Err(BodyError::TooLarge);
         }
-        if room.is_some() && size <= limit {
+        if reservation.is_some() && size <= limit {
             body.push(data, expected.unwrap_or(limit));
         }
     }
-    match room {
+    match reservation {
         _ if size > limit => Err(BodyError::TooLarge),
         None => Err(BodyError::BudgetExhausted),
-        Some(room) => Ok((body.into_bytes(), room)),
+        Some(reservation) => Ok((body.into_bytes(), reservation)),
     }
 }
 
@@ -217,8 +217,8 @@ pub(super) fn kibibytes(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX)
 }
 
-fn reject_body(shared: &Shared, unread: &BodyError) -> Response {
-    let (reason, status, text) = match unread {
+fn reject_body(shared: &Shared, error: &BodyError) -> Response {
+    let (reason, status, text) = match error {
         BodyError::TooLarge => ("TooLarge", StatusCode::PAYLOAD_TOO_LARGE, "the body is too large"),
         BodyError::BudgetExhausted => {
             ("NoRoom", StatusCode::SERVICE_UNAVAILABLE, "too many concurrent requests with large bodies")

@@ -32,8 +32,8 @@ impl<S> StallTimer<S> {
             return written;
         }
         let limit = self.limit;
-        let running = self.timer.get_or_insert_with(|| Box::pin(sleep(limit)));
-        running
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep(limit)));
+        timer
             .as_mut()
             .poll(cx)
             .map(|()| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for the client to read")))
@@ -71,7 +71,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for StallTimer<S> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let shut = Pin::new(&mut self.stream).poll_shutdown(cx);
-        self.check_stall(cx, shut)
+        let result = Pin::new(&mut self.stream).poll_shutdown(cx);
+        self.check_stall(cx, result)
     }
 }

@@ -19,7 +19,7 @@ struct Reason {
 pub struct Telemetry {
     connections: Gauge,
     accept_failures: Counter,
-    made_room: Counter,
+    idle_connections_closed: Counter,
     handshake_failures: Family<Reason, Counter>,
     unserved: Family<Reason, Counter>,
 }
@@ -37,7 +37,7 @@ impl Telemetry {
         registry.register(
             "webhook_connections_made_room",
             "Idle connections that were closed because the connection limit was reached",
-            telemetry.made_room.clone(),
+            telemetry.idle_connections_closed.clone(),
         );
         registry.register(
             "webhook_handshake_failures",
@@ -92,7 +92,7 @@ impl Telemetry {
     }
 
     pub(super) fn idle_connection_closed(&self) {
-        self.made_room.inc();
+        self.idle_connections_closed.inc();
     }
 
     pub(super) fn handshake_failed(&self, reason: &'static str) {

@@ -56,16 +56,16 @@ pub struct BindingState {
 
 impl BindingState {
     /// Creates the state from the cost cache and the health of its watches.
-    pub fn new(costs: DeletionCostCache, health: Vec<Health>, left_out: CostExclusions) -> Self {
-        let (reads, turn) = (Semaphore::new(MAX_CONCURRENT_READS), tokio::sync::Mutex::default());
-        Self { costs, health, left_out, reads, cache_queue: turn, backoff_until: Mutex::default() }
+    pub fn new(costs: DeletionCostCache, health: Vec<Health>, exclusions: CostExclusions) -> Self {
+        let (reads, cache_queue) = (Semaphore::new(MAX_CONCURRENT_READS), tokio::sync::Mutex::default());
+        Self { costs, health, left_out: exclusions, reads, cache_queue, backoff_until: Mutex::default() }
     }
 
     /// Runs a closure on the cache without blocking other requests. The cache may be busy ranking nodes, and a ReplicaSet
     /// with thousands of pods takes milliseconds. Evictions must not wait for either.
-    async fn with_costs<R>(&self, ask: impl FnOnce(&DeletionCostCache) -> R) -> R {
-        let _turn = self.cache_queue.lock().await;
-        without_blocking(|| ask(&self.costs))
+    async fn with_costs<R>(&self, operation: impl FnOnce(&DeletionCostCache) -> R) -> R {
+        let _queue_guard = self.cache_queue.lock().await;
+        without_blocking(|| operation(&self.costs))
     }
 
     /// Returns whether every watch has synced and has no persistent error.
@@ -130,8 +130,8 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResp
 }
 
 async fn cost_patch(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<AddOperation>> {
-    let bind_time = handlers.bindings.as_ref()?;
-    if !bind_time.is_cache_healthy() {
+    let state = handlers.bindings.as_ref()?;
+    if !state.is_cache_healthy() {
         return None;
     }
     let binding: Binding<'_> = serde_json::from_str(request.object?.get()).ok()?;
@@ -140,44 +140,45 @@ async fn cost_patch(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<Ad
         return None;
     }
     // A pod that is not cached yet could belong to any ReplicaSet.
-    let is_worth_asking = |cluster: &Cluster| {
+    let may_need_cost = |cluster: &Cluster| {
         let known = cluster.known_set_of(namespace, name);
         known.is_none_or(|set| set.is_some_and(|set| cluster.may_have_value(set, node)))
     };
-    if bind_time.left_out.rules.excludes(namespace) || !bind_time.with_costs(|costs| costs.read(is_worth_asking)).await
-    {
+    if state.left_out.rules.excludes(namespace) || !state.with_costs(|costs| costs.read(may_need_cost)).await {
         return None;
     }
-    let pod = bind_time.read(handlers.live.as_ref()?, namespace, name).await?;
+    let pod = state.read(handlers.live.as_ref()?, namespace, name).await?;
     let now = handlers.clock.now().wall;
-    let known = project::cost::pod(&pod, &bind_time.left_out, now);
-    let is_other = |asked: Option<&str>, own: &str| asked.is_some_and(|asked| !asked.is_empty() && asked != own);
+    let known = project::cost::pod(&pod, &state.left_out, now);
+    let conflicts = |precondition: Option<&str>, actual: &str| {
+        precondition.is_some_and(|asked| !asked.is_empty() && asked != actual)
+    };
     let Meta { uid, resource_version, .. } = &binding.metadata;
-    if is_other(uid.as_deref(), &known.pod.uid) || is_other(resource_version.as_deref(), &known.resource_version) {
+    if conflicts(uid.as_deref(), &known.pod.uid) || conflicts(resource_version.as_deref(), &known.resource_version) {
         return None;
     }
     let is_dry_run = request.dry_run == Some(true);
     // Compute and record the cost under one lock, so that concurrent binds account for each other.
     let decide = |cluster: &mut Cluster| {
         let value = cluster.value_at_bind(&known.pod, node, now).filter(|_| has_annotation_capacity(&pod.metadata));
-        let adds = value.and_then(|value| patch(&known, &binding.metadata, value));
+        let operations = value.and_then(|value| patch(&known, &binding.metadata, value));
         if !is_dry_run {
-            cluster.assume(&known.pod, node, value.filter(|_| adds.is_some()), now);
+            cluster.assume(&known.pod, node, value.filter(|_| operations.is_some()), now);
         }
-        adds
+        operations
     };
-    let adds = bind_time.with_costs(|costs| costs.write(decide)).await;
-    if adds.is_some() && !is_dry_run {
+    let operations = state.with_costs(|costs| costs.write(decide)).await;
+    if operations.is_some() && !is_dry_run {
         handlers.metrics.cost_set_on_binding();
     }
-    adds
+    operations
 }
 
 /// Builds the patch for the Binding. Returns `None` if the pod already has a cost or the Binding has these annotations.
 fn patch(known: &KnownPod, binding: &Meta<'_>, value: i32) -> Option<Vec<AddOperation>> {
     let annotations = bind_annotations(value, known.managed.as_deref());
-    let taken = |key: &str| binding.annotations.as_ref().is_some_and(|present| present.contains_key(key));
-    if known.present.is_some() || annotations.keys().any(|key| taken(key)) {
+    let is_on_binding = |key: &str| binding.annotations.as_ref().is_some_and(|existing| existing.contains_key(key));
+    if known.present.is_some() || annotations.keys().any(|key| is_on_binding(key)) {
         return None;
     }
     let version = add_to_metadata(&["resourceVersion"], json!(known.resource_version));

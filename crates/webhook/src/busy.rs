@@ -23,24 +23,24 @@ use belay_cluster::project::busy::MIRROR_ANNOTATION;
 /// Handles the review of a pod creation.
 pub fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
     let Some(pod) = parse_pod(request) else { return AdmissionResponse::default() };
-    let Some(number) = matching_rule(handlers, &pod.metadata) else { return AdmissionResponse::default() };
-    let is_real = request.dry_run != Some(true);
-    let marks = initial_hints(handlers, number, &pod)
-        .filter(|marks| !marks.is_empty() && has_annotation_capacity(&pod.metadata));
-    let mut adds = marks.map(|marks| patch(&pod.metadata, &marks)).unwrap_or_default();
-    if !adds.is_empty() && is_real {
+    let Some(rule_index) = matching_rule(handlers, &pod.metadata) else { return AdmissionResponse::default() };
+    let is_not_dry_run = request.dry_run != Some(true);
+    let hints = initial_hints(handlers, rule_index, &pod)
+        .filter(|hints| !hints.is_empty() && has_annotation_capacity(&pod.metadata));
+    let mut operations = hints.map(|hints| patch(&pod.metadata, &hints)).unwrap_or_default();
+    if !operations.is_empty() && is_not_dry_run {
         handlers.metrics.hints_added_on_create();
     }
     if let Some(entry) = responder(handlers, &pod) {
-        adds.push(entry);
-        if is_real {
+        operations.push(entry);
+        if is_not_dry_run {
             handlers.metrics.responder_added();
         }
     }
-    if adds.is_empty() {
+    if operations.is_empty() {
         return AdmissionResponse::default();
     }
-    AdmissionResponse { patch: encode(adds), ..AdmissionResponse::default() }
+    AdmissionResponse { patch: encode(operations), ..AdmissionResponse::default() }
 }
 
 /// Returns the index of the first busy rule that selects the pod.
@@ -49,14 +49,15 @@ pub(super) fn matching_rule(handlers: &Handlers, pod: &ObjectMeta) -> Option<usi
     if handlers.settings.load().rules.excludes(namespace) {
         return None;
     }
-    let none = BTreeMap::new();
-    let labels = pod.labels.as_ref().unwrap_or(&none);
+    let no_labels = BTreeMap::new();
+    let labels = pod.labels.as_ref().unwrap_or(&no_labels);
     handlers.selects.iter().position(|selects| selects.matches(namespace, labels))
 }
 
 /// Returns the operation that adds Belay to the pod's `spec.evictionResponders`.
 fn responder(handlers: &Handlers, pod: &DynamicObject) -> Option<AddOperation> {
-    let is_mirror = pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(MIRROR_ANNOTATION));
+    let is_mirror =
+        pod.metadata.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(MIRROR_ANNOTATION));
     if is_mirror || !handlers.supports_responders() {
         return None;
     }
@@ -76,8 +77,8 @@ fn parse_pod(request: &Request<'_>) -> Option<DynamicObject> {
     is_named.then_some(pod)
 }
 
-fn initial_hints(handlers: &Handlers, number: usize, pod: &DynamicObject) -> Option<BTreeMap<Key, String>> {
-    let rule = handlers.index.rules().get(number)?;
+fn initial_hints(handlers: &Handlers, rule_index: usize, pod: &DynamicObject) -> Option<BTreeMap<Key, String>> {
+    let rule = handlers.index.rules().get(rule_index)?;
     // A pod whose name is not generated yet has no linked pods, and its owner's state cannot refer to it by name.
     let now = handlers.clock.now().wall;
     let pod = project::busy::pod(pod, rule, now);
@@ -96,15 +97,15 @@ pub(super) fn has_annotation_capacity(meta: &ObjectMeta) -> bool {
 }
 
 /// Builds the patch that adds `hints`. It creates `labels` and `annotations` if they are missing or null.
-fn patch(meta: &ObjectMeta, marks: &BTreeMap<Key, String>) -> Vec<AddOperation> {
+fn patch(meta: &ObjectMeta, hints: &BTreeMap<Key, String>) -> Vec<AddOperation> {
     let field = |key: &Key| match key {
         Key::Label(_) => "labels",
         Key::Annotation(_) => "annotations",
     };
     let present = [("labels", meta.labels.is_some()), ("annotations", meta.annotations.is_some())];
-    let used: BTreeSet<_> = marks.keys().map(field).collect();
+    let used: BTreeSet<_> = hints.keys().map(field).collect();
     let missing = present.iter().filter(|(name, present)| !present && used.contains(name));
     let maps = missing.map(|(name, _)| add_to_metadata(&[name], json!({})));
-    let values = marks.iter().map(|(key, value)| add_to_metadata(&[field(key), key.name()], json!(value)));
+    let values = hints.iter().map(|(key, value)| add_to_metadata(&[field(key), key.name()], json!(value)));
     maps.chain(values).collect()
 }

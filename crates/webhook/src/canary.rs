@@ -26,9 +26,9 @@ struct Meta {
 
 /// Echoes a probe's nonce in a warning, and allows any other request without a warning.
 pub fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
-    let marked: ProbeEviction =
+    let eviction: ProbeEviction =
         request.object.and_then(|object| serde_json::from_str(object.get()).ok()).unwrap_or_default();
-    let word = marked.metadata.annotations.get(ANNOTATION);
-    let echo = word.and_then(|nonce| echo(nonce, &handlers.replica));
+    let nonce_annotation = eviction.metadata.annotations.get(ANNOTATION);
+    let echo = nonce_annotation.and_then(|nonce| echo(nonce, &handlers.replica));
     AdmissionResponse { warnings: echo.into_iter().collect(), ..AdmissionResponse::default() }
 }

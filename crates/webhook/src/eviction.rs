@@ -41,7 +41,7 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) ->
     let name = request.name.as_deref().or(meta.and_then(|meta| meta.name.as_deref())).unwrap_or_default();
     let namespace =
         request.namespace.as_deref().or(meta.and_then(|meta| meta.namespace.as_deref())).unwrap_or_default();
-    let asked = hold::Request {
+    let hold_request = hold::Request {
         namespace,
         name,
         uid: eviction.uid(),
@@ -55,25 +55,25 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) ->
     }
     let settings = handlers.settings.load_full();
     let live = || handlers.live.as_ref().map(|live| live.with_elapsed(started.elapsed()));
-    let by_rule = check_busy_rule(handlers, entry, &settings, &asked, live().as_ref()).await;
-    let verdict = eviction::decide(by_rule, || check_policy(handlers, entry, &settings, &asked));
+    let by_rule = check_busy_rule(handlers, entry, &settings, &hold_request, live().as_ref()).await;
+    let verdict = eviction::decide(by_rule, || check_policy(handlers, entry, &settings, &hold_request));
     if verdict.is_decided_by_rule {
         handlers.index.with_eviction_facts(namespace, name, &settings.default_policy, true, |facts| {
-            extend_drain(handlers, &settings, &asked, facts, &mut handlers.victims.lock(), handlers.clock.now());
+            extend_drain(handlers, &settings, &hold_request, facts, &mut handlers.victims.lock(), handlers.clock.now());
         });
     }
-    let unseen = stale_cache::hold_if_stale(
+    let stale_cache_hold = stale_cache::hold_if_stale(
         handlers,
         &settings,
-        &asked,
+        &hold_request,
         verdict.is_allowed_by_rule,
         &verdict.answer,
         live().as_ref(),
     )
     .await;
     verdict
-        .answer_to(&asked, unseen)
-        .map_or_else(AdmissionResponse::default, |answer| reply(handlers, entry, &asked, answer))
+        .answer_to(&hold_request, stale_cache_hold)
+        .map_or_else(AdmissionResponse::default, |answer| reply(handlers, entry, &hold_request, answer))
 }
 
 /// Evaluates the busy rule that selects the pod, using this replica's in-memory state.
@@ -81,7 +81,7 @@ async fn check_busy_rule(
     handlers: &Handlers,
     entry: Entry,
     settings: &Settings,
-    asked: &hold::Request<'_>,
+    request: &hold::Request<'_>,
     live: Option<&LiveReader>,
 ) -> BusyRuleResult {
     if !handlers.are_governed_pods_synced() {
@@ -89,26 +89,26 @@ async fn check_busy_rule(
     }
     let (index, health) = (&handlers.index, &handlers.rule_health);
     let query = BusyRuleCheck { index, health, live, rules: &settings.rules, now: handlers.clock.now().wall };
-    query.evaluate(asked, |facts| decide(handlers, entry, settings, asked, facts)).await
+    query.evaluate(request, |facts| decide(handlers, entry, settings, request, facts)).await
 }
 
 fn decide(
     handlers: &Handlers,
     entry: Entry,
     settings: &Settings,
-    asked: &hold::Request<'_>,
+    request: &hold::Request<'_>,
     facts: &Facts<'_>,
 ) -> Step {
     let now = handlers.clock.now();
     let mut memory = handlers.busy_victims.lock();
     let uid = &facts.state_inputs.pod.uid;
-    let step = busy_eviction::decide(asked, &settings.rules, facts, memory.get(uid).as_ref(), now);
+    let step = busy_eviction::decide(request, &settings.rules, facts, memory.get(uid).as_ref(), now);
     if let Step::Decided(decision) = &step {
-        if let Some(new) = decision.memory.filter(|_| entry == Entry::First || decision.release().is_none()) {
-            memory.put(uid, new);
+        if let Some(updated) = decision.memory.filter(|_| entry == Entry::First || decision.release().is_none()) {
+            memory.put(uid, updated);
         }
         if let Some(spec) = &decision.record {
-            handlers.recorder.record(asked.namespace, spec.clone());
+            handlers.recorder.record(request.namespace, spec.clone());
         }
     }
     step
@@ -119,28 +119,28 @@ fn check_policy(
     handlers: &Handlers,
     entry: Entry,
     settings: &Settings,
-    asked: &hold::Request<'_>,
+    request: &hold::Request<'_>,
 ) -> Option<hold::Decision> {
     if !settings.hold_enabled {
         return None;
     }
-    let (namespace, name) = (asked.namespace, asked.name);
+    let (namespace, name) = (request.namespace, request.name);
     let now = handlers.clock.now();
     let decision =
         handlers.index.with_eviction_facts(namespace, name, &settings.default_policy, handlers.is_synced(), |facts| {
             let mut memory = handlers.victims.lock();
             let remembered = facts.victim.and_then(|victim| memory.get(&victim.uid));
-            let mut decision = hold::decide(asked, &settings.rules, facts, remembered.as_ref(), now);
+            let mut decision = hold::decide(request, &settings.rules, facts, remembered.as_ref(), now);
             let Some(victim) = facts.victim else { return decision };
             match decision.record.take() {
                 Some(spec) => handlers.recorder.replace(namespace, facts.hold.map(HoldView::object), spec),
-                None => extend_drain(handlers, settings, asked, facts, &mut memory, now),
+                None => extend_drain(handlers, settings, request, facts, &mut memory, now),
             }
-            if let Some(new) = decision.memory {
+            if let Some(updated) = decision.memory {
                 let was_released = remembered.is_some_and(|memory| memory.released);
                 memory.put(
                     &victim.uid,
-                    LocalHoldState { released: new.released && (entry == Entry::First || was_released), ..new },
+                    LocalHoldState { released: updated.released && (entry == Entry::First || was_released), ..updated },
                 );
             }
             decision
@@ -153,30 +153,30 @@ fn check_policy(
 fn extend_drain(
     handlers: &Handlers,
     settings: &Settings,
-    asked: &hold::Request<'_>,
+    request: &hold::Request<'_>,
     facts: &hold::Facts<'_>,
     memory: &mut PodMemoryGuard<'_, LocalHoldState>,
     now: Moment,
 ) {
     let (Some(victim), Some(workload)) = (facts.victim, facts.workload) else { return };
-    if asked.dry_run || victim.terminating || asked.uid.is_some_and(|uid| uid != &*victim.uid) {
+    if request.dry_run || victim.terminating || request.uid.is_some_and(|uid| uid != &*victim.uid) {
         return;
     }
     let (remembered, abandon_after) = (memory.get(&victim.uid), settings.rules.abandon_after);
     let drain = Drain::current(&victim.uid, remembered.as_ref(), facts.hold, workload.deployment, abandon_after, now);
-    if let Some(known) = drain.memory {
-        memory.put(&victim.uid, LocalHoldState { last: now.uptime, ..known });
+    if let Some(state) = drain.memory {
+        memory.put(&victim.uid, LocalHoldState { last: now.uptime, ..state });
     }
     if let Some(hold) = drain.hold.filter(|hold| hold.status.phase != Phase::Completed) {
         handlers.recorder.record_retry(hold, now);
     }
 }
 
-fn reply(handlers: &Handlers, entry: Entry, asked: &hold::Request<'_>, answer: Decided) -> AdmissionResponse {
-    let (namespace, name) = (asked.namespace, asked.name);
+fn reply(handlers: &Handlers, entry: Entry, request: &hold::Request<'_>, answer: Decided) -> AdmissionResponse {
+    let (namespace, name) = (request.namespace, request.name);
     match answer {
         Decided::Allow(_) if entry == Entry::Standby => AdmissionResponse::default(),
-        Decided::Hold(held) if entry == Entry::Standby => deny(held, Pace::after(None, Duration::ZERO), asked),
+        Decided::Hold(held) if entry == Entry::Standby => deny(held, Pace::after(None, Duration::ZERO), request),
         Decided::Allow(allowed) => {
             handlers.metrics.eviction_reviewed("Allow", allowed.reason());
             tracing::debug!(%namespace, pod = %name, reason = allowed.reason(), "eviction allowed");
@@ -185,16 +185,16 @@ fn reply(handlers: &Handlers, entry: Entry, asked: &hold::Request<'_>, answer: D
         Decided::Hold(held) => {
             handlers.metrics.eviction_reviewed("Hold", held.reason);
             tracing::debug!(%namespace, pod = %name, reason = held.reason, "eviction held");
-            let (key, mut paces) = ([namespace, name, asked.evictor].join("/"), handlers.paces.lock());
+            let (key, mut paces) = ([namespace, name, request.evictor].join("/"), handlers.paces.lock());
             let pace = Pace::after(paces.get(&key), handlers.clock.now().uptime);
             paces.put(&key, pace);
-            deny(held, pace, asked)
+            deny(held, pace, request)
         }
     }
 }
 
-fn deny(held: Held, pace: Pace, asked: &hold::Request<'_>) -> AdmissionResponse {
-    let retry_after_seconds = held.retry_after_seconds.or_else(|| pace.retry_after_seconds(asked.evictor));
-    let refusal = Denial { message: held.message, cause: held.reason, awaited: held.awaited, retry_after_seconds };
-    AdmissionResponse { denial: Some(refusal), ..AdmissionResponse::default() }
+fn deny(held: Held, pace: Pace, request: &hold::Request<'_>) -> AdmissionResponse {
+    let retry_after_seconds = held.retry_after_seconds.or_else(|| pace.retry_after_seconds(request.evictor));
+    let denial = Denial { message: held.message, cause: held.reason, awaited: held.awaited, retry_after_seconds };
+    AdmissionResponse { denial: Some(denial), ..AdmissionResponse::default() }
 }

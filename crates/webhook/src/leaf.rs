@@ -70,24 +70,28 @@ enum Provider {
 /// The result of one refresh.
 struct Refresh {
     /// The new certificate to serve, and its validity period.
-    switched: Option<(Arc<CertifiedKey>, Validity)>,
+    new_certificate: Option<(Arc<CertifiedKey>, Validity)>,
     /// The validity period of the CA.
-    authority: Option<Validity>,
-    trouble: Option<RefreshError>,
+    ca_validity: Option<Validity>,
+    error: Option<RefreshError>,
 }
 
 impl Refresh {
     fn new<C, E: Display>(
         tick: Result<Tick<C>, E>,
         served: impl FnOnce(C) -> (Arc<CertifiedKey>, Validity),
-        authority: Option<Validity>,
+        ca_validity: Option<Validity>,
     ) -> Self {
         let (switched, error) = match tick {
             Ok(Tick::Switched(certificate)) => (Some(served(certificate)), None),
             Ok(Tick::Unchanged | Tick::Waiting { .. }) => (None, None),
             Err(error) => (None, Some(error.to_string())),
         };
-        Self { switched, authority, trouble: error.map(|error| RefreshError { effect: Effect::NotRenewed, error }) }
+        Self {
+            new_certificate: switched,
+            ca_validity,
+            error: error.map(|error| RefreshError { effect: Effect::NotRenewed, error }),
+        }
     }
 }
 
@@ -107,11 +111,11 @@ impl ServingLeaf {
     }
 
     fn new(trust: Trust, source: Source, metrics: Arc<Metrics>) -> Self {
-        let keeper = match source {
+        let provider = match source {
             Source::Own(request) => Provider::Own(Box::new(Replica::new(request))),
-            Source::Files(folder, names) => Provider::Files(folder, MountedReplica::new(names)),
+            Source::Files(directory, names) => Provider::Files(directory, MountedReplica::new(names)),
         };
-        Self { state: Arc::new(Mutex::new(State { provider: keeper, last_error: None })), trust, metrics }
+        Self { state: Arc::new(Mutex::new(State { provider, last_error: None })), trust, metrics }
     }
 
     /// Checks that the API server will trust the served certificate.
@@ -122,12 +126,12 @@ impl ServingLeaf {
 
     async fn run(self, resolver: Arc<CertResolver>, stop: CancellationToken) {
         let mut changes = self.trust.changes();
-        let pause = self.state.lock().provider.poll_interval();
+        let poll_interval = self.state.lock().provider.poll_interval();
         loop {
             self.tick(&resolver, Clock::wall());
             tokio::select! {
                 _ = changes.changed() => {}
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep(poll_interval) => {}
                 () = stop.cancelled() => return,
             }
         }
@@ -137,19 +141,19 @@ impl ServingLeaf {
     fn tick(&self, resolver: &CertResolver, now: Timestamp) {
         let mut state = self.state.lock();
         let refresh = state.provider.refresh(&self.trust, now);
-        if let Some((certified, validity)) = refresh.switched {
+        if let Some((certified, validity)) = refresh.new_certificate {
             resolver.set_certified(certified);
             self.metrics.certificate_validity(Role::Leaf, Some(validity));
             tracing::info!(not_after = %validity.not_after, "serving certificate switched");
         }
-        self.metrics.certificate_validity(Role::Authority, refresh.authority);
-        if let Some(trouble) = refresh.trouble.as_ref().filter(|&found| state.last_error.as_ref() != Some(found)) {
-            trouble.log();
+        self.metrics.certificate_validity(Role::Authority, refresh.ca_validity);
+        if let Some(error) = refresh.error.as_ref().filter(|&found| state.last_error.as_ref() != Some(found)) {
+            error.log();
             if matches!(state.provider, Provider::Files(..)) {
                 self.metrics.certificate_files_refused();
             }
         }
-        state.last_error = refresh.trouble;
+        state.last_error = refresh.error;
     }
 }
 
@@ -175,8 +179,8 @@ impl State {
             Provider::Files(_, mounted) => mounted.ready(live, now),
         };
         readiness.map_err(|reason| match (&reason, &self.last_error) {
-            (NotReady::NoLeaf | NotReady::NoPair, Some(trouble)) => {
-                format!("no serving certificate yet: {}", trouble.error)
+            (NotReady::NoLeaf | NotReady::NoPair, Some(last_error)) => {
+                format!("no serving certificate yet: {}", last_error.error)
             }
             _ => reason.to_string(),
         })
@@ -201,28 +205,27 @@ impl Provider {
     fn refresh(&mut self, trust: &Trust, now: Timestamp) -> Refresh {
         let mut refresh = match self {
             Self::Own(replica) => {
-                let (secret, damage) = match trust.secret().transpose() {
+                let (secret, secret_error) = match trust.secret().transpose() {
                     Ok(secret) => (secret, None),
                     Err(error) => (None, Some(RefreshError { effect: Effect::LastValidCa, error })),
                 };
-                let authority = secret.as_ref().map(|secret| secret.active().certificate().validity);
+                let ca_validity = secret.as_ref().map(|secret| secret.active().certificate().validity);
                 let tick = replica.tick(secret.as_ref(), &trust.live_bundles(), now);
-                let refresh = Refresh::new(tick, |leaf| (leaf.certified(), leaf.validity()), authority);
-                Refresh { trouble: refresh.trouble.or(damage), ..refresh }
+                let refresh = Refresh::new(tick, |leaf| (leaf.certified(), leaf.validity()), ca_validity);
+                Refresh { error: refresh.error.or(secret_error), ..refresh }
             }
-            Self::Files(folder, mounted) => {
-                let files = mounted::read_files(folder).map_err(|error| error.to_string());
-                let authorities =
-                    files.as_ref().ok().and_then(|files| external::parse_cas(&files.authorities, now).ok());
-                let authority = authorities.as_deref().and_then(external::longest_validity);
+            Self::Files(directory, mounted) => {
+                let files = mounted::read_files(directory).map_err(|error| error.to_string());
+                let cas = files.as_ref().ok().and_then(|files| external::parse_cas(&files.authorities, now).ok());
+                let ca_validity = cas.as_deref().and_then(external::longest_validity);
                 let tick = files.and_then(|files| {
                     mounted.tick(&files, &trust.live_bundles(), now).map_err(|error| error.to_string())
                 });
-                Refresh::new(tick, |pair| (pair.certified(), pair.validity()), authority)
+                Refresh::new(tick, |pair| (pair.certified(), pair.validity()), ca_validity)
             }
         };
-        if let Some(trouble) = refresh.trouble.as_mut().filter(|_| !self.has_certificate()) {
-            trouble.effect = Effect::NoCertificate;
+        if let Some(error) = refresh.error.as_mut().filter(|_| !self.has_certificate()) {
+            error.effect = Effect::NoCertificate;
         }
         refresh
     }

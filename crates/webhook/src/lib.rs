@@ -188,7 +188,7 @@ pub fn router(handlers: Arc<Handlers>) -> Router {
     Endpoint::ALL.into_iter().fold(Router::new(), move |routes, endpoint| {
         let seconds = handlers.metrics.review_seconds(endpoint.path());
         let route = Arc::new(Route { handlers: Arc::clone(&handlers), endpoint, seconds });
-        let answer = async move |IsJson(is_json): IsJson, body: Bytes| {
+        let handler = async move |IsJson(is_json): IsJson, body: Bytes| {
             let may_take_long = route.may_take_long(&body);
             let mut response = pin!(respond(&route, is_json, &body));
             poll_fn(|cx| {
@@ -196,7 +196,7 @@ pub fn router(handlers: Arc<Handlers>) -> Router {
             })
             .await
         };
-        routes.route(endpoint.path(), post(answer))
+        routes.route(endpoint.path(), post(handler))
     })
 }
 
@@ -212,8 +212,8 @@ impl Route {
     /// Returns whether the request may occupy a thread for milliseconds, because its body is large or busy rule expressions
     /// must be evaluated. The bindings handler covers its own slow steps, because it mostly waits for the API server.
     fn may_take_long(&self, body: &[u8]) -> bool {
-        let asks_rules = matches!(self.endpoint, Endpoint::Eviction | Endpoint::Standby | Endpoint::Busy);
-        body.len() > LARGE_BODY || asks_rules && !self.handlers.index.rules().is_empty()
+        let evaluates_rules = matches!(self.endpoint, Endpoint::Eviction | Endpoint::Standby | Endpoint::Busy);
+        body.len() > LARGE_BODY || evaluates_rules && !self.handlers.index.rules().is_empty()
     }
 }
 
@@ -233,12 +233,12 @@ async fn respond(Route { handlers, endpoint, seconds }: &Route, is_json: bool, b
     if !is_json {
         return bad_request("the content type must be application/json");
     }
-    let took = || seconds.observe(started.elapsed().as_secs_f64());
+    let record_latency = || seconds.observe(started.elapsed().as_secs_f64());
     if let Endpoint::Pods = endpoint
         && let Some(Review { api_version, request: Some(request) }) = Review::parse_with_object(body)
     {
         let answer = pods::answer(handlers, &request);
-        took();
+        record_latency();
         return reply(&answer, api_version.as_deref(), &request.uid);
     }
     let review = match Review::parse(body) {
@@ -248,7 +248,7 @@ async fn respond(Route { handlers, endpoint, seconds }: &Route, is_json: bool, b
     let Some(request) = &review.request else { return bad_request("the AdmissionReview has no request") };
     // Without the box, every request would allocate and copy a future as large as the largest of any endpoint.
     let answer = Box::pin(endpoint.answer(handlers, request)).await;
-    took();
+    record_latency();
     if matches!(endpoint, Endpoint::Standby) && answer.denial.is_some() {
         tokio::time::sleep(STANDBY_DELAY).await;
     }
@@ -266,14 +266,14 @@ pub fn fail_open(unserved: Unserved<'_>) -> Response {
         Err(error) => return bad_request(&format!("the body is not an AdmissionReview: {error}")),
     };
     let Some(request) = &review.request else { return bad_request("the AdmissionReview has no request") };
-    let why = match unserved.reason {
+    let reason = match unserved.reason {
         UnservedReason::Overloaded => "the webhook is overloaded",
         UnservedReason::Panicked => "internal error (see the webhook's logs)",
         UnservedReason::TimedOut => "the webhook timed out",
     };
     let api_version = review.api_version.as_deref();
     reply(
-        &AdmissionResponse::allow_with_warning(format!("belay: {why}; request allowed without checks")),
+        &AdmissionResponse::allow_with_warning(format!("belay: {reason}; request allowed without checks")),
         api_version,
         &request.uid,
     )

@@ -85,9 +85,9 @@ impl<M: Aged> PodMemoryGuard<'_, M> {
             return;
         }
         if self.by_uid.len() >= CAPACITY {
-            let mut ages: Vec<_> = self.by_uid.values().map(Aged::first).collect();
-            ages.sort_unstable();
-            let median = ages.get(ages.len() / 2).copied().unwrap_or_default();
+            let mut first_seen: Vec<_> = self.by_uid.values().map(Aged::first).collect();
+            first_seen.sort_unstable();
+            let median = first_seen.get(first_seen.len() / 2).copied().unwrap_or_default();
             self.by_uid.retain(|_, memory| memory.first() > median);
         }
         self.by_uid.insert(uid.into(), memory);

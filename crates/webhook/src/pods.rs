@@ -133,7 +133,7 @@ pub fn answer(handlers: &Handlers, request: &Request<'_, Pod<'_>>) -> AdmissionR
 
 impl Pod<'_> {
     fn is_mirror(&self) -> bool {
-        self.metadata.annotations.as_ref().is_some_and(|all| all.mirror.is_some())
+        self.metadata.annotations.as_ref().is_some_and(|annotations| annotations.mirror.is_some())
     }
 
     /// Returns the qualified name of the pod's workload.
@@ -179,8 +179,8 @@ fn responder(
 }
 
 /// Serializes the operations as a JSON Patch.
-pub(super) fn encode(adds: Vec<AddOperation>) -> Option<Vec<u8>> {
-    let operations: Vec<_> = adds.into_iter().map(PatchOperation::Add).collect();
+pub(super) fn encode(additions: Vec<AddOperation>) -> Option<Vec<u8>> {
+    let operations: Vec<_> = additions.into_iter().map(PatchOperation::Add).collect();
     serde_json::to_vec(&operations).ok()
 }
 

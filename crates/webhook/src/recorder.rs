@@ -167,43 +167,46 @@ impl Recorder {
     }
 
     pub(super) fn flush_retries(&self, index: &Index, now: Moment) {
-        let unnoted = std::mem::take(&mut *self.pending_requests.lock());
-        for (pod, at) in unnoted {
-            let waits =
+        let pending = std::mem::take(&mut *self.pending_requests.lock());
+        for (pod, requested_at) in pending {
+            let is_still_pending =
                 index.with_eviction_facts(&pod.namespace, &pod.name, &DefaultPolicy::default(), true, |facts| {
-                    let stands = facts.victim.is_some_and(|victim| !victim.terminating);
-                    let is_news = |hold: &&HoldView| {
-                        at.as_second() > hold.status.last_requested_at.unwrap_or(hold.spec.requested_at).as_second()
+                    let is_pod_active = facts.victim.is_some_and(|victim| !victim.terminating);
+                    let is_status_outdated = |hold: &&HoldView| {
+                        requested_at.as_second()
+                            > hold.status.last_requested_at.unwrap_or(hold.spec.requested_at).as_second()
                     };
                     facts
                         .hold
-                        .filter(is_news)
-                        .filter(|_| stands)
-                        .map(|hold| self.update_if_due(hold, at, now))
+                        .filter(is_status_outdated)
+                        .filter(|_| is_pod_active)
+                        .map(|hold| self.update_if_due(hold, requested_at, now))
                         .is_some()
                 });
-            if waits {
-                self.pending_requests.lock().entry(pod).or_insert(at);
+            if is_still_pending {
+                self.pending_requests.lock().entry(pod).or_insert(requested_at);
             }
         }
     }
 
-    fn update_if_due(&self, hold: &HoldView, at: Timestamp, now: Moment) {
+    fn update_if_due(&self, hold: &HoldView, requested_at: Timestamp, now: Moment) {
         // A hold that started without an eviction request has a `requestedAt` that is not the time of a request.
-        let first = (hold.spec.trigger == HoldTrigger::Eviction).then_some(hold.spec.requested_at);
-        let known = hold.status.last_requested_at.max(first);
-        if known.is_some_and(|known| now.wall.duration_since(known) < STATUS_UPDATE_INTERVAL) {
+        let first_request = (hold.spec.trigger == HoldTrigger::Eviction).then_some(hold.spec.requested_at);
+        let last_recorded = hold.status.last_requested_at.max(first_request);
+        if last_recorded.is_some_and(|recorded| now.wall.duration_since(recorded) < STATUS_UPDATE_INTERVAL) {
             return;
         }
-        let mut noted = self.last_updates.lock();
-        let is_recent = |noted: LastUpdate| now.uptime.saturating_sub(noted.0) < STATUS_UPDATE_INTERVAL.unsigned_abs();
-        if noted.get(&hold.uid).is_some_and(is_recent) {
+        let mut last_updates = self.last_updates.lock();
+        let is_recent =
+            |update: LastUpdate| now.uptime.saturating_sub(update.0) < STATUS_UPDATE_INTERVAL.unsigned_abs();
+        if last_updates.get(&hold.uid).is_some_and(is_recent) {
             return;
         }
-        noted.put(&hold.uid, LastUpdate(now.uptime));
-        drop(noted);
-        let what = Operation::SetLastRequestedAt { name: hold.name.clone(), uid: hold.uid.clone(), at };
-        self.enqueue(Entry { namespace: hold.namespace.clone(), operation: what });
+        last_updates.put(&hold.uid, LastUpdate(now.uptime));
+        drop(last_updates);
+        let operation =
+            Operation::SetLastRequestedAt { name: hold.name.clone(), uid: hold.uid.clone(), at: requested_at };
+        self.enqueue(Entry { namespace: hold.namespace.clone(), operation });
     }
 
     fn enqueue(&self, entry: Entry) {
@@ -239,7 +242,7 @@ impl Writer {
             let Some(entry) = entry else { return };
             self.rate.take().await;
             let result = write_with_retries(&self.client, &entry).await;
-            self.metrics.hold_recorded(result.as_ref().map_or_else(ApplyError::label, |written| written.label()));
+            self.metrics.hold_recorded(result.as_ref().map_or_else(ApplyError::label, |outcome| outcome.label()));
             match &entry.operation {
                 Operation::CreateHold(spec, _) => log_hold_write(&entry.namespace, spec, &result),
                 Operation::SetLastRequestedAt { name, .. } => log_request_write(&entry.namespace, name, &result),
@@ -310,14 +313,14 @@ fn log_request_write(namespace: &str, hold: &str, result: &Result<WriteOutcome, 
 }
 
 async fn write_with_retries(client: &Client, entry: &Entry) -> Result<WriteOutcome, ApplyError> {
-    let mut pauses = RETRIES.iter();
+    let mut delays = RETRIES.iter();
     loop {
         let error = match write(client, entry).await {
-            Ok(written) => return Ok(written),
+            Ok(outcome) => return Ok(outcome),
             Err(error) => error,
         };
-        match (pauses.next(), &error) {
-            (Some(pause), ApplyError::Unreachable { .. }) => tokio::time::sleep(*pause).await,
+        match (delays.next(), &error) {
+            (Some(delay), ApplyError::Unreachable { .. }) => tokio::time::sleep(*delay).await,
             _ => return Err(error),
         }
     }

@@ -243,7 +243,7 @@ impl AdmissionResponse {
         }
         append(&mut json, r#","kind":"AdmissionReview","response":{"uid":"#, uid);
         match &self.denial {
-            Some(refusal) => append(&mut json, r#","allowed":false,"status":"#, &refusal.status()),
+            Some(denial) => append(&mut json, r#","allowed":false,"status":"#, &denial.status()),
             None => json.extend_from_slice(br#","allowed":true"#),
         }
         if !self.warnings.is_empty() {
@@ -277,8 +277,8 @@ const V1: &str = "admission.k8s.io/v1";
 pub(super) const INITIAL_CAPACITY: usize = 1024;
 
 /// Appends the raw JSON `prefix`, and then the serialized `value`.
-pub(super) fn append(json: &mut Vec<u8>, before: &str, value: &(impl Serialize + ?Sized)) {
-    json.extend_from_slice(before.as_bytes());
+pub(super) fn append(json: &mut Vec<u8>, prefix: &str, value: &(impl Serialize + ?Sized)) {
+    json.extend_from_slice(prefix.as_bytes());
     // Strings, numbers and types composed of them always serialize.
     let _ = serde_json::to_writer(json, value);
 }

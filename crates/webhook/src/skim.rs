@@ -77,8 +77,8 @@ impl<'a> Json<'a> {
         let mut next = Some(rest).filter(|rest| strip_byte(b'}', rest).is_none());
         while let Some(member) = next.map(trimmed) {
             let field = match skip::plain_string(simd, member) {
-                Some((key, others)) => {
-                    rest = others;
+                Some((key, after_key)) => {
+                    rest = after_key;
                     if lengths & bit(key.len()) == 0 { None } else { position(fields, key) }
                 }
                 None => {
@@ -105,14 +105,14 @@ impl<'a> Json<'a> {
     }
 
     /// Reads an array, and passes each element to `on_element`.
-    pub fn list<T: Skim<'a> + Default>(&mut self, mut take: impl FnMut(T)) -> Option<()> {
+    pub fn list<T: Skim<'a> + Default>(&mut self, mut on_element: impl FnMut(T)) -> Option<()> {
         self.consume(b"[").then_some(())?;
         let mut is_first = true;
         while !self.consume(b"]") {
             (std::mem::take(&mut is_first) || self.consume(b",")).then_some(())?;
             let mut element = T::default();
             element.skim(self)?;
-            take(element);
+            on_element(element);
         }
         Some(())
     }
@@ -131,8 +131,8 @@ impl<'a> Json<'a> {
 
     /// Consumes `token` if it comes next, and returns whether it did.
     #[inline]
-    fn consume<const N: usize>(&mut self, word: &[u8; N]) -> bool {
-        trimmed(self.rest).strip_prefix(word).map(|rest| self.rest = rest).is_some()
+    fn consume<const N: usize>(&mut self, token: &[u8; N]) -> bool {
+        trimmed(self.rest).strip_prefix(token).map(|rest| self.rest = rest).is_some()
     }
 }
 

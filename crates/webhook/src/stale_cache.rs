@@ -23,19 +23,19 @@ use belay_cluster::watch::subset::PodSubset;
 pub(super) async fn hold_if_stale(
     handlers: &Handlers,
     settings: &Settings,
-    asked: &hold::Request<'_>,
+    request: &hold::Request<'_>,
     is_allowed_by_rule: bool,
-    by_cache: &Decided,
+    cached_answer: &Decided,
     live: Option<&LiveReader>,
 ) -> Option<Held> {
     // Most evictions that reach this point are already held, so skip the second cache lookup.
-    if matches!(by_cache, Decided::Hold(_)) {
+    if matches!(cached_answer, Decided::Hold(_)) {
         return None;
     }
     let now = handlers.clock.now();
-    let (namespace, name) = (asked.namespace, asked.name);
-    let may_be_behind = !settings.rules.excludes(namespace) && handlers.is_synced();
-    if !may_be_behind || !may_be_stale(handlers, settings, asked, by_cache, now.wall) {
+    let (namespace, name) = (request.namespace, request.name);
+    let is_check_enabled = !settings.rules.excludes(namespace) && handlers.is_synced();
+    if !is_check_enabled || !may_be_stale(handlers, settings, request, cached_answer, now.wall) {
         return None;
     }
     let live = match live?.read_pod(namespace, name).await {
@@ -52,13 +52,13 @@ pub(super) async fn hold_if_stale(
     };
     let view = project::pod(&live, false);
     let mut memory = handlers.stale_pods.lock();
-    let first = memory.get(&view.uid).map_or(now, |StaleSince(first)| first);
-    let mut concern = pod_protection(handlers, settings, asked, is_allowed_by_rule, &live);
+    let first_request = memory.get(&view.uid).map_or(now, |StaleSince(first)| first);
+    let mut protection = pod_protection(handlers, settings, request, is_allowed_by_rule, &live);
     // The cache already shows the pod as running but not ready, and the decision accounted for that.
-    concern.unready &= *by_cache != Decided::Allow(Allowed::NotReady);
-    let held = stale_cache::hold(asked, &settings.rules, &view, concern, first, now)?;
-    if !asked.dry_run {
-        memory.put(&view.uid, StaleSince(first));
+    protection.unready &= *cached_answer != Decided::Allow(Allowed::NotReady);
+    let held = stale_cache::hold(request, &settings.rules, &view, protection, first_request, now)?;
+    if !request.dry_run {
+        memory.put(&view.uid, StaleSince(first_request));
     }
     Some(held)
 }
@@ -66,22 +66,22 @@ pub(super) async fn hold_if_stale(
 fn may_be_stale(
     handlers: &Handlers,
     settings: &Settings,
-    asked: &hold::Request<'_>,
-    by_cache: &Decided,
+    request: &hold::Request<'_>,
+    cached_answer: &Decided,
     now: Timestamp,
 ) -> bool {
-    handlers.index.with_eviction_facts(asked.namespace, asked.name, &settings.default_policy, true, |facts| {
+    handlers.index.with_eviction_facts(request.namespace, request.name, &settings.default_policy, true, |facts| {
         // A pod that was held is already cached. Do not override its deadline or release.
         let is_remembered = |uid: &str| handlers.victims.lock().get(uid).is_some();
         let was_held = || facts.hold.is_some() || facts.victim.is_some_and(|victim| is_remembered(&victim.uid));
-        stale_cache::may_be_stale(by_cache, facts.victim, now) && !was_held()
+        stale_cache::may_be_stale(cached_answer, facts.victim, now) && !was_held()
     })
 }
 
 fn pod_protection(
     handlers: &Handlers,
     settings: &Settings,
-    asked: &hold::Request<'_>,
+    request: &hold::Request<'_>,
     is_allowed_by_rule: bool,
     live: &PodSubset,
 ) -> PodProtection {
@@ -90,9 +90,9 @@ fn pod_protection(
     let mut sets = owners.filter(|owner| owner.controller == Some(true) && owner.kind == "ReplicaSet");
     let strategy = sets.next().filter(|_| settings.hold_enabled).and_then(|set| {
         let workload = derive_workload_name(&set.name, |key| meta.labels.as_ref()?.get(key).map(String::as_str))?;
-        handlers.index.strategy_if_held(asked.namespace, &workload, &settings.default_policy, asked.evictor)
+        handlers.index.strategy_if_held(request.namespace, &workload, &settings.default_policy, request.evictor)
     });
-    let rule = matching_rule(handlers, meta).and_then(|number| handlers.index.rules().get(number));
+    let rule = matching_rule(handlers, meta).and_then(|rule_index| handlers.index.rules().get(rule_index));
     PodProtection {
         rule: !is_allowed_by_rule && rule.is_some_and(|rule| rule.spec.on_busy == OnBusy::Hold),
         policy: strategy.is_some(),

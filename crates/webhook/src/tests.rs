@@ -160,15 +160,15 @@ fn assert_other_tasks_run<T: Send + 'static>(
     runtime: &Runtime,
     request: impl Future<Output = T> + Send + 'static,
 ) -> tokio::task::JoinHandle<T> {
-    let (tell, told) = std::sync::mpsc::channel();
-    let begins = tell.clone();
+    let (sender, receiver) = std::sync::mpsc::channel();
+    let start_sender = sender.clone();
     let request = runtime.spawn(async move {
-        begins.send("begun").unwrap();
+        start_sender.send("begun").unwrap();
         request.await
     });
-    assert_eq!(told.recv(), Ok("begun"));
-    runtime.spawn(async move { tell.send("passed") });
-    assert_eq!(told.recv_timeout(Duration::from_mins(1)), Ok("passed"));
+    assert_eq!(receiver.recv(), Ok("begun"));
+    runtime.spawn(async move { sender.send("passed") });
+    assert_eq!(receiver.recv_timeout(Duration::from_mins(1)), Ok("passed"));
     request
 }
 
@@ -179,10 +179,10 @@ fn slow_review_does_not_block_other_requests() {
         let (runtime, webhook) = (runtime().unwrap(), Webhook::new(&testing::config(config)));
         webhook.cache_deployment();
         let handlers = Arc::clone(&webhook.handlers);
-        let takes_long = handlers.victims.lock();
-        let evicted = assert_other_tasks_run(&runtime, async move { webhook.review(EVICTION_PATH, body).await });
-        drop(takes_long);
-        assert_eq!(runtime.block_on(evicted).unwrap()["status"]["code"], 429);
+        let blocking_guard = handlers.victims.lock();
+        let eviction = assert_other_tasks_run(&runtime, async move { webhook.review(EVICTION_PATH, body).await });
+        drop(blocking_guard);
+        assert_eq!(runtime.block_on(eviction).unwrap()["status"]["code"], 429);
     }
 }
 
@@ -192,7 +192,10 @@ async fn parsable_review_gets_200_regardless_of_content() {
     let request = |request: Value| json!({"apiVersion": "admission.k8s.io/v1", "request": request}).to_string();
     let table = [
         ("the request has only a uid", request(json!({"uid": "u"}))),
-        ("null fields", request(json!({"uid": "u", "object": null, "oldObject": null, "userInfo": null, "dryRun": null}))),
+        (
+            "null fields",
+            request(json!({"uid": "u", "object": null, "oldObject": null, "userInfo": null, "dryRun": null})),
+        ),
         ("a string object", request(json!({"uid": "u", "name": "x", "namespace": "default", "object": "text"}))),
         ("the object is an array", request(json!({"uid": "u", "object": [1, 2, {"a": []}]}))),
         ("deleteOptions is a number", request(json!({"uid": "u", "object": {"deleteOptions": 7}}))),

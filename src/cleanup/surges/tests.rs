@@ -15,18 +15,19 @@ const KEDA: &[Kind] = &[Kind::namespaced(["keda.sh", "v1alpha1", "ScaledObject",
 
 /// Serves a Deployment, an autoscaler and a ScaledObject with a surge each, and KEDA's copy of the last. Also serves a
 /// Deployment without a surge, and one with a corrupt record.
-fn answer(asked: &RecordedRequest) -> Reply {
+fn answer(request: &RecordedRequest) -> Reply {
     let surged = surge::render(&testing::surge(Some(3)));
     let deployments = [
         object("Deployment", "web", Some(&surged), &json!({"replicas": 4})),
         object("Deployment", "quiet", None, &json!({"replicas": 4})),
         object("Deployment", "damaged", Some("{"), &json!({"replicas": 4})),
     ];
-    let bare = surge::render(&testing::surge(None));
+    let surged_from_unset = surge::render(&testing::surge(None));
     let mut copy = object("HorizontalPodAutoscaler", "keda-hpa-web", Some(&surged), &json!({"minReplicas": 4}));
     copy["metadata"]["ownerReferences"] = json!([{"apiVersion": "keda.sh/v1alpha1", "kind": "ScaledObject",
         "name": "web", "uid": "s", "controller": true}]);
-    let horizontal = [object("HorizontalPodAutoscaler", "web", Some(&bare), &json!({"minReplicas": 4})), copy];
+    let horizontal =
+        [object("HorizontalPodAutoscaler", "web", Some(&surged_from_unset), &json!({"minReplicas": 4})), copy];
     // Another client has changed the count since the surge.
     let scaled = [object("ScaledObject", "web", Some(&surged), &json!({"minReplicaCount": 6}))];
     let paths: [(&str, &str, &[Value]); 3] = [
@@ -35,13 +36,13 @@ fn answer(asked: &RecordedRequest) -> Reply {
         ("/apis/keda.sh/v1alpha1", "scaledobjects", &scaled),
     ];
     for (group, plural, objects) in paths {
-        if asked.method_and_path == format!("GET {group}/{plural}") {
+        if request.method_and_path == format!("GET {group}/{plural}") {
             return Reply::Json(json!({"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1",
                 "metadata": {"resourceVersion": "9"}, "items": objects}));
         }
         for object in objects {
             let path = format!("{group}/namespaces/shop/{plural}/{}", object["metadata"]["name"].as_str().unwrap());
-            if asked.method_and_path == format!("GET {path}") || asked.method_and_path == format!("PATCH {path}") {
+            if request.method_and_path == format!("GET {path}") || request.method_and_path == format!("PATCH {path}") {
                 return Reply::Json(object.clone());
             }
         }
@@ -50,17 +51,17 @@ fn answer(asked: &RecordedRequest) -> Reply {
 }
 
 fn patches(api: &ApiServer) -> Vec<(String, Value)> {
-    let asked = api.take_requests().into_iter().filter(|asked| asked.method_and_path.starts_with("PATCH"));
-    asked
-        .map(|asked| (asked.method_and_path.rsplitn(3, '/').take(2).collect::<Vec<_>>().join(" "), asked.body))
+    let requests = api.take_requests().into_iter().filter(|asked| asked.method_and_path.starts_with("PATCH"));
+    requests
+        .map(|request| (request.method_and_path.rsplitn(3, '/').take(2).collect::<Vec<_>>().join(" "), request.body))
         .collect()
 }
 
 #[tokio::test]
 async fn surges_are_reverted_unless_count_was_changed() {
     let api = ApiServer::serving(KEDA, answer).await;
-    let done = pass(&api.client, Some(&TokenBucket::new(1000))).await.unwrap();
-    assert_eq!((done.found, done.objects.len(), done.refused.len(), done.is_complete), (5, 5, 0, true));
+    let result = pass(&api.client, Some(&TokenBucket::new(1000))).await.unwrap();
+    assert_eq!((result.found, result.objects.len(), result.rejected.len(), result.is_complete), (5, 5, 0, true));
     let expected = |name: &str, spec: Value| {
         let mut patch = json!({"spec": spec, "metadata": {"uid": format!("uid of {name}"), "resourceVersion": "7",
             "annotations": {SURGE_ANNOTATION: null}}});
@@ -82,41 +83,41 @@ async fn surges_are_reverted_unless_count_was_changed() {
 #[tokio::test]
 async fn dry_run_without_keda_only_lists_surges() {
     let api = ApiServer::start(answer).await;
-    let seen = pass(&api.client, None).await.unwrap();
-    assert_eq!((seen.found, seen.objects.len(), seen.is_complete), (4, 4, true));
+    let result = pass(&api.client, None).await.unwrap();
+    assert_eq!((result.found, result.objects.len(), result.is_complete), (4, 4, true));
     assert_eq!(patches(&api), []);
 }
 
 #[tokio::test]
 async fn transient_errors_are_retried_and_rejections_reported() {
     for (code, refused) in [(409, 0), (404, 0), (503, 0), (403, 1)] {
-        let api = ApiServer::serving(KEDA, move |asked| {
-            let is_bent =
-                asked.method_and_path.starts_with("PATCH") && asked.method_and_path.ends_with("deployments/web");
-            if is_bent { Reply::Status(code, "words") } else { answer(asked) }
+        let api = ApiServer::serving(KEDA, move |request| {
+            let should_fail =
+                request.method_and_path.starts_with("PATCH") && request.method_and_path.ends_with("deployments/web");
+            if should_fail { Reply::Status(code, "words") } else { answer(request) }
         })
         .await;
-        let done = pass(&api.client, Some(&TokenBucket::new(1000))).await.unwrap();
-        assert_eq!((done.found, done.objects.len(), done.refused.len()), (5, 4, refused), "{code}");
-        assert!(done.refused.iter().all(|refusal| refusal.contains("Deployment shop/web")), "{:?}", done.refused);
+        let result = pass(&api.client, Some(&TokenBucket::new(1000))).await.unwrap();
+        assert_eq!((result.found, result.objects.len(), result.rejected.len()), (5, 4, refused), "{code}");
+        assert!(result.rejected.iter().all(|refusal| refusal.contains("Deployment shop/web")), "{:?}", result.rejected);
     }
 }
 
 #[test]
 fn count_is_restored_only_if_still_surged() {
-    let (to, none) = (testing::surge(Some(2)), testing::surge(None));
+    let (from_two, from_unset) = (testing::surge(Some(2)), testing::surge(None));
     let table = [
-        (Some(4), Some(&to), Some(2)),
-        (Some(4), Some(&none), None),
-        (Some(5), Some(&to), Some(5)),
-        (None, Some(&to), None),
+        (Some(4), Some(&from_two), Some(2)),
+        (Some(4), Some(&from_unset), None),
+        (Some(5), Some(&from_two), Some(5)),
+        (None, Some(&from_two), None),
         // All surge replicas were already removed.
-        (Some(2), Some(&SurgeRecord { surge: 0, ..to.clone() }), Some(2)),
-        (None, Some(&SurgeRecord { surge: 0, ..none.clone() }), None),
-        (Some(3), Some(&SurgeRecord { surge: 0, ..to.clone() }), Some(3)),
+        (Some(2), Some(&SurgeRecord { surge: 0, ..from_two.clone() }), Some(2)),
+        (None, Some(&SurgeRecord { surge: 0, ..from_unset.clone() }), None),
+        (Some(3), Some(&SurgeRecord { surge: 0, ..from_two.clone() }), Some(3)),
         (Some(4), None, Some(4)),
     ];
-    for (number, record, expected) in table {
-        assert_eq!(restored_replicas(number, record), expected, "{number:?} {record:?}");
+    for (current, record, expected) in table {
+        assert_eq!(restored_replicas(current, record), expected, "{current:?} {record:?}");
     }
 }

@@ -9,8 +9,8 @@ const RULE: &str = "busyHints:
   enabled: true
   rules: [{name: one, podSelector: {matchLabels: {a: b}}, states: [{state: Busy, when: WHEN}]}]";
 
-fn check(folder: &TempDir, more: &str) -> (Result<(), String>, serde_json::Value) {
-    let file = folder.write("config.yaml", &format!("{REQUIRED_KEYS}{more}"));
+fn check(dir: &TempDir, extra_yaml: &str) -> (Result<(), String>, serde_json::Value) {
+    let file = dir.write("config.yaml", &format!("{REQUIRED_KEYS}{extra_yaml}"));
     let result = Config::load(&file);
     let report = serde_json::to_value(Report::new(&file, result.as_ref().err())).unwrap();
     assert_eq!(report["file"], json!(file));
@@ -19,21 +19,21 @@ fn check(folder: &TempDir, more: &str) -> (Result<(), String>, serde_json::Value
 
 #[test]
 fn busy_rules_are_validated() {
-    let folder = TempDir::new();
-    assert_eq!(check(&folder, &RULE.replace("WHEN", "has(pod.spec)")).0, Ok(()));
-    let problem = check(&folder, &RULE.replace("WHEN", "has(owner.spec)")).0.unwrap_err();
+    let dir = TempDir::new();
+    assert_eq!(check(&dir, &RULE.replace("WHEN", "has(pod.spec)")).0, Ok(()));
+    let problem = check(&dir, &RULE.replace("WHEN", "has(owner.spec)")).0.unwrap_err();
     assert!(problem.contains("config.yaml: busyHints.rules: rule one: states[0] (Busy)"), "{problem}");
 }
 
 #[test]
 fn json_reports_invalid_key_and_message() {
-    let folder = TempDir::new();
-    let (_, good) = check(&folder, "");
+    let dir = TempDir::new();
+    let (_, good) = check(&dir, "");
     assert_eq!((&good["good"], good.get("problem")), (&json!(true), None));
-    let (_, wrong) = check(&folder, "writesPerSecond: 0");
+    let (_, wrong) = check(&dir, "writesPerSecond: 0");
     assert_eq!(wrong["good"], false);
     assert_eq!(wrong["problem"], json!({"key": "writesPerSecond", "message": "must be 1 or more"}));
-    let (_, unknown) = check(&folder, "evictionHolds: {}");
+    let (_, unknown) = check(&dir, "evictionHolds: {}");
     assert_eq!(unknown["problem"].get("key"), None);
     assert!(unknown["problem"]["message"].as_str().unwrap().contains("evictionHolds"), "{unknown}");
     let nowhere = Path::new("/nowhere/config.yaml");

@@ -39,15 +39,15 @@ fn each_shell_script_includes_every_command() {
 
 /// Returns the completions that bash offers for the last word.
 fn offered(words: &[&str]) -> Vec<String> {
-    let folder = TempDir::new();
+    let dir = TempDir::new();
     let mut script = Vec::new();
     generate(Shell::Bash, &mut InvokedAs::Program.command(), "belay", &mut script);
-    let file = folder.write("belay.bash", &String::from_utf8(script).unwrap());
+    let file = dir.write("belay.bash", &String::from_utf8(script).unwrap());
     // Pass the arguments that bash passes: the command, the current word and the previous word.
-    let ask = r#"source "$1"; shift; COMP_WORDS=(belay "$@"); COMP_CWORD=$#
+    let bash_command = r#"source "$1"; shift; COMP_WORDS=(belay "$@"); COMP_CWORD=$#
             _belay belay "${COMP_WORDS[COMP_CWORD]}" "${COMP_WORDS[COMP_CWORD - 1]}"; printf '%s\n' "${COMPREPLY[@]}""#;
     let output = std::process::Command::new("bash")
-        .args(["--norc", "-c", ask, "bash"])
+        .args(["--norc", "-c", bash_command, "bash"])
         .arg(&file)
         .args(words)
         .output()

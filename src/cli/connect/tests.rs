@@ -29,23 +29,23 @@ contexts:
     )
 }
 
-async fn config(folder: &TempDir, current: &str, args: &[&str]) -> Result<Config, String> {
-    let file = folder.write("kubeconfig", &kubeconfig(current));
-    let named = ["--kubeconfig", file.to_str().unwrap()];
-    let args = parsed(&[&named, args].concat()).unwrap();
+async fn config(dir: &TempDir, current: &str, args: &[&str]) -> Result<Config, String> {
+    let file = dir.write("kubeconfig", &kubeconfig(current));
+    let kubeconfig_flag = ["--kubeconfig", file.to_str().unwrap()];
+    let args = parsed(&[&kubeconfig_flag, args].concat()).unwrap();
     args.config().await.map_err(|error| format!("{error:#}"))
 }
 
 #[tokio::test]
 async fn flags_select_cluster_namespace_and_user() {
-    let folder = TempDir::new();
-    let of_current = config(&folder, "first", &[]).await.unwrap();
-    assert_eq!(of_current.default_namespace, "default");
-    assert_eq!(of_current.cluster_url, "https://127.0.0.1:1");
-    assert_eq!(of_current.auth_info.impersonate, None);
-    assert_eq!(of_current.read_timeout, Some(Duration::from_secs(30)));
+    let dir = TempDir::new();
+    let current_context = config(&dir, "first", &[]).await.unwrap();
+    assert_eq!(current_context.default_namespace, "default");
+    assert_eq!(current_context.cluster_url, "https://127.0.0.1:1");
+    assert_eq!(current_context.auth_info.impersonate, None);
+    assert_eq!(current_context.read_timeout, Some(Duration::from_secs(30)));
     let args = ["--context", "second", "--as", "dev", "--as-group", "a", "--as-group", "b", "--request-timeout", "2s"];
-    let chosen = config(&folder, "first", &args).await.unwrap();
+    let chosen = config(&dir, "first", &args).await.unwrap();
     assert_eq!(chosen.default_namespace, "shop");
     assert_eq!(chosen.auth_info.impersonate.as_deref(), Some("dev"));
     assert_eq!(chosen.auth_info.impersonate_groups, Some(vec!["a".to_owned(), "b".to_owned()]));
@@ -53,16 +53,16 @@ async fn flags_select_cluster_namespace_and_user() {
         (chosen.read_timeout, chosen.connect_timeout),
         (Some(Duration::from_secs(2)), Some(Duration::from_secs(2)))
     );
-    let patient = config(&folder, "first", &["--request-timeout", "0"]).await.unwrap();
-    assert_eq!((patient.read_timeout, patient.connect_timeout), (None, Some(client::CONNECT_TIMEOUT)));
+    let without_timeout = config(&dir, "first", &["--request-timeout", "0"]).await.unwrap();
+    assert_eq!((without_timeout.read_timeout, without_timeout.connect_timeout), (None, Some(client::CONNECT_TIMEOUT)));
 }
 
 #[tokio::test]
 async fn kubeconfig_error_includes_remedy() {
-    let folder = TempDir::new();
-    let no_context = config(&folder, "first", &["--context", "third"]).await.unwrap_err();
+    let dir = TempDir::new();
+    let no_context = config(&dir, "first", &["--context", "third"]).await.unwrap_err();
     assert!(no_context.ends_with("has no context \"third\"; available contexts: first, second"), "{no_context}");
-    let none_current = config(&folder, "\"\"", &[]).await.unwrap_err();
+    let none_current = config(&dir, "\"\"", &[]).await.unwrap_err();
     assert!(none_current.contains("select one with --context (available contexts: first, second)"), "{none_current}");
     let missing = parsed(&["--kubeconfig", "/nowhere/config"]).unwrap();
     let missing = format!("{:#}", missing.config().await.unwrap_err());
@@ -71,12 +71,12 @@ async fn kubeconfig_error_includes_remedy() {
 
 #[test]
 fn invalid_flag_error_shows_correct_usage() {
-    for (args, words) in [
+    for (args, expected) in [
         (&["--as-group", "a"][..], "--as <USER>"),
         (&["--request-timeout", "soon"], "10m"),
         (&["--request-timeout", "5"], "10m"),
     ] {
         let error = parsed(args).unwrap_err();
-        assert!(error.contains(words), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
 }

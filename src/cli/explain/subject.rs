@@ -67,27 +67,27 @@ impl Subject {
         name: Option<&'a str>,
         namespace: Option<&'a str>,
     ) -> Result<Object<'a>, UsageError> {
-        let word = self.kind.names().first().copied().unwrap_or_default();
+        let type_name = self.kind.names().first().copied().unwrap_or_default();
         let object = match (self.name.as_deref(), name) {
-            (Some(_), Some(_)) => Err(format!("{word} name specified twice: use TYPE NAME or TYPE/NAME")),
-            (None, None) => Err(format!("missing {word} name: use {word} NAME or {word}/NAME")),
+            (Some(_), Some(_)) => Err(format!("{type_name} name specified twice: use TYPE NAME or TYPE/NAME")),
+            (None, None) => Err(format!("missing {type_name} name: use {type_name} NAME or {type_name}/NAME")),
             (Some(name), None) | (None, Some(name)) => Ok(name),
         };
         let object = object.map_err(UsageError)?;
-        let (of_name, name) = match object.split_once('/') {
+        let (namespace_in_name, name) = match object.split_once('/') {
             Some((namespace, name)) if self.kind != Kind::Node => (Some(namespace), name),
             _ => (None, object),
         };
-        if name.is_empty() || name.contains('/') || of_name.is_some_and(str::is_empty) {
+        if name.is_empty() || name.contains('/') || namespace_in_name.is_some_and(str::is_empty) {
             return Err(UsageError(format!(
-                "{object:?} is not a valid {word} name: use NAME, or NAMESPACE/NAME for a namespaced object"
+                "{object:?} is not a valid {type_name} name: use NAME, or NAMESPACE/NAME for a namespaced object"
             )));
         }
-        match (of_name, namespace) {
-            (Some(one), Some(other)) if one != other => {
-                Err(UsageError(format!("the namespace in {object:?} does not match --namespace {other:?}")))
+        match (namespace_in_name, namespace) {
+            (Some(in_name), Some(in_flag)) if in_name != in_flag => {
+                Err(UsageError(format!("the namespace in {object:?} does not match --namespace {in_flag:?}")))
             }
-            _ => Ok(Object { namespace: of_name.or(namespace), name }),
+            _ => Ok(Object { namespace: namespace_in_name.or(namespace), name }),
         }
     }
 }

@@ -26,18 +26,18 @@ contexts: [{name: here, context: {cluster: one, user: me, namespace: shop}}]
 /// Runs `belay fit` and lists the pods, with `+` after each that fits. `{}` in `args` is a directory with two
 /// manifests.
 async fn run_fit(args: &str) -> Result<String, String> {
-    let folder = TempDir::new();
-    let (cluster, kubeconfig) = (folder.write("cluster", CLUSTER), folder.write("kubeconfig", KUBECONFIG));
+    let dir = TempDir::new();
+    let (cluster, kubeconfig) = (dir.write("cluster", CLUSTER), dir.write("kubeconfig", KUBECONFIG));
     for name in ["x", "y"] {
         let spec = "{containers: [{name: c, resources: {limits: {cpu: 2}}}]}";
-        folder.write(
+        dir.write(
             &format!("{name}.yaml"),
             &format!("apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec: {spec}"),
         );
     }
-    let args = args.replace("{}", folder.path().to_str().unwrap());
+    let args = args.replace("{}", dir.path().to_str().unwrap());
     let fixed = ["fit", "--from", cluster.to_str().unwrap(), "--kubeconfig", kubeconfig.to_str().unwrap()];
-    let report = Program::parse_from(fixed.into_iter().chain(args.split_whitespace())).args.answer().await;
+    let report = Program::parse_from(fixed.into_iter().chain(args.split_whitespace())).args.compute_report().await;
     let report = report.map_err(|error| format!("{}: {error}", if error.is::<UsageError>() { 2 } else { 1 }))?;
     let pods = report.pods.iter().map(|pod| format!("{}{}", pod.pod, if pod.fits { "+" } else { "-" }));
     Ok(pods.collect::<Vec<_>>().join(" "))
@@ -70,8 +70,8 @@ async fn errors_have_matching_exit_code() {
         ("{}/x.yaml", "2: ", "-f for a manifest"),
         ("-f - --from -", "2: ", "standard input can be read only once"),
     ];
-    for (args, code, words) in table {
+    for (args, code, expected) in table {
         let error = run_fit(args).await.unwrap_err();
-        assert!(error.starts_with(code) && error.contains(words), "{error}");
+        assert!(error.starts_with(code) && error.contains(expected), "{error}");
     }
 }

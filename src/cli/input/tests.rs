@@ -14,9 +14,9 @@ fn only_ignored_gates_cause_warning() {
         ("SpotToSpotConsolidation=true,DRAAdminAccess=false", None),
         ("DRAAdminAccess=true,DRAAdminAcess=true,NodeRepair=false", Some("ignoring DRAAdminAcess, NodeRepair; the")),
     ];
-    for (gates, words) in table {
+    for (gates, expected) in table {
         let warning = Program::parse_from(["belay", "--feature-gates", gates]).input.ignored_gates_warning();
-        assert_eq!(warning.is_some(), words.is_some(), "{warning:?}");
-        assert!(warning.unwrap_or_default().contains(words.unwrap_or_default()), "{gates}");
+        assert_eq!(warning.is_some(), expected.is_some(), "{warning:?}");
+        assert!(warning.unwrap_or_default().contains(expected.unwrap_or_default()), "{gates}");
     }
 }

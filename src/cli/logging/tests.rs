@@ -9,25 +9,27 @@ fn belay_log_takes_precedence_over_rust_log() {
         (Some(""), Some("warn,belay::cluster=trace"), ("RUST_LOG", "warn,belay::cluster=trace")),
         (Some("info,belay[{object}]=debug"), Some(""), ("BELAY_LOG", "info,belay[{object}]=debug")),
     ];
-    for (ours, of_all, expected) in table {
-        assert_eq!(select_filter(ours, of_all), expected);
-        assert!(filter(ours, of_all).is_ok(), "{expected:?}");
+    for (belay_log, rust_log, expected) in table {
+        assert_eq!(select_filter(belay_log, rust_log), expected);
+        assert!(filter(belay_log, rust_log).is_ok(), "{expected:?}");
     }
-    for (ours, of_all, name) in [(Some("belay=loud"), None, "BELAY_LOG"), (None, Some("belay=loud"), "RUST_LOG")] {
-        let error = filter(ours, of_all).unwrap_err().to_string();
+    for (invalid_belay_log, invalid_rust_log, name) in
+        [(Some("belay=loud"), None, "BELAY_LOG"), (None, Some("belay=loud"), "RUST_LOG")]
+    {
+        let error = filter(invalid_belay_log, invalid_rust_log).unwrap_err().to_string();
         assert!(error.starts_with(&format!("{name}: \"belay=loud\" is not a log filter")), "{error}");
     }
 }
 
 #[test]
 fn unknown_level_does_not_disable_logging() {
-    for (word, most) in [
+    for (word, max_level) in [
         ("warning", LevelFilter::WARN),
         ("belay=Warning", LevelFilter::WARN),
         ("INFO", LevelFilter::INFO),
         ("error, belay", LevelFilter::TRACE),
     ] {
-        assert_eq!(filter(Some(word), None).unwrap().max_level_hint(), Some(most), "{word}");
+        assert_eq!(filter(Some(word), None).unwrap().max_level_hint(), Some(max_level), "{word}");
     }
     for word in ["verbose", "fatal", "info.", "info,debgu"] {
         let error = filter(Some(word), None).unwrap_err().to_string();
@@ -38,10 +40,10 @@ fn unknown_level_does_not_disable_logging() {
 
 #[test]
 fn webhook_level_applies_to_webhook_server() {
-    for (text, holds) in
+    for (text, expected) in
         [("off,belay::webhook=debug", true), ("belay::webhook=debug,belay=warn", true), ("belay::cluster=debug", false)]
     {
-        assert_eq!(filter(Some(text), None).unwrap().to_string().contains("webhook_server=debug"), holds, "{text}");
+        assert_eq!(filter(Some(text), None).unwrap().to_string().contains("webhook_server=debug"), expected, "{text}");
     }
 }
 
@@ -58,6 +60,6 @@ fn filters_for_modules_that_moved_to_other_crates_still_apply() {
         ("belay::cli::cleanup=debug", "belay::cleanup=debug"),
     ] {
         let filter = filter(Some(text), None).unwrap().to_string();
-        assert!(filter.split(',').any(|found| found == directive), "{text}: {filter}");
+        assert!(filter.split(',').any(|actual| actual == directive), "{text}: {filter}");
     }
 }

@@ -14,8 +14,8 @@ fn color_is_used_on_terminal_or_when_forced() {
         (Never, true, None, Some("xterm"), false),
     ];
     for (choice, is_terminal, no_color, term, expected) in table {
-        let found = use_color(choice, is_terminal, no_color.map(OsStr::new), term.map(OsStr::new));
-        assert_eq!(found, expected, "{choice} terminal={is_terminal} NO_COLOR={no_color:?} TERM={term:?}");
+        let actual = use_color(choice, is_terminal, no_color.map(OsStr::new), term.map(OsStr::new));
+        assert_eq!(actual, expected, "{choice} terminal={is_terminal} NO_COLOR={no_color:?} TERM={term:?}");
     }
 }
 

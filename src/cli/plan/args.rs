@@ -72,7 +72,7 @@ pub(super) struct SearchArgs {
 fn deadline(text: &str) -> Result<Duration, String> {
     match parse_duration(text)? {
         Duration::ZERO => Err("must be greater than 0s".to_owned()),
-        some => Ok(some),
+        duration => Ok(duration),
     }
 }
 

@@ -14,11 +14,11 @@ pub(super) fn load(path: &Path) -> anyhow::Result<Consolidation> {
 
 /// Parses the section from the ConfigMaps in the input. If there are several, prefers the one in `namespace`.
 pub(super) fn from_input(configurations: &[Configuration], namespace: &str) -> anyhow::Result<Option<Consolidation>> {
-    let ours = configurations.iter().find(|one| one.namespace == namespace).or(configurations.first());
-    let parse = |one: &Configuration| {
-        let name = format!("ConfigMap {}/{}", one.namespace, one.name);
-        Consolidation::parse(Path::new(&name), &one.text)
+    let selected = configurations.iter().find(|one| one.namespace == namespace).or(configurations.first());
+    let parse = |config_map: &Configuration| {
+        let name = format!("ConfigMap {}/{}", config_map.namespace, config_map.name);
+        Consolidation::parse(Path::new(&name), &config_map.text)
             .context("invalid Belay configuration (use --config to specify another)")
     };
-    ours.map(parse).transpose()
+    selected.map(parse).transpose()
 }

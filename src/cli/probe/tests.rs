@@ -17,8 +17,8 @@ fn refused() -> ProbeOutcome {
     Verdict::Refused { message: "HTTP 403: no such right".into() }.into()
 }
 
-fn report(found: Vec<ProbeOutcome>) -> Report {
-    Report::from_attempts(found).expect("at least one attempt")
+fn report(outcomes: Vec<ProbeOutcome>) -> Report {
+    Report::from_attempts(outcomes).expect("at least one attempt")
 }
 
 #[test]
@@ -59,8 +59,8 @@ fn text_reports_worst_result_and_replicas() {
                 .to_owned(),
         ),
     ];
-    for (name, found, code, text) in table {
-        let report = report(found);
+    for (name, outcomes, code, text) in table {
+        let report = report(outcomes);
         let mut page = Page::new(None, false);
         report.write(&mut page);
         assert_eq!((report.exit_code(), page.text()), (code, &*text), "{name}");
@@ -87,11 +87,11 @@ struct Line {
 
 /// Returns the installation that `args` selects among `installations`, given as namespaces and configuration names.
 async fn select_installation(
-    belays: &'static [(&'static str, &'static str)],
+    installations: &'static [(&'static str, &'static str)],
     args: &[&str],
 ) -> Result<Option<String>, String> {
     let api = ApiServer::start(move |_| {
-        let of = |(namespace, name): &(&str, &str)| {
+        let configuration = |(namespace, name): &(&str, &str)| {
             serde_json::json!({
                 "metadata": { "name": name },
                 "webhooks": [{
@@ -100,13 +100,13 @@ async fn select_installation(
                 }],
             })
         };
-        let items: Vec<_> = belays.iter().map(of).collect();
+        let items: Vec<_> = installations.iter().map(configuration).collect();
         Reply::Json(serde_json::json!({ "metadata": {}, "items": items }))
     })
     .await;
     let line = Line::try_parse_from(std::iter::once("probe").chain(args.iter().copied())).expect("valid arguments");
-    let place = find_installation(&api.client, &line.args).await.map_err(|error| format!("{error:#}"))?;
-    Ok(place.map(|(namespace, name)| format!("{namespace}/{name}")))
+    let selected = find_installation(&api.client, &line.args).await.map_err(|error| format!("{error:#}"))?;
+    Ok(selected.map(|(namespace, name)| format!("{namespace}/{name}")))
 }
 
 #[tokio::test]

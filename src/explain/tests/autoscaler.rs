@@ -12,18 +12,24 @@ use parking_lot::Mutex;
 use super::*;
 
 /// Serves the pod of a recorded case, its PodDisruptionBudgets and its controller.
-fn answer(case: &Value, asked: &str) -> Reply {
+fn answer(case: &Value, request_line: &str) -> Reply {
     let meta = &case["pod"]["metadata"];
-    let is_asked_for = |owner: &Value| {
+    let is_requested = |owner: &Value| {
         let [version, kind, name] = ["apiVersion", "kind", "name"].map(|key| owner[key].as_str().unwrap());
-        asked.contains(&format!("/{version}/")) && asked.ends_with(&format!("/{}s/{name}", kind.to_lowercase()))
+        request_line.contains(&format!("/{version}/"))
+            && request_line.ends_with(&format!("/{}s/{name}", kind.to_lowercase()))
     };
-    if asked.ends_with("/pods/pod") {
+    if request_line.ends_with("/pods/pod") {
         Reply::Json(case["pod"].clone())
-    } else if asked.ends_with("/poddisruptionbudgets") {
-        let all = case["budgets"].as_array().unwrap().iter();
-        list(&all.filter(|budget| budget["metadata"]["namespace"] == meta["namespace"]).cloned().collect::<Vec<_>>())
-    } else if case["ownerGone"] != true && meta["ownerReferences"].as_array().into_iter().flatten().any(is_asked_for) {
+    } else if request_line.ends_with("/poddisruptionbudgets") {
+        let recorded_budgets = case["budgets"].as_array().unwrap().iter();
+        list(
+            &recorded_budgets
+                .filter(|budget| budget["metadata"]["namespace"] == meta["namespace"])
+                .cloned()
+                .collect::<Vec<_>>(),
+        )
+    } else if case["ownerGone"] != true && meta["ownerReferences"].as_array().into_iter().flatten().any(is_requested) {
         Reply::Json(json!({"metadata": {}}))
     } else {
         Reply::Status(404, "there is no such thing")
@@ -70,22 +76,22 @@ async fn predictions_match_recorded_cluster_autoscaler_results() {
     assert_eq!(cases.len(), 590);
     let current = Arc::new(Mutex::new(Value::Null));
     let served = Arc::clone(&current);
-    let api = ApiServer::start(move |asked| answer(&served.lock(), &asked.method_and_path)).await;
+    let api = ApiServer::start(move |request| answer(&served.lock(), &request.method_and_path)).await;
     let config = testing::config("evictionHold: {enabled: false}");
     let mut differences = Vec::new();
     for case in cases {
         current.lock().clone_from(case);
         let namespace = case["pod"]["metadata"]["namespace"].as_str().unwrap();
-        let seen = fetch::pod(&api.client, &config, "belay-system", namespace, "pod").await.unwrap();
-        let (report, _) = render(&pod::explain(&seen, now));
-        let (ours, stays) = (&report["removers"][0], report["mustStay"].is_string());
-        let (verdicts, words) = expected(case);
-        let agrees = verdicts.iter().any(|verdict| ours["verdict"] == *verdict)
-            && ours["because"].as_str().unwrap().contains(words)
+        let fetched = fetch::pod(&api.client, &config, "belay-system", namespace, "pod").await.unwrap();
+        let (report, _) = render(&pod::explain(&fetched, now));
+        let (prediction, stays) = (&report["removers"][0], report["mustStay"].is_string());
+        let (verdicts, expected_text) = expected(case);
+        let agrees = verdicts.iter().any(|verdict| prediction["verdict"] == *verdict)
+            && prediction["because"].as_str().unwrap().contains(expected_text)
             && must_stay(case).is_none_or(|expected| expected == stays);
         if !agrees {
             differences
-                .push(format!("{}: {} by {}, not {ours} ({stays})", case["name"], case["outcome"], case["rule"]));
+                .push(format!("{}: {} by {}, not {prediction} ({stays})", case["name"], case["outcome"], case["rule"]));
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));

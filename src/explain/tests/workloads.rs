@@ -35,10 +35,10 @@ fn policy(handover: &str) -> (&'static str, Reply) {
     (POLICIES, list(&[policy]))
 }
 
-async fn explained(answers: &[(&'static str, Reply)]) -> Option<(Value, String)> {
-    let api = cluster(answers).await;
-    let seen = fetch::workload(&api.client, &config_with_rules(), "belay-system", "ci").await;
-    let report = workload::explain(&seen, "ci", "web", Clock::wall())?;
+async fn explained(responses: &[(&'static str, Reply)]) -> Option<(Value, String)> {
+    let api = cluster(responses).await;
+    let fetched = fetch::workload(&api.client, &config_with_rules(), "belay-system", "ci").await;
+    let report = workload::explain(&fetched, "ci", "web", Clock::wall())?;
     Some(render(&report))
 }
 
@@ -53,9 +53,9 @@ async fn scale_workload_shows_policy_autoscaler_and_evictions() {
         "spec": {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}, "minReplicas": 2,
             "maxReplicas": 9}});
     let cordoned = json!({"metadata": {"name": "node-1"}, "spec": {"unschedulable": true}});
-    let mut answers = three_pods();
-    answers.extend([policy("Scale"), (AUTOSCALERS, list(&[autoscaler])), (NODES, list(&[cordoned]))]);
-    let (json, text) = explained(&answers).await.unwrap();
+    let mut responses = three_pods();
+    responses.extend([policy("Scale"), (AUTOSCALERS, list(&[autoscaler])), (NODES, list(&[cordoned]))]);
+    let (json, text) = explained(&responses).await.unwrap();
     assert_eq!(json["replicas"], 3);
     let protection = json!({"by": "HandoverPolicy web", "handover": "Scale", "readinessDeadlineSeconds": 600});
     assert_eq!(json["protection"], protection);
@@ -64,19 +64,20 @@ async fn scale_workload_shows_policy_autoscaler_and_evictions() {
     assert_eq!(conditions, ["Supported", "SurgingStrategy", "Protected"]);
     let held: Vec<_> = json["pods"].as_array().unwrap().iter().map(|pod| pod["eviction"]["held"].clone()).collect();
     assert_eq!(held, [true, true, true], "{text}");
-    for words in ["web (adds 1 by raising the minimum of HorizontalPodAutoscaler web-hpa, up to 9 replicas)", "held ("]
+    for expected in
+        ["web (adds 1 by raising the minimum of HorizontalPodAutoscaler web-hpa, up to 9 replicas)", "held ("]
     {
-        assert!(text.contains(words), "{words}: {text}");
+        assert!(text.contains(expected), "{expected}: {text}");
     }
 }
 
 #[tokio::test]
 async fn unprotected_workload_shows_reason_and_remedy() {
-    let mut answers = three_pods();
-    let (_, text) = explained(&answers).await.unwrap();
+    let mut responses = three_pods();
+    let (_, text) = explained(&responses).await.unwrap();
     assert!(text.contains("Not protected") && text.contains("allowed (NotProtected)"), "{text}");
-    answers.push(policy("Restart"));
-    let (json, text) = explained(&answers).await.unwrap();
+    responses.push(policy("Restart"));
+    let (json, text) = explained(&responses).await.unwrap();
     assert_eq!(json["conditions"][2]["reason"], "MoreThanOneReplica");
     assert!(text.contains("handover: Scale") && text.contains("allowed (MoreThanOneReplica)"), "{text}");
     assert!(explained(&[]).await.is_none(), "there is no such Deployment");

@@ -71,8 +71,8 @@ async fn server_stops_despite_idle_connection() {
     let (address, stop, serving) = start(Vec::new()).await;
     let mut idle = TcpStream::connect(address).await.unwrap();
     idle.write_all(b"GET /livez HTTP/1.1\r\nhost: belay\r\n\r\n").await.unwrap();
-    let mut some = [0; 12];
-    idle.read_exact(&mut some).await.unwrap();
+    let mut response_start = [0; 12];
+    idle.read_exact(&mut response_start).await.unwrap();
     stop.cancel();
     tokio::time::timeout(Duration::from_secs(10), serving).await.unwrap().unwrap();
     TcpStream::connect(address).await.unwrap_err();

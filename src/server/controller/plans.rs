@@ -25,9 +25,10 @@ pub(super) fn start(
         return Vec::new();
     }
     let planner = Planner::new(config.clone());
-    let lead = Arc::clone(&shared.leadership);
-    let cache = planner.clone().maintain_cache(watches.clone(), namespace.to_owned(), lead, terminate.clone());
-    let mut started = vec![tasks.spawn("the planner's cache", cache)];
+    let shared_leadership = Arc::clone(&shared.leadership);
+    let cache =
+        planner.clone().maintain_cache(watches.clone(), namespace.to_owned(), shared_leadership, terminate.clone());
+    let mut handles = vec![tasks.spawn("the planner's cache", cache)];
 
     let busy_pods = BusyPods { index: shared.index.clone(), health: rule_health.clone() };
     let plans = Controller {
@@ -44,9 +45,9 @@ pub(super) fn start(
         metrics: Arc::clone(&shared.metrics),
         last_command_nodes: parking_lot::Mutex::default(),
     };
-    started.push(tasks.spawn("plans", plans.run(terminate.clone())));
+    handles.push(tasks.spawn("plans", plans.run(terminate.clone())));
     let execute = execute::Controller::new(shared.clone(), planner.clone(), config, busy_pods);
-    started.push(tasks.spawn("commands", execute.run(terminate.clone())));
+    handles.push(tasks.spawn("commands", execute.run(terminate.clone())));
 
-    started
+    handles
 }

@@ -29,29 +29,29 @@ fn every_state_is_documented() {
 }
 
 /// Collects the dotted paths of a schema's properties, following `$ref`s to the other busy rule definitions.
-fn collect_paths(schema: &Value, document: &Value, prefix: &str, found: &mut Vec<String>) {
+fn collect_paths(schema: &Value, document: &Value, prefix: &str, paths: &mut Vec<String>) {
     if let Some(name) = schema["$ref"].as_str().and_then(|path| path.strip_prefix("#/$defs/busy")) {
-        return collect_paths(&document["$defs"][format!("busy{name}")], document, prefix, found);
+        return collect_paths(&document["$defs"][format!("busy{name}")], document, prefix, paths);
     }
     for (key, property) in schema["properties"].as_object().into_iter().flatten() {
         let path = format!("{prefix}{key}");
-        collect_paths(property, document, &format!("{path}."), found);
+        collect_paths(property, document, &format!("{path}."), paths);
         if prefix.is_empty() {
-            collect_paths(&property["items"], document, &format!("{path}[]."), found);
+            collect_paths(&property["items"], document, &format!("{path}[]."), paths);
         }
-        found.push(path);
+        paths.push(path);
     }
 }
 
 #[test]
 fn every_rule_key_is_documented() {
     let schema: Value = serde_json::from_str(&read("charts/belay/values.schema.json")).expect("a valid schema");
-    let mut found = Vec::new();
-    collect_paths(&schema["$defs"]["busyRule"], &schema, "", &mut found);
+    let mut paths = Vec::new();
+    collect_paths(&schema["$defs"]["busyRule"], &schema, "", &mut paths);
     for expected in ["podSelector", "owner.through.kind", "states[].when", "hints.deletionCost", "eviction.idle"] {
-        assert!(found.iter().any(|path| path == expected), "{expected} was not found: {found:?}");
+        assert!(paths.iter().any(|path| path == expected), "{expected} was not found: {paths:?}");
     }
-    assert_documented(REFERENCE_PAGE, found.iter().map(String::as_str));
+    assert_documented(REFERENCE_PAGE, paths.iter().map(String::as_str));
     let overrides = schema["$defs"]["busyOverride"]["properties"].as_object().expect("the override keys");
     assert_documented(REFERENCE_PAGE, overrides.keys().map(String::as_str));
 }

@@ -27,10 +27,10 @@ pub(super) fn name(alert: &Value) -> &str {
 
 #[test]
 fn alerts_parse_and_use_existing_metrics() {
-    let answer = prometheus(&rules(&json!({})), &[], &[]);
-    assert_eq!(answer.wrong, [] as [String; 0]);
-    assert_metrics_exist(&answer.asked);
-    let metrics: BTreeSet<&str> = answer.asked.iter().flatten().map(|selector| selector.metric.as_str()).collect();
+    let response = prometheus(&rules(&json!({})), &[], &[]);
+    assert_eq!(response.wrong, [] as [String; 0]);
+    assert_metrics_exist(&response.asked);
+    let metrics: BTreeSet<&str> = response.asked.iter().flatten().map(|selector| selector.metric.as_str()).collect();
     assert!(metrics.len() > 15, "{metrics:?}");
 }
 
@@ -77,9 +77,13 @@ fn alert_table_matches_the_rules() {
         let row = page.lines().find(|line| line.starts_with(&format!("| [{name}](#{}) |", name.to_lowercase())));
         let row = row.unwrap_or_else(|| panic!("the alert table has no row for {name}"));
         let columns: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
-        let lasting = alert["for"].as_str().unwrap_or("");
-        let [_, severity, shown, _] = columns[..] else { panic!("{row}") };
-        assert_eq!((severity, shown), (alert["labels"]["severity"].as_str().unwrap_or(""), lasting), "{row}");
+        let rule_duration = alert["for"].as_str().unwrap_or("");
+        let [_, severity, documented_duration, _] = columns[..] else { panic!("{row}") };
+        assert_eq!(
+            (severity, documented_duration),
+            (alert["labels"]["severity"].as_str().unwrap_or(""), rule_duration),
+            "{row}"
+        );
     }
 }
 
@@ -91,8 +95,8 @@ fn documented_command_prints_the_rule_file() {
     assert!(rest.starts_with("yq .spec > "), "{rest}");
     let folder = chart::folder();
     let chart = folder.to_str().expect("the path is UTF-8");
-    let words: Vec<&str> = ["template", "belay", chart].into_iter().chain(arguments.split(' ')).collect();
-    let output = chart::helm(&words, &json!({}));
+    let helm_args: Vec<&str> = ["template", "belay", chart].into_iter().chain(arguments.split(' ')).collect();
+    let output = chart::helm(&helm_args, &json!({}));
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let object = chart::parse(std::str::from_utf8(&output.stdout).expect("the manifest is UTF-8")).remove(0);
     assert_eq!(object["spec"], rules(&json!({})), "expected the rule file of the Helm release belay in belay-system");
@@ -108,7 +112,7 @@ fn alerts_can_be_disabled_and_overridden() {
     })));
     assert_eq!(changed.len(), all.len() - 1);
     assert!(changed.iter().all(|alert| name(alert) != "BelayHintConflict"));
-    let find = |wanted: &str| changed.iter().find(|alert| name(alert) == wanted).expect("the alert exists");
+    let find = |alert_name: &str| changed.iter().find(|alert| name(alert) == alert_name).expect("the alert exists");
     let stood_down = find("BelayStoodDown");
     assert_eq!((&stood_down["for"], &stood_down["labels"]["severity"]), (&json!("3h"), &json!("page")));
     assert_eq!(stood_down["annotations"]["runbook_url"], "https://wiki.example.com/belay#belaystooddown");
@@ -127,16 +131,16 @@ fn probe_alerts_are_omitted_without_the_self_probe() {
         alerts.iter().map(name).filter(|name| name.starts_with("BelayProbe")).map(str::to_owned).collect()
     };
     assert_eq!(names(&json!({})), ["BelayProbeFailed", "BelayProbeStale", "BelayProbeUnknown"]);
-    let without = json!({ "evictionHold": { "enabled": false }, "deletionCost": { "enabled": true } });
-    for values in [json!({ "probe": { "enabled": false } }), without] {
+    let cost_only = json!({ "evictionHold": { "enabled": false }, "deletionCost": { "enabled": true } });
+    for values in [json!({ "probe": { "enabled": false } }), cost_only] {
         assert_eq!(names(&values), [] as [&str; 0], "{values}");
     }
 }
 
 #[test]
 fn alerts_select_the_release_namespace() {
-    let answer = prometheus(&rules(&json!({})), &[], &[]);
-    for selector in answer.asked.iter().flatten().filter(|selector| selector.metric.starts_with("belay_")) {
+    let response = prometheus(&rules(&json!({})), &[], &[]);
+    for selector in response.asked.iter().flatten().filter(|selector| selector.metric.starts_with("belay_")) {
         assert!(selector.labels.iter().any(|label| label == "namespace"), "{}", selector.metric);
     }
 }

@@ -32,21 +32,21 @@ fn expressions_parse_and_cover_every_metric() {
     let dashboard = dashboard();
     let expressions: Vec<String> = panels(&dashboard).into_iter().flat_map(expressions).collect();
     assert!(expressions.len() > 40, "only {} expressions were found", expressions.len());
-    let answer = prometheus(&json!({ "groups": [] }), &expressions, &[]);
-    assert_eq!(answer.wrong, [] as [String; 0]);
-    assert_metrics_exist(&answer.asked);
+    let response = prometheus(&json!({ "groups": [] }), &expressions, &[]);
+    assert_eq!(response.wrong, [] as [String; 0]);
+    assert_metrics_exist(&response.asked);
 
     // One dashboard serves all Helm releases, so every selector must filter by the dashboard variables.
-    for (expression, selectors) in expressions.iter().zip(&answer.asked) {
+    for (expression, selectors) in expressions.iter().zip(&response.asked) {
         for selector in selectors.iter().filter(|selector| selector.metric.starts_with("belay_")) {
-            let chosen = ["namespace", "job"].iter().all(|label| selector.labels.iter().any(|one| one == label));
-            assert!(chosen, "{expression} does not filter {} by namespace and job", selector.metric);
+            let is_filtered = ["namespace", "job"].iter().all(|label| selector.labels.iter().any(|used| used == label));
+            assert!(is_filtered, "{expression} does not filter {} by namespace and job", selector.metric);
         }
     }
 
-    let shown: BTreeSet<&str> = answer.asked.iter().flatten().map(|one| family(&one.metric).0).collect();
-    let all = answer.asked.iter().flatten().map(|one| one.metric.as_str());
-    let shown: BTreeSet<&str> = all.chain(shown).collect();
+    let families: BTreeSet<&str> = response.asked.iter().flatten().map(|selector| family(&selector.metric).0).collect();
+    let series_names = response.asked.iter().flatten().map(|selector| selector.metric.as_str());
+    let shown: BTreeSet<&str> = series_names.chain(families).collect();
     let missing: Vec<String> =
         exported_metrics().into_keys().filter(|metric| !shown.contains(metric.as_str())).collect();
     assert_eq!(missing, [] as [String; 0], "metrics that no panel shows");
@@ -66,9 +66,9 @@ fn api_server_panels_show_the_first_increment() {
             let labels = r#"{job="apiserver",instance="a",name="eviction.hold.belay.dev",error_type="timeout"}"#;
             let series = [format!("{metric}{labels} {values}"), format!(r#"up{{job="apiserver",instance="a"}} {up}"#)];
             let rules = json!({ "groups": [{ "name": "panel", "rules": [rule] }] });
-            let answer = prometheus(&rules, &[], &[json!({ "series": series, "minutes": 10 })]);
-            assert_eq!(answer.wrong, [] as [String; 0]);
-            answer.firing[0].len()
+            let response = prometheus(&rules, &[], &[json!({ "series": series, "minutes": 10 })]);
+            assert_eq!(response.wrong, [] as [String; 0]);
+            response.firing[0].len()
         };
         assert_eq!(alert("_x18 2x2", "1x20"), 1, "{title}: the series starts with the increment");
         assert_eq!(alert("0x10 2x10", "1x20"), 0, "{title}: the increment was five minutes ago");
@@ -79,19 +79,16 @@ fn api_server_panels_show_the_first_increment() {
 #[test]
 fn panels_are_complete_and_do_not_overlap() {
     let dashboard = dashboard();
-    let mut taken = BTreeSet::new();
-    let mut numbers = BTreeSet::new();
+    let mut occupied_cells = BTreeSet::new();
+    let mut ids = BTreeSet::new();
     for panel in dashboard["panels"].as_array().expect("there are panels") {
         let title = &panel["title"];
-        assert!(
-            title.as_str().is_some_and(|title| !title.is_empty()) && numbers.insert(panel["id"].as_u64()),
-            "{title}"
-        );
-        let place = |key: &str| panel["gridPos"][key].as_u64().unwrap_or_else(|| panic!("{title} has no {key}"));
-        assert!(place("x") + place("w") <= 24, "{title} is wider than the page");
-        for x in place("x")..place("x") + place("w") {
-            for y in place("y")..place("y") + place("h") {
-                assert!(taken.insert((x, y)), "{title} overlaps another panel");
+        assert!(title.as_str().is_some_and(|title| !title.is_empty()) && ids.insert(panel["id"].as_u64()), "{title}");
+        let grid_pos = |key: &str| panel["gridPos"][key].as_u64().unwrap_or_else(|| panic!("{title} has no {key}"));
+        assert!(grid_pos("x") + grid_pos("w") <= 24, "{title} is wider than the page");
+        for x in grid_pos("x")..grid_pos("x") + grid_pos("w") {
+            for y in grid_pos("y")..grid_pos("y") + grid_pos("h") {
+                assert!(occupied_cells.insert((x, y)), "{title} overlaps another panel");
             }
         }
     }

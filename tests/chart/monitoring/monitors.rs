@@ -14,21 +14,21 @@ fn service_monitor_scrapes_both_components() {
     let objects = Objects::render(&json!({ "serviceMonitor": { "enabled": true, "labels": { "release": "p" } } }));
     let monitor = objects.get("ServiceMonitor", "belay");
     assert_eq!(monitor["metadata"]["labels"]["release"], "p");
-    let found: Vec<&Value> = objects
+    let selected: Vec<&Value> = objects
         .of_kind("Service")
         .filter(|service| selects(&monitor["spec"]["selector"]["matchLabels"], &service["metadata"]["labels"]))
         .collect();
-    assert_eq!(found.len(), 1, "the ServiceMonitor should select only the metrics Service");
-    let service = &found[0]["spec"];
+    assert_eq!(selected.len(), 1, "the ServiceMonitor should select only the metrics Service");
+    let service = &selected[0]["spec"];
     assert_eq!(service["clusterIP"], "None");
     assert_eq!(monitor["spec"]["endpoints"][0]["port"], service["ports"][0]["name"]);
     let mut scraped = 0;
-    for (maker, template) in
+    for (owner, template) in
         objects.pods().filter(|(_, template)| selects(&service["selector"], &template["metadata"]["labels"]))
     {
         let ports = template["spec"]["containers"][0]["ports"].as_array().into_iter().flatten();
         let has_port = ports.into_iter().any(|port| port["name"] == service["ports"][0]["targetPort"]);
-        assert_eq!(has_port, maker.starts_with("Deployment/"), "{maker}");
+        assert_eq!(has_port, owner.starts_with("Deployment/"), "{owner}");
         scraped += usize::from(has_port);
     }
     assert_eq!(scraped, 2);

@@ -39,9 +39,10 @@ fn target_series(target: &str, metric: &str, labels: &str, values: &str) -> Stri
 
 /// Returns the series of a healthy installation.
 fn healthy() -> Vec<String> {
-    let leader = |pod: &str, leads: u8| series("belay_leader", &format!("pod=\"{pod}\""), &format!("{leads}x130"));
-    let mut all = vec![leader("controller-1", 1), leader("controller-2", 0), leader("webhook-1", 0)];
-    all.push(target_series(API_SERVER, "up", "", "1x130"));
+    let leader =
+        |pod: &str, is_leader: u8| series("belay_leader", &format!("pod=\"{pod}\""), &format!("{is_leader}x130"));
+    let mut baseline = vec![leader("controller-1", 1), leader("controller-2", 0), leader("webhook-1", 0)];
+    baseline.push(target_series(API_SERVER, "up", "", "1x130"));
     let week = 7 * 24 * 3600;
     for (metric, labels, values) in [
         ("up", r#"pod="controller-1""#, "1x130"),
@@ -69,46 +70,46 @@ fn healthy() -> Vec<String> {
         ("belay_review_duration_seconds_bucket", r#"path="/validate/eviction",le="+Inf""#, "0+1x130"),
         ("belay_deletion_cost_stood_down", r#"pod="controller-1",kind="Node""#, "0x130"),
     ] {
-        all.push(series(metric, labels, values));
+        baseline.push(series(metric, labels, values));
     }
-    all
+    baseline
 }
 
 /// Returns the healthy baseline, with each metric that appears in `changes` replaced by those series.
 fn scene(changes: &[String]) -> Value {
     let metric = |series: &str| series.split('{').next().unwrap_or_default().to_owned();
-    let told: BTreeSet<String> = changes.iter().map(|series| metric(series)).collect();
-    let mut all = healthy();
-    all.retain(|series| !told.contains(&metric(series)));
-    all.extend_from_slice(changes);
-    json!({ "series": all, "minutes": MINUTES })
+    let overridden: BTreeSet<String> = changes.iter().map(|series| metric(series)).collect();
+    let mut merged = healthy();
+    merged.retain(|series| !overridden.contains(&metric(series)));
+    merged.extend_from_slice(changes);
+    json!({ "series": merged, "minutes": MINUTES })
 }
 
 /// A scene in which exactly one alert fires, and the phrases that its description must contain.
 struct Firing {
     alert: &'static str,
     series: Vec<String>,
-    says: &'static [&'static str],
+    phrases: &'static [&'static str],
 }
 
-fn firing(alert: &'static str, says: &'static [&'static str], metric: &str, labels: &str, values: &str) -> Firing {
-    Firing { alert, series: vec![series(metric, labels, values)], says }
+fn firing(alert: &'static str, phrases: &'static [&'static str], metric: &str, labels: &str, values: &str) -> Firing {
+    Firing { alert, series: vec![series(metric, labels, values)], phrases }
 }
 
 /// Returns the series of a certificate that is valid for `lifetime_hours`, of which `remaining_hours` remain at the end
 /// of the scene.
-fn certificate(role: &str, lives: i64, left: i64) -> [String; 2] {
+fn certificate(role: &str, lifetime_hours: i64, remaining_hours: i64) -> [String; 2] {
     let labels = format!(r#"pod="some-pod",role="{role}""#);
-    let end = i64::from(END) + left * 3600;
-    [("after", end), ("before", end - lives * 3600)].map(|(which, at)| {
-        series(&format!("belay_certificate_not_{which}_timestamp_seconds"), &labels, &format!("{at}x130"))
+    let end = i64::from(END) + remaining_hours * 3600;
+    [("after", end), ("before", end - lifetime_hours * 3600)].map(|(bound, timestamp)| {
+        series(&format!("belay_certificate_not_{bound}_timestamp_seconds"), &labels, &format!("{timestamp}x130"))
     })
 }
 
 fn counters() -> Vec<Firing> {
     // An API server counter's series starts with its first increment.
-    let first = "_x125 2x5";
-    let open = "apiserver_admission_webhook_fail_open_count";
+    let first_increment = "_x125 2x5";
+    let failed_open = "apiserver_admission_webhook_fail_open_count";
     let rejected = "apiserver_admission_webhook_rejection_count";
     let error = r#"name="eviction.hold.belay.dev",type="validating",error_type="calling_webhook_error""#;
     let unserved = "belay_webhook_requests_unserved_total";
@@ -116,24 +117,30 @@ fn counters() -> Vec<Firing> {
     let records = "belay_hold_records_total";
     let writes = "belay_writes_total";
     let step = "0x125 3x5";
-    let here: &[&str] = &["in belay-system"];
+    let in_release_namespace: &[&str] = &["in belay-system"];
     let evictions = r#"name="eviction.hold.belay.dev",type="validating""#;
     vec![
-        firing("BelayFailedOpen", &["for 2 evictions"], open, evictions, first),
-        firing("BelayFailedOpen", &["unprotected"], open, evictions, "7x125 9x5"),
-        firing("BelayFailedClosed", &["eviction.hold.belay.dev", "rejected 2 requests"], rejected, error, first),
+        firing("BelayFailedOpen", &["for 2 evictions"], failed_open, evictions, first_increment),
+        firing("BelayFailedOpen", &["unprotected"], failed_open, evictions, "7x125 9x5"),
+        firing(
+            "BelayFailedClosed",
+            &["eviction.hold.belay.dev", "rejected 2 requests"],
+            rejected,
+            error,
+            first_increment,
+        ),
         firing("BelayFailedClosed", &["Ignore"], rejected, error, "7x125 9x5"),
         firing(
             "BelayPodsMissed",
             &["no response from arc-runner.busy.belay.dev"],
-            open,
+            failed_open,
             r#"name="arc-runner.busy.belay.dev",type="admit""#,
             "0+1x130",
         ),
         firing(
             "BelayPodsMissed",
             &["no response from binding.cost.belay.dev"],
-            open,
+            failed_open,
             r#"name="binding.cost.belay.dev",type="admit""#,
             "_x100 1+1x30",
         ),
@@ -142,13 +149,13 @@ fn counters() -> Vec<Firing> {
             series: vec![
                 target_series(API_SERVER, "up", "", "1x130"),
                 target_series(OTHER_API_SERVER, "up", "", "_x125 1x5"),
-                target_series(OTHER_API_SERVER, open, evictions, first),
+                target_series(OTHER_API_SERVER, failed_open, evictions, first_increment),
             ],
-            says: &["for 2 evictions"],
+            phrases: &["for 2 evictions"],
         },
-        firing("BelayUnsynced", here, reviews, r#"pod="webhook-1",reason="NotSynced""#, step),
+        firing("BelayUnsynced", in_release_namespace, reviews, r#"pod="webhook-1",reason="NotSynced""#, step),
         // A new replica incremented the counter before its first scrape.
-        firing("BelayUnsynced", here, reviews, r#"pod="webhook-2",reason="NotSynced""#, "_x125 3x5"),
+        firing("BelayUnsynced", in_release_namespace, reviews, r#"pod="webhook-2",reason="NotSynced""#, "_x125 3x5"),
         firing("BelayOverloaded", &["(TimedOut)"], unserved, r#"pod="webhook-1",reason="TimedOut""#, step),
         firing("BelayOverloaded", &["(Overloaded)", "Add replicas"], unserved, r#"reason="Overloaded""#, step),
         firing("BelayPanicked", &["Report the log line"], unserved, r#"reason="Panicked""#, step),
@@ -159,7 +166,13 @@ fn counters() -> Vec<Firing> {
             r#"pod="webhook-1""#,
             step,
         ),
-        firing("BelayNotTrusted", here, "belay_webhook_handshake_failures_total", r#"reason="PeerRefused""#, step),
+        firing(
+            "BelayNotTrusted",
+            in_release_namespace,
+            "belay_webhook_handshake_failures_total",
+            r#"reason="PeerRefused""#,
+            step,
+        ),
         firing(
             "BelayWritesRefused",
             &["Pod writes from Belay", "(Forbidden)"],
@@ -177,31 +190,47 @@ fn counters() -> Vec<Firing> {
         firing("BelayQueueFull", &["EvictionHold writes"], records, r#"result="QueueFull""#, step),
         firing("BelayQueueFull", &["Event writes"], writes, r#"kind="Event",result="QueueFull""#, step),
         firing("BelayHandoverFailed", &["ended as Expired"], "belay_handovers_total", r#"outcome="Expired""#, step),
-        firing("BelayDeadlinePassed", here, reviews, r#"reason="DeadlinePassed""#, step),
-        firing("BelayStateUnknown", here, reviews, r#"reason="PodStateUnknown""#, step),
-        firing("BelayHintConflict", here, "belay_hint_conflicts_total", r#"pod="controller-1""#, "0x20 1x110"),
-        firing("BelayCostConflict", here, "belay_deletion_cost_conflicts_total", r#"pod="controller-1""#, "0x20 1x110"),
+        firing("BelayDeadlinePassed", in_release_namespace, reviews, r#"reason="DeadlinePassed""#, step),
+        firing("BelayStateUnknown", in_release_namespace, reviews, r#"reason="PodStateUnknown""#, step),
+        firing(
+            "BelayHintConflict",
+            in_release_namespace,
+            "belay_hint_conflicts_total",
+            r#"pod="controller-1""#,
+            "0x20 1x110",
+        ),
+        firing(
+            "BelayCostConflict",
+            in_release_namespace,
+            "belay_deletion_cost_conflicts_total",
+            r#"pod="controller-1""#,
+            "0x20 1x110",
+        ),
     ]
 }
 
 fn gauges() -> Vec<Firing> {
     let deadline = "belay_hold_next_deadline_timestamp_seconds";
-    let leads = |one: &str, other: &str| {
+    let leader_series = |first_values: &str, second_values: &str| {
         let leader = |pod: &str, values: &str| series("belay_leader", &format!("pod=\"{pod}\""), values);
-        vec![leader("controller-1", one), leader("controller-2", other)]
+        vec![leader("controller-1", first_values), leader("controller-2", second_values)]
     };
-    let nobody = |one: &str, other: &str, says| Firing { alert: "BelayNobodyLeads", series: leads(one, other), says };
-    let elsewhere = r#"belay_webhook_connections{namespace="other",pod="webhook-1"} 2x130"#;
-    let passed = format!("{}x130", END - 60);
-    let stale = series("belay_hold_next_deadline_timestamp_seconds", r#"pod="controller-1""#, &passed);
+    let wrong_leader_count = |first_values: &str, second_values: &str, phrases| Firing {
+        alert: "BelayNobodyLeads",
+        series: leader_series(first_values, second_values),
+        phrases,
+    };
+    let other_release = r#"belay_webhook_connections{namespace="other",pod="webhook-1"} 2x130"#;
+    let past_deadline = format!("{}x130", END - 60);
+    let stale = series("belay_hold_next_deadline_timestamp_seconds", r#"pod="controller-1""#, &past_deadline);
     let slow = |le: &str, values: &str| {
         let labels = format!(r#"pod="webhook-1",path="/validate/eviction",le="{le}""#);
         series("belay_review_duration_seconds_bucket", &labels, values)
     };
-    let expiring = |alert, says, role: &str, lives: i64, left: i64| Firing {
+    let expiring = |alert, phrases, role: &str, lifetime_hours: i64, remaining_hours: i64| Firing {
         alert,
-        series: certificate(role, lives, left).to_vec(),
-        says,
+        series: certificate(role, lifetime_hours, remaining_hours).to_vec(),
+        phrases,
     };
     vec![
         firing(
@@ -225,19 +254,19 @@ fn gauges() -> Vec<Firing> {
             r#"pod="webhook-1""#,
             "0x130",
         ),
-        Firing { alert: "BelayWebhookAbsent", series: vec![elsewhere.to_owned()], says: &["in belay-system"] },
+        Firing { alert: "BelayWebhookAbsent", series: vec![other_release.to_owned()], phrases: &["in belay-system"] },
         Firing {
             alert: "BelaySlow",
             series: vec![slow("0.16384", "0x130"), slow("0.32768", "0+1x130"), slow("+Inf", "0+1x130")],
-            says: &["/validate/eviction", "326ms"],
+            phrases: &["/validate/eviction", "326ms"],
         },
         expiring("BelayCertificateExpires", &["belay-system/some-pod expires in 23h"], "Leaf", 7 * 24, 23),
         expiring("BelayCertificateExpires", &["expires in 4h"], "Leaf", 24, 4),
         expiring("BelayCertificateExpires", &["expires in 23h"], "Leaf", 90 * 24, 23),
         expiring("BelayAuthorityExpires", &["29d"], "Authority", 365 * 24, 29 * 24),
         expiring("BelayAuthorityExpires", &["5d"], "Authority", 30 * 24, 5 * 24),
-        nobody("1x120 0x10", "0x130", &["0 leaders in belay-system"]),
-        nobody("1x130", "0x120 1x10", &["2 leaders"]),
+        wrong_leader_count("1x120 0x10", "0x130", &["0 leaders in belay-system"]),
+        wrong_leader_count("1x130", "0x120 1x10", &["2 leaders"]),
         firing(
             "BelayBlind",
             &["cannot watch EphemeralRunner.actions.github.com"],
@@ -252,7 +281,7 @@ fn gauges() -> Vec<Firing> {
             r#"pod="controller-1""#,
             &format!("{}x130", END + 100),
         ),
-        Firing { alert: "BelayHoldNearDeadline", series: vec![stale], says: &["expires in -1m 0s"] },
+        Firing { alert: "BelayHoldNearDeadline", series: vec![stale], phrases: &["expires in -1m 0s"] },
         firing(
             "BelayStoodDown",
             &["for 2 objects", "ReplicaSet"],
@@ -268,48 +297,48 @@ fn each_scene_fires_only_its_alert() {
     let cases: Vec<Firing> = counters().into_iter().chain(gauges()).collect();
     let rules = rules(&json!({}));
     let scenes: Vec<Value> = cases.iter().map(|case| scene(&case.series)).collect();
-    let answer = prometheus(&rules, &[], &scenes);
-    assert_eq!(answer.wrong, [] as [String; 0]);
-    for (case, fired) in cases.iter().zip(&answer.firing) {
+    let response = prometheus(&rules, &[], &scenes);
+    assert_eq!(response.wrong, [] as [String; 0]);
+    for (case, fired) in cases.iter().zip(&response.firing) {
         let names: Vec<&str> = fired.iter().map(|alert| alert.name.as_str()).collect();
         assert_eq!(names, [case.alert], "{:?}", case.series);
         let description = &fired[0].annotations["description"];
-        for word in case.says {
-            assert!(description.contains(word), "{}: `{word}` is not in: {description}", case.alert);
+        for phrase in case.phrases {
+            assert!(description.contains(phrase), "{}: `{phrase}` is not in: {description}", case.alert);
         }
         assert!(!description.contains("{{") && !description.contains("<no value>"), "{description}");
         assert!(fired[0].labels.contains_key("severity"), "{:?}", fired[0]);
     }
-    let tried: BTreeSet<&str> = cases.iter().map(|case| case.alert).collect();
-    let all = alerts(&rules);
-    assert_eq!(tried, all.iter().map(name).collect(), "every alert needs a scene in which it fires");
+    let covered: BTreeSet<&str> = cases.iter().map(|case| case.alert).collect();
+    let all_alerts = alerts(&rules);
+    assert_eq!(covered, all_alerts.iter().map(name).collect(), "every alert needs a scene in which it fires");
 }
 
 /// Runs each scene alongside a healthy cluster, distinguished by the `cluster` label.
 #[test]
 fn group_by_separates_clusters() {
-    let of_cluster = |cluster: &str, series: &[String]| -> Vec<String> {
-        series.iter().map(|one| one.replacen('{', &format!("{{cluster=\"{cluster}\","), 1)).collect()
+    let with_cluster_label = |cluster: &str, series: &[String]| -> Vec<String> {
+        series.iter().map(|line| line.replacen('{', &format!("{{cluster=\"{cluster}\","), 1)).collect()
     };
-    let quiet = of_cluster("quiet", &healthy());
+    let healthy_cluster = with_cluster_label("quiet", &healthy());
     // `absent` does not fire while another cluster has the metric.
     let cases = counters().into_iter().chain(gauges()).filter(|case| case.alert != "BelayWebhookAbsent");
     let cases: Vec<Firing> = cases.collect();
-    let beside = |series: &[String]| {
-        let mut all = of_cluster("troubled", series);
-        all.extend_from_slice(&quiet);
-        json!({ "series": all, "minutes": MINUTES })
+    let with_healthy_cluster = |series: &[String]| {
+        let mut combined = with_cluster_label("troubled", series);
+        combined.extend_from_slice(&healthy_cluster);
+        json!({ "series": combined, "minutes": MINUTES })
     };
-    let mut scenes = vec![beside(&healthy())];
+    let mut scenes = vec![with_healthy_cluster(&healthy())];
     for case in &cases {
         let scene = scene(&case.series);
         let series = scene["series"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        scenes.push(beside(&series.map(str::to_owned).collect::<Vec<_>>()));
+        scenes.push(with_healthy_cluster(&series.map(str::to_owned).collect::<Vec<_>>()));
     }
-    let answer = prometheus(&rules(&json!({ "groupBy": ["cluster"] })), &[], &scenes);
-    assert_eq!(answer.wrong, [] as [String; 0]);
+    let response = prometheus(&rules(&json!({ "groupBy": ["cluster"] })), &[], &scenes);
+    assert_eq!(response.wrong, [] as [String; 0]);
     let firing = |number: usize| -> Vec<(&str, &str)> {
-        let fired = answer.firing[number].iter();
+        let fired = response.firing[number].iter();
         fired.map(|alert| (alert.name.as_str(), alert.labels.get("cluster").map_or("", String::as_str))).collect()
     };
     assert_eq!(firing(0), [], "no alert should fire for two healthy clusters");
@@ -320,14 +349,14 @@ fn group_by_separates_clusters() {
 
 /// Returns scenes in which an unchanged counter reappears after a gap in scraping.
 fn scrape_gaps() -> Vec<(&'static str, Vec<String>)> {
-    let open = "apiserver_admission_webhook_fail_open_count";
+    let failed_open = "apiserver_admission_webhook_fail_open_count";
     let rejected = "apiserver_admission_webhook_rejection_count";
     vec![
         (
             "calls that failed before a Prometheus outage",
             vec![
                 target_series(API_SERVER, "up", "", "1x90 _x25 1x14"),
-                series(open, r#"name="eviction.hold.belay.dev""#, "7x90 _x25 7x14"),
+                series(failed_open, r#"name="eviction.hold.belay.dev""#, "7x90 _x25 7x14"),
                 series(
                     rejected,
                     r#"name="eviction.hold.belay.dev",error_type="calling_webhook_error""#,
@@ -340,7 +369,7 @@ fn scrape_gaps() -> Vec<(&'static str, Vec<String>)> {
             vec![
                 target_series(API_SERVER, "up", "", "1x130"),
                 target_series(OTHER_API_SERVER, "up", "", "1x90 0x25 1x14"),
-                target_series(OTHER_API_SERVER, open, r#"name="eviction.hold.belay.dev""#, "7x90 _x25 7x14"),
+                target_series(OTHER_API_SERVER, failed_open, r#"name="eviction.hold.belay.dev""#, "7x90 _x25 7x14"),
             ],
         ),
         (
@@ -355,15 +384,15 @@ fn scrape_gaps() -> Vec<(&'static str, Vec<String>)> {
 
 #[test]
 fn no_alert_fires_on_harmless_scenes() {
-    let one = |metric: &str, labels: &str, values: &str| vec![series(metric, labels, values)];
-    let renewed = |leaf: (i64, i64), authority: (i64, i64)| {
-        [certificate("Leaf", leaf.0, leaf.1), certificate("Authority", authority.0, authority.1)].concat()
+    let single_series = |metric: &str, labels: &str, values: &str| vec![series(metric, labels, values)];
+    let certificates = |leaf: (i64, i64), ca: (i64, i64)| {
+        [certificate("Leaf", leaf.0, leaf.1), certificate("Authority", ca.0, ca.1)].concat()
     };
     let deadline = "belay_hold_next_deadline_timestamp_seconds";
-    let leads = |pod: &str, values: &str| series("belay_leader", &format!("pod=\"{pod}\""), values);
-    let mut quiet = vec![
+    let leader = |pod: &str, values: &str| series("belay_leader", &format!("pod=\"{pod}\""), values);
+    let mut harmless = vec![
         ("a healthy installation", vec![]),
-        ("a hold with time left", one(deadline, r#"pod="controller-1""#, &format!("{}x130", END + 300))),
+        ("a hold with time left", single_series(deadline, r#"pod="controller-1""#, &format!("{}x130", END + 300))),
         (
             "stale gauges of a former leader",
             vec![
@@ -372,19 +401,19 @@ fn no_alert_fires_on_harmless_scenes() {
                 series("belay_deletion_cost_stood_down", r#"pod="controller-2",kind="Node""#, "5x130"),
             ],
         ),
-        ("a leader change", vec![leads("controller-1", "1x60 0x70"), leads("controller-2", "0x59 1x70")]),
-        ("a probe that fails once", one("belay_probe_reached", r#"pod="controller-1""#, "1x100 0x2 1x28")),
+        ("a leader change", vec![leader("controller-1", "1x60 0x70"), leader("controller-2", "0x59 1x70")]),
+        ("a probe that fails once", single_series("belay_probe_reached", r#"pod="controller-1""#, "1x100 0x2 1x28")),
         (
             "a new leader that has not probed yet",
             vec![
-                leads("controller-1", "_x110 1x20"),
+                leader("controller-1", "_x110 1x20"),
                 series("belay_probe_last_reached_timestamp_seconds", r#"pod="webhook-1""#, "0x130"),
             ],
         ),
-        ("a watch that fails briefly", one("belay_watch_failing", r#"kind="pods""#, "0x125 1x5")),
+        ("a watch that fails briefly", single_series("belay_watch_failing", r#"kind="pods""#, "0x125 1x5")),
         (
             "holds, which are intended rejections",
-            one(
+            single_series(
                 "apiserver_admission_webhook_rejection_count",
                 r#"name="eviction.hold.belay.dev",error_type="no_error",rejection_code="429""#,
                 "0+9x130",
@@ -392,49 +421,63 @@ fn no_alert_fires_on_harmless_scenes() {
         ),
         (
             "another webhook that fails open",
-            one("apiserver_admission_webhook_fail_open_count", r#"name="other.example.com""#, "0+1x130"),
+            single_series("apiserver_admission_webhook_fail_open_count", r#"name="other.example.com""#, "0+1x130"),
         ),
         (
             "calls that failed an hour ago",
-            one("apiserver_admission_webhook_fail_open_count", r#"name="eviction.hold.belay.dev""#, "0x5 9x125"),
+            single_series(
+                "apiserver_admission_webhook_fail_open_count",
+                r#"name="eviction.hold.belay.dev""#,
+                "0x5 9x125",
+            ),
         ),
         (
             "a single binding call that failed open, as during a webhook rollout",
-            one("apiserver_admission_webhook_fail_open_count", r#"name="binding.cost.belay.dev""#, "0x125 1x5"),
+            single_series(
+                "apiserver_admission_webhook_fail_open_count",
+                r#"name="binding.cost.belay.dev""#,
+                "0x125 1x5",
+            ),
         ),
-        ("write conflicts", one("belay_writes_total", r#"kind="Deployment",result="Conflict""#, "0+1x130")),
-        ("a handover that succeeds", one("belay_handovers_total", r#"outcome="HandedOver""#, "0+1x130")),
-        ("handovers that failed hours ago", one("belay_handovers_total", r#"outcome="Failed""#, "4x130")),
-        ("oversized request bodies", one("belay_webhook_requests_unserved_total", r#"reason="TooLarge""#, "0+1x130")),
-        ("a scanner's handshakes", one("belay_webhook_handshake_failures_total", r#"reason="Protocol""#, "0+1x130")),
-        ("certificates that are renewed in time", renewed((7 * 24 + 1, 50), (365 * 24, 100 * 24))),
-        ("a 1-day certificate and a 30-day CA with a third of their lifetime left", renewed((24, 8), (720, 240))),
-        ("a 10-year CA with two months left", renewed((2160, 720), (87600, 60 * 24))),
+        ("write conflicts", single_series("belay_writes_total", r#"kind="Deployment",result="Conflict""#, "0+1x130")),
+        ("a handover that succeeds", single_series("belay_handovers_total", r#"outcome="HandedOver""#, "0+1x130")),
+        ("handovers that failed hours ago", single_series("belay_handovers_total", r#"outcome="Failed""#, "4x130")),
+        (
+            "oversized request bodies",
+            single_series("belay_webhook_requests_unserved_total", r#"reason="TooLarge""#, "0+1x130"),
+        ),
+        (
+            "a scanner's handshakes",
+            single_series("belay_webhook_handshake_failures_total", r#"reason="Protocol""#, "0+1x130"),
+        ),
+        ("certificates that are renewed in time", certificates((7 * 24 + 1, 50), (365 * 24, 100 * 24))),
+        ("a 1-day certificate and a 30-day CA with a third of their lifetime left", certificates((24, 8), (720, 240))),
+        ("a 10-year CA with two months left", certificates((2160, 720), (87600, 60 * 24))),
         (
             "deletion cost writes that are paused for ten minutes",
-            one("belay_deletion_cost_stood_down", r#"pod="controller-1",kind="Node""#, "0x110 3x20"),
+            single_series("belay_deletion_cost_stood_down", r#"pod="controller-1",kind="Node""#, "0x110 3x20"),
         ),
     ];
-    quiet.extend(scrape_gaps());
-    let mut scenes: Vec<Value> = quiet.iter().map(|(_, series)| scene(series)).collect();
+    harmless.extend(scrape_gaps());
+    let mut scenes: Vec<Value> = harmless.iter().map(|(_, series)| scene(series)).collect();
     // No failure in another Helm release should fire this release's alerts.
-    let elsewhere = counters().into_iter().chain(gauges()).flat_map(|case| case.series);
-    let elsewhere = elsewhere.filter(|series| series.contains("namespace="));
-    let elsewhere: BTreeSet<String> = elsewhere
+    let failing_series = counters().into_iter().chain(gauges()).flat_map(|case| case.series);
+    let namespaced_series = failing_series.filter(|series| series.contains("namespace="));
+    let other_release: BTreeSet<String> = namespaced_series
         .map(|series| series.replace("namespace=\"belay-system\"", "namespace=\"other\""))
         .filter_map(|series| Some((series.split_once("} ")?.0.to_owned(), series)))
         .collect::<std::collections::BTreeMap<_, _>>()
         .into_values()
         .collect();
-    let mut both = healthy();
-    both.extend(elsewhere);
-    scenes.push(json!({ "series": both, "minutes": MINUTES }));
+    let mut both_releases = healthy();
+    both_releases.extend(other_release);
+    scenes.push(json!({ "series": both_releases, "minutes": MINUTES }));
 
-    let answer = prometheus(&rules(&json!({})), &[], &scenes);
-    let names = quiet.iter().map(|(name, _)| *name).chain(["failures in another Helm release"]);
-    for (name, fired) in names.zip(&answer.firing) {
+    let response = prometheus(&rules(&json!({})), &[], &scenes);
+    let names = harmless.iter().map(|(name, _)| *name).chain(["failures in another Helm release"]);
+    for (name, fired) in names.zip(&response.firing) {
         let fired: Vec<&str> = fired.iter().map(|alert| alert.name.as_str()).collect();
         assert_eq!(fired, [] as [&str; 0], "{name}");
     }
-    assert_eq!(answer.firing.len(), quiet.len() + 1);
+    assert_eq!(response.firing.len(), harmless.len() + 1);
 }

@@ -26,11 +26,11 @@ const LARGE: usize = 100;
 const REPETITIONS: usize = 9;
 
 /// Returns the median planning time in milliseconds, and the number of node sets simulated.
-fn time(cluster: &Cluster, search: Search, times: usize) -> (f64, usize) {
+fn time(cluster: &Cluster, search: Search, repetitions: usize) -> (f64, usize) {
     let options = PlanOptions { search, ..PlanOptions::default() };
     let mut sets = 0;
     let times = Times::of(
-        times,
+        repetitions,
         |_| (),
         |()| {
             let plan = plan(cluster, &options, &mut || true);
@@ -54,12 +54,12 @@ fn peak_memory() -> f64 {
 
 /// Reads a cluster like `belay plan --from`, and plans. Returns milliseconds, node sets and peak MiB.
 fn from_file(file: &std::path::Path) -> (f64, usize, f64) {
-    let read = belay_snapshot::Cluster::read(&[file.to_owned().into()]).expect("the generated file is valid");
+    let snapshot = belay_snapshot::Cluster::read(&[file.to_owned().into()]).expect("the generated file is valid");
     let mut builder = planned::builder(&grid(1, 1, 1));
-    read.for_each_object(&mut |object| builder.add_object(object)).expect("the objects were already parsed once");
+    snapshot.for_each_object(&mut |object| builder.add_object(object)).expect("the objects were already parsed once");
     let cluster = builder.finish(grid(1, 1, 1).now.parse().expect("a time"), Options::default());
-    let (took, sets) = time(&cluster, Search::Full, 1);
-    (took, sets, peak_memory())
+    let (median_ms, sets) = time(&cluster, Search::Full, 1);
+    (median_ms, sets, peak_memory())
 }
 
 /// Runs [`from_file`] on a large cluster in a child process.
@@ -87,36 +87,36 @@ fn main() {
         return;
     }
     let mut table = Table::default();
-    let (took, sets, memory) = from_large_file();
-    table.at_most(&format!("plan 5000 nodes in 50 pools, all {sets} sets, on one core"), took, 5_000.0, "ms");
+    let (median_ms, sets, memory) = from_large_file();
+    table.at_most(&format!("plan 5000 nodes in 50 pools, all {sets} sets, on one core"), median_ms, 5_000.0, "ms");
     table.at_most("… peak memory, including reading the input file", memory, 500.0, "MiB");
     let mut karpenter = Karpenter::start();
     for nodes in NODES {
-        let mut both = Vec::new();
+        let mut timings = Vec::new();
         for pools in POOLS {
             let snapshot = grid(nodes, PODS_PER_NODE, pools);
             let cluster = planned::cluster(&snapshot);
             let (ours, _) = time(&cluster, Search::Prefixes, REPETITIONS);
-            both.push((ours, karpenter_millis(&mut karpenter, &snapshot)));
+            timings.push((ours, karpenter_millis(&mut karpenter, &snapshot)));
             if (nodes, pools) == (500, 9) {
-                let (took, sets) = time(&cluster, Search::Full, REPETITIONS);
-                let what = format!("plan {nodes} nodes in {pools} pools, all {sets} sets, on one core");
-                table.at_most(&what, took, 1_000.0, "ms");
-                table.at_most("… per simulation", took / sets as f64, 1.0, "ms");
+                let (median_ms, sets) = time(&cluster, Search::Full, REPETITIONS);
+                let label = format!("plan {nodes} nodes in {pools} pools, all {sets} sets, on one core");
+                table.at_most(&label, median_ms, 1_000.0, "ms");
+                table.at_most("… per simulation", median_ms / sets as f64, 1.0, "ms");
             }
         }
-        let list = |digits: usize, of: &dyn Fn(&(f64, f64)) -> f64| {
-            both.iter().map(|both| format!("{:.digits$}", of(both))).collect::<Vec<_>>().join(", ")
+        let format_column = |digits: usize, column: &dyn Fn(&(f64, f64)) -> f64| {
+            timings.iter().map(|both| format!("{:.digits$}", column(both))).collect::<Vec<_>>().join(", ")
         };
-        let (ours, theirs) = (list(2, &|both| both.0), list(0, &|both| both.1));
-        let what = format!(
+        let (ours, theirs) = (format_column(2, &|both| both.0), format_column(0, &|both| both.1));
+        let label = format!(
             "plan {nodes} nodes in {POOLS:?} pools, prefix search: {ours} ms; Karpenter: {theirs} ms; lowest ratio"
         );
-        let least = both.iter().map(|(ours, theirs)| theirs / ours).fold(f64::INFINITY, f64::min);
+        let min_speedup = timings.iter().map(|(ours, theirs)| theirs / ours).fold(f64::INFINITY, f64::min);
         if nodes >= LARGE {
-            table.at_least(&what, least, 100.0, "times as fast");
+            table.at_least(&label, min_speedup, 100.0, "times as fast");
         } else {
-            table.note(&what, format!("{least:.0} times as fast"));
+            table.note(&label, format!("{min_speedup:.0} times as fast"));
         }
     }
     print!("{table}");

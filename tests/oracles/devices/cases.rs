@@ -49,9 +49,11 @@ struct Generator<'a> {
 }
 
 pub(crate) fn case(chance: &mut SeededRng) -> Value {
-    let are_all_on = chance.one_in(2);
-    let gates: serde_json::Map<_, _> =
-        Features::GATES.iter().map(|gate| ((*gate).to_owned(), (are_all_on || !chance.one_in(4)).into())).collect();
+    let all_gates_enabled = chance.one_in(2);
+    let gates: serde_json::Map<_, _> = Features::GATES
+        .iter()
+        .map(|gate| ((*gate).to_owned(), (all_gates_enabled || !chance.one_in(4)).into()))
+        .collect();
     let [counters, shares, taints, binding, lists] = [3, 3, 3, 4, 3].map(|times| chance.one_in(times));
     let (nodes, is_large) = (1 + chance.below(3), chance.one_in(25));
     let mut generator = Generator {
@@ -88,8 +90,8 @@ fn selector(expression: &str) -> Value {
 }
 
 impl Generator<'_> {
-    fn several(&mut self, least: usize, most: usize, mut one: impl FnMut(&mut Self, usize) -> Value) -> Vec<Value> {
-        (0..least + self.chance.below(most - least + 1)).map(|place| one(self, place)).collect()
+    fn several(&mut self, min: usize, max: usize, mut generate: impl FnMut(&mut Self, usize) -> Value) -> Vec<Value> {
+        (0..min + self.chance.below(max - min + 1)).map(|index| generate(self, index)).collect()
     }
 
     /// Sets the nodes from which a ResourceSlice or a device is accessible.
@@ -118,26 +120,26 @@ impl Generator<'_> {
     fn pool(&mut self, number: usize) {
         let driver = DRIVERS[usize::from(self.chance.one_in(4))];
         // The last pool reuses the first pool's name if its driver differs. They are still different pools.
-        let is_namesake = number == self.nodes && self.slices[0]["spec"]["driver"] != driver;
-        let name = format!("pool-{}", if is_namesake { 7 } else { (number * 3 + 7) % 10 });
+        let reuses_name = number == self.nodes && self.slices[0]["spec"]["driver"] != driver;
+        let name = format!("pool-{}", if reuses_name { 7 } else { (number * 3 + 7) % 10 });
         let has_counters = self.counters && !self.chance.one_in(4);
-        let (mut of_pool, mut devices) = (json!({}), 0);
-        self.set_node_selection(&mut of_pool, number);
+        let (mut pool_spec, mut devices) = (json!({}), 0);
+        self.set_node_selection(&mut pool_spec, number);
         let is_spread = self.chance.one_in(5);
         let mut specs = self.several(1, 2, |generator, slice| {
-            let mut spec = if is_spread { json!({}) } else { of_pool.clone() };
+            let mut spec = if is_spread { json!({}) } else { pool_spec.clone() };
             let is_per_device = is_spread && generator.chance.one_in(2);
             if is_per_device {
                 spec["perDeviceNodeSelection"] = true.into();
             } else if is_spread {
                 generator.set_node_selection(&mut spec, number + slice);
             }
-            let (least, most) = if generator.is_large { (14, 18) } else { (1, 5) };
+            let (min, max) = if generator.is_large { (14, 18) } else { (1, 5) };
             spec["devices"] = generator
-                .several(least, most, |generator, place| {
+                .several(min, max, |generator, index| {
                     let mut device = generator.device(devices, has_counters);
                     if is_per_device {
-                        generator.set_node_selection(&mut device, place);
+                        generator.set_node_selection(&mut device, index);
                     }
                     generator.preallocate(driver, &name, &device);
                     devices += 1;
@@ -149,7 +151,7 @@ impl Generator<'_> {
         if has_counters {
             let sets = [0, 1].map(|set| json!({"name": format!("set-{set}"), "counters": {
                 "cores": {"value": self.chance.choose(&["2", "4", "7"])}, "memory": {"value": self.chance.choose(&["4Gi", "8Gi"])}}}));
-            specs.push(of_pool.clone());
+            specs.push(pool_spec.clone());
             specs.last_mut().expect("a spec was just pushed")["sharedCounters"] = json!(sets);
         }
         let mut count = specs.len();
@@ -169,9 +171,9 @@ impl Generator<'_> {
             spec["pool"] = json!({"name": name, "generation": 1, "resourceSliceCount": count});
         }
         if self.chance.one_in(8) {
-            of_pool["pool"] = json!({"name": name, "generation": 0, "resourceSliceCount": 2});
-            of_pool["devices"] = json!([self.device(0, false)]);
-            specs.push(of_pool);
+            pool_spec["pool"] = json!({"name": name, "generation": 0, "resourceSliceCount": 2});
+            pool_spec["devices"] = json!([self.device(0, false)]);
+            specs.push(pool_spec);
         }
         for mut spec in specs {
             spec["driver"] = driver.into();
@@ -268,14 +270,14 @@ impl Generator<'_> {
     fn pod(&mut self) -> Value {
         let first = self.chance.below(self.nodes);
         let nodes: Vec<_> = (0..self.nodes).map(|node| (first + node) % self.nodes).collect();
-        let most = if self.is_large { 1 } else { self.chance.choose(&[1, 1, 2, 4]) };
-        json!({"nodes": nodes, "claims": self.several(1, most, |generator, _| generator.claim())})
+        let max_claims = if self.is_large { 1 } else { self.chance.choose(&[1, 1, 2, 4]) };
+        json!({"nodes": nodes, "claims": self.several(1, max_claims, |generator, _| generator.claim())})
     }
 
     fn claim(&mut self) -> Value {
         let mut names = Vec::new();
-        let most = self.chance.choose(&[1, 2, 3]);
-        let requests = self.several(1, most, |generator, place| {
+        let max_requests = self.chance.choose(&[1, 2, 3]);
+        let requests = self.several(1, max_requests, |generator, place| {
             let name = format!("request-{place}");
             names.push(name.clone());
             if generator.chance.one_in(5) {
@@ -293,8 +295,8 @@ impl Generator<'_> {
             }
             json!({"name": name, "exactly": request})
         });
-        let most = if self.is_large { 0 } else { self.chance.choose(&[0, 1, 2]) };
-        let constraints = self.several(0, most, |generator, _| {
+        let max_constraints = if self.is_large { 0 } else { self.chance.choose(&[0, 1, 2]) };
+        let constraints = self.several(0, max_constraints, |generator, _| {
             let is_for_all = generator.chance.one_in(2);
             let requests: Vec<_> = names.iter().filter(|_| !is_for_all && !generator.chance.one_in(3)).collect();
             json!({"requests": requests, generator.chance.choose(&["matchAttribute", "distinctAttribute"]): generator.chance.choose(&ATTRIBUTES)})
@@ -316,10 +318,10 @@ impl Generator<'_> {
                 self.chance.choose(if self.is_large { &[1, 1, 2, 33] } else { &[1, 1, 1, 1, 2, 2, 3] }).into();
         }
         if self.chance.one_in(3) {
-            let one = |generator: &mut Self, _| {
+            let draw_selector = |generator: &mut Self, _| {
                 selector(if generator.chance.one_in(15) { FAILING } else { generator.chance.choose(&SELECTORS) })
             };
-            request["selectors"] = self.several(1, 2, one).into();
+            request["selectors"] = self.several(1, 2, draw_selector).into();
         }
         if self.shares && !self.chance.one_in(3) {
             let name = self.chance.choose(&["memory", "memory", "memory", "memory", "memory", "links"]);

@@ -14,7 +14,7 @@ use belay_oracles::allocators::Kubernetes;
 const VALUE: &str = "device.attributes['gpu.example.com'].value";
 
 /// The number of random combinations.
-const JOINED: usize = 300;
+const COMBINATIONS: usize = 300;
 
 fn slice() -> Value {
     let values = [
@@ -58,11 +58,11 @@ fn slice() -> Value {
 /// Evaluates with Belay, in the format of [`Kubernetes::evaluate`]. Each device is on a separate node, from which one
 /// device is requested.
 fn evaluate_with_belay(expressions: &[String], slice: &Value) -> Vec<String> {
-    let whole: ResourceSliceSpec = serde_json::from_value(slice.clone()).expect("a slice");
-    let slices = whole.devices.iter().map(|device| {
+    let combined: ResourceSliceSpec = serde_json::from_value(slice.clone()).expect("a slice");
+    let slices = combined.devices.iter().map(|device| {
         let pool = json!({"name": device.name, "resourceSliceCount": 1});
         serde_json::from_value(
-            json!({"driver": whole.driver, "nodeName": device.node_name, "pool": pool, "devices": [device]}),
+            json!({"driver": combined.driver, "nodeName": device.node_name, "pool": pool, "devices": [device]}),
         )
     });
     let slices: Vec<ResourceSliceSpec> = slices.collect::<Result<_, _>>().expect("slices");
@@ -95,20 +95,20 @@ fn selector_results_match_kubernetes() {
     // If Kubernetes looks for a version in a list of constants, it fails in a way that even `|| true` does not suppress.
     let joinable: Vec<_> = expressions.iter().filter(|one| !one.contains(".value in ")).cloned().collect();
     let mut chance = chance();
-    for _ in 0..JOINED {
-        let [one, other, third] = [(); 3].map(|()| &joinable[chance.below(joinable.len())]);
+    for _ in 0..COMBINATIONS {
+        let [one, second, third] = [(); 3].map(|()| &joinable[chance.below(joinable.len())]);
         expressions.push(match chance.below(4) {
-            0 => format!("({one}) && ({other}) || ({third})"),
-            1 => format!("({one}) || !({other})"),
-            2 => format!("({one}) ? ({other}) : ({third})"),
-            _ => format!("[0, 1].exists(n, n == 0 ? ({one}) : ({other}))"),
+            0 => format!("({one}) && ({second}) || ({third})"),
+            1 => format!("({one}) || !({second})"),
+            2 => format!("({one}) ? ({second}) : ({third})"),
+            _ => format!("[0, 1].exists(n, n == 0 ? ({one}) : ({second}))"),
         });
     }
     let slice = slice();
     let (ours, (theirs, _)) =
         (evaluate_with_belay(&expressions, &slice), Kubernetes::start().evaluate(&expressions, &slice));
-    let all = expressions.iter().zip(ours.iter().zip(&theirs));
-    let different: Vec<_> = all
+    let results = expressions.iter().zip(ours.iter().zip(&theirs));
+    let different: Vec<_> = results
         .filter(|(_, (ours, theirs))| ours != theirs)
         .map(|(expression, (ours, theirs))| {
             format!("{}\n  ours   {ours}\n  theirs {theirs}", expression.replace(VALUE, "%"))

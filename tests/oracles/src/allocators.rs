@@ -42,16 +42,19 @@ impl Placement {
     pub fn devices(&self) -> impl Iterator<Item = (usize, [&String; 4], bool)> {
         self.allocations.iter().enumerate().flat_map(|(claim, allocation)| {
             let results = allocation.devices.results.iter();
-            results.map(move |one| (claim, [&one.request, &one.driver, &one.pool, &one.device], one.admin_access))
+            results.map(move |result| {
+                (claim, [&result.request, &result.driver, &result.pool, &result.device], result.admin_access)
+            })
         })
     }
 
     pub fn is_equivalent(&self, other: &Self) -> bool {
-        let reach =
-            |placement: &Self| placement.allocations.iter().map(|one| one.node_selector.clone()).collect::<Vec<_>>();
+        let node_selectors = |placement: &Self| {
+            placement.allocations.iter().map(|allocation| allocation.node_selector.clone()).collect::<Vec<_>>()
+        };
         (self.outcome, self.node) == (other.outcome, other.node)
             && self.devices().eq(other.devices())
-            && reach(self) == reach(other)
+            && node_selectors(self) == node_selectors(other)
     }
 }
 
@@ -143,17 +146,17 @@ impl Case {
     pub fn place(&self) -> Vec<Placement> {
         let mut belay = self.prepare();
         let before = belay.usage.clone();
-        let mut all = Vec::new();
+        let mut all_allocations = Vec::new();
         let placements = self.pods.iter().map(|pod| match belay.place(pod) {
             Ok((node, allocations)) => {
                 let results = allocations.iter().map(|allocation| self.result(&belay.inventory, allocation)).collect();
-                all.extend(allocations);
+                all_allocations.extend(allocations);
                 Placement { outcome: Outcome::Allocated, node, _why: String::new(), allocations: results }
             }
             Err(outcome) => Placement { outcome, node: 0, _why: belay.explain(pod), allocations: Vec::new() },
         });
         let placements = placements.collect();
-        for allocation in &all {
+        for allocation in &all_allocations {
             belay.usage.release(&belay.inventory, allocation);
         }
         assert_eq!(belay.usage, before, "releasing all allocations did not restore the usage");

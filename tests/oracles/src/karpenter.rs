@@ -89,8 +89,8 @@ impl Karpenter {
     /// Measures the median decision time over `repeat` runs.
     pub fn measure(&mut self, snapshot: &Snapshot, repeat: usize) -> Measured {
         let Answer { command, nanoseconds, .. } = self.0.ask(&Question { snapshot, tries: 0, repeat });
-        let took = |method| Duration::from_nanos(nanoseconds[method]);
-        Measured { multi: took("multi"), single: took("single"), command }
+        let duration = |method| Duration::from_nanos(nanoseconds[method]);
+        Measured { multi: duration("multi"), single: duration("single"), command }
     }
 }
 

@@ -53,11 +53,11 @@ impl std::fmt::Debug for Feature {
 }
 
 /// The feature that prevents new nodes. It is drawn more often, because it exposes obstacles other than a new node's price.
-const FULL: &str = "no new nodes";
+const NO_NEW_NODES: &str = "no new nodes";
 
 /// All features, in the order in which they are applied. Later features see the changes of earlier ones.
 pub static FEATURES: &[Feature] = &[
-    Feature { name: FULL, apply: pools::full },
+    Feature { name: NO_NEW_NODES, apply: pools::full },
     Feature { name: "node affinity", apply: scheduling::node_affinity },
     Feature { name: "preferred node affinity", apply: scheduling::preferred_node_affinity },
     Feature { name: "node selectors", apply: scheduling::node_selectors },
@@ -117,14 +117,15 @@ pub struct Recipe {
 impl Recipe {
     /// Draws a random seed and a few features.
     pub fn draw(chance: &mut SeededRng) -> Self {
-        let wanted = chance.choose(&[0, 1, 2, 2, 2, 3, 3, 3, 5]);
+        let feature_count = chance.choose(&[0, 1, 2, 2, 2, 3, 3, 3, 5]);
         let mut drawn = vec![false; FEATURES.len()];
-        for _ in 0..wanted {
+        for _ in 0..feature_count {
             drawn[chance.below(FEATURES.len())] = true;
         }
-        let is_full = chance.one_in(4);
+        let prevents_new_nodes = chance.one_in(4);
         let features = FEATURES.iter().zip(drawn);
-        let features = features.filter(|(feature, drawn)| *drawn || (is_full && feature.name == FULL));
+        let features =
+            features.filter(|(feature, drawn)| *drawn || (prevents_new_nodes && feature.name == NO_NEW_NODES));
         let features = features.map(|(feature, _)| feature);
         Self { seed: chance.next_u64(), features: features.collect() }
     }
@@ -133,8 +134,8 @@ impl Recipe {
     pub fn snapshot(&self) -> Snapshot {
         let mut snapshot = plain::cluster(&mut SeededRng::from_seed(self.seed));
         for feature in &self.features {
-            let own = feature.name.bytes().fold(self.seed, |seed, byte| seed.rotate_left(7) ^ u64::from(byte));
-            (feature.apply)(&mut snapshot, &mut SeededRng::from_seed(own));
+            let feature_seed = feature.name.bytes().fold(self.seed, |seed, byte| seed.rotate_left(7) ^ u64::from(byte));
+            (feature.apply)(&mut snapshot, &mut SeededRng::from_seed(feature_seed));
         }
         snapshot
     }

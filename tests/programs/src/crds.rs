@@ -88,32 +88,33 @@ pub fn prometheus_operator() -> anyhow::Result<String> {
 
 impl Project {
     pub(super) fn crds(&self) -> anyhow::Result<String> {
-        let own = module_dir(self.folder);
-        let go_mod = own.join("go.mod");
+        let pinning_module_dir = module_dir(self.folder);
+        let go_mod = pinning_module_dir.join("go.mod");
         let text = std::fs::read_to_string(&go_mod).with_context(|| format!("cannot read {}", go_mod.display()))?;
-        let wanted = format!("{}@{}", self.module, version_of(&text, self.module)?);
-        let folder = download(&own, &wanted)?;
-        let read =
-            |file: &&str| std::fs::read_to_string(folder.join(file)).with_context(|| format!("{wanted} has no {file}"));
+        let module_version = format!("{}@{}", self.module, version_of(&text, self.module)?);
+        let download_dir = download(&pinning_module_dir, &module_version)?;
+        let read = |file: &&str| {
+            std::fs::read_to_string(download_dir.join(file)).with_context(|| format!("{module_version} has no {file}"))
+        };
         Ok(self.files.iter().map(read).collect::<anyhow::Result<Vec<_>>>()?.join("---\n"))
     }
 }
 
 /// Downloads `module@version`, and returns its directory.
-fn download(own: &Path, wanted: &str) -> anyhow::Result<PathBuf> {
+fn download(pinning_module_dir: &Path, module_version: &str) -> anyhow::Result<PathBuf> {
     let go = which("go").context(GO_MISSING)?;
     let output = Command::new(go)
-        .current_dir(own)
-        .args(["mod", "download", "-json", wanted])
+        .current_dir(pinning_module_dir)
+        .args(["mod", "download", "-json", module_version])
         .stdin(Stdio::null())
         .output()
         .context("cannot run go")?;
     // Go reports module errors as JSON on standard output, and other errors on standard error.
-    let Ok(answer) = serde_json::from_slice::<Download>(&output.stdout) else {
-        bail!("go mod download {wanted} failed:\n{}", error_tail(&output.stderr));
+    let Ok(response) = serde_json::from_slice::<Download>(&output.stdout) else {
+        bail!("go mod download {module_version} failed:\n{}", error_tail(&output.stderr));
     };
-    match answer.error {
-        error if error.is_empty() => Ok(answer.dir),
-        error => bail!("go mod download {wanted} failed: {error}"),
+    match response.error {
+        error if error.is_empty() => Ok(response.dir),
+        error => bail!("go mod download {module_version} failed: {error}"),
     }
 }

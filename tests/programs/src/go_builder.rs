@@ -60,15 +60,15 @@ impl GoBuilder {
 
     /// Returns whether every program exists in `assets` or in the cache.
     pub(super) fn has_all(&self, assets: Option<&Path>) -> bool {
-        self.targets(assets).is_ok_and(|wanted| wanted.iter().all(|program| program.path.is_file()))
+        self.targets(assets).is_ok_and(|targets| targets.iter().all(|program| program.path.is_file()))
     }
 
     pub(super) fn ensure(&self, assets: Option<&Path>) -> anyhow::Result<Programs> {
-        let wanted = self.targets(assets)?;
-        self.build_missing(&wanted)?;
+        let targets = self.targets(assets)?;
+        self.build_missing(&targets)?;
         let path_of = |name: &str| -> anyhow::Result<PathBuf> {
-            let found = wanted.iter().find(|program| program.source.program == name);
-            let path = found.map(|program| program.path.clone());
+            let target = targets.iter().find(|program| program.source.program == name);
+            let path = target.map(|program| program.path.clone());
             path.with_context(|| format!("{name} is not one of the test cluster's programs"))
         };
         Ok(Programs {
@@ -82,28 +82,28 @@ impl GoBuilder {
     }
 
     /// Builds a program if necessary, and returns its path. The cache key is the upstream version and a hash of its files.
-    pub(super) fn ensure_program(&self, own: &'static GoProgram) -> anyhow::Result<PathBuf> {
-        let mut source = DefaultHasher::new();
-        for file in own.files {
+    pub(super) fn ensure_program(&self, program: &'static GoProgram) -> anyhow::Result<PathBuf> {
+        let mut hasher = DefaultHasher::new();
+        for file in program.files {
             let path = self.module.join(file);
-            std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?.hash(&mut source);
+            std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?.hash(&mut hasher);
         }
-        let version = format!("{}-{:016x}", self.version_of(own.source.module)?, source.finish());
-        let path = self.cache.join(format!("{}-{version}", own.source.program));
+        let version = format!("{}-{:016x}", self.version_of(program.source.module)?, hasher.finish());
+        let path = self.cache.join(format!("{}-{version}", program.source.program));
         self.build_missing(&[BuildTarget {
-            source: &own.source,
+            source: &program.source,
             path: path.clone(),
             version: Some(version),
-            is_unoptimized: own.is_unoptimized,
+            is_unoptimized: program.is_unoptimized,
         }])?;
         Ok(path)
     }
 
     fn targets(&self, assets: Option<&Path>) -> anyhow::Result<Vec<BuildTarget>> {
-        let mut wanted = Vec::new();
+        let mut targets = Vec::new();
         for source in &SOURCES {
             let provided = assets.map(|assets| assets.join(source.program));
-            wanted.push(match provided.filter(|path| path.is_file()) {
+            targets.push(match provided.filter(|path| path.is_file()) {
                 Some(path) => BuildTarget { source, path, version: None, is_unoptimized: false },
                 None => {
                     let version = self.version_of(source.module)?;
@@ -112,11 +112,11 @@ impl GoBuilder {
                 }
             });
         }
-        Ok(wanted)
+        Ok(targets)
     }
 
-    fn build_missing(&self, wanted: &[BuildTarget]) -> anyhow::Result<()> {
-        if wanted.iter().all(|program| program.path.is_file()) {
+    fn build_missing(&self, targets: &[BuildTarget]) -> anyhow::Result<()> {
+        if targets.iter().all(|program| program.path.is_file()) {
             return Ok(());
         }
         let cache = &self.cache;
@@ -128,7 +128,7 @@ impl GoBuilder {
             lock.lock().with_context(|| format!("cannot lock {}", lock_path.display()))?;
         }
         let flags = linker_flags(&self.go_mod)?;
-        for program in wanted {
+        for program in targets {
             // Another process may have built it while this one waited for the lock.
             if let (Some(version), false) = (&program.version, program.path.is_file()) {
                 self.build(program, version, &flags)?;
@@ -137,8 +137,8 @@ impl GoBuilder {
         Ok(())
     }
 
-    fn build(&self, wanted: &BuildTarget, version: &str, flags: &str) -> anyhow::Result<()> {
-        let Source { program, package, .. } = wanted.source;
+    fn build(&self, target: &BuildTarget, version: &str, flags: &str) -> anyhow::Result<()> {
+        let Source { program, package, .. } = target.source;
         let go = self.go.as_ref().context(GO_MISSING)?;
         // Remove the output of a killed build, because Go refuses to overwrite an incomplete binary. The lock guarantees that
         // no other build is using it.
@@ -166,7 +166,7 @@ impl GoBuilder {
             .arg(&unfinished)
             .arg(format!("-modfile={}", self.modfile))
             // The linker drops the debug information, so the compiler need not write it.
-            .arg(format!("-gcflags=all=-dwarf=false{}", if wanted.is_unoptimized { " -N -l" } else { "" }))
+            .arg(format!("-gcflags=all=-dwarf=false{}", if target.is_unoptimized { " -N -l" } else { "" }))
             .arg(package)
             .stdin(Stdio::null())
             .output()
@@ -176,8 +176,8 @@ impl GoBuilder {
             bail!("go build of {package} failed:\n{}", error_tail(&output.stderr));
         }
         ensure!(unfinished.is_file(), "go build of {package} wrote no program");
-        std::fs::rename(&unfinished, &wanted.path)
-            .with_context(|| format!("cannot move the program to {}", wanted.path.display()))?;
+        std::fs::rename(&unfinished, &target.path)
+            .with_context(|| format!("cannot move the program to {}", target.path.display()))?;
         eprintln!("{:.0} s", started.elapsed().as_secs_f64());
         Ok(())
     }
@@ -185,9 +185,9 @@ impl GoBuilder {
 
 /// Returns the last lines of Go's output, without download progress.
 pub(super) fn error_tail(stderr: &[u8]) -> String {
-    let said = String::from_utf8_lossy(stderr);
-    let said: Vec<&str> = said.lines().filter(|line| !line.starts_with("go: downloading")).collect();
-    said[said.len().saturating_sub(ERROR_LINES)..].join("\n")
+    let output = String::from_utf8_lossy(stderr);
+    let lines: Vec<&str> = output.lines().filter(|line| !line.starts_with("go: downloading")).collect();
+    lines[lines.len().saturating_sub(ERROR_LINES)..].join("\n")
 }
 
 /// Returns the version of `module` that a go.mod requires.

@@ -286,17 +286,17 @@ pub fn peer_webhook() -> anyhow::Result<PathBuf> {
 /// Returns the schema checker of each Kubernetes version, oldest first, with its Go module version (such as `v0.33.13`).
 /// Blocks and fails like [`removal_order`].
 pub fn schemas() -> anyhow::Result<Vec<(String, PathBuf)>> {
-    ALL_SCHEMAS.iter().map(|own| Ok((own.version()?, own.ensure()?))).collect()
+    ALL_SCHEMAS.iter().map(|program| Ok((program.version()?, program.ensure()?))).collect()
 }
 
 /// Builds or downloads every program and CRD that the default test run needs.
 pub fn ensure_all() -> anyhow::Result<()> {
     Programs::ensure()?;
     let oracles = [&REMOVAL_ORDER, &SCHEDULER_FILTERS, &DEVICE_ALLOCATOR, &DAEMON_PLACEMENT, &CONSOLIDATION];
-    for own in oracles.into_iter().chain([&KARPENTER_KWOK, &DESCHEDULER_PROGRAM, &PROMQL]).chain(&ALL_SCHEMAS) {
-        own.ensure()?;
+    for program in oracles.into_iter().chain([&KARPENTER_KWOK, &DESCHEDULER_PROGRAM, &PROMQL]).chain(&ALL_SCHEMAS) {
+        program.ensure()?;
     }
-    [scaled_objects, cert_manager, prometheus_operator].iter().try_for_each(|definitions| definitions().map(drop))
+    [scaled_objects, cert_manager, prometheus_operator].iter().try_for_each(|read_crds| read_crds().map(drop))
 }
 
 impl GoProgram {
@@ -347,10 +347,10 @@ fn control_plane() -> anyhow::Result<GoBuilder> {
 /// # Errors
 /// Fails if none of the three variables is set.
 pub fn cache_dir() -> anyhow::Result<PathBuf> {
-    let from = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    from(CACHE)
-        .or_else(|| from("XDG_CACHE_HOME").map(|folder| folder.join("belay")))
-        .or_else(|| from("HOME").map(|folder| folder.join(".cache/belay")))
+    let env_path = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    env_path(CACHE)
+        .or_else(|| env_path("XDG_CACHE_HOME").map(|folder| folder.join("belay")))
+        .or_else(|| env_path("HOME").map(|folder| folder.join(".cache/belay")))
         .with_context(|| format!("cannot determine the cache directory; set {CACHE}"))
 }
 

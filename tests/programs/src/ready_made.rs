@@ -33,7 +33,7 @@ struct Download {
     program: &'static str,
     url: String,
     /// The URL of the checksum file. It contains either only the SHA-256, or lines of a SHA-256 and a file name.
-    sums: String,
+    checksum_url: String,
     /// The program's path within the download, if that is an archive.
     member: Option<String>,
 }
@@ -45,23 +45,25 @@ impl Programs {
     /// # Errors
     /// Fails like [`Programs::ensure`] if no prebuilt binaries are available.
     pub fn ready_made() -> anyhow::Result<Self> {
-        let (workshop, cache) = (control_plane()?, cache_dir()?);
+        let (builder, cache) = (control_plane()?, cache_dir()?);
         let assets = std::env::var_os(ASSETS).map(PathBuf::from);
-        let (conda, releases) = (cache.join("conda"), cache.join("releases").join(workshop.version_of(KUBERNETES)?));
+        let (conda, releases) = (cache.join("conda"), cache.join("releases").join(builder.version_of(KUBERNETES)?));
         let folders = [assets, Some(conda.join("bin")), Some(releases.clone())];
-        if let Some(whole) = folders.iter().find(|folder| workshop.has_all(folder.as_deref())) {
-            return workshop.ensure(whole.as_deref());
+        if let Some(complete_dir) = folders.iter().find(|folder| builder.has_all(folder.as_deref())) {
+            return builder.ensure(complete_dir.as_deref());
         }
         if let Some(micromamba) = which("micromamba") {
             eprintln!("installing a control plane from conda-forge (once)");
             match install(&micromamba, &conda) {
-                Ok(()) => return workshop.ensure(Some(&conda.join("bin"))),
+                Ok(()) => return builder.ensure(Some(&conda.join("bin"))),
                 Err(error) => eprintln!("{error:#}"),
             }
         }
         eprintln!("downloading the releases of Kubernetes, etcd and Helm (once)");
-        match downloads(&workshop, &RELEASE_URLS).and_then(|all| all.iter().try_for_each(|one| one.fetch(&releases))) {
-            Ok(()) => workshop.ensure(Some(&releases)),
+        match downloads(&builder, &RELEASE_URLS)
+            .and_then(|files| files.iter().try_for_each(|file| file.fetch(&releases)))
+        {
+            Ok(()) => builder.ensure(Some(&releases)),
             Err(error) => {
                 eprintln!("{error:#}");
                 Self::ensure()
@@ -77,11 +79,11 @@ fn run(program: &Path, args: &[&str]) -> anyhow::Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-fn tool(name: &str, args: &[&str]) -> anyhow::Result<String> {
+fn run_tool(name: &str, args: &[&str]) -> anyhow::Result<String> {
     run(&which(name).with_context(|| format!("{name} is missing"))?, args)
 }
 
-fn text(path: &Path) -> anyhow::Result<&str> {
+fn path_str(path: &Path) -> anyhow::Result<&str> {
     path.to_str().with_context(|| format!("{} is not UTF-8", path.display()))
 }
 
@@ -91,33 +93,38 @@ fn install(micromamba: &Path, prefix: &Path) -> anyhow::Result<()> {
         std::fs::remove_dir_all(prefix).with_context(|| format!("cannot remove {}", prefix.display()))?;
     }
     let create =
-        ["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge", "--prefix", text(prefix)?];
+        ["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge", "--prefix", path_str(prefix)?];
     run(micromamba, &[&create[..], &PACKAGES].concat()).map(drop)
 }
 
 /// Returns the release downloads for the versions that the tests pin.
-fn downloads(workshop: &GoBuilder, makers: &ReleaseUrls<'_>) -> anyhow::Result<Vec<Download>> {
+fn downloads(builder: &GoBuilder, release_urls: &ReleaseUrls<'_>) -> anyhow::Result<Vec<Download>> {
     let arch = match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
         other => other,
     };
     let download = |source: &super::Source| {
-        let (program, version) = (source.program, workshop.version_of(source.module)?);
+        let (program, version) = (source.program, builder.version_of(source.module)?);
         let name = format!("{program}-{version}-linux-{arch}");
         Ok(match program {
             "etcd" => {
-                let release = format!("{}/{version}", makers.etcd);
+                let release = format!("{}/{version}", release_urls.etcd);
                 let (url, sums) = (format!("{release}/{name}.tar.gz"), format!("{release}/SHA256SUMS"));
-                Download { program, url, sums, member: Some(format!("{name}/etcd")) }
+                Download { program, url, checksum_url: sums, member: Some(format!("{name}/etcd")) }
             }
             "helm" => {
-                let url = format!("{}/{name}.tar.gz", makers.helm);
-                Download { program, sums: format!("{url}.sha256sum"), url, member: Some(format!("linux-{arch}/helm")) }
+                let url = format!("{}/{name}.tar.gz", release_urls.helm);
+                Download {
+                    program,
+                    checksum_url: format!("{url}.sha256sum"),
+                    url,
+                    member: Some(format!("linux-{arch}/helm")),
+                }
             }
             _ => {
-                let url = format!("{}/{version}/bin/linux/{arch}/{program}", makers.kubernetes);
-                Download { program, sums: format!("{url}.sha256"), url, member: None }
+                let url = format!("{}/{version}/bin/linux/{arch}/{program}", release_urls.kubernetes);
+                Download { program, checksum_url: format!("{url}.sha256"), url, member: None }
             }
         })
     };
@@ -131,39 +138,48 @@ impl Download {
         if path.is_file() {
             return Ok(());
         }
-        let work = folder.join(format!(".{}.{}", self.program, std::process::id()));
-        std::fs::create_dir_all(&work).with_context(|| format!("cannot create {}", work.display()))?;
-        let fetched = self.fetch_into(&work).and_then(|program| Ok(std::fs::rename(program, path)?));
-        std::fs::remove_dir_all(&work).with_context(|| format!("cannot remove {}", work.display()))?;
+        let work_dir = folder.join(format!(".{}.{}", self.program, std::process::id()));
+        std::fs::create_dir_all(&work_dir).with_context(|| format!("cannot create {}", work_dir.display()))?;
+        let fetched = self.fetch_into(&work_dir).and_then(|program| Ok(std::fs::rename(program, path)?));
+        std::fs::remove_dir_all(&work_dir).with_context(|| format!("cannot remove {}", work_dir.display()))?;
         fetched.with_context(|| format!("cannot download {}", self.url))
     }
 
-    fn fetch_into(&self, work: &Path) -> anyhow::Result<PathBuf> {
+    fn fetch_into(&self, work_dir: &Path) -> anyhow::Result<PathBuf> {
         let curl = |args: &[&str]| {
-            let patience = ["--connect-timeout", "10", "--speed-time", "30"];
-            tool("curl", &[&["--fail", "--location", "--silent", "--show-error"], &patience[..], args].concat())
+            let timeouts = ["--connect-timeout", "10", "--speed-time", "30"];
+            run_tool("curl", &[&["--fail", "--location", "--silent", "--show-error"], &timeouts[..], args].concat())
         };
-        let (sums, name) = (curl(&[&self.sums])?, self.url.rsplit('/').next().unwrap_or_default());
+        let (sums, name) = (curl(&[&self.checksum_url])?, self.url.rsplit('/').next().unwrap_or_default());
         let mut lines = sums.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-        let line = lines.find(|words| words.len() == 1 || words.get(1) == Some(&name));
-        let expected = line.with_context(|| format!("{} has no checksum for {name}", self.sums))?[0];
-        let file = work.join("download");
-        curl(&["--output", text(&file)?, &self.url])?;
-        let found = tool("sha256sum", &[text(&file)?])?;
+        let line = lines.find(|fields| fields.len() == 1 || fields.get(1) == Some(&name));
+        let expected = line.with_context(|| format!("{} has no checksum for {name}", self.checksum_url))?[0];
+        let file = work_dir.join("download");
+        curl(&["--output", path_str(&file)?, &self.url])?;
+        let actual = run_tool("sha256sum", &[path_str(&file)?])?;
         ensure!(
-            found.split_whitespace().next() == Some(expected),
+            actual.split_whitespace().next() == Some(expected),
             "checksum mismatch: expected SHA-256 {expected} from {}",
-            self.sums
+            self.checksum_url
         );
         let Some(member) = &self.member else {
             std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o755))?;
             return Ok(file);
         };
-        tool(
+        run_tool(
             "tar",
-            &["--extract", "--gzip", "--no-same-owner", "--file", text(&file)?, "--directory", text(work)?, member],
+            &[
+                "--extract",
+                "--gzip",
+                "--no-same-owner",
+                "--file",
+                path_str(&file)?,
+                "--directory",
+                path_str(work_dir)?,
+                member,
+            ],
         )?;
-        Ok(work.join(member))
+        Ok(work_dir.join(member))
     }
 }
 

@@ -73,12 +73,13 @@ impl Release {
             std::os::unix::fs::symlink(which("env").context("env is not in $PATH")?, &wrapper)
                 .with_context(|| format!("cannot create {}", wrapper.display()))?;
         }
-        let shared = repository().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
+        let shared_build_dir =
+            repository().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
         let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
             .current_dir(&source)
             .args(["build", "--quiet", "--locked", "--bin=belay", "--target-dir=output"])
             .args(PROFILE.map(|setting| format!("--config={setting}")))
-            .env("CARGO_BUILD_BUILD_DIR", shared)
+            .env("CARGO_BUILD_BUILD_DIR", shared_build_dir)
             .env("CARGO_INCREMENTAL", "0")
             .env("RUSTC_WORKSPACE_WRAPPER", wrapper)
             .output()

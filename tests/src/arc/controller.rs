@@ -48,38 +48,38 @@ enum Outcome {
 
 impl Controller {
     pub(super) async fn run(self) {
-        let of_runners = watcher::Config::default().labels(&format!("{RUNNER_LABEL}=True"));
+        let runner_pods_config = watcher::Config::default().labels(&format!("{RUNNER_LABEL}=True"));
         let mut runners = std::pin::pin!(changes(self.runners.clone(), watcher::Config::default()));
-        let mut pods = std::pin::pin!(changes(self.pods.clone(), of_runners));
+        let mut pods = std::pin::pin!(changes(self.pods.clone(), runner_pods_config));
         let mut ticks = tokio::time::interval(RETRY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut seen = Cache::default();
+        let mut cache = Cache::default();
         loop {
             let name = tokio::select! {
-                Some(change) = runners.next() => seen.runner_changed(change),
-                Some(change) = pods.next() => seen.pod_changed(change, &self.github),
-                _ = ticks.tick() => seen.requeued.pop_first(),
+                Some(change) = runners.next() => cache.runner_changed(change),
+                Some(change) = pods.next() => cache.pod_changed(change, &self.github),
+                _ = ticks.tick() => cache.requeued.pop_first(),
             };
             let Some(name) = name else { continue };
-            match self.reconcile(&name, &seen).await {
+            match self.reconcile(&name, &cache).await {
                 Ok(Outcome::Settled) => {}
                 Ok(Outcome::Requeue) => {
-                    seen.requeued.insert(name);
+                    cache.requeued.insert(name);
                 }
                 Err(error) => {
                     tracing::debug!(runner = name, "reconcile failed: {error:#}");
-                    seen.requeued.insert(name);
+                    cache.requeued.insert(name);
                 }
             }
         }
     }
 
-    async fn reconcile(&self, name: &str, seen: &Cache) -> anyhow::Result<Outcome> {
-        let Some(runner) = seen.runners.get(name) else { return Ok(Outcome::Settled) };
+    async fn reconcile(&self, name: &str, cache: &Cache) -> anyhow::Result<Outcome> {
+        let Some(runner) = cache.runners.get(name) else { return Ok(Outcome::Settled) };
         if runner.metadata.deletion_timestamp.is_some() {
             return self.finalize(runner).await;
         }
-        let Some(pod) = seen.pods.get(name) else {
+        let Some(pod) = cache.pods.get(name) else {
             return self.create_pod(runner).await;
         };
         if pod.metadata.deletion_timestamp.is_some() {
@@ -115,8 +115,8 @@ impl Controller {
     }
 
     async fn remove_finalizer(&self, runner: &DynamicObject, finalizer: &str) -> anyhow::Result<()> {
-        let left: Vec<&String> = runner.finalizers().iter().filter(|one| *one != finalizer).collect();
-        let patch = json!({ "metadata": { "uid": runner.uid(), "finalizers": left } });
+        let remaining: Vec<&String> = runner.finalizers().iter().filter(|name| *name != finalizer).collect();
+        let patch = json!({ "metadata": { "uid": runner.uid(), "finalizers": remaining } });
         let patched = self.runners.patch(&runner.name_any(), &as_manager(), &Patch::Merge(patch)).await;
         Ok(ignore_gone(patched.map(drop))?)
     }
@@ -218,7 +218,7 @@ fn as_manager() -> PatchParams {
 }
 
 fn has_finalizer(runner: &DynamicObject, finalizer: &str) -> bool {
-    runner.finalizers().iter().any(|one| one == finalizer)
+    runner.finalizers().iter().any(|name| name == finalizer)
 }
 
 /// Ignores the errors for an object that was deleted or replaced by another with the same name.

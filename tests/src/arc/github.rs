@@ -39,13 +39,13 @@ enum Work {
 #[derive(Debug)]
 struct Registered {
     /// UID of the pod that is online as this runner.
-    pod: String,
+    pod_uid: String,
     work: Work,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    jobs: i64,
+    jobs_started: i64,
     runners: BTreeMap<String, Registered>,
     lost: Vec<String>,
 }
@@ -58,23 +58,23 @@ impl GitHub {
     /// Registers a runner whose pod is online and waiting for a job.
     pub(super) fn online(&self, runner: &str, pod: &str) {
         let mut state = self.0.lock();
-        let known = state.runners.entry(runner.to_owned());
-        let registered = known.or_insert_with(|| Registered { pod: pod.to_owned(), work: Work::None });
-        if registered.pod != pod {
-            let lost = std::mem::replace(registered, Registered { pod: pod.to_owned(), work: Work::None });
-            state.record_lost_job(runner, &lost, "another pod has its name");
+        let entry = state.runners.entry(runner.to_owned());
+        let registered = entry.or_insert_with(|| Registered { pod_uid: pod.to_owned(), work: Work::None });
+        if registered.pod_uid != pod {
+            let previous = std::mem::replace(registered, Registered { pod_uid: pod.to_owned(), work: Work::None });
+            state.record_lost_job(runner, &previous, "another pod has its name");
         }
     }
 
     /// Assigns a job to an idle runner.
     pub(super) fn start_job(&self, runner: &str) -> anyhow::Result<Job> {
         let mut state = self.0.lock();
-        let number = state.jobs + 1;
+        let number = state.jobs_started + 1;
         let registered = state.runners.get_mut(runner).with_context(|| format!("{runner} is not registered"))?;
         ensure!(registered.work == Work::None, "{runner} is no longer idle: {:?}", registered.work);
         let job = Job::numbered(number);
         registered.work = Work::Running(job.clone());
-        state.jobs = number;
+        state.jobs_started = number;
         Ok(job)
     }
 
@@ -92,7 +92,7 @@ impl GitHub {
         let mut state = self.0.lock();
         let registered = state.runners.get_mut(runner).with_context(|| format!("{runner} is not registered"))?;
         ensure!(matches!(registered.work, Work::Running(_)), "{runner} has no running job: {:?}", registered.work);
-        if pod == Some(&registered.pod) {
+        if pod == Some(&registered.pod_uid) {
             registered.work = Work::Done;
             return Ok(());
         }
@@ -114,7 +114,7 @@ impl GitHub {
     /// Records that a pod is terminating or deleted. A job that it was running is lost.
     pub(super) fn pod_deleted(&self, runner: &str, pod: &str) {
         let mut state = self.0.lock();
-        if state.runners.get(runner).is_some_and(|registered| registered.pod == pod) {
+        if state.runners.get(runner).is_some_and(|registered| registered.pod_uid == pod) {
             let lost = state.runners.remove(runner);
             if let Some(lost) = lost {
                 state.record_lost_job(runner, &lost, "its pod was deleted");
@@ -136,9 +136,9 @@ impl GitHub {
 }
 
 impl State {
-    fn record_lost_job(&mut self, runner: &str, registered: &Registered, why: &str) {
+    fn record_lost_job(&mut self, runner: &str, registered: &Registered, reason: &str) {
         if let Work::Running(job) = &registered.work {
-            self.lost.push(format!("{runner} ran job {}: {why}", job.request_id));
+            self.lost.push(format!("{runner} ran job {}: {reason}", job.request_id));
         }
     }
 }

@@ -72,9 +72,9 @@ pub struct RunnerSet {
 impl RunnerSet {
     /// Builds a runner set. `template` (`{ "metadata": …, "spec": … }`) is merged into the default pod template.
     pub(super) fn new(namespace: &str, name: &str, pod_spec: &Value, template: &Value) -> Self {
-        let mut whole = json!({ "metadata": {}, "spec": pod_spec });
-        merge(&mut whole, template);
-        Self { name: name.to_owned(), uid: String::new(), namespace: namespace.to_owned(), template: whole }
+        let mut merged = json!({ "metadata": {}, "spec": pod_spec });
+        merge(&mut merged, template);
+        Self { name: name.to_owned(), uid: String::new(), namespace: namespace.to_owned(), template: merged }
     }
 
     fn labels(&self, component: &str) -> Value {

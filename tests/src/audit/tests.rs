@@ -2,19 +2,19 @@ use super::*;
 
 #[test]
 fn reads_complete_lines_of_the_given_user() {
-    let folder = std::env::temp_dir().join(format!("belay-audit-{}", std::process::id()));
-    let line = |user: &str, sub: &str| {
+    let log = std::env::temp_dir().join(format!("belay-audit-{}", std::process::id()));
+    let line = |user: &str, subresource: &str| {
         format!(
-            r#"{{"verb":"create","user":{{"username":"{user}"}},"userAgent":"kubectl","requestReceivedTimestamp":"2026-01-01T00:00:00.5Z","requestURI":"/api/v1/x?dryRun=All","requestObject":{{"a":1}},"annotations":{{"failed-open.validating.webhook.admission.k8s.io/round_0_index_0":"eviction.hold.belay.dev"}},"objectRef":{{"resource":"pods","subresource":"{sub}","namespace":"ns","name":"web"}},"responseStatus":{{"code":429,"message":"no"}}}}"#
+            r#"{{"verb":"create","user":{{"username":"{user}"}},"userAgent":"kubectl","requestReceivedTimestamp":"2026-01-01T00:00:00.5Z","requestURI":"/api/v1/x?dryRun=All","requestObject":{{"a":1}},"annotations":{{"failed-open.validating.webhook.admission.k8s.io/round_0_index_0":"eviction.hold.belay.dev"}},"objectRef":{{"resource":"pods","subresource":"{subresource}","namespace":"ns","name":"web"}},"responseStatus":{{"code":429,"message":"no"}}}}"#
         )
     };
     let text = [line("alice", "eviction"), line("bob", ""), r#"{"verb":"cre"#.to_owned()].join("\n");
-    std::fs::write(&folder, text).unwrap();
-    let read = writes(&folder, "ali");
-    let (of_bob, end) = writes_since(&folder, line("alice", "eviction").len() as u64 + 1, "").unwrap();
-    let later = writes_since(&folder, end, "").unwrap();
-    std::fs::remove_file(&folder).unwrap();
-    assert_eq!(of_bob.iter().map(|write| write.user.as_str()).collect::<Vec<_>>(), ["bob"]);
+    std::fs::write(&log, text).unwrap();
+    let alice_writes = writes(&log, "ali");
+    let (bob_writes, end) = writes_since(&log, line("alice", "eviction").len() as u64 + 1, "").unwrap();
+    let later = writes_since(&log, end, "").unwrap();
+    std::fs::remove_file(&log).unwrap();
+    assert_eq!(bob_writes.iter().map(|write| write.user.as_str()).collect::<Vec<_>>(), ["bob"]);
     assert_eq!(later, (Vec::new(), end), "the incomplete line is left for the next read");
     let expected = Write {
         at: "2026-01-01T00:00:00.5Z".parse().unwrap(),
@@ -30,5 +30,5 @@ fn reads_complete_lines_of_the_given_user() {
         failed_open: 1,
         body: serde_json::json!({ "a": 1 }),
     };
-    assert_eq!(read.unwrap(), [expected]);
+    assert_eq!(alice_writes.unwrap(), [expected]);
 }

@@ -20,28 +20,28 @@ const TAIL: usize = 25;
 /// Components that exited unexpectedly. A test reports these instead of timing out on the consequences.
 #[derive(Debug, Default)]
 pub struct Problems {
-    ended: Mutex<Vec<(Component, String)>>,
+    exits: Mutex<Vec<(Component, String)>>,
     changed: Notify,
 }
 
 impl Problems {
     /// Returns the report for this component, if it exited unexpectedly.
     pub fn for_component(&self, component: Component) -> Option<String> {
-        let ended = self.ended.lock();
-        let of_component = ended.iter().rev().find(|(ended, _)| *ended == component);
-        of_component.map(|(_, text)| text.clone())
+        let exits = self.exits.lock();
+        let latest = exits.iter().rev().find(|(exited, _)| *exited == component);
+        latest.map(|(_, text)| text.clone())
     }
 
     /// Returns all reports so far.
     pub fn all(&self) -> Vec<String> {
-        self.ended.lock().iter().map(|(_, text)| text.clone()).collect()
+        self.exits.lock().iter().map(|(_, text)| text.clone()).collect()
     }
 
     /// Waits for an unexpected exit. Returns immediately if there has already been one.
     pub async fn wait_for_any(&self) -> String {
         loop {
             let changed = self.changed.notified();
-            if let Some((_, text)) = self.ended.lock().first() {
+            if let Some((_, text)) = self.exits.lock().first() {
                 return text.clone();
             }
             changed.await;
@@ -49,12 +49,12 @@ impl Problems {
     }
 
     fn report(&self, component: Component, text: String) {
-        self.ended.lock().push((component, text));
+        self.exits.lock().push((component, text));
         self.changed.notify_waiters();
     }
 
     fn forget(&self, component: Component) {
-        self.ended.lock().retain(|(ended, _)| *ended != component);
+        self.exits.lock().retain(|(exited, _)| *exited != component);
     }
 }
 
@@ -81,14 +81,15 @@ impl Supervised {
         problems.forget(component);
         let process = spawner.spawn(command).await.with_context(|| format!("cannot start {component}"))?;
         let supervised = Self { process: Arc::new(process), exit_expected: Arc::default() };
-        let (process, wanted, log) = (supervised.process.clone(), supervised.exit_expected.clone(), log.to_owned());
+        let (process, exit_expected, log) =
+            (supervised.process.clone(), supervised.exit_expected.clone(), log.to_owned());
         tokio::spawn(async move {
             let status = process.exited().await;
-            if !wanted.load(Ordering::SeqCst) {
-                let how = process::describe(status);
+            if !exit_expected.load(Ordering::SeqCst) {
+                let exit_status = process::describe(status);
                 problems.report(
                     component,
-                    format!("{component} ended by itself with {how}; its last lines:\n{}", tail(&log)),
+                    format!("{component} ended by itself with {exit_status}; its last lines:\n{}", tail(&log)),
                 );
             }
         });

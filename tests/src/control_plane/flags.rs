@@ -77,10 +77,10 @@ pub(super) struct Layout {
 impl Layout {
     /// Chooses ports and writes certificates, kubeconfigs and configuration files.
     pub(super) fn prepare(instance: &Instance, programs: Programs, options: Options) -> anyhow::Result<Self> {
-        let folder = instance.work_dir().to_owned();
-        std::fs::create_dir_all(folder.join("logs")).context("cannot create the log directory")?;
+        let work_dir = instance.work_dir().to_owned();
+        std::fs::create_dir_all(work_dir.join("logs")).context("cannot create the log directory")?;
         let server = free_address(instance.address(3), 6443)?;
-        let pki = Pki::create(&folder.join("pki"))?;
+        let pki = Pki::create(&work_dir.join("pki"))?;
         let server_pair = pki.server(
             "kube-apiserver",
             &[instance.address(3), KUBERNETES_SERVICE],
@@ -92,7 +92,7 @@ impl Layout {
             server,
             controller_manager: free_address(instance.address(4), 10257)?,
             scheduler: free_address(instance.address(5), 10259)?,
-            work_dir: folder,
+            work_dir,
             programs,
             options,
             pki,
@@ -295,8 +295,8 @@ fn flag(name: &str, value: impl fmt::Display) -> String {
 }
 
 /// Returns `ip` with `default_port`, or with a free port if another process listens on that port on all addresses.
-fn free_address(ip: Ipv4Addr, usual: u16) -> anyhow::Result<SocketAddr> {
-    let listener = TcpListener::bind((ip, usual))
+fn free_address(ip: Ipv4Addr, default_port: u16) -> anyhow::Result<SocketAddr> {
+    let listener = TcpListener::bind((ip, default_port))
         .or_else(|_| TcpListener::bind((ip, 0)))
         .with_context(|| format!("cannot listen on {ip}"))?;
     listener.local_addr().context("a listener without an address")

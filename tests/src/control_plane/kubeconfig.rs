@@ -53,7 +53,7 @@ impl Identity {
 pub fn write_kubeconfig(
     path: &Path,
     server: SocketAddr,
-    authority: &Path,
+    ca_file: &Path,
     namespace: &str,
     user: &Value,
 ) -> anyhow::Result<()> {
@@ -64,7 +64,7 @@ pub fn write_kubeconfig(
         "current-context": "belay",
         "clusters": [{
             "name": "belay",
-            "cluster": { "server": format!("https://{server}"), "certificate-authority": authority },
+            "cluster": { "server": format!("https://{server}"), "certificate-authority": ca_file },
         }],
         "contexts": [{
             "name": "belay",
@@ -83,11 +83,11 @@ pub fn write_kubeconfig(
 pub async fn client_from(kubeconfig: &Path) -> anyhow::Result<kube::Client> {
     // Fails harmlessly if an earlier call has already installed the provider.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-    let kubeconfig_of = || format!("cannot use the kubeconfig {}", kubeconfig.display());
-    let parsed = Kubeconfig::read_from(kubeconfig).with_context(kubeconfig_of)?;
+    let error_context = || format!("cannot use the kubeconfig {}", kubeconfig.display());
+    let parsed = Kubeconfig::read_from(kubeconfig).with_context(error_context)?;
     let mut config = kube::Config::from_custom_kubeconfig(parsed, &KubeConfigOptions::default())
         .await
-        .with_context(kubeconfig_of)?;
+        .with_context(error_context)?;
     config.default_retry = false;
-    kube::Client::try_from(config).with_context(kubeconfig_of)
+    kube::Client::try_from(config).with_context(error_context)
 }

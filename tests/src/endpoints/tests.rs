@@ -21,13 +21,13 @@ fn slice(conditions: &[serde_json::Value]) -> EndpointSlice {
 fn prefers_ready_endpoints_over_serving_terminating_ones() {
     let ready = json!({ "ready": true, "serving": true, "terminating": false });
     let unready = json!({ "ready": false, "serving": false, "terminating": false });
-    let going = json!({ "ready": false, "serving": true, "terminating": true });
-    let dead = json!({ "ready": false, "serving": false, "terminating": true });
-    for (why, conditions, expected) in [
+    let terminating = json!({ "ready": false, "serving": true, "terminating": true });
+    let stopped = json!({ "ready": false, "serving": false, "terminating": true });
+    for (case, conditions, expected) in [
         ("no endpoints", vec![], vec![]),
-        ("no endpoint is ready or serving", vec![unready.clone(), dead.clone()], vec![]),
-        ("one endpoint is ready", vec![going.clone(), ready.clone(), unready.clone()], vec!["pod-1"]),
-        ("only a terminating endpoint is serving", vec![unready, going, dead], vec!["pod-1"]),
+        ("no endpoint is ready or serving", vec![unready.clone(), stopped.clone()], vec![]),
+        ("one endpoint is ready", vec![terminating.clone(), ready.clone(), unready.clone()], vec!["pod-1"]),
+        ("only a terminating endpoint is serving", vec![unready, terminating, stopped], vec!["pod-1"]),
         ("an endpoint without conditions is ready", vec![json!({}), ready], vec!["pod-0", "pod-1"]),
     ] {
         let slices = [slice(&conditions)];
@@ -36,7 +36,7 @@ fn prefers_ready_endpoints_over_serving_terminating_ones() {
             (0..4).filter_map(|turn| choose(&endpoints, turn)).map(|endpoint| endpoint.pod.as_str()).collect();
         chosen.sort_unstable();
         chosen.dedup();
-        assert_eq!(chosen, expected, "{why}");
+        assert_eq!(chosen, expected, "{case}");
     }
 }
 

@@ -60,7 +60,7 @@ fn is_true(eviction: &Eviction, kind: &str) -> bool {
 /// Returns whether the last responder is active.
 pub(super) fn is_imperative(eviction: &Eviction) -> bool {
     let targets = eviction.status.iter().flat_map(|status| status.target_responders.iter().flatten());
-    targets.into_iter().any(|one| one.name == IMPERATIVE && one.state == ACTIVE)
+    targets.into_iter().any(|responder| responder.name == IMPERATIVE && responder.state == ACTIVE)
 }
 
 /// Returns labels such as `acme.io/foo: requester`. The other values are `responder` and `requester-responder`.
@@ -88,12 +88,12 @@ pub(super) fn next(eviction: &Eviction, observed: &Observed<'_>) -> Option<Evict
         init_responders(&mut status, observed.pod);
     }
     let phase = observed.pod.and_then(|pod| pod.status.as_ref()?.phase.as_deref());
-    let end = match (observed.pod, phase) {
+    let evicted_reason = match (observed.pod, phase) {
         (None, _) => Some("PodDeleted"),
         (_, Some("Succeeded" | "Failed")) => Some("PodTerminal"),
         _ => None,
     };
-    if let Some(reason) = end {
+    if let Some(reason) = evicted_reason {
         mark_evicted(&mut status, reason, observed.now);
     } else if withdrawn {
         finish_active(&mut status, CANCELED);
@@ -107,29 +107,33 @@ pub(super) fn next(eviction: &Eviction, observed: &Observed<'_>) -> Option<Evict
 /// Returns the requesters. A requester without an active request remains in the list as `Withdrawn`.
 fn requesters(eviction: &Eviction, requests: &[EvictionRequest]) -> Vec<Requester> {
     let known = eviction.status.iter().flat_map(|status| status.requesters.iter().flatten());
-    let mut all: BTreeMap<&str, &str> = known.map(|requester| (requester.name.as_str(), WITHDRAWN)).collect();
-    let of_pod = |request: &&EvictionRequest| {
+    let mut intents: BTreeMap<&str, &str> = known.map(|requester| (requester.name.as_str(), WITHDRAWN)).collect();
+    let targets_pod = |request: &&EvictionRequest| {
         let pod = request.spec.target.pod.as_ref();
         pod.map(|pod| (pod.name.as_str(), pod.uid.as_str())) == target(eviction)
     };
-    for request in requests.iter().filter(of_pod) {
-        let intent = all.entry(&request.spec.requester).or_insert(WITHDRAWN);
+    for request in requests.iter().filter(targets_pod) {
+        let intent = intents.entry(&request.spec.requester).or_insert(WITHDRAWN);
         // One active request is enough if the requester has several.
         if request.spec.intent == EVICTION {
             *intent = EVICTION;
         }
     }
-    all.into_iter().map(|(name, intent)| Requester { name: name.to_owned(), intent: intent.to_owned() }).collect()
+    intents.into_iter().map(|(name, intent)| Requester { name: name.to_owned(), intent: intent.to_owned() }).collect()
 }
 
 fn init_responders(status: &mut EvictionStatus, pod: Option<&Pod>) {
-    let of_pod = pod.and_then(|pod| pod.spec.as_ref()?.eviction_responders.clone()).unwrap_or_default();
-    let named =
-        of_pod.into_iter().map(|one| (one.name, one.priority)).chain([(IMPERATIVE.into(), IMPERATIVE_PRIORITY)]);
-    let mut targets: Vec<_> =
-        named.map(|(name, priority)| TargetResponder { name, priority, state: INACTIVE.into() }).collect();
-    targets.sort_by_key(|one| (-one.priority, sort_key(&one.name)));
-    let responders = targets.iter().map(|one| ResponderStatus { name: one.name.clone(), ..ResponderStatus::default() });
+    let pod_responders = pod.and_then(|pod| pod.spec.as_ref()?.eviction_responders.clone()).unwrap_or_default();
+    let names_and_priorities = pod_responders
+        .into_iter()
+        .map(|responder| (responder.name, responder.priority))
+        .chain([(IMPERATIVE.into(), IMPERATIVE_PRIORITY)]);
+    let mut targets: Vec<_> = names_and_priorities
+        .map(|(name, priority)| TargetResponder { name, priority, state: INACTIVE.into() })
+        .collect();
+    targets.sort_by_key(|target| (-target.priority, sort_key(&target.name)));
+    let responders =
+        targets.iter().map(|target| ResponderStatus { name: target.name.clone(), ..ResponderStatus::default() });
     status.responders = Some(responders.collect());
     status.target_responders = Some(targets);
 }
@@ -141,37 +145,37 @@ fn sort_key(name: &str) -> (Vec<String>, String) {
 }
 
 fn responder_status<'a>(status: &'a mut EvictionStatus, name: &str) -> Option<&'a mut ResponderStatus> {
-    status.responders.as_mut()?.iter_mut().find(|one| one.name == name)
+    status.responders.as_mut()?.iter_mut().find(|responder| responder.name == name)
 }
 
 /// Activates the next responder if the active one has completed or missed its heartbeat deadline.
 fn advance(status: &mut EvictionStatus, now: Timestamp) {
     mark_awaiting(status, now);
     let targets = status.target_responders.clone().unwrap_or_default();
-    let current = targets.iter().position(|one| one.state == ACTIVE);
-    let Some(at) = current else {
+    let current = targets.iter().position(|target| target.state == ACTIVE);
+    let Some(index) = current else {
         activate(status, 0, now);
         return;
     };
-    let report = responder_status(status, &targets[at].name).cloned().unwrap_or_default();
-    let last = report.heartbeat_time.or(report.start_time).map_or(now, |time| time.0);
-    let end = if report.completion_time.is_some() {
+    let report = responder_status(status, &targets[index].name).cloned().unwrap_or_default();
+    let last_heartbeat = report.heartbeat_time.or(report.start_time).map_or(now, |time| time.0);
+    let final_state = if report.completion_time.is_some() {
         COMPLETED
-    } else if now.duration_since(last) >= HEARTBEAT_DEADLINE {
+    } else if now.duration_since(last_heartbeat) >= HEARTBEAT_DEADLINE {
         INTERRUPTED
     } else {
         return;
     };
-    finish_active(status, end);
-    if at + 1 < targets.len() {
-        activate(status, at + 1, now);
+    finish_active(status, final_state);
+    if index + 1 < targets.len() {
+        activate(status, index + 1, now);
     } else {
         set_conditions(status, ("True", "NoFurtherResponder"), ("False", "EvictionFailed"), now);
     }
 }
 
-fn activate(status: &mut EvictionStatus, at: usize, now: Timestamp) {
-    let Some(target) = status.target_responders.as_mut().and_then(|targets| targets.get_mut(at)) else { return };
+fn activate(status: &mut EvictionStatus, index: usize, now: Timestamp) {
+    let Some(target) = status.target_responders.as_mut().and_then(|targets| targets.get_mut(index)) else { return };
     ACTIVE.clone_into(&mut target.state);
     let name = target.name.clone();
     if let Some(report) = responder_status(status, &name) {
@@ -210,13 +214,13 @@ fn mark_awaiting(status: &mut EvictionStatus, now: Timestamp) {
 fn set_conditions(status: &mut EvictionStatus, failed: (&str, &str), evicted: (&str, &str), now: Timestamp) {
     let before = status.conditions.take().unwrap_or_default();
     let condition = |kind: &str, (value, reason): (&str, &str)| {
-        let same = before.iter().find(|one| one.type_ == kind && one.status == value);
+        let unchanged = before.iter().find(|one| one.type_ == kind && one.status == value);
         Condition {
             type_: kind.to_owned(),
             status: value.to_owned(),
             reason: reason.to_owned(),
             message: String::new(),
-            last_transition_time: same.map_or(Time(now), |one| one.last_transition_time.clone()),
+            last_transition_time: unchanged.map_or(Time(now), |one| one.last_transition_time.clone()),
             observed_generation: None,
         }
     };

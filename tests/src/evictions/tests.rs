@@ -22,7 +22,7 @@ fn write(second: i64, user: &str, verb: &str, resource: &str, code: u16) -> Writ
 #[test]
 fn denials_and_retry_intervals_are_grouped_by_client() {
     let eviction = |second, user, code| write(second, user, "create", "pods/eviction", code);
-    let asked = collect(&[
+    let groups = collect(&[
         eviction(0, "alice", 429),
         eviction(1, "bob", 429),
         eviction(5, "alice", 429),
@@ -31,7 +31,7 @@ fn denials_and_retry_intervals_are_grouped_by_client() {
         write(11, "bob", "delete", "pods", 200),
         write(12, "carol", "delete", "pods", 200),
     ]);
-    let [alice, bob] = asked.as_slice() else { panic!("{asked:?}") };
+    let [alice, bob] = groups.as_slice() else { panic!("{groups:?}") };
     assert_eq!((alice.answers.len(), alice.denials(), alice.was_allowed()), (4, 2, true));
     assert_eq!(alice.agent, "kubectl");
     assert_eq!(alice.waited(), SignedDuration::from_secs(7));
@@ -42,8 +42,8 @@ fn denials_and_retry_intervals_are_grouped_by_client() {
 
 #[test]
 fn table_has_one_row_per_client_and_pod() {
-    let asked = collect(&[write(0, "system:serviceaccount:a:b", "create", "pods/eviction", 201)]);
-    let table = Table(&asked).to_string();
+    let groups = collect(&[write(0, "system:serviceaccount:a:b", "create", "pods/eviction", 201)]);
+    let table = Table(&groups).to_string();
     let expected = "who            pod  asked  refused  waited  passed  when refused\n\
                     a:b (kubectl)  web  1      0        0.0 s   yes     was not refused\n";
     assert_eq!(table, expected);

@@ -50,19 +50,20 @@ struct Named {
 pub(super) fn read(log: &Path) -> anyhow::Result<Vec<Decision>> {
     let text = std::fs::read_to_string(log).with_context(|| format!("cannot read {}", log.display()))?;
     // Read complete lines only. Lines that are not JSON come from the Go runtime.
-    let whole = text.rfind('\n').map_or("", |end| &text[..end]);
-    let decisions =
-        whole.lines().filter(|line| serde_json::from_str::<Line>(line).is_ok_and(|line| line.message == MESSAGE));
+    let complete_lines = text.rfind('\n').map_or("", |end| &text[..end]);
+    let decisions = complete_lines
+        .lines()
+        .filter(|line| serde_json::from_str::<Line>(line).is_ok_and(|line| line.message == MESSAGE));
     decisions.map(|line| parse(line).with_context(|| format!("invalid decision: {line}"))).collect()
 }
 
 fn parse(line: &str) -> anyhow::Result<Decision> {
-    let said: Disruption = serde_json::from_str(line)?;
+    let disruption: Disruption = serde_json::from_str(line)?;
     Ok(Decision {
-        reason: said.command.split('/').next().unwrap_or_default().to_owned(),
-        pods: said.pod_count,
-        replacements: said.replacement_node_count,
-        nodes: said.disrupted_nodes.into_iter().map(|disrupted| disrupted.node.name).collect(),
+        reason: disruption.command.split('/').next().unwrap_or_default().to_owned(),
+        pods: disruption.pod_count,
+        replacements: disruption.replacement_node_count,
+        nodes: disruption.disrupted_nodes.into_iter().map(|disrupted| disrupted.node.name).collect(),
     })
 }
 

@@ -70,7 +70,7 @@ impl<'a> Pool<'a> {
     ///
     /// # Errors
     /// If the API server rejects it.
-    pub async fn create(ns: &'a Namespace, policy: Consolidation, after: Duration) -> anyhow::Result<Self> {
+    pub async fn create(ns: &'a Namespace, policy: Consolidation, consolidate_after: Duration) -> anyhow::Result<Self> {
         let mut pinned = PodSpec::default();
         ns.pin(&mut pinned);
         let mut labels = json!({ SIMULATED: "true" });
@@ -81,13 +81,13 @@ impl<'a> Pool<'a> {
             pinned.tolerations.into_iter().flatten().map(
                 |toleration| json!({ "key": toleration.key, "value": toleration.value, "effect": toleration.effect }),
             );
-        let one_of = |key: &str, value: &str| json!({ "key": key, "operator": "In", "values": [value] });
+        let requirement = |key: &str, value: &str| json!({ "key": key, "operator": "In", "values": [value] });
         let pool: DynamicObject = serde_json::from_value(json!({
             "apiVersion": "karpenter.sh/v1",
             "kind": "NodePool",
             "metadata": { "name": ns.name() },
             "spec": {
-                "disruption": disruption(policy, after),
+                "disruption": disruption(policy, consolidate_after),
                 "template": {
                     "metadata": { "labels": labels },
                     "spec": {
@@ -95,15 +95,15 @@ impl<'a> Pool<'a> {
                         "taints": taints.collect::<Vec<_>>(),
                         "expireAfter": "Never",
                         "requirements": [
-                            one_of("node.kubernetes.io/instance-type", INSTANCE_TYPE),
-                            one_of("karpenter.sh/capacity-type", "on-demand"),
+                            requirement("node.kubernetes.io/instance-type", INSTANCE_TYPE),
+                            requirement("karpenter.sh/capacity-type", "on-demand"),
                         ],
                     },
                 },
             },
         }))?;
-        let made = Api::all_with(ns.client(), &node_pools()).create(&PostParams::default(), &pool).await;
-        made.with_context(|| format!("cannot create the NodePool {}", ns.name()))?;
+        let created = Api::all_with(ns.client(), &node_pools()).create(&PostParams::default(), &pool).await;
+        created.with_context(|| format!("cannot create the NodePool {}", ns.name()))?;
         Ok(Self { ns })
     }
 
@@ -111,8 +111,8 @@ impl<'a> Pool<'a> {
     ///
     /// # Errors
     /// If the API server rejects the patch.
-    pub async fn consolidate(&self, policy: Consolidation, after: Duration) -> anyhow::Result<()> {
-        self.patch_disruption(&disruption(policy, after)).await
+    pub async fn consolidate(&self, policy: Consolidation, consolidate_after: Duration) -> anyhow::Result<()> {
+        self.patch_disruption(&disruption(policy, consolidate_after)).await
     }
 
     async fn patch_disruption(&self, disruption: &Value) -> anyhow::Result<()> {
@@ -131,8 +131,8 @@ impl<'a> Pool<'a> {
         let mut disruption = disruption(Consolidation::WhenEmptyOrUnderutilized, Duration::ZERO);
         let today = clock::now().strftime("0 0 %-d %-m *").to_string();
         // Two days, in case the test runs past midnight.
-        let closed = json!({ "nodes": "0", "schedule": today, "duration": "48h" });
-        disruption["budgets"].as_array_mut().into_iter().for_each(|budgets| budgets.push(closed.clone()));
+        let blocking_budget = json!({ "nodes": "0", "schedule": today, "duration": "48h" });
+        disruption["budgets"].as_array_mut().into_iter().for_each(|budgets| budgets.push(blocking_budget.clone()));
         self.patch_disruption(&disruption).await
     }
 
@@ -141,8 +141,8 @@ impl<'a> Pool<'a> {
     /// # Errors
     /// If the request fails.
     pub async fn nodes(&self) -> anyhow::Result<Vec<Node>> {
-        let of_pool = ListParams::default().labels(&format!("{POOL_LABEL}={}", self.ns.name()));
-        let mut nodes = Api::<Node>::all(self.ns.client()).list(&of_pool).await?.items;
+        let pool_selector = ListParams::default().labels(&format!("{POOL_LABEL}={}", self.ns.name()));
+        let mut nodes = Api::<Node>::all(self.ns.client()).list(&pool_selector).await?.items;
         nodes.sort_by_key(kube::ResourceExt::name_any);
         Ok(nodes)
     }
@@ -153,10 +153,10 @@ impl<'a> Pool<'a> {
     /// If that does not happen `within` the timeout.
     pub async fn wait_until_initialized(&self, count: usize, within: Duration) -> anyhow::Result<Vec<String>> {
         let claims: Api<DynamicObject> = Api::all_with(self.ns.client(), &node_claims());
-        let of_pool = ListParams::default().labels(&format!("{POOL_LABEL}={}", self.ns.name()));
+        let pool_selector = ListParams::default().labels(&format!("{POOL_LABEL}={}", self.ns.name()));
         self.ns
             .eventually(&format!("{count} initialized nodes of Karpenter"), within, async || {
-                let claims = claims.list(&of_pool).await?.items;
+                let claims = claims.list(&pool_selector).await?.items;
                 let missing: Vec<String> = claims.iter().filter_map(not_initialized).collect();
                 ensure!(missing.is_empty(), "{}", missing.join("; "));
                 let names: Vec<String> = self.nodes().await?.iter().map(kube::ResourceExt::name_any).collect();
@@ -172,10 +172,10 @@ impl<'a> Pool<'a> {
     }
 }
 
-fn disruption(policy: Consolidation, after: Duration) -> Value {
+fn disruption(policy: Consolidation, consolidate_after: Duration) -> Value {
     json!({
         "consolidationPolicy": policy.to_string(),
-        "consolidateAfter": format!("{}s", after.as_secs()),
+        "consolidateAfter": format!("{}s", consolidate_after.as_secs()),
         "budgets": [{ "nodes": "100%" }],
     })
 }

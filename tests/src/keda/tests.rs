@@ -9,8 +9,11 @@ fn the_autoscaler_has_the_bounds_of_its_scaled_object() {
     ] {
         let mut object = DynamicObject::new("web", &scaled_objects());
         object.data = json!({ "spec": spec });
-        let made = autoscaler_of(&object);
-        assert_eq!((&made["spec"]["minReplicas"], &made["spec"]["maxReplicas"]), (&json!(minimum), &json!(maximum)));
-        assert_eq!(made["metadata"]["name"], "keda-hpa-web");
+        let autoscaler = autoscaler_of(&object);
+        assert_eq!(
+            (&autoscaler["spec"]["minReplicas"], &autoscaler["spec"]["maxReplicas"]),
+            (&json!(minimum), &json!(maximum))
+        );
+        assert_eq!(autoscaler["metadata"]["name"], "keda-hpa-web");
     }
 }

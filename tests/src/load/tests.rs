@@ -2,22 +2,26 @@ use super::*;
 
 #[test]
 fn longest_gap_is_between_successes_or_after_the_last() {
-    let began = Instant::now();
-    let at = |millis: u64| began + Duration::from_millis(millis);
-    let mut count = Recorder { served: LoadStats::default(), began, last_ok: None };
-    assert_eq!(count.stats_at(at(900)).longest_gap, Duration::ZERO, "nothing was served yet");
+    let started = Instant::now();
+    let at = |millis: u64| started + Duration::from_millis(millis);
+    let mut recorder = Recorder { stats: LoadStats::default(), started, last_ok: None };
+    assert_eq!(recorder.stats_at(at(900)).longest_gap, Duration::ZERO, "nothing was served yet");
     for millis in [1000, 1100, 1900, 2000] {
-        count.record_success(at(millis));
+        recorder.record_success(at(millis));
     }
-    assert_eq!(count.stats_at(at(2100)).longest_gap, Duration::from_millis(800));
-    assert_eq!(count.stats_at(at(5000)).longest_gap, Duration::from_secs(3));
-    count.record_success(at(1950));
-    assert_eq!(count.stats_at(at(2100)).longest_gap, Duration::from_millis(800), "responses may arrive out of order");
+    assert_eq!(recorder.stats_at(at(2100)).longest_gap, Duration::from_millis(800));
+    assert_eq!(recorder.stats_at(at(5000)).longest_gap, Duration::from_secs(3));
+    recorder.record_success(at(1950));
+    assert_eq!(
+        recorder.stats_at(at(2100)).longest_gap,
+        Duration::from_millis(800),
+        "responses may arrive out of order"
+    );
 }
 
 #[test]
 fn every_failure_is_counted_under_its_reason() {
-    let mut served = LoadStats::default();
+    let mut stats = LoadStats::default();
     let kinds = [
         Failure::NoEndpoint,
         Failure::Refused,
@@ -26,13 +30,13 @@ fn every_failure_is_counted_under_its_reason() {
         Failure::TimedOut,
         Failure::BadStatus,
     ];
-    for (second, what) in kinds.into_iter().enumerate() {
-        served.record_failure(FailedRequest { at: Duration::from_secs(second as u64), what, pod: "p".into() });
+    for (second, reason) in kinds.into_iter().enumerate() {
+        stats.record_failure(FailedRequest { at: Duration::from_secs(second as u64), what: reason, pod: "p".into() });
     }
-    assert_eq!(served.failed(), 6);
-    assert_eq!(served.refused, 2);
+    assert_eq!(stats.failed(), 6);
+    assert_eq!(stats.refused, 2);
     assert_eq!(
-        served.to_string(),
+        stats.to_string(),
         "0 requests answered, 6 failed (1 without an endpoint, 2 refused, 1 cut off, 1 timed out, 1 with a bad \
          status), between 0.0 s and 5.0 s; longest time without an answer 0.00 s"
     );

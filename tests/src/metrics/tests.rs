@@ -7,8 +7,8 @@ fn sums_only_the_series_of_the_named_metric() {
     for (name, labels, expected) in
         [("looks", "", 5.0), ("looks", "kind=\"b\"", 3.0), ("size", "", 1500.0), ("look", "", 0.0)]
     {
-        let found = sum(TEXT, name, labels).unwrap();
-        assert!((found - expected).abs() < f64::EPSILON, "{name} {labels}: {found}");
+        let actual = sum(TEXT, name, labels).unwrap();
+        assert!((actual - expected).abs() < f64::EPSILON, "{name} {labels}: {actual}");
     }
 }
 

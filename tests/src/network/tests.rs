@@ -28,8 +28,8 @@ fn only_pod_addresses_resolve_to_loopback() {
     for (address, expected) in
         [([10, 7, 1, 2], [127, 7, 1, 2]), ([10, 8, 1, 2], [10, 8, 1, 2]), ([127, 0, 0, 1], [127, 0, 0, 1])]
     {
-        let reached = network.resolve(Ipv4Addr::from(address), 8080);
-        assert_eq!(reached, SocketAddr::from((expected, 8080)));
+        let resolved = network.resolve(Ipv4Addr::from(address), 8080);
+        assert_eq!(resolved, SocketAddr::from((expected, 8080)));
     }
 }
 
@@ -40,9 +40,9 @@ fn port_in_use_on_all_addresses_is_remapped() {
     let network = Network::new(251);
     let pod = network.allocate().unwrap();
     let listener = network.listen(pod, port).unwrap();
-    let reached = network.resolve(pod, port);
-    assert_eq!(reached, listener.local_addr().unwrap());
-    assert_ne!(reached.port(), port);
+    let resolved = network.resolve(pod, port);
+    assert_eq!(resolved, listener.local_addr().unwrap());
+    assert_ne!(resolved.port(), port);
     network.release(pod);
     assert_eq!(network.resolve(pod, port).port(), port, "freeing an address must clear its remapped ports");
 }

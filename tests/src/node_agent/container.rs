@@ -58,8 +58,8 @@ impl ExitRequests {
             let mut changed = std::pin::pin!(self.changed.notified());
             // Subscribe before checking, so that a request made after the check is not missed.
             changed.as_mut().enable();
-            let asked = self.pending.lock().remove(container);
-            match asked {
+            let requested = self.pending.lock().remove(container);
+            match requested {
                 Some(exit_code) => return exit_code,
                 None => changed.await,
             }
@@ -84,22 +84,22 @@ pub(super) fn start_all(
     pod: &Arc<Pod>,
     address: Ipv4Addr,
     states: &Arc<States>,
-    orders: &Controls,
+    controls: &Controls,
 ) -> impl Future<Output = ()> + Send + use<> {
     let containers = pod.spec.iter().flat_map(|spec| &spec.containers).cloned();
     let tasks: Vec<AbortOnDropHandle<()>> = containers
         .enumerate()
         .map(|(index, spec)| {
-            let playing = ContainerRunner {
+            let runner = ContainerRunner {
                 host: host.clone(),
                 pod: pod.clone(),
                 spec,
                 address,
                 index,
                 states: states.clone(),
-                controls: orders.clone(),
+                controls: controls.clone(),
             };
-            AbortOnDropHandle::new(tokio::spawn(playing.run_with_restarts()))
+            AbortOnDropHandle::new(tokio::spawn(runner.run_with_restarts()))
         })
         .collect();
     async move {
@@ -109,13 +109,13 @@ pub(super) fn start_all(
 
 impl ContainerRunner {
     async fn run_with_restarts(self) {
-        let mut pause = Duration::ZERO;
+        let mut backoff = Duration::ZERO;
         loop {
-            let began = clock::time();
-            let ended = self.run().await;
-            let run = Run { started: began, finished: clock::time(), ended };
-            let again = self.controls.stop.borrow().is_none() && self.restarts_after(run.ended.exit_code);
-            if !again {
+            let started = clock::time();
+            let termination = self.run().await;
+            let run = Run { started, finished: clock::time(), ended: termination };
+            let should_restart = self.controls.stop.borrow().is_none() && self.restarts_after(run.ended.exit_code);
+            if !should_restart {
                 self.states.update(self.index, |state| {
                     state.ready = false;
                     state.phase = Phase::Terminated(run);
@@ -128,14 +128,14 @@ impl ContainerRunner {
                 state.last = Some(run);
                 state.phase = Phase::Waiting {
                     reason: "CrashLoopBackOff",
-                    message: format!("restarting in {} s", pause.as_secs()),
+                    message: format!("restarting in {} s", backoff.as_secs()),
                 };
             });
             tokio::select! {
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep(backoff) => {}
                 _ = self.wait_for_stop() => {}
             }
-            pause = (pause * 2).clamp(INITIAL_RESTART_BACKOFF, MAX_RESTART_BACKOFF);
+            backoff = (backoff * 2).clamp(INITIAL_RESTART_BACKOFF, MAX_RESTART_BACKOFF);
         }
     }
 
@@ -157,12 +157,12 @@ impl ContainerRunner {
     /// Runs a container that only becomes Ready.
     async fn idle(&self) -> Termination {
         self.set_running();
-        let mut end = std::pin::pin!(self.wait_for_exit());
+        let mut exit = std::pin::pin!(self.wait_for_exit());
         tokio::select! {
             () = self.wait_for_ready_delay() => self.set_ready(true),
-            ended = &mut end => return ended,
+            termination = &mut exit => return termination,
         }
-        end.await
+        exit.await
     }
 
     fn restarts_after(&self, exit_code: i32) -> bool {
@@ -268,10 +268,10 @@ impl Deadline {
     /// Waits until the deadline has passed.
     pub(super) async fn passed(&mut self) {
         loop {
-            let asked = *self.stop.borrow_and_update();
-            let at = asked.max(self.not_before).unwrap_or_else(Instant::now);
+            let grace_end = *self.stop.borrow_and_update();
+            let deadline = grace_end.max(self.not_before).unwrap_or_else(Instant::now);
             tokio::select! {
-                () = tokio::time::sleep_until(at) => return,
+                () = tokio::time::sleep_until(deadline) => return,
                 changed = self.stop.changed() => if changed.is_err() { return },
             }
         }

@@ -22,16 +22,16 @@ const WILDCARD_ADDRESS: &str = "0.0.0.0";
 pub(super) struct Mounts(Vec<(String, PathBuf)>);
 
 impl Mounts {
-    pub(super) fn add(&mut self, mount_path: &str, folder: PathBuf) {
+    pub(super) fn add(&mut self, mount_path: &str, dir: PathBuf) {
         let mount_path = mount_path.trim_end_matches('/');
-        self.0.push((mount_path.to_owned(), folder));
+        self.0.push((mount_path.to_owned(), dir));
         // The most specific path first.
         self.0.sort_by_key(|(path, _)| std::cmp::Reverse(path.len()));
     }
 
     /// Returns the directory that is mounted at exactly this path.
     pub(super) fn get(&self, mount_path: &str) -> Option<&PathBuf> {
-        self.0.iter().find(|(path, _)| path == mount_path).map(|(_, folder)| folder)
+        self.0.iter().find(|(path, _)| path == mount_path).map(|(_, dir)| dir)
     }
 
     /// Replaces every mount path in a text. Uses a single pass, so replacements are not translated again.
@@ -41,13 +41,13 @@ impl Mounts {
         let mut previous = None;
         while let Some(next) = rest.chars().next() {
             // A match must not be preceded or followed by a file name character.
-            let starts = next == '/' && !previous.is_some_and(is_file_name_char);
-            let hit = self.0.iter().filter(|_| starts).find_map(|(path, folder)| {
+            let can_start_path = next == '/' && !previous.is_some_and(is_file_name_char);
+            let hit = self.0.iter().filter(|_| can_start_path).find_map(|(path, dir)| {
                 let after = rest.strip_prefix(path.as_str())?;
-                (!after.starts_with(is_file_name_char)).then_some((after, path, folder))
+                (!after.starts_with(is_file_name_char)).then_some((after, path, dir))
             });
-            if let Some((after, path, folder)) = hit {
-                translated.push_str(&folder.to_string_lossy());
+            if let Some((after, path, dir)) = hit {
+                translated.push_str(&dir.to_string_lossy());
                 previous = path.chars().last();
                 rest = after;
             } else {
@@ -69,15 +69,15 @@ fn is_file_name_char(c: char) -> bool {
 pub(super) fn expand(text: &str, variables: &BTreeMap<String, String>) -> String {
     let mut expanded = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some(at) = rest.find('$') {
-        expanded.push_str(&rest[..at]);
-        let after = &rest[at + 1..];
+    while let Some(index) = rest.find('$') {
+        expanded.push_str(&rest[..index]);
+        let after = &rest[index + 1..];
         if let Some(escaped) = after.strip_prefix('$') {
             expanded.push('$');
             rest = escaped;
-        } else if let Some((value, left)) = reference(after, variables) {
+        } else if let Some((value, remainder)) = reference(after, variables) {
             expanded.push_str(value);
-            rest = left;
+            rest = remainder;
         } else {
             expanded.push('$');
             rest = after;
@@ -88,8 +88,8 @@ pub(super) fn expand(text: &str, variables: &BTreeMap<String, String>) -> String
 }
 
 fn reference<'a, 'v>(text: &'a str, variables: &'v BTreeMap<String, String>) -> Option<(&'v str, &'a str)> {
-    let (name, left) = text.strip_prefix('(')?.split_once(')')?;
-    Some((variables.get(name)?, left))
+    let (name, remainder) = text.strip_prefix('(')?.split_once(')')?;
+    Some((variables.get(name)?, remainder))
 }
 
 /// Replaces `0.0.0.0:port` with the address that `listen` returns for the port.
@@ -99,9 +99,9 @@ pub(super) fn replace_listeners(
 ) -> anyhow::Result<String> {
     let mut replaced = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some(at) = rest.find(WILDCARD_ADDRESS) {
-        replaced.push_str(&rest[..at]);
-        let after = &rest[at + WILDCARD_ADDRESS.len()..];
+    while let Some(index) = rest.find(WILDCARD_ADDRESS) {
+        replaced.push_str(&rest[..index]);
+        let after = &rest[index + WILDCARD_ADDRESS.len()..];
         let digits = after
             .strip_prefix(':')
             .map(|port| &port[..port.find(|c: char| !c.is_ascii_digit()).unwrap_or(port.len())])
@@ -120,18 +120,18 @@ pub(super) fn replace_listeners(
 
 /// Builds the container's environment from `defaults`, then the pod spec. A variable can refer to earlier variables.
 pub(super) async fn variables(
-    playing: &ContainerRunner,
+    runner: &ContainerRunner,
     defaults: &[(String, String)],
 ) -> anyhow::Result<BTreeMap<String, String>> {
     let mut variables: BTreeMap<String, String> = defaults.iter().cloned().collect();
-    variables.insert("HOSTNAME".into(), playing.pod.name_any());
-    for source in playing.spec.env_from.iter().flatten() {
+    variables.insert("HOSTNAME".into(), runner.pod.name_any());
+    for source in runner.spec.env_from.iter().flatten() {
         let prefix = source.prefix.clone().unwrap_or_default();
-        let values = values_of(playing, source).await.context("envFrom")?;
+        let values = values_of(runner, source).await.context("envFrom")?;
         variables.extend(values.into_iter().map(|(key, value)| (format!("{prefix}{key}"), value)));
     }
-    for variable in playing.spec.env.iter().flatten() {
-        let value = value_of(playing, variable, &variables)
+    for variable in runner.spec.env.iter().flatten() {
+        let value = value_of(runner, variable, &variables)
             .await
             .with_context(|| format!("environment variable {}", variable.name))?;
         variables.extend(value.map(|value| (variable.name.clone(), value)));
@@ -140,13 +140,13 @@ pub(super) async fn variables(
 }
 
 /// Returns all values of a ConfigMap or a Secret.
-async fn values_of(playing: &ContainerRunner, source: &EnvFromSource) -> anyhow::Result<BTreeMap<String, String>> {
+async fn values_of(runner: &ContainerRunner, source: &EnvFromSource) -> anyhow::Result<BTreeMap<String, String>> {
     if let Some(from) = &source.config_map_ref {
-        let map = playing.api::<ConfigMap>().get_opt(&from.name).await?;
+        let map = runner.api::<ConfigMap>().get_opt(&from.name).await?;
         let data = map.map(|map| map.data.unwrap_or_default());
         require_unless_optional(data, from.optional, &format!("ConfigMap {}", from.name)).map(Option::unwrap_or_default)
     } else if let Some(from) = &source.secret_ref {
-        let secret = playing.api::<Secret>().get_opt(&from.name).await?;
+        let secret = runner.api::<Secret>().get_opt(&from.name).await?;
         let data = secret.map(|secret| secret.data.unwrap_or_default());
         let data = require_unless_optional(data, from.optional, &format!("Secret {}", from.name))?.unwrap_or_default();
         let text = |bytes: ByteString| String::from_utf8_lossy(&bytes.0).into_owned();
@@ -157,26 +157,26 @@ async fn values_of(playing: &ContainerRunner, source: &EnvFromSource) -> anyhow:
 }
 
 async fn value_of(
-    playing: &ContainerRunner,
+    runner: &ContainerRunner,
     variable: &EnvVar,
     known: &BTreeMap<String, String>,
 ) -> anyhow::Result<Option<String>> {
     match &variable.value_from {
         None => Ok(Some(expand(variable.value.as_deref().unwrap_or_default(), known))),
-        Some(source) => value_from(playing, source).await,
+        Some(source) => value_from(runner, source).await,
     }
 }
 
-async fn value_from(playing: &ContainerRunner, source: &EnvVarSource) -> anyhow::Result<Option<String>> {
+async fn value_from(runner: &ContainerRunner, source: &EnvVarSource) -> anyhow::Result<Option<String>> {
     if let Some(field) = &source.field_ref {
-        return downward_api_field(&playing.pod, &field.field_path, playing).map(Some);
+        return downward_api_field(&runner.pod, &field.field_path, runner).map(Some);
     }
     if let Some(key) = &source.config_map_key_ref {
-        let value = playing.api::<ConfigMap>().get_opt(&key.name).await?.and_then(|map| map.data?.remove(&key.key));
+        let value = runner.api::<ConfigMap>().get_opt(&key.name).await?.and_then(|map| map.data?.remove(&key.key));
         return require_unless_optional(value, key.optional, &format!("key {} of ConfigMap {}", key.key, key.name));
     }
     if let Some(key) = &source.secret_key_ref {
-        let value = playing.api::<Secret>().get_opt(&key.name).await?.and_then(|secret| secret.data?.remove(&key.key));
+        let value = runner.api::<Secret>().get_opt(&key.name).await?.and_then(|secret| secret.data?.remove(&key.key));
         let value = value.map(|bytes| String::from_utf8_lossy(&bytes.0).into_owned());
         return require_unless_optional(value, key.optional, &format!("key {} of Secret {}", key.key, key.name));
     }
@@ -191,7 +191,7 @@ fn require_unless_optional<T>(value: Option<T>, optional: Option<bool>, what: &s
 }
 
 /// Returns a downward API field. The pod IP is the `10.A.x.y` address that others use to reach the pod.
-pub(super) fn downward_api_field(pod: &Pod, path: &str, playing: &ContainerRunner) -> anyhow::Result<String> {
+pub(super) fn downward_api_field(pod: &Pod, path: &str, runner: &ContainerRunner) -> anyhow::Result<String> {
     let spec = pod.spec.as_ref();
     let value = match path {
         "metadata.name" => pod.metadata.name.clone(),
@@ -199,7 +199,7 @@ pub(super) fn downward_api_field(pod: &Pod, path: &str, playing: &ContainerRunne
         "metadata.uid" => pod.metadata.uid.clone(),
         "spec.nodeName" => spec.and_then(|spec| spec.node_name.clone()),
         "spec.serviceAccountName" => spec.and_then(|spec| spec.service_account_name.clone()),
-        "status.podIP" | "status.podIPs" => Some(playing.address.to_string()),
+        "status.podIP" | "status.podIPs" => Some(runner.address.to_string()),
         _ => {
             let entry = |prefix: &str| path.strip_prefix(prefix)?.strip_suffix("']").map(str::to_owned);
             if let Some(key) = entry("metadata.labels['") {

@@ -117,13 +117,13 @@ pub(super) fn serve(host: Arc<Host>, node: Ipv4Addr) -> anyhow::Result<AbortOnDr
 }
 
 async fn respond(host: &Host, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
-    let asked = LogRequest::parse(request.uri());
-    let (status, body) = match asked {
-        Ok(asked) => match open(host, &asked).await {
+    let parsed = LogRequest::parse(request.uri());
+    let (status, body) = match parsed {
+        Ok(log_request) => match open(host, &log_request).await {
             Ok(body) => (StatusCode::OK, body),
             Err(error) => (StatusCode::NOT_FOUND, text(format!("{error:#}\n"))),
         },
-        Err(why) => (StatusCode::NOT_IMPLEMENTED, text(format!("{why}\n"))),
+        Err(message) => (StatusCode::NOT_IMPLEMENTED, text(format!("{message}\n"))),
     };
     let mut response = Response::new(body);
     *response.status_mut() = status;
@@ -154,7 +154,7 @@ impl LogRequest {
         let ["", "containerLogs", namespace, pod, container] = path.as_slice() else {
             return Err("a simulated node serves logs and nothing else".to_owned());
         };
-        let mut asked = Self {
+        let mut request = Self {
             namespace: (*namespace).to_owned(),
             pod: (*pod).to_owned(),
             container: (*container).to_owned(),
@@ -163,28 +163,28 @@ impl LogRequest {
         };
         for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
             match pair.split_once('=').unwrap_or((pair, "")) {
-                ("follow", value) => asked.follow = value == "true",
-                ("tailLines", value) => asked.tail = value.parse().ok(),
+                ("follow", value) => request.follow = value == "true",
+                ("tailLines", value) => request.tail = value.parse().ok(),
                 (name, _) => return Err(format!("a simulated node does not know the log option {name}")),
             }
         }
-        Ok(asked)
+        Ok(request)
     }
 }
 
-async fn open(host: &Host, asked: &LogRequest) -> anyhow::Result<Body> {
-    let log = host.log_file(&asked.namespace, &asked.pod, &asked.container);
+async fn open(host: &Host, request: &LogRequest) -> anyhow::Result<Body> {
+    let log = host.log_file(&request.namespace, &request.pod, &request.container);
     if !log.exists() {
         // Simulated containers write no log.
         return Ok(text(String::new()));
     }
     let mut file = File::open(&log).await.with_context(|| format!("cannot read {}", log.display()))?;
-    if let Some(lines) = asked.tail {
-        let mut all = Vec::new();
-        file.read_to_end(&mut all).await?;
-        file.seek(SeekFrom::Start(start_of_tail(&all, lines) as u64)).await?;
+    if let Some(lines) = request.tail {
+        let mut contents = Vec::new();
+        file.read_to_end(&mut contents).await?;
+        file.seek(SeekFrom::Start(start_of_tail(&contents, lines) as u64)).await?;
     }
-    let writers = asked.follow.then(|| host.writers.clone());
+    let writers = request.follow.then(|| host.writers.clone());
     let frames = chunks(file, log, writers);
     Ok(StreamBody::new(frames).boxed_unsync())
 }

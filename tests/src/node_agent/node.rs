@@ -109,8 +109,8 @@ fn missing_status(node: &Node, address: Ipv4Addr) -> Option<Value> {
     let status = node.status.clone().unwrap_or_default();
     let ready =
         status.conditions.iter().flatten().any(|condition| condition.type_ == "Ready" && condition.status == "True");
-    let own_address = status.addresses.iter().flatten().any(|known| known.address == address.to_string());
-    if ready && own_address && status.capacity.is_some() {
+    let has_address = status.addresses.iter().flatten().any(|known| known.address == address.to_string());
+    if ready && has_address && status.capacity.is_some() {
         return None;
     }
     let capacity = match status.capacity {

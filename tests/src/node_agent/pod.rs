@@ -101,32 +101,41 @@ async fn run_pod(
             return;
         }
     };
-    let place = Addresses { pod: address.address, node };
+    let addresses = Addresses { pod: address.address, node };
     let count = pod.spec.as_ref().map_or(0, |spec| spec.containers.len());
     let states = Arc::new(States::new(count));
-    let (stop, orders) = watch::channel(None);
-    let containers = container::start_all(&host, &pod, place.pod, &states, &Controls { stop: orders, crash, exits });
+    let (stop, stop_rx) = watch::channel(None);
+    let containers =
+        container::start_all(&host, &pod, addresses.pod, &states, &Controls { stop: stop_rx, crash, exits });
     let mut containers = std::pin::pin!(containers);
 
     let writer = StatusWriter::start(pods.clone(), pod.name_any());
-    let (started, mut transitions, mut over) = (clock::time(), Transitions::default(), false);
+    let (started, mut transitions, mut containers_done) = (clock::time(), Transitions::default(), false);
     loop {
         let current = updates.borrow_and_update().clone();
         let deadline = deadline_of(&current);
         stop.send_if_modified(|known: &mut Option<Instant>| shorten(known, deadline));
         let (states_now, now) = (states.snapshot(), clock::time());
-        writer.set_desired(status::patch(&current, place, &states_now, over, &started, &mut transitions, &now));
+        writer.set_desired(status::patch(
+            &current,
+            addresses,
+            &states_now,
+            containers_done,
+            &started,
+            &mut transitions,
+            &now,
+        ));
         if status::has_stale_readiness(&current, &states_now) {
             writer.repeat();
         }
-        if over {
+        if containers_done {
             writer.flush().await;
             wait_for_deletion(&mut updates).await;
             delete(&pods, &pod).await;
             return;
         }
         tokio::select! {
-            () = &mut containers => over = true,
+            () = &mut containers => containers_done = true,
             () = states.changed.notified() => {}
             changed = updates.changed() => if changed.is_err() { return },
         }
@@ -173,8 +182,8 @@ fn shorten(known: &mut Option<Instant>, deadline: Option<Instant>) -> bool {
 
 /// Waits until the pod has a deletion timestamp. A finished pod's object remains until a client deletes it.
 async fn wait_for_deletion(updates: &mut watch::Receiver<Arc<Pod>>) {
-    let asked = updates.wait_for(|pod| pod.metadata.deletion_timestamp.is_some()).await.is_ok();
-    if !asked {
+    let is_terminating = updates.wait_for(|pod| pod.metadata.deletion_timestamp.is_some()).await.is_ok();
+    if !is_terminating {
         // The worker is being dropped, which also aborts this task.
         std::future::pending::<()>().await;
     }
@@ -202,7 +211,7 @@ async fn delete(pods: &Api<Pod>, pod: &Pod) {
 /// A task that writes a pod's latest desired status, skipping outdated ones, and retries until it is stored.
 #[derive(Debug)]
 struct StatusWriter {
-    wanted: watch::Sender<Value>,
+    desired: watch::Sender<Value>,
     /// The last status that was written or permanently rejected.
     settled: watch::Receiver<Value>,
     _task: AbortOnDropHandle<()>,
@@ -210,20 +219,20 @@ struct StatusWriter {
 
 impl StatusWriter {
     fn start(pods: Api<Pod>, name: String) -> Self {
-        let (wanted, inbox) = watch::channel(Value::Null);
-        let (announce, settled) = watch::channel(Value::Null);
+        let (desired, desired_rx) = watch::channel(Value::Null);
+        let (settled_tx, settled) = watch::channel(Value::Null);
         Self {
-            wanted,
+            desired,
             settled,
-            _task: AbortOnDropHandle::new(tokio::spawn(write_statuses(pods, name, inbox, announce))),
+            _task: AbortOnDropHandle::new(tokio::spawn(write_statuses(pods, name, desired_rx, settled_tx))),
         }
     }
 
     fn set_desired(&self, patch: Value) {
-        self.wanted.send_if_modified(|wanted| {
-            let changed = *wanted != patch;
+        self.desired.send_if_modified(|desired| {
+            let changed = *desired != patch;
             if changed {
-                *wanted = patch;
+                *desired = patch;
             }
             changed
         });
@@ -232,32 +241,32 @@ impl StatusWriter {
     /// Writes the current status again because another client changed it. For example, the node-lifecycle-controller
     /// does so after missed node heartbeats.
     fn repeat(&self) {
-        if *self.settled.borrow() == *self.wanted.borrow() {
-            self.wanted.send_modify(|_| {});
+        if *self.settled.borrow() == *self.desired.borrow() {
+            self.desired.send_modify(|_| {});
         }
     }
 
     /// Waits until the latest desired status is written, or the pod is gone.
     async fn flush(&self) {
-        let wanted = self.wanted.borrow().clone();
+        let desired = self.desired.borrow().clone();
         let mut settled = self.settled.clone();
         // An error means that the writer task has exited because the pod is gone.
-        let _ = settled.wait_for(|value| *value == wanted).await;
+        let _ = settled.wait_for(|value| *value == desired).await;
     }
 }
 
 async fn write_statuses(
     pods: Api<Pod>,
     name: String,
-    mut inbox: watch::Receiver<Value>,
-    announce: watch::Sender<Value>,
+    mut desired_rx: watch::Receiver<Value>,
+    settled_tx: watch::Sender<Value>,
 ) {
-    while inbox.changed().await.is_ok() {
+    while desired_rx.changed().await.is_ok() {
         loop {
-            let patch = inbox.borrow_and_update().clone();
+            let patch = desired_rx.borrow_and_update().clone();
             match pods.patch_status(&name, &PatchParams::default(), &Patch::Strategic(&patch)).await {
                 Ok(_) => {
-                    announce.send_replace(patch);
+                    settled_tx.send_replace(patch);
                     break;
                 }
                 // The pod is gone or was replaced. The UID in the patch causes the conflict.
@@ -265,7 +274,7 @@ async fn write_statuses(
                 // Retrying cannot succeed.
                 Err(kube::Error::Api(status)) if matches!(status.code, 400 | 422) => {
                     tracing::error!(pod = name, "the API server rejected the pod's status: {}", status.message);
-                    announce.send_replace(patch);
+                    settled_tx.send_replace(patch);
                     break;
                 }
                 Err(error) => tracing::debug!(pod = name, %error, "cannot write a pod's status"),

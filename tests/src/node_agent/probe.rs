@@ -28,33 +28,33 @@ pub(super) enum Verdict {
 }
 
 /// Polls the container's probes and sends each change. A container without a readinessProbe is Ready once started.
-pub(super) async fn watch(playing: &ContainerRunner, verdicts: mpsc::UnboundedSender<Verdict>) -> Infallible {
-    if let Some(startup) = &playing.spec.startup_probe {
-        let (started, why) = Poll::new(playing, startup).next_change(None).await;
+pub(super) async fn watch(runner: &ContainerRunner, verdicts: mpsc::UnboundedSender<Verdict>) -> Infallible {
+    if let Some(startup) = &runner.spec.startup_probe {
+        let (started, reason) = Poll::new(runner, startup).next_change(None).await;
         if !started {
-            let _ = verdicts.send(Verdict::Kill(format!("startup probe failed: {why}")));
+            let _ = verdicts.send(Verdict::Kill(format!("startup probe failed: {reason}")));
             return pending().await;
         }
     }
     let readiness = async {
-        let Some(probe) = &playing.spec.readiness_probe else {
+        let Some(probe) = &runner.spec.readiness_probe else {
             let _ = verdicts.send(Verdict::Ready(true));
             return pending().await;
         };
-        let mut poll = Poll::new(playing, probe);
+        let mut poll = Poll::new(runner, probe);
         let mut ready = None;
         loop {
-            let (now, _) = poll.next_change(ready).await;
-            ready = Some(now);
-            let _ = verdicts.send(Verdict::Ready(now));
+            let (is_ready, _) = poll.next_change(ready).await;
+            ready = Some(is_ready);
+            let _ = verdicts.send(Verdict::Ready(is_ready));
         }
     };
     let liveness = async {
-        let Some(probe) = &playing.spec.liveness_probe else {
+        let Some(probe) = &runner.spec.liveness_probe else {
             return pending().await;
         };
-        let (_, why) = Poll::new(playing, probe).next_change(Some(true)).await;
-        let _ = verdicts.send(Verdict::Kill(format!("liveness probe failed: {why}")));
+        let (_, reason) = Poll::new(runner, probe).next_change(Some(true)).await;
+        let _ = verdicts.send(Verdict::Kill(format!("liveness probe failed: {reason}")));
     };
     let (never, ()): (Infallible, ()) = tokio::join!(readiness, liveness);
     never
@@ -62,7 +62,7 @@ pub(super) async fn watch(playing: &ContainerRunner, verdicts: mpsc::UnboundedSe
 
 /// A probe that is being polled.
 struct Poll<'a> {
-    playing: &'a ContainerRunner,
+    runner: &'a ContainerRunner,
     probe: &'a Probe,
     timeout: Duration,
     /// Delay before the next attempt.
@@ -71,9 +71,9 @@ struct Poll<'a> {
 }
 
 impl<'a> Poll<'a> {
-    fn new(playing: &'a ContainerRunner, probe: &'a Probe) -> Self {
+    fn new(runner: &'a ContainerRunner, probe: &'a Probe) -> Self {
         Self {
-            playing,
+            runner,
             probe,
             timeout: seconds(probe.timeout_seconds, 1),
             pause: seconds(probe.initial_delay_seconds, 0),
@@ -85,13 +85,13 @@ impl<'a> Poll<'a> {
     async fn next_change(&mut self, current: Option<bool>) -> (bool, String) {
         loop {
             tokio::time::sleep(self.pause).await;
-            let answer = tokio::time::timeout(self.timeout, attempt(self.playing, self.probe)).await;
-            let answer = answer.unwrap_or_else(|_| Err(anyhow::anyhow!("no response within {:?}", self.timeout)));
-            let verdict = self.tally.record(answer.is_ok());
+            let outcome = tokio::time::timeout(self.timeout, attempt(self.runner, self.probe)).await;
+            let outcome = outcome.unwrap_or_else(|_| Err(anyhow::anyhow!("no response within {:?}", self.timeout)));
+            let verdict = self.tally.record(outcome.is_ok());
             self.pause = self.tally.pause();
             if let Some(verdict) = verdict.filter(|verdict| Some(*verdict) != current) {
-                let why = answer.err().map(|why| format!("{why:#}")).unwrap_or_default();
-                return (verdict, why);
+                let reason = outcome.err().map(|reason| format!("{reason:#}")).unwrap_or_default();
+                return (verdict, reason);
             }
         }
     }
@@ -101,12 +101,12 @@ impl<'a> Poll<'a> {
 #[derive(Debug)]
 struct Tally {
     period: Duration,
-    failures: u32,
-    successes: u32,
-    good: u32,
-    bad: u32,
+    failure_threshold: u32,
+    success_threshold: u32,
+    consecutive_successes: u32,
+    consecutive_failures: u32,
     /// True until the first success. Probes run at the shorter initial period during that time.
-    quick: bool,
+    awaiting_first_success: bool,
 }
 
 impl Tally {
@@ -114,29 +114,34 @@ impl Tally {
         let count = |value: Option<i32>, default: u32| positive(value, default).max(1);
         Self {
             period: seconds(probe.period_seconds, 10),
-            failures: count(probe.failure_threshold, 3),
-            successes: count(probe.success_threshold, 1),
-            good: 0,
-            bad: 0,
-            quick: true,
+            failure_threshold: count(probe.failure_threshold, 3),
+            success_threshold: count(probe.success_threshold, 1),
+            consecutive_successes: 0,
+            consecutive_failures: 0,
+            awaiting_first_success: true,
         }
     }
 
     /// Records an attempt. Returns the probe's result if a threshold is reached.
-    fn record(&mut self, good: bool) -> Option<bool> {
-        if good {
-            (self.good, self.bad, self.quick) = (self.good + 1, 0, false);
-            return (self.good >= self.successes).then_some(true);
+    fn record(&mut self, succeeded: bool) -> Option<bool> {
+        if succeeded {
+            (self.consecutive_successes, self.consecutive_failures, self.awaiting_first_success) =
+                (self.consecutive_successes + 1, 0, false);
+            return (self.consecutive_successes >= self.success_threshold).then_some(true);
         }
-        (self.good, self.bad) = (0, self.bad + 1);
+        (self.consecutive_successes, self.consecutive_failures) = (0, self.consecutive_failures + 1);
         // Weight attempts by their interval, so that the failure threshold is reached after the same total time.
-        let weighed = if self.quick { INITIAL_PERIOD * self.bad } else { self.period * self.bad };
-        (weighed >= self.period * self.failures).then_some(false)
+        let failing_for = if self.awaiting_first_success {
+            INITIAL_PERIOD * self.consecutive_failures
+        } else {
+            self.period * self.consecutive_failures
+        };
+        (failing_for >= self.period * self.failure_threshold).then_some(false)
     }
 
     /// Returns the delay before the next attempt.
     fn pause(&self) -> Duration {
-        if self.quick { self.period.min(INITIAL_PERIOD) } else { self.period }
+        if self.awaiting_first_success { self.period.min(INITIAL_PERIOD) } else { self.period }
     }
 }
 
@@ -148,23 +153,23 @@ fn seconds(value: Option<i32>, default: u32) -> Duration {
     Duration::from_secs(u64::from(positive(value, default)))
 }
 
-async fn attempt(playing: &ContainerRunner, probe: &Probe) -> anyhow::Result<()> {
+async fn attempt(runner: &ContainerRunner, probe: &Probe) -> anyhow::Result<()> {
     if let Some(action) = &probe.http_get {
-        let address = address_of(playing, &action.port)?;
+        let address = address_of(runner, &action.port)?;
         http_get(address, action).await
     } else if let Some(action) = &probe.tcp_socket {
-        TcpStream::connect(address_of(playing, &action.port)?).await?;
+        TcpStream::connect(address_of(runner, &action.port)?).await?;
         Ok(())
     } else {
         bail!("the node agent supports only httpGet and tcpSocket probes")
     }
 }
 
-fn address_of(playing: &ContainerRunner, port: &IntOrString) -> anyhow::Result<SocketAddr> {
+fn address_of(runner: &ContainerRunner, port: &IntOrString) -> anyhow::Result<SocketAddr> {
     let number = match port {
         IntOrString::Int(number) => *number,
         IntOrString::String(name) => {
-            let mut declared = playing.spec.ports.iter().flatten();
+            let mut declared = runner.spec.ports.iter().flatten();
             declared
                 .find(|port| port.name.as_deref() == Some(name))
                 .map(|port| port.container_port)
@@ -172,7 +177,7 @@ fn address_of(playing: &ContainerRunner, port: &IntOrString) -> anyhow::Result<S
         }
     };
     let number = u16::try_from(number).with_context(|| format!("{number} is not a valid port"))?;
-    Ok(playing.host.network.resolve(playing.address, number))
+    Ok(runner.host.network.resolve(runner.address, number))
 }
 
 async fn http_get(address: SocketAddr, action: &HTTPGetAction) -> anyhow::Result<()> {

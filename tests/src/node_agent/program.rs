@@ -44,36 +44,36 @@ struct Started {
     _writing: WriterGuard,
 }
 
-pub(super) async fn run(playing: &ContainerRunner, program: &Program) -> Termination {
+pub(super) async fn run(runner: &ContainerRunner, program: &Program) -> Termination {
     let started = tokio::select! {
-        started = start(playing, program) => started,
-        ended = playing.wait_for_exit() => return ended,
+        started = start(runner, program) => started,
+        termination = runner.wait_for_exit() => return termination,
     };
     let Started { process, .. } = &started;
-    playing.set_running();
-    let (verdicts, mut inbox) = mpsc::unbounded_channel();
-    let mut probes = std::pin::pin!(probe::watch(playing, verdicts));
-    let mut sigterm = std::pin::pin!(playing.sigterm());
-    let mut crash = std::pin::pin!(playing.crash());
+    runner.set_running();
+    let (verdicts, mut verdicts_rx) = mpsc::unbounded_channel();
+    let mut probes = std::pin::pin!(probe::watch(runner, verdicts));
+    let mut sigterm = std::pin::pin!(runner.sigterm());
+    let mut crash = std::pin::pin!(runner.crash());
     loop {
         tokio::select! {
-            status = process.exited() => return ended(status),
+            status = process.exited() => return termination_from(status),
             mut deadline = &mut sigterm => {
                 process.signal(Signal::TERM);
                 tokio::select! {
-                    status = process.exited() => return ended(status),
+                    status = process.exited() => return termination_from(status),
                     () = deadline.passed() => return kill(process).await,
                     () = &mut crash => return kill(process).await,
                 }
             }
             () = &mut crash => return kill(process).await,
-            Some(verdict) = inbox.recv() => match verdict {
-                Verdict::Ready(ready) => playing.set_ready(ready),
-                Verdict::Kill(why) => {
-                    let grace = playing.pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds);
+            Some(verdict) = verdicts_rx.recv() => match verdict {
+                Verdict::Ready(ready) => runner.set_ready(ready),
+                Verdict::Kill(reason) => {
+                    let grace = runner.pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds);
                     let grace = Duration::from_secs(grace.unwrap_or(30).max(0) as u64);
                     let status = process.terminate(grace).await;
-                    return Termination { message: why, ..ended(status) };
+                    return Termination { message: reason, ..termination_from(status) };
                 }
             },
             never = &mut probes => match never {},
@@ -83,56 +83,56 @@ pub(super) async fn run(playing: &ContainerRunner, program: &Program) -> Termina
 
 async fn kill(process: &Process) -> Termination {
     process.signal(Signal::KILL);
-    ended(process.exited().await)
+    termination_from(process.exited().await)
 }
 
-fn ended(status: Option<ExitStatus>) -> Termination {
+fn termination_from(status: Option<ExitStatus>) -> Termination {
     let code = status.and_then(|status| status.code().or_else(|| status.signal().map(|signal| 128 + signal)));
     Termination::with_code(code.unwrap_or(1))
 }
 
 /// Starts the program, retrying until everything it needs exists.
-async fn start(playing: &ContainerRunner, program: &Program) -> Started {
+async fn start(runner: &ContainerRunner, program: &Program) -> Started {
     loop {
-        match try_start(playing, program).await {
+        match try_start(runner, program).await {
             Ok(started) => return started,
             Err(error) => {
-                playing.set_waiting("CreateContainerError", format!("{error:#}"));
+                runner.set_waiting("CreateContainerError", format!("{error:#}"));
                 tokio::time::sleep(RETRY).await;
             }
         }
     }
 }
 
-async fn try_start(playing: &ContainerRunner, program: &Program) -> anyhow::Result<Started> {
-    let (pod, host) = (&playing.pod, &playing.host);
-    let folder = host.pods.join(pod.uid().unwrap_or_default());
-    std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    let volumes = volumes::prepare(playing, &folder).await?;
-    let variables = environment::variables(playing, &program.environment).await?;
+async fn try_start(runner: &ContainerRunner, program: &Program) -> anyhow::Result<Started> {
+    let (pod, host) = (&runner.pod, &runner.host);
+    let pod_dir = host.pods_dir.join(pod.uid().unwrap_or_default());
+    std::fs::create_dir_all(&pod_dir).with_context(|| format!("cannot create {}", pod_dir.display()))?;
+    let volumes = volumes::prepare(runner, &pod_dir).await?;
+    let variables = environment::variables(runner, &program.environment).await?;
 
     let translate = |text: &str| -> anyhow::Result<String> {
         let text = volumes.mounts.translate(text);
-        replace_listeners(&text, |port| host.network.listen_address(playing.address, port))
+        replace_listeners(&text, |port| host.network.listen_address(runner.address, port))
     };
     let mut command = process::guarded(&program.path);
     // Skip the first word of `command`. It replaces the image's entrypoint, which is always the registered program.
-    let words = playing.spec.command.iter().flatten().skip(1);
-    for word in words.chain(playing.spec.args.iter().flatten()) {
-        command.arg(translate(&environment::expand(word, &variables))?);
+    let command_args = runner.spec.command.iter().flatten().skip(1);
+    for arg in command_args.chain(runner.spec.args.iter().flatten()) {
+        command.arg(translate(&environment::expand(arg, &variables))?);
     }
-    command.current_dir(&folder).env_clear();
+    command.current_dir(&pod_dir).env_clear();
     for (name, value) in &variables {
         command.env(name, translate(value)?);
     }
     if let Some(credentials) = volumes.mounts.get(CREDENTIALS) {
-        let kubeconfig = folder.join(format!("{}.kubeconfig", playing.spec.name));
+        let kubeconfig = pod_dir.join(format!("{}.kubeconfig", runner.spec.name));
         let user = json!({ "tokenFile": credentials.join("token") });
         let namespace = pod.namespace().unwrap_or_default();
         write_kubeconfig(&kubeconfig, host.server, &host.ca_file, &namespace, &user)?;
         command.env("KUBECONFIG", kubeconfig);
     }
-    let path = host.log_file(&pod.namespace().unwrap_or_default(), &pod.name_any(), &playing.spec.name);
+    let path = host.log_file(&pod.namespace().unwrap_or_default(), &pod.name_any(), &runner.spec.name);
     let log = OpenOptions::new()
         .create(true)
         .append(true)

@@ -77,10 +77,10 @@ impl Default for ContainerState {
 pub(super) struct Transitions(BTreeMap<&'static str, (bool, Time)>);
 
 impl Transitions {
-    fn since(&mut self, condition: &'static str, holds: bool, now: &Time) -> Time {
-        let entry = self.0.entry(condition).or_insert_with(|| (holds, now.clone()));
-        if entry.0 != holds {
-            *entry = (holds, now.clone());
+    fn since(&mut self, condition: &'static str, is_true: bool, now: &Time) -> Time {
+        let entry = self.0.entry(condition).or_insert_with(|| (is_true, now.clone()));
+        if entry.0 != is_true {
+            *entry = (is_true, now.clone());
         }
         entry.1.clone()
     }
@@ -94,17 +94,17 @@ pub(super) struct Addresses {
 }
 
 /// Returns the pod's phase. `containers_done` is true if no container will be restarted.
-pub(super) fn phase(states: &[ContainerState], over: bool) -> &'static str {
-    let ended: Option<Vec<&Run>> = states
+pub(super) fn phase(states: &[ContainerState], containers_done: bool) -> &'static str {
+    let finished_runs: Option<Vec<&Run>> = states
         .iter()
         .map(|state| match &state.phase {
             Phase::Terminated(run) => Some(run),
             _ => None,
         })
         .collect();
-    match ended {
-        Some(runs) if over && runs.iter().all(|run| run.ended.exit_code == 0) => "Succeeded",
-        Some(_) if over => "Failed",
+    match finished_runs {
+        Some(runs) if containers_done && runs.iter().all(|run| run.ended.exit_code == 0) => "Succeeded",
+        Some(_) if containers_done => "Failed",
         _ if states.iter().all(never_ran) => "Pending",
         _ => "Running",
     }
@@ -117,9 +117,9 @@ fn are_ready(states: &[ContainerState]) -> bool {
 /// Returns whether the pod's stored Ready condition disagrees with its containers.
 pub(super) fn has_stale_readiness(pod: &Pod, states: &[ContainerState]) -> bool {
     let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    let mut said =
+    let mut stored_readiness =
         conditions.filter(|condition| condition.type_ == "Ready").map(|condition| condition.status == "True");
-    said.any(|ready| ready != are_ready(states))
+    stored_readiness.any(|ready| ready != are_ready(states))
 }
 
 fn never_ran(state: &ContainerState) -> bool {
@@ -130,14 +130,14 @@ fn never_ran(state: &ContainerState) -> bool {
 /// others, such as `PodScheduled` and `DisruptionTarget`, are kept.
 pub(super) fn patch(
     pod: &Pod,
-    place: Addresses,
+    addresses: Addresses,
     states: &[ContainerState],
-    over: bool,
+    containers_done: bool,
     started: &Time,
     transitions: &mut Transitions,
     now: &Time,
 ) -> Value {
-    let phase = phase(states, over);
+    let phase = phase(states, containers_done);
     let ready = are_ready(states);
     let reason = match phase {
         "Succeeded" => Some("PodCompleted"),
@@ -145,12 +145,12 @@ pub(super) fn patch(
         _ if !ready => Some("ContainersNotReady"),
         _ => None,
     };
-    let mut condition = |kind: &'static str, holds: bool, reason: Option<&str>| {
+    let mut condition = |kind: &'static str, is_true: bool, reason: Option<&str>| {
         json!({
             "type": kind,
-            "status": if holds { "True" } else { "False" },
+            "status": if is_true { "True" } else { "False" },
             "reason": reason,
-            "lastTransitionTime": transitions.since(kind, holds, now),
+            "lastTransitionTime": transitions.since(kind, is_true, now),
             "observedGeneration": pod.metadata.generation,
         })
     };
@@ -169,10 +169,10 @@ pub(super) fn patch(
             "observedGeneration": pod.metadata.generation,
             "phase": phase,
             "startTime": started,
-            "hostIP": place.node.to_string(),
-            "hostIPs": [{ "ip": place.node.to_string() }],
-            "podIP": place.pod.to_string(),
-            "podIPs": [{ "ip": place.pod.to_string() }],
+            "hostIP": addresses.node.to_string(),
+            "hostIPs": [{ "ip": addresses.node.to_string() }],
+            "podIP": addresses.pod.to_string(),
+            "podIPs": [{ "ip": addresses.pod.to_string() }],
             "conditions": [
                 condition("PodReadyToStartContainers", true, None),
                 condition("Initialized", true, None),
@@ -187,7 +187,7 @@ pub(super) fn patch(
 fn container_status(uid: &str, name: &str, image: &str, state: &ContainerState) -> Value {
     let id = format!("belay://{uid}/{name}/{}", state.restarts);
     let running = matches!(state.phase, Phase::Running { .. });
-    let shown = match &state.phase {
+    let current = match &state.phase {
         Phase::Waiting { reason, message } => json!({ "waiting": { "reason": reason, "message": message } }),
         Phase::Running { started } => json!({ "running": { "startedAt": started } }),
         Phase::Terminated(run) => json!({ "terminated": terminated(run, &id) }),
@@ -204,7 +204,7 @@ fn container_status(uid: &str, name: &str, image: &str, state: &ContainerState) 
         "ready": state.ready,
         "started": running,
         "restartCount": state.restarts,
-        "state": shown,
+        "state": current,
         "lastState": last,
     })
 }

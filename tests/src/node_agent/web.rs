@@ -19,50 +19,50 @@ use super::status::Termination;
 /// The port used if the container declares none.
 const DEFAULT_PORT: u16 = 8080;
 
-pub(super) async fn run(playing: &ContainerRunner) -> Termination {
-    playing.set_running();
-    let mut end = std::pin::pin!(playing.wait_for_exit());
+pub(super) async fn run(runner: &ContainerRunner) -> Termination {
+    runner.set_running();
+    let mut exit = std::pin::pin!(runner.wait_for_exit());
     tokio::select! {
-        () = playing.wait_for_ready_delay() => {}
-        ended = &mut end => return ended,
+        () = runner.wait_for_ready_delay() => {}
+        termination = &mut exit => return termination,
     }
-    let mut servers = match listen(playing) {
+    let mut servers = match listen(runner) {
         Ok(servers) => servers,
         Err(error) => return Termination::failed(format!("{error:#}")),
     };
-    playing.set_ready(true);
-    let ended = end.await;
+    runner.set_ready(true);
+    let termination = exit.await;
     // Wait for the tasks, so that the sockets are closed before the container is reported as terminated.
     servers.shutdown().await;
-    ended
+    termination
 }
 
-fn listen(playing: &ContainerRunner) -> anyhow::Result<JoinSet<()>> {
-    let declared = playing.spec.ports.iter().flatten();
+fn listen(runner: &ContainerRunner) -> anyhow::Result<JoinSet<()>> {
+    let declared = runner.spec.ports.iter().flatten();
     let mut ports: Vec<u16> = declared.filter_map(|port| u16::try_from(port.container_port).ok()).collect();
     if ports.is_empty() {
         ports.push(DEFAULT_PORT);
     }
-    let answer = Bytes::from(format!("{}\n", playing.pod.name_any()));
+    let body = Bytes::from(format!("{}\n", runner.pod.name_any()));
     let mut servers = JoinSet::new();
     for port in ports {
-        let listener = playing.host.network.listen(playing.address, port)?;
-        servers.spawn(serve(TcpListener::from_std(listener)?, answer.clone()));
+        let listener = runner.host.network.listen(runner.address, port)?;
+        servers.spawn(serve(TcpListener::from_std(listener)?, body.clone()));
     }
     Ok(servers)
 }
 
-async fn serve(listener: TcpListener, answer: Bytes) {
+async fn serve(listener: TcpListener, body: Bytes) {
     // This task owns the connections, so aborting it closes them.
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => if let Ok((stream, _)) = accepted {
-                let answer = answer.clone();
+                let body = body.clone();
                 connections.spawn(async move {
                     let service = service_fn(move |request: Request<Incoming>| {
-                        let answer = answer.clone();
-                        async move { respond(&request, answer) }
+                        let body = body.clone();
+                        async move { respond(&request, body) }
                     });
                     let connection = hyper::server::conn::http1::Builder::new();
                     let _ = connection.serve_connection(TokioIo::new(stream), service).await;
@@ -73,6 +73,6 @@ async fn serve(listener: TcpListener, answer: Bytes) {
     }
 }
 
-fn respond(_request: &Request<Incoming>, answer: Bytes) -> http::Result<Response<Full<Bytes>>> {
-    Response::builder().header(header::CONTENT_TYPE, "text/plain").body(Full::new(answer))
+fn respond(_request: &Request<Incoming>, body: Bytes) -> http::Result<Response<Full<Bytes>>> {
+    Response::builder().header(header::CONTENT_TYPE, "text/plain").body(Full::new(body))
 }

@@ -28,10 +28,10 @@ fn routes() -> Routes {
 #[test]
 fn service_routes_round_robin_to_its_own_endpoints() {
     let routes = routes();
-    let mut reached: Vec<String> = (0..4).map(|_| routes.route("10.251.0.9:443").unwrap().to_string()).collect();
-    reached.sort();
-    reached.dedup();
-    assert_eq!(reached, ["127.7.1.1:8443", "127.7.1.2:8443"]);
+    let mut destinations: Vec<String> = (0..4).map(|_| routes.route("10.251.0.9:443").unwrap().to_string()).collect();
+    destinations.sort();
+    destinations.dedup();
+    assert_eq!(destinations, ["127.7.1.1:8443", "127.7.1.2:8443"]);
     assert_eq!(routes.opened.lock().get(&("ns".to_owned(), "hook".to_owned())), Some(&4));
 }
 
@@ -44,8 +44,8 @@ fn other_addresses_route_directly_and_empty_services_fail() {
         ("10.251.0.9:80", Err("no ready endpoints of Service ns/hook")),
         ("hook.ns.svc:443", Err("hook.ns.svc:443 is not an IPv4 address with a port")),
     ] {
-        let reached = routes.route(target).map(|address| address.to_string());
-        let reached = reached.map_err(|unroutable| unroutable.to_string());
-        assert_eq!(reached.as_deref().map_err(String::as_str), expected, "{target}");
+        let destination = routes.route(target).map(|address| address.to_string());
+        let destination = destination.map_err(|unroutable| unroutable.to_string());
+        assert_eq!(destination.as_deref().map_err(String::as_str), expected, "{target}");
     }
 }

@@ -43,18 +43,18 @@ impl Chaos {
     pub(super) async fn inject(&self, fault: &Fault) -> anyhow::Result<()> {
         // This is a random delay from the plan, not a wait for a condition.
         tokio::time::sleep(fault.after).await;
-        let calm = match fault.kind {
+        let api_server_guard = match fault.kind {
             FaultKind::ApiServer(_) | FaultKind::ApiServerAndLeader(_) => {
                 Some(self.api_server_lock.clone().write_owned().await)
             }
             _ => None,
         };
-        let index = self.open_window(calm.is_some());
-        let broken = self.apply_fault(fault.kind).await;
-        drop(calm);
-        let mended = self.belay.wait_until_available(RECOVERY_WITHIN).await;
+        let index = self.open_window(api_server_guard.is_some());
+        let injected = self.apply_fault(fault.kind).await;
+        drop(api_server_guard);
+        let recovered = self.belay.wait_until_available(RECOVERY_WITHIN).await;
         self.windows.lock()[index].to = clock::now();
-        broken.and(mended).with_context(|| fault.kind.label())
+        injected.and(recovered).with_context(|| fault.kind.label())
     }
 
     fn open_window(&self, api_server: bool) -> usize {
@@ -97,10 +97,10 @@ impl Chaos {
                 self.kill_all(&self.belay.webhook_pods().await?)?;
                 self.kill_all(&self.belay.controller_pods().await?)
             }
-            FaultKind::ApiServer(away) => self.without_api_server(away, None).await,
-            FaultKind::ApiServerAndLeader(away) => {
+            FaultKind::ApiServer(outage) => self.without_api_server(outage, None).await,
+            FaultKind::ApiServerAndLeader(outage) => {
                 let leader = self.leader().await?;
-                self.without_api_server(away, Some(leader)).await
+                self.without_api_server(outage, Some(leader)).await
             }
         }
     }
@@ -115,21 +115,22 @@ impl Chaos {
     async fn wait_for_restart(&self, killed: &PodInfo) -> anyhow::Result<()> {
         eventually("the killed replica to be Ready again", RECOVERY_WITHIN, async || {
             let replicas = self.belay.webhook_pods().await?;
-            let is_away = |pod: &PodInfo| pod.uid == killed.uid && (pod.restarts() <= killed.restarts() || !pod.ready);
-            ensure!(!replicas.iter().any(is_away), "{} has not restarted", killed.name);
+            let is_still_down =
+                |pod: &PodInfo| pod.uid == killed.uid && (pod.restarts() <= killed.restarts() || !pod.ready);
+            ensure!(!replicas.iter().any(is_still_down), "{} has not restarted", killed.name);
             Ok(())
         })
         .await?;
         self.belay.wait_for_endpoints(RECOVERY_WITHIN).await
     }
 
-    async fn without_api_server(&self, away: Duration, dies_too: Option<PodInfo>) -> anyhow::Result<()> {
+    async fn without_api_server(&self, outage: Duration, pod_to_kill: Option<PodInfo>) -> anyhow::Result<()> {
         let control_plane = self.cluster.control_plane();
         control_plane.lose_machine().await?;
-        let died = dies_too.map_or(Ok(()), |pod| self.belay.kill(&pod));
-        tokio::time::sleep(away).await;
+        let killed = pod_to_kill.map_or(Ok(()), |pod| self.belay.kill(&pod));
+        tokio::time::sleep(outage).await;
         control_plane.restore_machine().await?;
-        died
+        killed
     }
 
     async fn leader(&self) -> anyhow::Result<PodInfo> {
@@ -140,8 +141,8 @@ impl Chaos {
     async fn leader_after(&self, killed: &PodInfo) -> anyhow::Result<PodInfo> {
         eventually("a new leader", RECOVERY_WITHIN, async || {
             let leader = self.belay.leader().await?;
-            let is_back = leader.uid != killed.uid || leader.restarts() > killed.restarts();
-            ensure!(is_back, "{} has not restarted", killed.name);
+            let is_new_process = leader.uid != killed.uid || leader.restarts() > killed.restarts();
+            ensure!(is_new_process, "{} has not restarted", killed.name);
             Ok(leader)
         })
         .await

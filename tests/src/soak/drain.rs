@@ -45,12 +45,12 @@ impl RetryReason {
 
     /// Classifies kubectl's output.
     fn from_output(text: &str) -> Self {
-        let says = |words: &[&str]| words.iter().any(|word| text.contains(word));
-        if says(&["failed calling webhook"]) {
+        let contains_any = |fragments: &[&str]| fragments.iter().any(|fragment| text.contains(fragment));
+        if contains_any(&["failed calling webhook"]) {
             Self::Replica
-        } else if says(&API_UNAVAILABLE) {
+        } else if contains_any(&API_UNAVAILABLE) {
             Self::ApiServer
-        } else if says(&["global timeout reached", "timed out waiting"]) {
+        } else if contains_any(&["global timeout reached", "timed out waiting"]) {
             Self::TimedOut
         } else {
             Self::Other
@@ -83,23 +83,26 @@ pub(super) struct Drained {
 ///
 /// # Errors
 /// If the drain has not succeeded after eight minutes. The error includes kubectl's last output.
-pub(super) async fn drain(ns: &Namespace, node: &str, pods: &str, tell: &dyn Fn(&str)) -> anyhow::Result<Drained> {
-    let began = Instant::now();
-    let mut early = Vec::new();
+pub(super) async fn drain(ns: &Namespace, node: &str, selector: &str, print: &dyn Fn(&str)) -> anyhow::Result<Drained> {
+    let started = Instant::now();
+    let mut retries = Vec::new();
     loop {
         // `--force` is needed because the soak's busy pods have no owner.
-        let exit =
-            ns.drain(node, &[TIMEOUT, "--force", &format!("--pod-selector={pods}")]).await?.exit(TRY_WITHIN).await?;
+        let exit = ns
+            .drain(node, &[TIMEOUT, "--force", &format!("--pod-selector={selector}")])
+            .await?
+            .exit(TRY_WITHIN)
+            .await?;
         if exit.success() {
-            return Ok(Drained { took: began.elapsed(), retries: early });
+            return Ok(Drained { took: started.elapsed(), retries });
         }
-        let why = RetryReason::from_output(&exit.text());
-        if why == RetryReason::Other {
-            tell(&format!("a drain attempt failed for an unexpected reason: {exit}"));
+        let reason = RetryReason::from_output(&exit.text());
+        if reason == RetryReason::Other {
+            print(&format!("a drain attempt failed for an unexpected reason: {exit}"));
         }
-        early.push(why);
-        if began.elapsed() > DRAINED_WITHIN {
-            bail!("the node {node} is not drained after {} tries: {exit}", early.len());
+        retries.push(reason);
+        if started.elapsed() > DRAINED_WITHIN {
+            bail!("the node {node} is not drained after {} tries: {exit}", retries.len());
         }
         tokio::time::sleep(PAUSE).await;
     }

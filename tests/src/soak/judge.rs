@@ -90,8 +90,8 @@ pub(super) struct Finding {
 }
 
 impl Finding {
-    pub(super) fn new(law: Invariant, about: &str, what: String) -> Self {
-        Self { invariant: law, times: 1, subject: about.to_owned(), details: what }
+    pub(super) fn new(invariant: Invariant, subject: &str, details: String) -> Self {
+        Self { invariant, times: 1, subject: subject.to_owned(), details }
     }
 }
 
@@ -134,7 +134,7 @@ impl Hold {
 struct Change {
     victim: String,
     /// When the drain started.
-    drain: String,
+    requested_at: String,
     second_try: bool,
     put_back: bool,
 }
@@ -144,7 +144,7 @@ impl Change {
         let text = |field: &str| record[field].as_str().unwrap_or_default().to_owned();
         Self {
             victim: text("victim"),
-            drain: text("requestedAt"),
+            requested_at: text("requestedAt"),
             second_try: record["secondTry"] == true,
             put_back: record["rolledBack"] == true,
         }
@@ -167,12 +167,14 @@ pub(super) fn double_restarts(writes: &[Write], deployments: &[Value]) -> Vec<Fi
 
 fn double_restart(writes: &[Write], deployment: &Value) -> Option<Finding> {
     let name = deployment["metadata"]["name"].as_str().unwrap_or_default();
-    let of_it = writes.iter().filter(|write| write.resource == "deployments" && write.name == name && succeeded(write));
-    let (ours, others): (Vec<_>, Vec<_>) = of_it.partition(|write| write.user.starts_with(BELAY_USER_PREFIX));
+    let deployment_writes =
+        writes.iter().filter(|write| write.resource == "deployments" && write.name == name && succeeded(write));
+    let (belay_writes, other_writes): (Vec<_>, Vec<_>) =
+        deployment_writes.partition(|write| write.user.starts_with(BELAY_USER_PREFIX));
     // `kubectl rollout undo` sends the only JSON Patches in a soak.
-    let undos = others.iter().filter(|write| write.body.is_array()).count();
+    let undos = other_writes.iter().filter(|write| write.body.is_array()).count();
     let mut changes = BTreeSet::new();
-    for change in ours.iter().filter_map(|write| records(&write.body).last().map(Change::from_record)) {
+    for change in belay_writes.iter().filter_map(|write| records(&write.body).last().map(Change::from_record)) {
         if !changes.insert(change.clone()) {
             return Some(Finding::new(
                 Invariant::DoubleRestart,
@@ -181,36 +183,38 @@ fn double_restart(writes: &[Write], deployment: &Value) -> Option<Finding> {
             ));
         }
     }
-    for kept in records(deployment).iter().map(Change::from_record) {
-        changes.extend([Change { put_back: false, ..kept.clone() }, kept]);
+    for recorded in records(deployment).iter().map(Change::from_record) {
+        changes.extend([Change { put_back: false, ..recorded.clone() }, recorded]);
     }
     // Each template change increments the revision.
     let revision = deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"].as_str();
-    let made = revision.and_then(|text| text.parse::<usize>().ok()).unwrap_or(1).saturating_sub(1);
+    let template_changes = revision.and_then(|text| text.parse::<usize>().ok()).unwrap_or(1).saturating_sub(1);
     let second_tries = changes.iter().filter(|change| change.second_try && !change.put_back).count();
-    let what = || format!("the template changed {made} times, by {undos} undos and {changes:?}");
-    (made > changes.len() + undos || second_tries > undos).then(|| Finding::new(Invariant::DoubleRestart, name, what()))
+    let details = || format!("the template changed {template_changes} times, by {undos} undos and {changes:?}");
+    (template_changes > changes.len() + undos || second_tries > undos)
+        .then(|| Finding::new(Invariant::DoubleRestart, name, details()))
 }
 
 /// Finds evictions that were denied, and holds that remained open, after their deadline.
 pub(super) fn past_deadline(writes: &[Write], holds: &[Hold], faults: &[FaultWindow], now: Timestamp) -> Vec<Finding> {
     let mut findings = Vec::new();
     for hold in holds {
-        let refused = writes.iter().filter(|write| {
+        let denials = writes.iter().filter(|write| {
             is_eviction(write) && write.name == hold.victim && write.code == 429 && write.message.contains("belay: ")
         });
         let late: Vec<_> =
-            refused.filter(|write| write.at > hold.deadline + TRUNCATION).map(|write| write.at).collect();
+            denials.filter(|write| write.at > hold.deadline + TRUNCATION).map(|write| write.at).collect();
         if let Some(first) = late.first() {
-            let what = format!("denied {} times after {}, first at {first}", late.len(), hold.deadline);
-            findings.push(Finding::new(Invariant::PastDeadline, &hold.victim, what));
+            let details = format!("denied {} times after {}, first at {first}", late.len(), hold.deadline);
+            findings.push(Finding::new(Invariant::PastDeadline, &hold.victim, details));
         }
         let released = hold.released.unwrap_or(now);
-        let broken = overlap(faults, hold.deadline, released);
-        if released > hold.deadline + TRUNCATION + WRITTEN_WITHIN + broken {
-            let how = if hold.released.is_some() { "released" } else { "not released" };
-            let what = format!("due {}, {how} at {released}, with {broken:#} of faults in between", hold.deadline);
-            findings.push(Finding::new(Invariant::PastDeadline, &hold.victim, what));
+        let fault_time = overlap(faults, hold.deadline, released);
+        if released > hold.deadline + TRUNCATION + WRITTEN_WITHIN + fault_time {
+            let state = if hold.released.is_some() { "released" } else { "not released" };
+            let details =
+                format!("due {}, {state} at {released}, with {fault_time:#} of faults in between", hold.deadline);
+            findings.push(Finding::new(Invariant::PastDeadline, &hold.victim, details));
         }
     }
     findings
@@ -235,8 +239,8 @@ pub(super) fn lost_jobs(writes: &[Write], jobs: &[String]) -> Vec<Finding> {
         });
         let Some(evicted) = evicted else { continue };
         if !changes.any(|change| succeeded(change) && change.at <= evicted.at) {
-            let what = format!("evicted at {} by {} while busy", evicted.at, evicted.user);
-            findings.push(Finding::new(Invariant::JobLost, job, what));
+            let details = format!("evicted at {} by {} while busy", evicted.at, evicted.user);
+            findings.push(Finding::new(Invariant::JobLost, job, details));
         }
     }
     findings
@@ -256,26 +260,26 @@ pub(super) fn is_endpoint_lag(
     faults: &[FaultWindow],
     service: &str,
     pod: &str,
-    failed: Timestamp,
+    failed_at: Timestamp,
 ) -> bool {
-    let asked_to_go = writes.iter().find(|write| {
-        let goes = is_eviction(write) || (write.resource == "pods" && write.verb == "delete");
-        goes && write.name == pod && succeeded(write)
+    let removal = writes.iter().find(|write| {
+        let is_removal = is_eviction(write) || (write.resource == "pods" && write.verb == "delete");
+        is_removal && write.name == pod && succeeded(write)
     });
-    let Some(asked) = asked_to_go.map(|write| write.at).filter(|asked| *asked < failed) else { return false };
+    let Some(removed_at) = removal.map(|write| write.at).filter(|asked| *asked < failed_at) else { return false };
     let was_interrupted = |write: &Write| {
         faults.iter().any(|fault| fault.api_server && fault.from.duration_since(write.at).abs() < WATCH_EVENT_IN_FLIGHT)
     };
-    let told = writes.iter().filter(|write| !was_interrupted(write)).any(|write| {
-        let of_service = write.resource == "endpointslices" && write.name.starts_with(&format!("{service}-"));
-        of_service && succeeded(write) && write.at > asked && write.at + ENDPOINTS_SEEN_WITHIN < failed
+    let endpoints_updated = writes.iter().filter(|write| !was_interrupted(write)).any(|write| {
+        let is_service_slice = write.resource == "endpointslices" && write.name.starts_with(&format!("{service}-"));
+        is_service_slice && succeeded(write) && write.at > removed_at && write.at + ENDPOINTS_SEEN_WITHIN < failed_at
     });
-    let was_away = |fault: &FaultWindow| {
-        let of_controllers = |write: &&Write| write.user.starts_with("system:serviceaccount:kube-system:");
-        let mut signs_of_life = writes.iter().filter(of_controllers).map(|write| write.at);
-        asked < fault.to && !signs_of_life.any(|at| at > fault.from && at <= asked)
+    let was_down = |fault: &FaultWindow| {
+        let is_controller_write = |write: &&Write| write.user.starts_with("system:serviceaccount:kube-system:");
+        let mut controller_write_times = writes.iter().filter(is_controller_write).map(|write| write.at);
+        removed_at < fault.to && !controller_write_times.any(|at| at > fault.from && at <= removed_at)
     };
-    faults.iter().any(|fault| fault.api_server && fault.from < failed && was_away(fault)) && !told
+    faults.iter().any(|fault| fault.api_server && fault.from < failed_at && was_down(fault)) && !endpoints_updated
 }
 
 /// Counts of eviction requests: total, held by Belay, failed because no replica responded, and allowed.
@@ -301,8 +305,9 @@ pub(super) fn evictions(writes: &[Write]) -> EvictionCounts {
 
 /// Finds evictions that failed open because none of the `entries` webhook entries responded.
 pub(super) fn failed_open(writes: &[Write], entries: usize) -> Vec<Finding> {
-    let open = writes.iter().filter(|write| is_eviction(write) && write.failed_open >= entries);
-    open.map(|write| Finding::new(Invariant::FailedOpen, &write.name, format!("at {}, by {}", write.at, write.user)))
+    let unanswered = writes.iter().filter(|write| is_eviction(write) && write.failed_open >= entries);
+    unanswered
+        .map(|write| Finding::new(Invariant::FailedOpen, &write.name, format!("at {}, by {}", write.at, write.user)))
         .collect()
 }
 

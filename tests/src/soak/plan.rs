@@ -169,37 +169,37 @@ impl FaultKind {
 
 /// Generates the scenes for this number of drains.
 pub(super) fn scenes(seed: u64, drains: usize) -> Vec<Scene> {
-    let mut chance = SeededRng::from_seed(seed);
+    let mut rng = SeededRng::from_seed(seed);
     let count = drains.div_ceil(DRAINS_PER_SCENE);
-    let mut scenes: Vec<Scene> = (1..=count).map(|number| scene(number, &mut chance)).collect();
+    let mut scenes: Vec<Scene> = (1..=count).map(|number| scene(number, &mut rng)).collect();
     if let Some(last) = scenes.last_mut() {
         last.drains.truncate(drains - (count - 1) * DRAINS_PER_SCENE);
     }
     scenes
 }
 
-fn scene(number: usize, chance: &mut SeededRng) -> Scene {
-    let single = pods(1, chance);
-    let replicas = 2 + chance.below(2);
-    let set = pods(replicas, chance);
-    let late = chance.one_in(4);
-    let drains = (0..DRAINS_PER_SCENE).map(|turn| drain(number, turn, late, chance)).collect();
+fn scene(number: usize, rng: &mut SeededRng) -> Scene {
+    let single = pods(1, rng);
+    let replicas = 2 + rng.below(2);
+    let set = pods(replicas, rng);
+    let late = rng.one_in(4);
+    let drains = (0..DRAINS_PER_SCENE).map(|turn| drain(number, turn, late, rng)).collect();
     Scene { number, single, set, late, drains }
 }
 
-fn pods(replicas: usize, chance: &mut SeededRng) -> Pods {
-    Pods { replicas, ready_after: Duration::from_millis(chance.choose(&READY)), pre_stop: chance.choose(&PRE_STOP) }
+fn pods(replicas: usize, rng: &mut SeededRng) -> Pods {
+    Pods { replicas, ready_after: Duration::from_millis(rng.choose(&READY)), pre_stop: rng.choose(&PRE_STOP) }
 }
 
-fn drain(scene: usize, turn: usize, late: bool, chance: &mut SeededRng) -> Drain {
-    let target = match chance.below(10) {
+fn drain(scene: usize, turn: usize, late: bool, rng: &mut SeededRng) -> Drain {
+    let target = match rng.below(10) {
         0..4 => Target::Single,
         4..8 => Target::Set,
         _ => Target::Busy,
     };
     // Once per scene, and early, so that later drains encounter anything it leaves behind.
     let target = if late && turn == 1 { Target::Late } else { target };
-    let (target, setback) = match (target, chance.below(20)) {
+    let (target, setback) = match (target, rng.below(20)) {
         // This setback takes minutes, so short soaks omit it.
         (Target::Single | Target::Set, _) if turn == 0 && scene % 20 == 5 => (target, Some(Setback::Abandoned)),
         (Target::Single | Target::Set, 0..2) => (target, Some(Setback::GivenUp)),
@@ -209,7 +209,7 @@ fn drain(scene: usize, turn: usize, late: bool, chance: &mut SeededRng) -> Drain
         (Target::Set, 7) => (Target::Blocked, Some(Setback::Refused)),
         _ => (target, None),
     };
-    Drain { target, setback, pick: chance.below(6), job: Duration::from_secs(chance.choose(&JOBS)) }
+    Drain { target, setback, pick: rng.below(6), job: Duration::from_secs(rng.choose(&JOBS)) }
 }
 
 /// An infinite sequence of faults.
@@ -227,7 +227,7 @@ impl Iterator for Faults {
 
     fn next(&mut self) -> Option<Fault> {
         let after = Duration::from_secs(self.0.choose(&FAULT_GAPS));
-        let away = Duration::from_secs(self.0.choose(&OUTAGES));
+        let outage = Duration::from_secs(self.0.choose(&OUTAGES));
         let pause = Duration::from_secs(self.0.choose(&PAUSES));
         let kind = match self.0.below(20) {
             0..4 => FaultKind::Leader,
@@ -237,8 +237,8 @@ impl Iterator for Faults {
             9..14 => FaultKind::Replica,
             14..16 => FaultKind::Replicas,
             16 => FaultKind::Everything,
-            17..19 => FaultKind::ApiServer(away),
-            _ => FaultKind::ApiServerAndLeader(away),
+            17..19 => FaultKind::ApiServer(outage),
+            _ => FaultKind::ApiServerAndLeader(outage),
         };
         Some(Fault { after, kind })
     }

@@ -22,11 +22,11 @@ const OBSERVE_FOR: Duration = Duration::from_secs(20);
 pub(super) async fn memory(belay: &Belay) -> anyhow::Result<Vec<(String, u64)>> {
     let mut components = Vec::new();
     for (name, pods) in [("webhook", belay.webhook_pods().await?), ("controller", belay.controller_pods().await?)] {
-        let mut most = 0;
+        let mut max_bytes = 0;
         for pod in &pods {
-            most = most.max(resident_memory(pod)?);
+            max_bytes = max_bytes.max(resident_memory(pod)?);
         }
-        components.push((name.to_owned(), most));
+        components.push((name.to_owned(), max_bytes));
     }
     Ok(components)
 }
@@ -35,15 +35,15 @@ pub(super) async fn memory(belay: &Belay) -> anyhow::Result<Vec<(String, u64)>> 
 pub(super) async fn writes(cluster: &Cluster) -> anyhow::Result<Vec<Finding>> {
     let log = cluster.control_plane().audit_log();
     let mut offset = std::fs::metadata(&log)?.len();
-    let mut last = Instant::now();
+    let mut last_write_at = Instant::now();
     let mut newest = None;
     let settled = eventually("Belay to stop writing", QUIET_WITHIN, async || {
-        let (own, end) = own_writes(&log, offset)?;
+        let (new_writes, end) = belay_writes(&log, offset)?;
         offset = end;
-        if let Some(write) = own.into_iter().next_back() {
-            (last, newest) = (Instant::now(), Some(write));
+        if let Some(write) = new_writes.into_iter().next_back() {
+            (last_write_at, newest) = (Instant::now(), Some(write));
         }
-        ensure!(last.elapsed() >= QUIET, "Belay is still writing; latest write: {newest:?}");
+        ensure!(last_write_at.elapsed() >= QUIET, "Belay is still writing; latest write: {newest:?}");
         Ok(())
     });
     if let Err(error) = settled.await {
@@ -51,12 +51,15 @@ pub(super) async fn writes(cluster: &Cluster) -> anyhow::Result<Vec<Finding>> {
     }
     // This is a fixed sleep because the check is for the absence of writes.
     tokio::time::sleep(OBSERVE_FOR).await;
-    let (own, _) = own_writes(&log, offset)?;
-    Ok(own.iter().map(|write| Finding::new(Invariant::SteadyStateWrite, &write.name, format!("{write:?}"))).collect())
+    let (new_writes, _) = belay_writes(&log, offset)?;
+    Ok(new_writes
+        .iter()
+        .map(|write| Finding::new(Invariant::SteadyStateWrite, &write.name, format!("{write:?}")))
+        .collect())
 }
 
 /// Returns Belay's writes after this log offset. Ignores Leases, which the leader renews every few seconds.
-fn own_writes(log: &std::path::Path, offset: u64) -> anyhow::Result<(Vec<Write>, u64)> {
+fn belay_writes(log: &std::path::Path, offset: u64) -> anyhow::Result<(Vec<Write>, u64)> {
     let (mut writes, end) = audit::writes_since(log, offset, BELAY_USER_PREFIX)?;
     writes.retain(|write| write.resource != "leases");
     Ok((writes, end))

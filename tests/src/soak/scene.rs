@@ -56,7 +56,7 @@ struct MonitoredWorkload {
     replicas: usize,
     load: Load,
     /// When the load started, by the wall clock that the API server also uses.
-    since: Timestamp,
+    load_started: Timestamp,
     availability: Availability,
 }
 
@@ -64,15 +64,15 @@ struct MonitoredWorkload {
 pub(super) struct Scene {
     pub(super) ns: Namespace,
     plan: plan::Scene,
-    watched: Vec<MonitoredWorkload>,
+    monitored: Vec<MonitoredWorkload>,
     /// Workloads that may lose availability at their deadline.
-    unwatched: Vec<Workload>,
+    unmonitored: Vec<Workload>,
     nodes: Vec<String>,
     findings: Vec<Finding>,
     /// Length of the audit log when the scene started.
-    offset: u64,
+    audit_offset: u64,
     /// Names of busy pods.
-    jobs: Vec<String>,
+    busy_pods: Vec<String>,
 }
 
 /// The results of a scene.
@@ -92,29 +92,38 @@ impl Scene {
         let offset = std::fs::metadata(cluster.control_plane().audit_log()).map_or(0, |log| log.len());
         let ns = cluster.namespace(&format!("soak-{}", plan.number)).await?;
         let nodes = ns.nodes(NODES).await?;
-        let mut watched = Vec::new();
+        let mut created = Vec::new();
         for (name, pods, mode) in [(SINGLE, &plan.single, "Restart"), (SET, &plan.set, "Scale")] {
             let web = create_protected(web_builder(&ns, name, pods), &format!("handover: {mode}")).await?;
-            watched.push((web, pods.replicas));
+            created.push((web, pods.replicas));
         }
-        let mut unwatched = Vec::new();
+        let mut unmonitored = Vec::new();
         if plan.late {
             let pods = Pods { replicas: 1, ready_after: LATE_READY, pre_stop: plan.single.pre_stop };
             let spec = format!("readinessDeadlineSeconds: {LATE_DEADLINE}");
-            unwatched.push(create_protected(web_builder(&ns, LATE, &pods), &spec).await?);
+            unmonitored.push(create_protected(web_builder(&ns, LATE, &pods), &spec).await?);
         }
         if plan.drains.iter().any(|drain| drain.target == Target::Blocked) {
             let spec = format!("readinessDeadlineSeconds: {BLOCKED_DEADLINE}");
-            unwatched.push(create_protected(web_builder(&ns, BLOCKED, &plan.single), &spec).await?);
+            unmonitored.push(create_protected(web_builder(&ns, BLOCKED, &plan.single), &spec).await?);
         }
-        let mut counted = Vec::new();
-        for (web, replicas) in watched {
+        let mut monitored = Vec::new();
+        for (web, replicas) in created {
             let availability = Availability::watch(&ns, web.name()).await?;
-            let since = clock::now();
+            let load_started = clock::now();
             let load = ns.load(web.name(), RATE).await?;
-            counted.push(MonitoredWorkload { web, replicas, load, since, availability });
+            monitored.push(MonitoredWorkload { web, replicas, load, load_started, availability });
         }
-        Ok(Self { ns, plan, watched: counted, unwatched, nodes, findings: Vec::new(), offset, jobs: Vec::new() })
+        Ok(Self {
+            ns,
+            plan,
+            monitored,
+            unmonitored,
+            nodes,
+            findings: Vec::new(),
+            audit_offset: offset,
+            busy_pods: Vec::new(),
+        })
     }
 
     /// Returns the planned drains.
@@ -128,7 +137,7 @@ impl Scene {
         turn: usize,
         plan: &plan::Drain,
         chaos: &Chaos,
-        tell: &dyn Fn(&str),
+        print: &dyn Fn(&str),
     ) -> anyhow::Result<Drained> {
         let victim = self.choose_pod(turn, plan).await?;
         let (ns, nodes, web) = (&self.ns, &self.nodes, self.web(plan.target)?);
@@ -137,13 +146,13 @@ impl Scene {
             setback.before(chaos).await?;
         }
         // A quota applies to the whole namespace, so drain only the blocked Deployment to keep the others available.
-        let pods = if plan.target == Target::Blocked { format!("app={BLOCKED}") } else { String::new() };
+        let selector = if plan.target == Target::Blocked { format!("app={BLOCKED}") } else { String::new() };
         let drained = async {
-            let outcome = drain(&self.ns, &victim.node, &pods, tell).await;
+            let outcome = drain(&self.ns, &victim.node, &selector, print).await;
             let uncordoned = self.retry("the node is uncordoned", async || self.ns.uncordon(&victim.node).await).await;
             outcome.and_then(|drained| uncordoned.map(|()| drained))
         };
-        let works = async {
+        let job = async {
             if plan.target == Target::Busy {
                 // Simulates the job's planned duration.
                 tokio::time::sleep(plan.job).await;
@@ -151,11 +160,11 @@ impl Scene {
             }
             anyhow::Ok(())
         };
-        let (drained, worked) = tokio::join!(drained, works);
-        let drained = drained.and_then(|drained| worked.map(|()| drained))?;
+        let (drained, job_outcome) = tokio::join!(drained, job);
+        let drained = drained.and_then(|drained| job_outcome.map(|()| drained))?;
         if let Some(setback) = setback {
-            let untold = setback.after().await?;
-            self.findings.extend(untold);
+            let finding = setback.after().await?;
+            self.findings.extend(finding);
         }
         self.wait_until_settled(&victim).await?;
         Ok(drained)
@@ -165,7 +174,7 @@ impl Scene {
     async fn choose_pod(&mut self, turn: usize, plan: &plan::Drain) -> anyhow::Result<PodInfo> {
         if plan.target == Target::Busy {
             let name = format!("worker-{turn}");
-            self.jobs.push(name.clone());
+            self.busy_pods.push(name.clone());
             return self.retry("a busy pod is running", async || self.ensure_busy_pod(&name).await).await;
         }
         let web = self.web(plan.target)?;
@@ -186,7 +195,7 @@ impl Scene {
             Target::Late => LATE,
             Target::Blocked => BLOCKED,
         };
-        self.webs().map(|(web, _)| web).find(|web| web.name() == name).context("no such workload")
+        self.workloads().map(|(web, _)| web).find(|web| web.name() == name).context("no such workload")
     }
 
     async fn ensure_busy_pod(&self, name: &str) -> anyhow::Result<PodInfo> {
@@ -210,8 +219,8 @@ impl Scene {
     }
 
     /// Retries an operation that can fail only while the API server is unavailable.
-    async fn retry<T>(&self, what: &str, done: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
-        self.ns.eventually(what, ANSWER_WITHIN, done).await
+    async fn retry<T>(&self, what: &str, operation: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+        self.ns.eventually(what, ANSWER_WITHIN, operation).await
     }
 
     /// Waits until the evicted pod is gone and every Deployment has a complete rollout, its original replicas and no
@@ -225,7 +234,7 @@ impl Scene {
                     "{} still exists",
                     victim.name
                 );
-                for (web, replicas) in self.webs() {
+                for (web, replicas) in self.workloads() {
                     let deployment = web.complete().await?;
                     ensure!(deployment.spec.replicas == i32::try_from(replicas).ok(), "{} has a surge", web.name());
                     let surge = deployment.metadata.annotations.unwrap_or_default().contains_key("belay.dev/surge");
@@ -236,61 +245,61 @@ impl Scene {
             .await
     }
 
-    fn webs(&self) -> impl Iterator<Item = (&Workload, usize)> {
-        let unwatched = self.unwatched.iter().map(|web| (web, 1));
-        self.watched.iter().map(|one| (&one.web, one.replicas)).chain(unwatched)
+    fn workloads(&self) -> impl Iterator<Item = (&Workload, usize)> {
+        let unmonitored = self.unmonitored.iter().map(|web| (web, 1));
+        self.monitored.iter().map(|workload| (&workload.web, workload.replicas)).chain(unmonitored)
     }
 
     /// Stops monitoring and checks the invariants. The API server must be available.
     pub(super) async fn evaluate(&mut self, chaos: &Chaos, entries: usize) -> anyhow::Result<SceneResult> {
-        let mut judged = SceneResult { findings: std::mem::take(&mut self.findings), ..SceneResult::default() };
-        let ended = self.ns.eventually("every hold has ended", SETTLE_WITHIN, async || {
+        let mut result = SceneResult { findings: std::mem::take(&mut self.findings), ..SceneResult::default() };
+        let holds_completed = self.ns.eventually("every hold has ended", SETTLE_WITHIN, async || {
             let holds = self.holds().await?;
             let open: Vec<&str> =
                 holds.iter().filter(|hold| !hold.completed).map(|hold| hold.victim.as_str()).collect();
             ensure!(open.is_empty(), "the holds of {open:?} are open");
             Ok(())
         });
-        if let Err(error) = ended.await {
+        if let Err(error) = holds_completed.await {
             for hold in self.holds().await?.iter().filter(|hold| !hold.completed) {
-                judged.findings.push(Finding::new(Invariant::HoldOpen, &hold.victim, format!("{error:#}")));
+                result.findings.push(Finding::new(Invariant::HoldOpen, &hold.victim, format!("{error:#}")));
             }
         }
-        judged.findings.extend(self.leftovers().await?);
+        result.findings.extend(self.leftovers().await?);
 
         let log = self.ns.cluster().control_plane().audit_log();
-        let (mut writes, _) = crate::audit::writes_since(&log, self.offset, "")?;
+        let (mut writes, _) = crate::audit::writes_since(&log, self.audit_offset, "")?;
         writes.retain(|write| write.namespace == self.ns.name());
         let faults = chaos.windows();
         let objects = self.ns.holds().await?;
-        judged.outcomes =
+        result.outcomes =
             objects.iter().filter_map(|hold| Some(hold["status"]["outcome"].as_str()?.to_owned())).collect();
         let holds: Vec<Hold> = objects.iter().filter_map(Hold::read).collect();
-        judged.findings.extend(judge::double_restarts(&writes, &self.ns.list("deployments").await?));
-        judged.findings.extend(judge::past_deadline(&writes, &holds, &faults, clock::now()));
-        judged.findings.extend(judge::lost_jobs(&writes, &self.jobs));
-        judged.findings.extend(judge::failed_open(&writes, entries));
-        judged.evictions = judge::evictions(&writes);
+        result.findings.extend(judge::double_restarts(&writes, &self.ns.list("deployments").await?));
+        result.findings.extend(judge::past_deadline(&writes, &holds, &faults, clock::now()));
+        result.findings.extend(judge::lost_jobs(&writes, &self.busy_pods));
+        result.findings.extend(judge::failed_open(&writes, entries));
+        result.evictions = judge::evictions(&writes);
 
-        for one in self.watched.drain(..) {
-            let name = one.web.name().to_owned();
-            if let Err(error) = one.availability.ensure_never_fewer_than(one.replicas) {
-                judged.findings.push(Finding::new(Invariant::BelowFloor, &name, format!("{error:#}")));
+        for workload in self.monitored.drain(..) {
+            let name = workload.web.name().to_owned();
+            if let Err(error) = workload.availability.ensure_never_fewer_than(workload.replicas) {
+                result.findings.push(Finding::new(Invariant::BelowFloor, &name, format!("{error:#}")));
             }
-            let served = one.load.stop().await;
-            let (lost, of_endpoints): (Vec<_>, Vec<_>) = served.failures.iter().partition(|failed| {
+            let stats = workload.load.stop().await;
+            let (lost, endpoint_lag): (Vec<_>, Vec<_>) = stats.failures.iter().partition(|failed| {
                 let at = SignedDuration::try_from(failed.at).unwrap_or_default();
-                !judge::is_endpoint_lag(&writes, &faults, &name, &failed.pod, one.since + at)
+                !judge::is_endpoint_lag(&writes, &faults, &name, &failed.pod, workload.load_started + at)
             });
-            judged.endpoint_lag_failures += of_endpoints.len() as u64;
-            let times = served.failed() - of_endpoints.len() as u64;
+            result.endpoint_lag_failures += endpoint_lag.len() as u64;
+            let times = stats.failed() - endpoint_lag.len() as u64;
             if times > 0 {
-                let what = format!("{served}; since {}: {lost:?}", one.since);
-                judged.findings.push(Finding { times, ..Finding::new(Invariant::LostRequest, &name, what) });
+                let details = format!("{stats}; since {}: {lost:?}", workload.load_started);
+                result.findings.push(Finding { times, ..Finding::new(Invariant::LostRequest, &name, details) });
             }
-            judged.served.push(served);
+            result.served.push(stats);
         }
-        Ok(judged)
+        Ok(result)
     }
 
     async fn holds(&self) -> anyhow::Result<Vec<Hold>> {
@@ -307,37 +316,40 @@ impl Scene {
                 findings.push(Finding::new(Invariant::Leftover, &pod.name, format!("the pod still has {key}")));
             }
         }
-        for (web, replicas) in self.webs() {
+        for (web, replicas) in self.workloads() {
             let deployment = web.deployment().await?;
             let surge = deployment.metadata.annotations.unwrap_or_default().remove("belay.dev/surge");
             let surge = surge.or(deployment.metadata.labels.unwrap_or_default().remove("belay.dev/surge"));
             if surge.is_some() || deployment.spec.replicas != i32::try_from(replicas).ok() {
-                let what = format!("{:?} replicas for {replicas}, surge {surge:?}", deployment.spec.replicas);
-                findings.push(Finding::new(Invariant::Leftover, web.name(), what));
+                let details = format!("{:?} replicas for {replicas}, surge {surge:?}", deployment.spec.replicas);
+                findings.push(Finding::new(Invariant::Leftover, web.name(), details));
             }
         }
         Ok(findings)
     }
 
     /// Returns the history of a pod or Deployment: its audit log entries, its holds and Belay's log lines.
-    pub(super) async fn history(&self, about: &str) -> String {
-        let mut lines = vec![format!("---- the history of {about} in {}", self.ns.name())];
+    pub(super) async fn history(&self, subject: &str) -> String {
+        let mut lines = vec![format!("---- the history of {subject} in {}", self.ns.name())];
         let objects = self.ns.holds().await.unwrap_or_default();
         // `subject` can also be a pod's UID.
-        let known = objects.iter().find(|hold| hold["spec"]["victim"]["uid"] == *about);
-        let name = known.and_then(|hold| hold["spec"]["victim"]["name"].as_str()).unwrap_or(about).to_owned();
-        let of_it = |value: &str| value.contains(&name) || value.contains(about);
+        let hold_with_uid = objects.iter().find(|hold| hold["spec"]["victim"]["uid"] == *subject);
+        let name = hold_with_uid.and_then(|hold| hold["spec"]["victim"]["name"].as_str()).unwrap_or(subject).to_owned();
+        let mentions_subject = |value: &str| value.contains(&name) || value.contains(subject);
         let log = self.ns.cluster().control_plane().audit_log();
-        match crate::audit::writes_since(&log, self.offset, "") {
+        match crate::audit::writes_since(&log, self.audit_offset, "") {
             Ok((writes, _)) => lines.extend(
-                writes.iter().filter(|write| write.namespace == self.ns.name() && of_it(&write.name)).map(format_write),
+                writes
+                    .iter()
+                    .filter(|write| write.namespace == self.ns.name() && mentions_subject(&write.name))
+                    .map(format_write),
             ),
             Err(error) => lines.push(format!("{error:#}")),
         }
-        lines.extend(objects.iter().filter(|hold| of_it(&hold.to_string())).map(Value::to_string));
+        lines.extend(objects.iter().filter(|hold| mentions_subject(&hold.to_string())).map(Value::to_string));
         let logs = crate::world::Belay::in_cluster(self.ns.cluster()).logs();
-        let own = logs.lines().filter(|line| line.contains(self.ns.name()) && of_it(line));
-        lines.extend(own.map(str::to_owned));
+        let relevant_lines = logs.lines().filter(|line| line.contains(self.ns.name()) && mentions_subject(line));
+        lines.extend(relevant_lines.map(str::to_owned));
         lines.push("----".to_owned());
         lines.join("\n")
     }

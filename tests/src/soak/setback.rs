@@ -33,7 +33,7 @@ impl ActiveSetback<'_> {
     /// Injects the setback before the drain.
     pub(super) async fn before(&self, chaos: &Chaos) -> anyhow::Result<()> {
         if matches!(self.setback, Setback::Quota | Setback::Refused) {
-            let _quiet = chaos.api_server_lock.read().await;
+            let _api_server_guard = chaos.api_server_lock.read().await;
             return if self.setback == Setback::Quota {
                 self.ns.quota(0).await
             } else {
@@ -42,19 +42,19 @@ impl ActiveSetback<'_> {
         }
         // With every node cordoned, the handover stalls for as long as needed.
         self.cordon(|_| true).await?;
-        self.held_with("is unschedulable").await?;
+        self.wait_for_denial("is unschedulable").await?;
         match self.setback {
             Setback::Undo => {
                 // An undo cannot be safely retried if its response is lost.
-                let _quiet = chaos.api_server_lock.read().await;
+                let _api_server_guard = chaos.api_server_lock.read().await;
                 self.ns.kubectl(["rollout", "undo", "deployment", self.web.name()]).ok().await?;
             }
             Setback::Pause => self.pause(true).await?,
             Setback::Abandoned => {
                 // The eviction client makes no request during this time.
                 tokio::time::sleep(ABANDON_AFTER).await;
-                self.status("completedAt").await?;
-                self.held_with("is unschedulable").await?;
+                self.wait_for_status("completedAt").await?;
+                self.wait_for_denial("is unschedulable").await?;
             }
             _ => {}
         }
@@ -63,21 +63,23 @@ impl ActiveSetback<'_> {
 
     /// Removes the setback after the drain. Returns a finding if the hold did not report what blocked it.
     pub(super) async fn after(&self) -> anyhow::Result<Option<Finding>> {
-        let words = match self.setback {
+        let expected_reason = match self.setback {
             Setback::Quota => "exceeded quota",
             Setback::Refused => FROZEN,
             Setback::Pause => return self.pause(false).await.map(|()| None),
             _ => return Ok(None),
         };
-        let status = self.status("outcome").await?.to_string();
+        let status = self.wait_for_status("outcome").await?.to_string();
         self.ns.eventually("the setback is removed", STEP_WITHIN, async || self.ns.thaw().await).await?;
-        Ok((!status.contains(words)).then(|| Finding::new(Invariant::MissingReason, &self.victim.name, status)))
+        Ok((!status.contains(expected_reason))
+            .then(|| Finding::new(Invariant::MissingReason, &self.victim.name, status)))
     }
 
-    async fn cordon(&self, which: impl Fn(&str) -> bool) -> anyhow::Result<()> {
+    async fn cordon(&self, should_cordon: impl Fn(&str) -> bool) -> anyhow::Result<()> {
         let api: Api<Node> = Api::all(self.ns.client());
         for node in self.nodes {
-            let write = async || Ok(if which(node) { api.cordon(node).await? } else { api.uncordon(node).await? });
+            let write =
+                async || Ok(if should_cordon(node) { api.cordon(node).await? } else { api.uncordon(node).await? });
             self.ns.eventually("the node is cordoned or uncordoned", STEP_WITHIN, write).await?;
         }
         Ok(())
@@ -88,22 +90,22 @@ impl ActiveSetback<'_> {
         self.ns.eventually("the Deployment is paused or resumed", STEP_WITHIN, write).await
     }
 
-    async fn held_with(&self, words: &str) -> anyhow::Result<()> {
+    async fn wait_for_denial(&self, expected_text: &str) -> anyhow::Result<()> {
         // Pause like a real eviction client. Rapid retries would cause the following kubectl to be throttled.
-        let mut turns = tokio::time::interval(Duration::from_secs(2));
+        let mut ticks = tokio::time::interval(Duration::from_secs(2));
         self.ns
-            .eventually(&format!("the denial contains {words:?}"), STEP_WITHIN, async || {
-                turns.tick().await;
-                let answer =
+            .eventually(&format!("the denial contains {expected_text:?}"), STEP_WITHIN, async || {
+                ticks.tick().await;
+                let response =
                     format!("{:?}", self.ns.api::<Pod>().evict(&self.victim.name, &EvictParams::default()).await);
-                ensure!(answer.contains(words), "{answer}");
+                ensure!(response.contains(expected_text), "{response}");
                 Ok(())
             })
             .await
     }
 
     /// Waits until the status of the pod's hold has this field, and returns the status.
-    async fn status(&self, field: &str) -> anyhow::Result<Value> {
+    async fn wait_for_status(&self, field: &str) -> anyhow::Result<Value> {
         self.ns
             .eventually(&format!("the hold has {field}"), STEP_WITHIN, async || {
                 let mut holds = self.ns.holds().await?.into_iter();

@@ -49,9 +49,12 @@ impl Tally {
     /// Returns whether every drain succeeded without violations. A run without requests, holds or faults proves
     /// nothing, and is not clean.
     pub fn is_clean(&self) -> bool {
-        let is_judged = self.requests > 0 && self.evictions.held > 0;
-        let is_struck = self.planned < MIN_DRAINS_WITH_FAULT || self.faults.values().any(|count| *count > 0);
-        self.violations.values().all(|count| *count == 0) && self.drained() == self.planned && is_judged && is_struck
+        let has_traffic = self.requests > 0 && self.evictions.held > 0;
+        let has_required_fault = self.planned < MIN_DRAINS_WITH_FAULT || self.faults.values().any(|count| *count > 0);
+        self.violations.values().all(|count| *count == 0)
+            && self.drained() == self.planned
+            && has_traffic
+            && has_required_fault
     }
 
     pub(super) fn record_drain(&mut self, target: Target, took: Duration) {
@@ -59,15 +62,15 @@ impl Tally {
         self.longest = self.longest.max(took);
     }
 
-    pub(super) fn record_requests(&mut self, served: &LoadStats) {
-        self.requests += served.ok + served.failed();
+    pub(super) fn record_requests(&mut self, stats: &LoadStats) {
+        self.requests += stats.ok + stats.failed();
     }
 
-    pub(super) fn record_evictions(&mut self, more: EvictionCounts) {
-        self.evictions.asked += more.asked;
-        self.evictions.held += more.held;
-        self.evictions.unanswered += more.unanswered;
-        self.evictions.passed += more.passed;
+    pub(super) fn record_evictions(&mut self, counts: EvictionCounts) {
+        self.evictions.asked += counts.asked;
+        self.evictions.held += counts.held;
+        self.evictions.unanswered += counts.unanswered;
+        self.evictions.passed += counts.passed;
     }
 
     pub(super) fn record_finding(&mut self, finding: &Finding) {
@@ -77,13 +80,13 @@ impl Tally {
     /// Returns a one-line progress report.
     pub(super) fn progress(&self) -> String {
         let faults: usize = self.faults.values().sum();
-        let broken: Vec<String> = self
+        let violations: Vec<String> = self
             .violations
             .iter()
             .filter(|(_, count)| **count > 0)
-            .map(|(law, count)| format!("{count} {law}"))
+            .map(|(invariant, count)| format!("{count} {invariant}"))
             .collect();
-        let verdict = if broken.is_empty() { "no violations".to_owned() } else { broken.join(", ") };
+        let verdict = if violations.is_empty() { "no violations".to_owned() } else { violations.join(", ") };
         format!(
             "{:5.1} min  {} of {} drains, {faults} faults, {} requests checked; {verdict}",
             self.took.as_secs_f64() / 60.0,
@@ -95,7 +98,7 @@ impl Tally {
 
     fn rows(&self) -> Vec<(String, String)> {
         let mut rows = Vec::new();
-        let mut row = |what: &str, value: String| rows.push((what.to_owned(), value));
+        let mut row = |label: &str, value: String| rows.push((label.to_owned(), value));
         let interrupted = if self.interrupted { ", interrupted" } else { "" };
         row("drains", format!("{} of {}{interrupted}", self.drained(), self.planned));
         for target in Target::ALL {
@@ -104,8 +107,8 @@ impl Tally {
         for (setback, count) in &self.setbacks {
             row(&format!("with a setback: {setback}"), count.to_string());
         }
-        if let Some((asked, unanswered)) = self.probes {
-            row("probe evictions that failed open", format!("{unanswered} of {asked}"));
+        if let Some((sent, unanswered)) = self.probes {
+            row("probe evictions that failed open", format!("{unanswered} of {sent}"));
         }
         row("sets of workloads", format!("{}, {} at a time, seed {}", self.scenes, self.parallel, self.seed));
         row(
@@ -113,8 +116,8 @@ impl Tally {
             format!("{:.1} min, longest drain {:.0} s", self.took.as_secs_f64() / 60.0, self.longest.as_secs_f64()),
         );
         row("drain retries", self.retries.values().sum::<usize>().to_string());
-        for (why, count) in &self.retries {
-            row(&format!("… {why}"), count.to_string());
+        for (reason, count) in &self.retries {
+            row(&format!("… {reason}"), count.to_string());
         }
         row("faults", self.faults.values().sum::<usize>().to_string());
         for (kind, count) in &self.faults {
@@ -135,8 +138,11 @@ impl Tally {
                 format!("{}, {}", mebibytes(*start), mebibytes(*end)),
             );
         }
-        for law in Invariant::ALL {
-            row(&format!("**{law}**"), format!("**{}**", self.violations.get(&law).copied().unwrap_or_default()));
+        for invariant in Invariant::ALL {
+            row(
+                &format!("**{invariant}**"),
+                format!("**{}**", self.violations.get(&invariant).copied().unwrap_or_default()),
+            );
         }
         rows
     }
@@ -147,12 +153,12 @@ impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rows = self.rows();
         let length = |text: &String| text.chars().count();
-        let wide = rows.iter().map(|(what, _)| length(what)).max().unwrap_or_default();
-        let long = rows.iter().map(|(_, value)| length(value)).max().unwrap_or_default();
-        writeln!(f, "| {:wide$} | {:long$} |", "What", "Count")?;
-        writeln!(f, "|-{}-|-{}-|", "-".repeat(wide), "-".repeat(long))?;
-        for (what, value) in rows {
-            writeln!(f, "| {what:wide$} | {value:long$} |")?;
+        let label_width = rows.iter().map(|(label, _)| length(label)).max().unwrap_or_default();
+        let value_width = rows.iter().map(|(_, value)| length(value)).max().unwrap_or_default();
+        writeln!(f, "| {:label_width$} | {:value_width$} |", "What", "Count")?;
+        writeln!(f, "|-{}-|-{}-|", "-".repeat(label_width), "-".repeat(value_width))?;
+        for (label, value) in rows {
+            writeln!(f, "| {label:label_width$} | {value:value_width$} |")?;
         }
         Ok(())
     }

@@ -10,9 +10,9 @@ use serde_json::json;
 use super::*;
 
 /// Responds to lists with one ConfigMap and to watches with 410 Gone, and records each request.
-fn serve_gone(asked: &Mutex<Vec<&'static str>>, request: &Request<Body>) -> Response<Body> {
+fn serve_gone(requests: &Mutex<Vec<&'static str>>, request: &Request<Body>) -> Response<Body> {
     let is_watch = request.uri().query().is_some_and(|query| query.contains("watch=true"));
-    asked.lock().push(if is_watch { "watch" } else { "list" });
+    requests.lock().push(if is_watch { "watch" } else { "list" });
     let (code, body) = if is_watch {
         (410, json!({ "kind": "Status", "apiVersion": "v1", "status": "Failure", "code": 410, "reason": "Expired" }))
     } else {
@@ -27,11 +27,11 @@ fn serve_gone(asked: &Mutex<Vec<&'static str>>, request: &Request<Body>) -> Resp
 #[test]
 fn watch_relists_after_410_gone() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
-    let asked = Arc::new(Mutex::new(Vec::new()));
+    let requests = Arc::new(Mutex::new(Vec::new()));
     runtime.block_on(async {
-        let note = asked.clone();
+        let recorded = requests.clone();
         let service = tower::service_fn(move |request| {
-            let response = serve_gone(&note, &request);
+            let response = serve_gone(&recorded, &request);
             async move { Ok::<_, Infallible>(response) }
         });
         let api: Api<ConfigMap> = Api::all(kube::Client::new(service, "default"));
@@ -43,7 +43,7 @@ fn watch_relists_after_410_gone() {
             }
         }
     });
-    assert_eq!(*asked.lock(), ["list", "watch", "list"]);
+    assert_eq!(*requests.lock(), ["list", "watch", "list"]);
 }
 
 fn key(name: &str, uid: &str) -> Key {
@@ -75,7 +75,7 @@ fn same_name_with_new_uid_means_the_old_object_is_gone() {
 
 #[test]
 fn backoff_is_capped_at_one_second() {
-    let pauses: Vec<u128> = (1..=7).map(|failures| backoff(failures).as_millis()).collect();
-    assert_eq!(pauses, [50, 100, 200, 400, 800, 1000, 1000]);
+    let delays: Vec<u128> = (1..=7).map(|failures| backoff(failures).as_millis()).collect();
+    assert_eq!(delays, [50, 100, 200, 400, 800, 1000, 1000]);
     assert_eq!(backoff(u32::MAX), MAX_BACKOFF);
 }

@@ -127,8 +127,9 @@ impl Belay {
 
     async fn helm(&self, verb: &[&str], values: &Value) -> anyhow::Result<()> {
         let chart = Self::chart()?;
-        let here = [RELEASE, &chart, "--namespace", NAMESPACE, "--wait", INSTALL_TIMEOUT, NEVER_PULL, "--values", "-"];
-        let tool = self.cluster.helm(verb.iter().chain(&here)).stdin(&values.to_string());
+        let release_args =
+            [RELEASE, &chart, "--namespace", NAMESPACE, "--wait", INSTALL_TIMEOUT, NEVER_PULL, "--values", "-"];
+        let tool = self.cluster.helm(verb.iter().chain(&release_args)).stdin(&values.to_string());
         let exit = tool.output().await?;
         ensure!(exit.success(), "{exit}\n{}", self.logs());
         Ok(())
@@ -189,8 +190,8 @@ impl Belay {
 
     async fn pods(&self, component: &str) -> anyhow::Result<Vec<PodInfo>> {
         let pods: Api<Pod> = Api::namespaced(self.cluster.client(), NAMESPACE);
-        let of_component = ListParams::default().labels(&format!("app.kubernetes.io/component={component}"));
-        let mut pods: Vec<PodInfo> = pods.list(&of_component).await?.items.into_iter().map(PodInfo::from).collect();
+        let selector = ListParams::default().labels(&format!("app.kubernetes.io/component={component}"));
+        let mut pods: Vec<PodInfo> = pods.list(&selector).await?.items.into_iter().map(PodInfo::from).collect();
         pods.sort_by_key(|pod| (pod.terminating, pod.name.clone()));
         Ok(pods)
     }
@@ -235,8 +236,8 @@ impl Belay {
         waiting::eventually("Belay is fully available", within, async || {
             for pods in [self.webhook_pods().await?, self.controller_pods().await?] {
                 let names: Vec<_> = pods.iter().map(|pod| (&pod.name, pod.ready, pod.terminating)).collect();
-                let whole = pods.len() == 2 && pods.iter().all(|pod| pod.ready && !pod.terminating);
-                ensure!(whole, "the pods are (name, ready, terminating): {names:?}");
+                let all_ready = pods.len() == 2 && pods.iter().all(|pod| pod.ready && !pod.terminating);
+                ensure!(all_ready, "the pods are (name, ready, terminating): {names:?}");
             }
             self.leader().await.map(drop)
         })
@@ -254,8 +255,8 @@ impl Belay {
                 let name = slice.metadata.name.unwrap_or_default();
                 let ready: Vec<_> =
                     slice.endpoints.iter().flatten().map(|endpoint| endpoint.conditions.as_ref()?.ready).collect();
-                let whole = !ready.is_empty() && ready.iter().all(|ready| *ready == Some(true));
-                ensure!(whole || !name.starts_with("belay-webhook"), "{name} has {ready:?}");
+                let all_ready = !ready.is_empty() && ready.iter().all(|ready| *ready == Some(true));
+                ensure!(all_ready || !name.starts_with("belay-webhook"), "{name} has {ready:?}");
             }
             Ok(())
         })
@@ -295,8 +296,8 @@ impl Belay {
         let mut sum = 0;
         for pod in pods {
             let text = self.metrics(pod).await?;
-            let of_metric = |line: &&str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
-            for line in text.lines().filter(of_metric).filter(|line| line.contains(labels)) {
+            let is_metric_line = |line: &&str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
+            for line in text.lines().filter(is_metric_line).filter(|line| line.contains(labels)) {
                 let value = line.rsplit(' ').next().and_then(|value| value.parse::<u64>().ok());
                 sum += value.with_context(|| format!("not an integer metric: {line}"))?;
             }
@@ -308,14 +309,14 @@ impl Belay {
 /// Returns the binary under test, which is built once per process.
 pub(super) async fn program() -> anyhow::Result<PathBuf> {
     static PROGRAM: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    let once = || PROGRAM.get_or_init(|| binary().map_err(|error| format!("{error:#}"))).clone();
-    let path = tokio::task::spawn_blocking(once).await.context("the build of belay was interrupted")?;
+    let build_once = || PROGRAM.get_or_init(|| binary().map_err(|error| format!("{error:#}"))).clone();
+    let path = tokio::task::spawn_blocking(build_once).await.context("the build of belay was interrupted")?;
     path.map_err(|error| anyhow!(error))
 }
 
 fn workspace() -> PathBuf {
-    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
-    own.parent().unwrap_or(own).to_owned()
+    let manifest_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    manifest_dir.parent().unwrap_or(manifest_dir).to_owned()
 }
 
 /// Returns `$BELAY_BIN` if it is set, and otherwise builds the binary with Cargo.
@@ -343,8 +344,8 @@ fn binary() -> anyhow::Result<PathBuf> {
     let messages = String::from_utf8_lossy(&output.stdout);
     let executable = messages.lines().find_map(|line| {
         let message: Value = serde_json::from_str(line).ok()?;
-        let of_belay = message["target"]["name"] == "belay";
-        message["executable"].as_str().filter(|_| of_belay).map(PathBuf::from)
+        let is_belay = message["target"]["name"] == "belay";
+        message["executable"].as_str().filter(|_| is_belay).map(PathBuf::from)
     });
     executable.context("cargo build --package belay reported no executable")
 }

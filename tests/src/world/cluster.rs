@@ -43,13 +43,13 @@ pub struct Cluster(Arc<Inner>);
 struct Inner {
     runtime: Handle,
     parts: Arc<Parts>,
-    namespaces: AtomicUsize,
+    namespace_count: AtomicUsize,
     /// Set once the shared Belay is installed.
     belay: OnceCell<()>,
     /// The YAML of the CRDs that tests have installed.
     installed_crds: tokio::sync::Mutex<BTreeSet<String>>,
     resources: Resources,
-    end: Option<oneshot::Sender<()>>,
+    shutdown: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -98,21 +98,21 @@ impl Cluster {
     /// # Errors
     /// If a component does not start.
     pub fn start_with(programs: Programs, options: Options) -> anyhow::Result<Self> {
-        let (tell, started) = std::sync::mpsc::channel();
-        let (end, ended) = oneshot::channel();
+        let (started_tx, started) = std::sync::mpsc::channel();
+        let (shutdown, shutdown_rx) = oneshot::channel();
         let thread = std::thread::Builder::new()
             .name("test-cluster".into())
-            .spawn(move || run(programs, options, &tell, ended))
+            .spawn(move || run(programs, options, &started_tx, shutdown_rx))
             .context("cannot start a thread")?;
         let (runtime, parts) = started.recv().context("the thread of the test cluster ended")??;
         Ok(Self(Arc::new(Inner {
             runtime,
             parts,
-            namespaces: AtomicUsize::new(0),
+            namespace_count: AtomicUsize::new(0),
             belay: OnceCell::new(),
             installed_crds: tokio::sync::Mutex::default(),
             resources: Resources::default(),
-            end: Some(end),
+            shutdown: Some(shutdown),
             thread: Some(thread),
         })))
     }
@@ -197,7 +197,7 @@ impl Cluster {
     /// # Errors
     /// If the API server rejects it or its default ServiceAccount is not created.
     pub async fn namespace(&self, name: &str) -> anyhow::Result<Namespace> {
-        let number = self.0.namespaces.fetch_add(1, Ordering::Relaxed) + 1;
+        let number = self.0.namespace_count.fetch_add(1, Ordering::Relaxed) + 1;
         let name = format!("{name}-{number}");
         let object: NamespaceObject = serde_json::from_value(json!({ "metadata": { "name": name } }))?;
         Api::all(self.client())
@@ -313,7 +313,7 @@ impl Cluster {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        drop(self.end.take());
+        drop(self.shutdown.take());
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
@@ -323,24 +323,29 @@ impl Drop for Inner {
 type Started = anyhow::Result<(Handle, Arc<Parts>)>;
 
 /// Runs a cluster on the current thread until `shutdown_rx` completes. Sends the startup result to `started_tx`.
-fn run(programs: Programs, options: Options, tell: &std::sync::mpsc::Sender<Started>, ended: oneshot::Receiver<()>) {
+fn run(
+    programs: Programs,
+    options: Options,
+    started_tx: &std::sync::mpsc::Sender<Started>,
+    shutdown_rx: oneshot::Receiver<()>,
+) {
     let runtime = match Builder::new_multi_thread().thread_name("test-cluster").enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            let _ = tell.send(Err(anyhow!(error).context("cannot start a runtime")));
+            let _ = started_tx.send(Err(anyhow!(error).context("cannot start a runtime")));
             return;
         }
     };
     match runtime.block_on(start_parts(programs, options)) {
         Ok(parts) => {
-            let _ = tell.send(Ok((runtime.handle().clone(), parts.clone())));
+            let _ = started_tx.send(Ok((runtime.handle().clone(), parts.clone())));
             runtime.block_on(async {
-                let _ = ended.await;
+                let _ = shutdown_rx.await;
                 parts.control_plane.stop_all().await;
             });
         }
         Err(error) => {
-            let _ = tell.send(Err(error));
+            let _ = started_tx.send(Err(error));
         }
     }
     runtime.shutdown_timeout(SHUTDOWN_WITHIN);

@@ -9,10 +9,10 @@ use super::namespace::Namespace;
 
 /// Returns the YAML of a HandoverPolicy for a Deployment. `spec` contains additional lines for its spec.
 pub fn policy(name: &str, spec: &str) -> String {
-    let more = spec.lines().map(|line| format!("  {}", line.trim_end())).collect::<Vec<_>>().join("\n");
+    let extra_spec = spec.lines().map(|line| format!("  {}", line.trim_end())).collect::<Vec<_>>().join("\n");
     format!(
         "apiVersion: belay.dev/v1alpha1\nkind: HandoverPolicy\nmetadata: {{name: {name}}}\nspec:\n  targetRef: {{name: \
-         {name}}}\n{more}\n"
+         {name}}}\n{extra_spec}\n"
     )
 }
 
@@ -39,10 +39,10 @@ impl Namespace {
         self.eventually(&what, within, async || {
             let policy = self.get("handoverpolicies.belay.dev", policy).await?;
             let conditions = policy["status"]["conditions"].as_array().cloned().unwrap_or_default();
-            let found = conditions.iter().any(|condition| {
+            let has_condition = conditions.iter().any(|condition| {
                 condition["type"] == *kind && condition["status"] == *status && condition["reason"] == *reason
             });
-            ensure!(found, "the policy's conditions are {conditions:?}");
+            ensure!(has_condition, "the policy's conditions are {conditions:?}");
             Ok(())
         })
         .await

@@ -37,12 +37,12 @@ const CLEAN_UP_POLL: Duration = Duration::from_millis(500);
 pub struct Namespace {
     cluster: Cluster,
     name: String,
-    nodes: AtomicUsize,
+    node_count: AtomicUsize,
 }
 
 impl Namespace {
     pub(super) fn new(cluster: Cluster, name: String) -> Self {
-        Self { cluster, name, nodes: AtomicUsize::new(0) }
+        Self { cluster, name, node_count: AtomicUsize::new(0) }
     }
 
     pub fn name(&self) -> &str {
@@ -79,15 +79,15 @@ impl Namespace {
     ///
     /// # Errors
     /// When they do not become Ready.
-    pub async fn nodes_with(&self, count: usize, more: &Value) -> anyhow::Result<Vec<String>> {
-        let first = self.nodes.fetch_add(count, Ordering::Relaxed);
+    pub async fn nodes_with(&self, count: usize, overrides: &Value) -> anyhow::Result<Vec<String>> {
+        let first = self.node_count.fetch_add(count, Ordering::Relaxed);
         let names: Vec<String> =
             (first + 1..=first + count).map(|number| format!("{}-node-{number}", self.name)).collect();
         let mut node = json!({
             "metadata": { "labels": { OWNER: self.name } },
             "spec": { "taints": [{ "key": OWNER, "value": self.name, "effect": "NoSchedule" }] },
         });
-        merge(&mut node, more);
+        merge(&mut node, overrides);
         add_nodes(&self.cluster, &names, &node).await?;
         Ok(names)
     }
@@ -156,8 +156,8 @@ impl Namespace {
     /// Prepares a kubectl command for this namespace.
     pub fn kubectl<S: AsRef<str>>(&self, args: impl IntoIterator<Item = S>) -> Tool {
         let args = args.into_iter().map(|arg| arg.as_ref().to_owned());
-        let here = ["--namespace".to_owned(), self.name.clone()];
-        self.cluster.kubectl(here.into_iter().chain(args))
+        let namespace_args = ["--namespace".to_owned(), self.name.clone()];
+        self.cluster.kubectl(namespace_args.into_iter().chain(args))
     }
 
     /// Runs `kubectl cordon`.
@@ -258,8 +258,8 @@ impl Namespace {
 
 /// Removes a test's nodes after its namespace is deleted or a timeout expires. Pods need their node to terminate.
 async fn remove_nodes_after(namespaces: Api<NamespaceObject>, nodes: Api<Node>, name: String) {
-    let began = Instant::now();
-    while began.elapsed() < CLEAN_UP_WITHIN && !matches!(namespaces.get_opt(&name).await, Ok(None)) {
+    let started = Instant::now();
+    while started.elapsed() < CLEAN_UP_WITHIN && !matches!(namespaces.get_opt(&name).await, Ok(None)) {
         tokio::time::sleep(CLEAN_UP_POLL).await;
     }
     let owned = ListParams::default().labels(&format!("{OWNER}={name}"));
@@ -267,7 +267,7 @@ async fn remove_nodes_after(namespaces: Api<NamespaceObject>, nodes: Api<Node>, 
 }
 
 /// Adds simulated nodes with `overrides` merged into each, and waits until they are schedulable.
-pub(super) async fn add_nodes(cluster: &Cluster, names: &[String], more: &Value) -> anyhow::Result<()> {
+pub(super) async fn add_nodes(cluster: &Cluster, names: &[String], overrides: &Value) -> anyhow::Result<()> {
     let nodes: Api<Node> = Api::all(cluster.client());
     for (index, name) in names.iter().enumerate() {
         let zone = ["zone-a", "zone-b", "zone-c"][index % 3];
@@ -283,7 +283,7 @@ pub(super) async fn add_nodes(cluster: &Cluster, names: &[String], more: &Value)
                 },
             },
         });
-        merge(&mut node, more);
+        merge(&mut node, overrides);
         nodes
             .create(&PostParams::default(), &serde_json::from_value(node)?)
             .await

@@ -49,11 +49,11 @@ impl Namespace {
     /// # Errors
     /// If the API server rejects the pod.
     pub async fn pod(&self, object: Value) -> anyhow::Result<PodInfo> {
-        let mut whole = json!({
+        let mut merged = json!({
             "spec": { "terminationGracePeriodSeconds": 1, "containers": [{ "name": "main", "image": IDLE_IMAGE }] },
         });
-        merge(&mut whole, &object);
-        let mut pod: Pod = serde_json::from_value(whole).context("invalid pod")?;
+        merge(&mut merged, &object);
+        let mut pod: Pod = serde_json::from_value(merged).context("invalid pod")?;
         self.pin(pod.spec.get_or_insert_default());
         Ok(self.api().create(&PostParams::default(), &pod).await?.into())
     }

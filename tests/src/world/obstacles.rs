@@ -31,8 +31,8 @@ impl Namespace {
         let object = |kind: &str, spec| json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind, "metadata": {"name": self.name()}, "spec": spec});
         let rule = json!({"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["UPDATE"],
             "resources": ["deployments"], "resourceNames": [deployment]});
-        let here = json!({"matchLabels": {"kubernetes.io/metadata.name": self.name()}});
-        let policy = json!({"matchConstraints": {"resourceRules": [rule], "namespaceSelector": here},
+        let namespace_selector = json!({"matchLabels": {"kubernetes.io/metadata.name": self.name()}});
+        let policy = json!({"matchConstraints": {"resourceRules": [rule], "namespaceSelector": namespace_selector},
             "validations": [{"expression": "false", "message": FROZEN}]});
         self.apply(&object("ValidatingAdmissionPolicy", policy).to_string()).await?;
         let binding = json!({"policyName": self.name(), "validationActions": ["Deny"]});
@@ -50,10 +50,10 @@ impl Namespace {
         self.kubectl(["delete", "--ignore-not-found", "quota/pods", &binding, &policy]).ok().await.map(drop)
     }
 
-    async fn wait_until_denied(&self, args: &[&str], words: &str) -> anyhow::Result<()> {
-        self.eventually(&format!("the API server responds with {words:?}"), ENFORCED_WITHIN, async || {
+    async fn wait_until_denied(&self, args: &[&str], expected_text: &str) -> anyhow::Result<()> {
+        self.eventually(&format!("the API server responds with {expected_text:?}"), ENFORCED_WITHIN, async || {
             let exit = self.kubectl(args.iter().chain(&["--dry-run=server"])).output().await?;
-            ensure!(exit.text().contains(words), "{exit}");
+            ensure!(exit.text().contains(expected_text), "{exit}");
             Ok(())
         })
         .await

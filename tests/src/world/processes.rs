@@ -45,17 +45,16 @@ pub fn resident_memory(pod: &PodInfo) -> anyhow::Result<u64> {
 
 /// Finds a pod's process by its `KUBECONFIG`, whose path contains the pod's UID.
 fn process_of(pod: &PodInfo) -> anyhow::Result<Pid> {
-    let mark = format!("/{}/", pod.uid);
-    let of_pod = |folder: &Path| {
-        let environment = std::fs::read(folder.join("environ")).unwrap_or_default();
+    let uid_segment = format!("/{}/", pod.uid);
+    let belongs_to_pod = |dir: &Path| {
+        let environment = std::fs::read(dir.join("environ")).unwrap_or_default();
         let mut variables = environment.split(|byte| *byte == 0).map(String::from_utf8_lossy);
-        variables.any(|variable| variable.starts_with("KUBECONFIG=") && variable.contains(&mark))
+        variables.any(|variable| variable.starts_with("KUBECONFIG=") && variable.contains(&uid_segment))
     };
-    let folders = std::fs::read_dir("/proc").context("/proc")?.flatten().map(|entry| entry.path());
-    let numbers =
-        folders.filter(|folder| of_pod(folder)).filter_map(|folder| folder.file_name()?.to_str()?.parse().ok());
-    match *numbers.collect::<Vec<i32>>() {
-        [number] => Pid::from_raw(number).context("invalid process ID 0"),
+    let dirs = std::fs::read_dir("/proc").context("/proc")?.flatten().map(|entry| entry.path());
+    let pids = dirs.filter(|dir| belongs_to_pod(dir)).filter_map(|folder| folder.file_name()?.to_str()?.parse().ok());
+    match *pids.collect::<Vec<i32>>() {
+        [pid] => Pid::from_raw(pid).context("invalid process ID 0"),
         ref found => bail!("expected one process for pod {}, found {found:?}", pod.name),
     }
 }

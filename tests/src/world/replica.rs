@@ -68,9 +68,9 @@ impl ReplicaClient {
             format!("{}content-length: {}\r\nconnection: close\r\n\r\n{review}", eviction_head(), review.len());
         let mut stream = self.handshake(TcpStream::connect(address).await?).await?;
         stream.write_all(request.as_bytes()).await?;
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await?;
-        Ok(String::from_utf8_lossy(&answer).into_owned())
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).await?;
+        Ok(String::from_utf8_lossy(&response).into_owned())
     }
 }
 
@@ -96,10 +96,10 @@ impl Belay {
     /// If a replica would not hold it `within` the timeout.
     pub async fn held_by_all(&self, ns: &Namespace, pod: &str, within: Duration) -> anyhow::Result<()> {
         eventually(&format!("every replica would hold {pod}"), within, async || {
-            let caller = ReplicaClient::from_ca_bundle(ns).await?;
+            let client = ReplicaClient::from_ca_bundle(ns).await?;
             for address in self.replicas(ns).await? {
-                let answer = caller.dry_run_eviction(address, ns, pod).await?;
-                ensure!(answer.contains("would be held"), "{address}: {answer}");
+                let response = client.dry_run_eviction(address, ns, pod).await?;
+                ensure!(response.contains("would be held"), "{address}: {response}");
             }
             Ok(())
         })

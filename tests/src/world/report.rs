@@ -55,8 +55,9 @@ async fn list(cluster: &Cluster, args: &[&str]) -> Option<String> {
     };
     let lines: Vec<&str> = exit.lines.iter().map(|line| line.text.as_str()).collect();
     // Omit APIs that are not installed or have no objects.
-    let nothing = |line: &str| line.contains("doesn't have a resource type") || line.starts_with("No resources found");
-    if lines.is_empty() || lines.iter().any(|line| nothing(line)) {
+    let means_no_objects =
+        |line: &str| line.contains("doesn't have a resource type") || line.starts_with("No resources found");
+    if lines.is_empty() || lines.iter().any(|line| means_no_objects(line)) {
         return None;
     }
     let shown = lines.iter().skip(lines.len().saturating_sub(LISTED_LINES));

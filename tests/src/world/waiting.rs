@@ -20,20 +20,20 @@ pub async fn eventually<T>(
     within: Duration,
     mut condition: impl AsyncFnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    let began = Instant::now();
-    let deadline = began + within;
-    let mut last = anyhow!("the first check did not complete");
+    let started = Instant::now();
+    let deadline = started + within;
+    let mut last_reason = anyhow!("the first check did not complete");
     loop {
         match tokio::time::timeout_at(deadline, condition()).await {
             Ok(Ok(value)) => return Ok(value),
-            Ok(Err(not_yet)) => last = not_yet,
+            Ok(Err(reason)) => last_reason = reason,
             // Keep the previous reason, which is more informative than the timeout.
             Err(_) => {}
         }
         if Instant::now() + POLL > deadline {
-            return Err(last.context(format!("timed out after {within:?} waiting for: {what}")));
+            return Err(last_reason.context(format!("timed out after {within:?} waiting for: {what}")));
         }
-        let interval = (began.elapsed() / 20).clamp(POLL, SLOWEST_POLL);
+        let interval = (started.elapsed() / 20).clamp(POLL, SLOWEST_POLL);
         tokio::time::sleep_until((Instant::now() + interval).min(deadline - POLL / 2)).await;
     }
 }
@@ -47,11 +47,11 @@ pub async fn throughout(
     during: Duration,
     mut condition: impl AsyncFnMut() -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let began = Instant::now();
-    while began.elapsed() < during {
+    let started = Instant::now();
+    while started.elapsed() < during {
         if let Err(error) = condition().await {
-            let after = began.elapsed().as_secs_f64();
-            return Err(error.context(format!("no longer true after {after:.1} s: {what}")));
+            let elapsed = started.elapsed().as_secs_f64();
+            return Err(error.context(format!("no longer true after {elapsed:.1} s: {what}")));
         }
         tokio::time::sleep(POLL).await;
     }

@@ -33,7 +33,7 @@ pub struct Web<'a> {
 impl<'a> Web<'a> {
     pub(super) fn new(namespace: &'a Namespace, name: &str) -> Self {
         let labels = json!({ "app": name });
-        let described = json!({
+        let deployment = json!({
             "metadata": { "name": name },
             "spec": {
                 "replicas": 1,
@@ -50,7 +50,7 @@ impl<'a> Web<'a> {
                 },
             },
         });
-        Self { namespace, name: name.to_owned(), deployment: described, edits: Vec::new() }
+        Self { namespace, name: name.to_owned(), deployment, edits: Vec::new() }
     }
 
     pub fn namespace(&self) -> &'a Namespace {
@@ -86,8 +86,8 @@ impl<'a> Web<'a> {
     /// Uses the RollingUpdate strategy with these limits instead of the default of 25% each.
     #[must_use]
     pub fn rolling(self, max_surge: i32, max_unavailable: i32) -> Self {
-        let numbers = json!({ "maxSurge": max_surge, "maxUnavailable": max_unavailable });
-        let strategy = json!({ "type": "RollingUpdate", "rollingUpdate": numbers });
+        let limits = json!({ "maxSurge": max_surge, "maxUnavailable": max_unavailable });
+        let strategy = json!({ "type": "RollingUpdate", "rollingUpdate": limits });
         self.with(&json!({ "spec": { "strategy": strategy } }))
     }
 
@@ -342,10 +342,10 @@ impl Workload {
     /// # Errors
     /// If there is not exactly one such pod, or it is not Ready.
     pub async fn only_pod(&self) -> anyhow::Result<PodInfo> {
-        let mut staying = self.pods().await?;
-        staying.retain(|pod| !pod.terminating);
-        let names: Vec<&str> = staying.iter().map(|pod| pod.name.as_str()).collect();
-        match staying.as_slice() {
+        let mut non_terminating = self.pods().await?;
+        non_terminating.retain(|pod| !pod.terminating);
+        let names: Vec<&str> = non_terminating.iter().map(|pod| pod.name.as_str()).collect();
+        match non_terminating.as_slice() {
             [pod] if pod.ready => Ok(pod.clone()),
             [pod] => bail!("the pod {} is not Ready", pod.name),
             _ => bail!("expected one pod of {}, found {}: {names:?}", self.name, names.len()),

@@ -21,23 +21,23 @@ fn disabling_hints_removes_only_belays_values() {
     let values = values().unwrap();
     lifecycle("off", &values, async |ns: &Namespace, belay: &Belay| {
         let scene = Scene::create(ns).await?;
-        let left = scene.expected_after_cleanup(ns).await?;
+        let expected_metadata = scene.expected_after_cleanup(ns).await?;
         belay.upgrade(off()).await?;
-        scene.ensure_metadata(ns, &left).await?;
-        let quiet = written_pods(ns)?.len();
+        scene.ensure_metadata(ns, &expected_metadata).await?;
+        let writes_before = written_pods(ns)?.len();
         scene.ensure_unmanaged(ns).await?;
         ensure!(
-            written_pods(ns)?.len() == quiet,
+            written_pods(ns)?.len() == writes_before,
             "writes after hints were disabled: {:?}",
-            &written_pods(ns)?[quiet..]
+            &written_pods(ns)?[writes_before..]
         );
         // Enable hints again. A value that another client took over is not modified.
         belay.upgrade(crate::busy_support::values()?).await?;
-        for runner in [&scene.busy, &scene.begun] {
+        for runner in [&scene.busy, &scene.later_busy] {
             wait_for_hints(ns, runner, WORKING, &[]).await?;
         }
         wait_for_hints(ns, &scene.idle, IDLE, &[]).await?;
-        wait_for_hints(ns, &scene.changed, NOTHING, &[(SAFE, "false")]).await?;
+        wait_for_hints(ns, &scene.overridden, NOTHING, &[(SAFE, "false")]).await?;
         Ok(())
     });
 }
@@ -47,9 +47,9 @@ fn uninstall_removes_only_belays_values() {
     let values = values().unwrap();
     lifecycle("uninstalled", &values, async |ns: &Namespace, belay: &Belay| {
         let scene = Scene::create(ns).await?;
-        let left = scene.expected_after_cleanup(ns).await?;
+        let expected_metadata = scene.expected_after_cleanup(ns).await?;
         belay.uninstall().await?;
-        scene.ensure_metadata(ns, &left).await?;
+        scene.ensure_metadata(ns, &expected_metadata).await?;
         scene.ensure_unmanaged(ns).await?;
         let jobs = ns.cluster().kubectl(["--namespace", "belay-system", "get", "jobs,pods", "-o", "name"]).ok().await?;
         ensure!(!jobs.contains("cleanup"), "the cleanup Job or its pod still exists: {jobs}");
@@ -63,9 +63,9 @@ struct Scene<'a> {
     busy: String,
     idle: String,
     /// A runner that starts a job after Belay is disabled.
-    begun: String,
+    later_busy: String,
     /// A pod whose `safe-to-evict` annotation was overwritten by another client.
-    changed: String,
+    overridden: String,
 }
 
 impl<'a> Scene<'a> {
@@ -76,7 +76,7 @@ impl<'a> Scene<'a> {
             json!({ "annotations": { "example.com/team": "build" }, "labels": { "example.com/tier": "ci" } });
         let set = arc.create_set("linux", &json!({ "metadata": metadata })).await?;
         let runners = arc.create_runners(&set, 4, PATIENCE).await?;
-        let [busy, idle, begun, stripped] = <[String; 4]>::try_from(runners).ok().context("not four runners")?;
+        let [busy, idle, later_busy, stripped] = <[String; 4]>::try_from(runners).ok().context("not four runners")?;
         for runner in [&busy, &stripped] {
             arc.assign(runner, Listener::New).await?;
             wait_for_hints(ns, runner, WORKING, &[]).await?;
@@ -92,16 +92,16 @@ impl<'a> Scene<'a> {
         })
         .await?;
         // A hint that another client changed belongs to that client.
-        let changed = "changed".to_owned();
-        worker(ns, &changed, "all-hints", "nothing").await?;
-        patch_metadata(ns, &changed, json!({ "annotations": { SAFE: "false" } })).await?;
-        wait_for_hints(ns, &changed, NOTHING, &[(SAFE, "false")]).await?;
+        let overridden = "changed".to_owned();
+        worker(ns, &overridden, "all-hints", "nothing").await?;
+        patch_metadata(ns, &overridden, json!({ "annotations": { SAFE: "false" } })).await?;
+        wait_for_hints(ns, &overridden, NOTHING, &[(SAFE, "false")]).await?;
         // A pod whose creator already set two of the hints.
-        let own = json!({
+        let user_metadata = json!({
             "name": "own", "annotations": { SAFE: "true" },
             "labels": { "test.belay.dev/rule": "all-hints", "belay.dev/busy": "no", "doing": "working" },
         });
-        ns.pod(json!({ "metadata": own })).await?;
+        ns.pod(json!({ "metadata": user_metadata })).await?;
         // A pod that finishes while it is busy.
         worker(ns, "finished", "patient", "working").await?;
         ns.ready("finished", PATIENCE).await?;
@@ -113,31 +113,35 @@ impl<'a> Scene<'a> {
         })
         .await?;
         wait_for_hints(ns, "finished", IDLE, &[]).await?;
-        Ok(Self { arc, busy, idle, begun, changed })
+        Ok(Self { arc, busy, idle, later_busy, overridden })
     }
 
     /// Returns each pod's metadata without the values that Belay recorded as its own.
     async fn expected_after_cleanup(&self, ns: &Namespace) -> anyhow::Result<BTreeMap<String, Metadata>> {
-        let mut left = BTreeMap::new();
-        let mut ours = 0;
+        let mut expected_metadata = BTreeMap::new();
+        let mut belay_value_count = 0;
         for pod in ns.pods("").await? {
-            let mut all = metadata(&pod);
+            let mut pod_metadata = metadata(&pod);
             for (key, value) in record(&pod)? {
-                ensure!(value.is_none() || all.get(&key) == value.as_ref(), "{}: stale record of {key}", pod.name);
-                ours += usize::from(all.remove(&key).is_some());
+                ensure!(
+                    value.is_none() || pod_metadata.get(&key) == value.as_ref(),
+                    "{}: stale record of {key}",
+                    pod.name
+                );
+                belay_value_count += usize::from(pod_metadata.remove(&key).is_some());
             }
-            all.remove(RECORD);
-            left.insert(pod.name, all);
+            pod_metadata.remove(RECORD);
+            expected_metadata.insert(pod.name, pod_metadata);
         }
-        ensure!(ours >= 15, "only {ours} values were set by Belay, too few to test");
-        Ok(left)
+        ensure!(belay_value_count >= 15, "only {belay_value_count} values were set by Belay, too few to test");
+        Ok(expected_metadata)
     }
 
     async fn ensure_metadata(&self, ns: &Namespace, expected: &BTreeMap<String, Metadata>) -> anyhow::Result<()> {
         for pod in ns.pods("").await? {
-            let all = metadata(&pod);
+            let actual = metadata(&pod);
             let expected = expected.get(&pod.name).with_context(|| format!("unexpected pod {}", pod.name))?;
-            ensure!(all == *expected, "{} is left with {all:#?}, not {expected:#?}", pod.name);
+            ensure!(actual == *expected, "{} is left with {actual:#?}, not {expected:#?}", pod.name);
         }
         ensure!(mark(&ns.pod_info("own").await?, BUSY).as_deref() == Some("no"), "the user's label changed");
         Ok(())
@@ -145,16 +149,16 @@ impl<'a> Scene<'a> {
 
     /// Checks that new jobs and runners get no hints, and that their evictions are allowed.
     async fn ensure_unmanaged(&self, ns: &Namespace) -> anyhow::Result<()> {
-        self.arc.assign(&self.begun, Listener::New).await?;
+        self.arc.assign(&self.later_busy, Listener::New).await?;
         let set = self.arc.create_set("later", &json!({})).await?;
         let runners = self.arc.create_runners(&set, 1, PATIENCE).await?;
-        for runner in runners.iter().chain([&self.begun]) {
+        for runner in runners.iter().chain([&self.later_busy]) {
             ensure_hints(&ns.pod_info(runner).await?, NOTHING, &[])?;
         }
-        let later = runners.first().context("no runner")?;
-        self.arc.assign(later, Listener::Old).await?;
-        let refused = crate::support::evict(ns, later).await?;
-        ensure!(refused.is_none(), "{refused:?}");
+        let new_runner = runners.first().context("no runner")?;
+        self.arc.assign(new_runner, Listener::Old).await?;
+        let denial = crate::support::evict(ns, new_runner).await?;
+        ensure!(denial.is_none(), "{denial:?}");
         Ok(())
     }
 }

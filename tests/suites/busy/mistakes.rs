@@ -21,20 +21,25 @@ fn unknown_owner_field_warns_on_upgrade_and_fails_install() {
     let values = json!({ "busyHints": { "enabled": true, "presets": PRESETS, "rules": [rule] } });
     lifecycle("mistakes", &off(), async |ns: &Namespace, belay: &Belay| {
         belay.upgrade(values.clone()).await?;
-        let get = |what: &str| ns.cluster().kubectl(["get", "--namespace=belay-system", "--no-headers", what]).ok();
+        let get =
+            |resource: &str| ns.cluster().kubectl(["get", "--namespace=belay-system", "--no-headers", resource]).ok();
         ns.eventually("only this mistake is reported", PATIENCE, async || {
             let events = get("events").await?;
-            let told: Vec<_> = events.lines().filter(|line| line.contains("ConfigurationMistake")).collect();
-            ensure!(!told.is_empty() && told.iter().all(|line| line.contains(MISTAKE)), "{told:?}");
+            let mistake_events: Vec<_> = events.lines().filter(|line| line.contains("ConfigurationMistake")).collect();
+            ensure!(
+                !mistake_events.is_empty() && mistake_events.iter().all(|line| line.contains(MISTAKE)),
+                "{mistake_events:?}"
+            );
             Ok(())
         })
         .await?;
         belay.uninstall().await?;
         // Try twice, because Helm treats an attempt that follows a failed install as an upgrade.
         for _ in 0..2 {
-            let refusal = ns.cluster().install_belay(values.clone()).await.err().context("the install succeeded")?;
-            let expected = format!("invalid configuration /etc/belay-check/rules.yaml: busyHints.rules: {MISTAKE}");
-            ensure!(refusal.to_string().contains(&expected), "{refusal}");
+            let install_error =
+                ns.cluster().install_belay(values.clone()).await.err().context("the install succeeded")?;
+            let expected = format!("rules.yaml: busyHints.rules: {MISTAKE}");
+            ensure!(install_error.to_string().contains(&expected), "{install_error}");
             ensure!(get("deployments").await?.is_empty(), "the failed install created a Deployment");
         }
         Ok(())

@@ -16,13 +16,13 @@ fn restarted_controllers_write_only_missed_changes() {
         let arc = ArcSimulator::start(ns).await?;
         let set = arc.create_set("linux", &json!({})).await?;
         let runners = arc.create_runners(&set, 10, PATIENCE).await?;
-        let [first, stripped, begun, marker, rest @ ..] = runners.as_slice() else { bail!("{runners:?}") };
+        let [first, stripped, later_busy, marker, rest @ ..] = runners.as_slice() else { bail!("{runners:?}") };
         for runner in [first, stripped] {
             arc.assign(runner, Listener::New).await?;
             wait_for_hints(ns, runner, WORKING, &[]).await?;
         }
-        let before = written_pods(ns)?.len();
-        ensure!(before == 2, "expected 2 pod writes, got {before}");
+        let writes_before = written_pods(ns)?.len();
+        ensure!(writes_before == 2, "expected 2 pod writes, got {writes_before}");
 
         for controller in belay.controller_pods().await? {
             belay.kill(&controller)?;
@@ -30,15 +30,15 @@ fn restarted_controllers_write_only_missed_changes() {
         wait_for_restart(ns, belay).await?;
         arc.assign(marker, Listener::Old).await?;
         wait_for_hints(ns, marker, WORKING, &[]).await?;
-        ensure_written(ns, before, std::slice::from_ref(marker))?;
+        ensure_written(ns, writes_before, std::slice::from_ref(marker))?;
 
         scale(ns, belay, 0).await?;
-        arc.assign(begun, Listener::New).await?;
+        arc.assign(later_busy, Listener::New).await?;
         ns.kubectl(["annotate", "pod", stripped, &format!("{KARPENTER}-")]).ok().await?;
         scale(ns, belay, 2).await?;
-        let busy = [first, stripped, begun, marker].into_iter().map(|name| (name, WORKING));
+        let busy = [first, stripped, later_busy, marker].into_iter().map(|name| (name, WORKING));
         wait_for_all_hints(ns, busy.chain(rest.iter().map(|name| (name, IDLE)))).await?;
-        ensure_written(ns, before + 1, &[stripped.clone(), begun.clone()])
+        ensure_written(ns, writes_before + 1, &[stripped.clone(), later_busy.clone()])
     });
 }
 

@@ -23,11 +23,11 @@ pub(crate) fn off() -> Value {
 /// Runs a test exclusively, in a new namespace, with Belay installed with `values`.
 pub(crate) fn lifecycle(name: &str, values: &Value, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
     // A failed test poisons the lock. That is harmless, because each test installs what it needs.
-    let _alone = STAGE.lock().unwrap_or_else(PoisonError::into_inner);
+    let _guard = STAGE.lock().unwrap_or_else(PoisonError::into_inner);
     let cluster = Cluster::shared("busy");
     test_on(&cluster, name, async |ns: &Namespace| {
-        for definitions in PRESET_CRDS {
-            cluster.install_crds(definitions).await?;
+        for crds in PRESET_CRDS {
+            cluster.install_crds(crds).await?;
         }
         let belay = cluster.install_belay(values.clone()).await?;
         wait_for_leader(ns, &belay).await?;
@@ -47,9 +47,9 @@ pub(crate) async fn wait_for_all_hints<'a>(
 ) -> anyhow::Result<()> {
     ns.eventually("every runner has the expected hints", PATIENCE, async || {
         let pods = ns.pods("actions-ephemeral-runner=True").await?;
-        for (name, marks) in runners.clone() {
+        for (name, hints) in runners.clone() {
             let pod: &PodInfo = pods.iter().find(|pod| pod.name == *name).context("a runner is gone")?;
-            ensure_hints(pod, marks, &[])?;
+            ensure_hints(pod, hints, &[])?;
         }
         Ok(())
     })
@@ -58,10 +58,10 @@ pub(crate) async fn wait_for_all_hints<'a>(
 
 /// Checks that exactly these runners were written, once each, after the first `before` writes.
 pub(crate) fn ensure_written(ns: &Namespace, before: usize, runners: &[String]) -> anyhow::Result<()> {
-    let mut since = crate::busy_support::written_pods(ns)?.split_off(before);
+    let mut written = crate::busy_support::written_pods(ns)?.split_off(before);
     let mut expected = runners.to_vec();
-    since.sort();
+    written.sort();
     expected.sort();
-    ensure!(since == expected, "{} pod writes, expected {}: {since:?}", since.len(), expected.len());
+    ensure!(written == expected, "{} pod writes, expected {}: {written:?}", written.len(), expected.len());
     Ok(())
 }

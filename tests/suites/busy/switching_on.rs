@@ -34,25 +34,25 @@ fn hundred_existing_runners_get_hints_and_follow_their_jobs() {
 
         belay.upgrade(values()?).await?;
         let waiting: Vec<_> = idle.iter().map(|(_, _, runner)| runner.clone()).collect();
-        let is = |busy: &[String], idle: &[String]| {
+        let expected_hints = |busy: &[String], idle: &[String]| {
             let busy: Vec<_> = busy.iter().cloned().map(|name| (name, WORKING)).collect();
             busy.into_iter().chain(idle.iter().cloned().map(|name| (name, IDLE))).collect::<Vec<_>>()
         };
-        let expected = is(&busy, &waiting);
+        let expected = expected_hints(&busy, &waiting);
         wait_for_all_hints(ns, expected.iter().map(|(name, marks)| (name, *marks))).await?;
         let all: Vec<_> = busy.iter().chain(&waiting).cloned().collect();
         ensure!(all.len() == 100, "expected 100 runners, got {}", all.len());
         ensure_written(ns, 0, &all)?;
 
-        let begun: Vec<_> = idle.iter().step_by(4).map(|(_, _, runner)| runner.clone()).collect();
+        let newly_busy: Vec<_> = idle.iter().step_by(4).map(|(_, _, runner)| runner.clone()).collect();
         for (name, index, runner) in idle.iter().step_by(4) {
             arc.assign(runner, listener(name, *index)).await?;
         }
-        let waiting: Vec<_> = waiting.into_iter().filter(|runner| !begun.contains(runner)).collect();
-        busy.extend(begun.iter().cloned());
-        let expected = is(&busy, &waiting);
+        let waiting: Vec<_> = waiting.into_iter().filter(|runner| !newly_busy.contains(runner)).collect();
+        busy.extend(newly_busy.iter().cloned());
+        let expected = expected_hints(&busy, &waiting);
         wait_for_all_hints(ns, expected.iter().map(|(name, marks)| (name, *marks))).await?;
-        ensure_written(ns, all.len(), &begun)?;
+        ensure_written(ns, all.len(), &newly_busy)?;
         ensure_no_unrelated_writes(ns, &arc, &waiting).await?;
         ensure!(arc.lost().is_empty(), "{:?}", arc.lost());
         Ok(())

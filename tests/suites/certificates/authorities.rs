@@ -27,12 +27,12 @@ impl Authority {
         Self::with(name, |_| {})
     }
 
-    fn with(name: &str, change: impl FnOnce(&mut CertificateParams)) -> anyhow::Result<Self> {
+    fn with(name: &str, customize: impl FnOnce(&mut CertificateParams)) -> anyhow::Result<Self> {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
-        change(&mut params);
+        customize(&mut params);
         Ok(Self(CertifiedIssuer::self_signed(params, KeyPair::generate()?)?))
     }
 
@@ -66,30 +66,30 @@ pub(crate) fn self_signed() -> anyhow::Result<SecretData> {
     Ok(data(&certificate, &key, &certificate))
 }
 
-fn data(certificate: &str, key: &KeyPair, authority: &str) -> SecretData {
-    let values =
-        [("ca.crt", authority.to_owned()), ("tls.crt", certificate.to_owned()), ("tls.key", key.serialize_pem())];
+fn data(certificate: &str, key: &KeyPair, ca_pem: &str) -> SecretData {
+    let values = [("ca.crt", ca_pem.to_owned()), ("tls.crt", certificate.to_owned()), ("tls.key", key.serialize_pem())];
     values.into_iter().map(|(name, value)| (name.to_owned(), value.into_bytes())).collect()
 }
 
 /// Returns a CA Secret that is halfway through a one-hour lifetime. The CA is not due for rotation, but its leaves
 /// are renewed continuously.
 pub(crate) fn one_hour_ca() -> anyhow::Result<CaSecret> {
-    let end = clock::now() + REMAINING_VALIDITY;
-    let calendar = |at: Timestamp| {
-        let seconds = u64::try_from(at.as_second()).unwrap_or_default();
+    let not_after = clock::now() + REMAINING_VALIDITY;
+    let to_date_time = |time: Timestamp| {
+        let seconds = u64::try_from(time.as_second()).unwrap_or_default();
         rcgen::date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(seconds)
     };
-    let authority = Authority::with("one-hour CA", |params| {
-        (params.not_before, params.not_after) = (calendar(end - SignedDuration::from_hours(1)), calendar(end));
+    let ca = Authority::with("one-hour CA", |params| {
+        (params.not_before, params.not_after) =
+            (to_date_time(not_after - SignedDuration::from_hours(1)), to_date_time(not_after));
     })?;
-    Ok(CaSecret::parse(&authority.secret_data())?)
+    Ok(CaSecret::parse(&ca.secret_data())?)
 }
 
 /// Returns a CA Secret as if restored from a backup that is almost a year old. The CA is due for rotation, and the
 /// Secret does not include the current CA.
 pub(crate) fn year_old_ca() -> anyhow::Result<CaSecret> {
-    let made = clock::now() + REMAINING_VALIDITY - CA_LIFETIME;
+    let created_at = clock::now() + REMAINING_VALIDITY - CA_LIFETIME;
     let step = Step::Create { keep: Vec::new() };
-    step.apply(None, "belay-ca", made)?.context("Step::Create returned no Secret")
+    step.apply(None, "belay-ca", created_at)?.context("Step::Create returned no Secret")
 }

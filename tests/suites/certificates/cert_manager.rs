@@ -35,25 +35,25 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The running controller and cainjector. Dropping this stops them, but does not delete their objects.
 pub(crate) struct CertManager<'a> {
     ns: &'a Namespace,
-    _works: [AbortOnDropHandle<()>; 2],
+    _tasks: [AbortOnDropHandle<()>; 2],
 }
 
 impl<'a> CertManager<'a> {
     /// Installs the CRDs, and starts the controller and the cainjector.
     pub(crate) async fn start(ns: &'a Namespace) -> anyhow::Result<Self> {
-        let definitions = tokio::task::spawn_blocking(programs::cert_manager).await;
-        ns.cluster().install_crds(&definitions.context("the download was interrupted")??).await?;
+        let crds = tokio::task::spawn_blocking(programs::cert_manager).await;
+        ns.cluster().install_crds(&crds.context("the download was interrupted")??).await?;
         let runtime = ns.cluster().runtime();
         let controller = runtime.spawn(run_controller(ns.client()));
         let injector = runtime.spawn(inject(ns.client()));
-        Ok(Self { ns, _works: [controller, injector].map(AbortOnDropHandle::new) })
+        Ok(Self { ns, _tasks: [controller, injector].map(AbortOnDropHandle::new) })
     }
 
     /// Reissues a certificate into its Secret, like `cmctl renew`.
     pub(crate) async fn renew(&self, secret: &str) -> anyhow::Result<()> {
-        let found = certificates(&self.ns.client()).list(&ListParams::default()).await?;
-        let of_secret = found.items.into_iter().find(|one| one.data["spec"]["secretName"] == *secret);
-        issue(&self.ns.client(), &of_secret.with_context(|| format!("no Certificate for {secret}"))?).await
+        let list = certificates(&self.ns.client()).list(&ListParams::default()).await?;
+        let certificate = list.items.into_iter().find(|item| item.data["spec"]["secretName"] == *secret);
+        issue(&self.ns.client(), &certificate.with_context(|| format!("no Certificate for {secret}"))?).await
     }
 }
 
@@ -69,8 +69,8 @@ fn certificates(client: &Client) -> Api<DynamicObject> {
 async fn run_controller(client: Client) {
     let mut events = std::pin::pin!(changes_of(certificates(&client)));
     while events.next().await.is_some() {
-        while let Err(not_yet) = issue_missing(&client).await {
-            tracing::debug!("the simulated cert-manager waits: {not_yet:#}");
+        while let Err(error) = issue_missing(&client).await {
+            tracing::debug!("the simulated cert-manager waits: {error:#}");
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
@@ -101,15 +101,16 @@ async fn issue(client: &Client, certificate: &DynamicObject) -> anyhow::Result<(
     let issuer = issuers.get(spec["issuerRef"]["name"].as_str().context("no issuer")?).await?;
     let params = params(spec)?;
     let key = KeyPair::generate()?;
-    let (pem, authority) = match (&issuer.data["spec"]["selfSigned"], &issuer.data["spec"]["ca"]["secretName"]) {
+    let (pem, ca_pem) = match (&issuer.data["spec"]["selfSigned"], &issuer.data["spec"]["ca"]["secretName"]) {
         (Value::Object(_), _) => {
             let pem = params.self_signed(&key)?.pem();
             (pem.clone(), pem)
         }
         (_, Value::String(secret)) => {
-            let text = secret_reader(client, secret).await?;
-            let signer = Issuer::from_ca_cert_pem(&text("tls.crt")?, KeyPair::from_pem(&text("tls.key")?)?)?;
-            (params.signed_by(&key, &signer)?.pem(), text("tls.crt")?)
+            let secret_value = secret_reader(client, secret).await?;
+            let signer =
+                Issuer::from_ca_cert_pem(&secret_value("tls.crt")?, KeyPair::from_pem(&secret_value("tls.key")?)?)?;
+            (params.signed_by(&key, &signer)?.pem(), secret_value("tls.crt")?)
         }
         (_, _) => bail!("this kind of issuer is not simulated: {}", issuer.data),
     };
@@ -119,7 +120,7 @@ async fn issue(client: &Client, certificate: &DynamicObject) -> anyhow::Result<(
         "kind": "Secret",
         "metadata": { "name": spec["secretName"] },
         "type": "kubernetes.io/tls",
-        "data": { "ca.crt": encode(authority), "tls.crt": encode(pem), "tls.key": encode(key.serialize_pem()) },
+        "data": { "ca.crt": encode(ca_pem), "tls.crt": encode(pem), "tls.key": encode(key.serialize_pem()) },
     });
     let name = spec["secretName"].as_str().context("no secretName")?;
     let secrets: Api<Secret> = Api::namespaced(client.clone(), SYSTEM);
@@ -163,12 +164,12 @@ async fn secret_reader(
 async fn inject(client: Client) {
     let validating: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
     let mutating: Api<MutatingWebhookConfiguration> = Api::all(client.clone());
-    let of_validating = changes(validating, watcher::Config::default()).map(drop);
-    let of_mutating = changes(mutating, watcher::Config::default()).map(drop);
-    let mut events = std::pin::pin!(futures::stream::select(of_validating, of_mutating));
+    let validating_changes = changes(validating, watcher::Config::default()).map(drop);
+    let mutating_changes = changes(mutating, watcher::Config::default()).map(drop);
+    let mut events = std::pin::pin!(futures::stream::select(validating_changes, mutating_changes));
     while events.next().await.is_some() {
-        while let Err(not_yet) = inject_all(&client).await {
-            tracing::debug!("the simulated cainjector waits: {not_yet:#}");
+        while let Err(error) = inject_all(&client).await {
+            tracing::debug!("the simulated cainjector waits: {error:#}");
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
@@ -176,17 +177,17 @@ async fn inject(client: Client) {
 
 async fn inject_all(client: &Client) -> anyhow::Result<()> {
     let validating: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
-    for mut found in validating.list(&ListParams::default()).await? {
-        let Some(bundle) = requested_ca(client, found.annotations().get(INJECT)).await? else { continue };
-        if set_ca_bundle(found.webhooks.iter_mut().flatten().map(|entry| &mut entry.client_config), &bundle) {
-            validating.replace(&found.name_any(), &PostParams::default(), &found).await?;
+    for mut config in validating.list(&ListParams::default()).await? {
+        let Some(bundle) = requested_ca(client, config.annotations().get(INJECT)).await? else { continue };
+        if set_ca_bundle(config.webhooks.iter_mut().flatten().map(|entry| &mut entry.client_config), &bundle) {
+            validating.replace(&config.name_any(), &PostParams::default(), &config).await?;
         }
     }
     let mutating: Api<MutatingWebhookConfiguration> = Api::all(client.clone());
-    for mut found in mutating.list(&ListParams::default()).await? {
-        let Some(bundle) = requested_ca(client, found.annotations().get(INJECT)).await? else { continue };
-        if set_ca_bundle(found.webhooks.iter_mut().flatten().map(|entry| &mut entry.client_config), &bundle) {
-            mutating.replace(&found.name_any(), &PostParams::default(), &found).await?;
+    for mut config in mutating.list(&ListParams::default()).await? {
+        let Some(bundle) = requested_ca(client, config.annotations().get(INJECT)).await? else { continue };
+        if set_ca_bundle(config.webhooks.iter_mut().flatten().map(|entry| &mut entry.client_config), &bundle) {
+            mutating.replace(&config.name_any(), &PostParams::default(), &config).await?;
         }
     }
     Ok(())
@@ -199,8 +200,8 @@ async fn requested_ca(client: &Client, annotation: Option<&String>) -> anyhow::R
     ensure!(namespace == SYSTEM, "the Certificate is in the unexpected namespace {namespace}");
     let certificate = certificates(client).get(name).await?;
     let secret = certificate.data["spec"]["secretName"].as_str().context("no secretName")?;
-    let text = secret_reader(client, secret).await?;
-    Ok(Some(ByteString(text("ca.crt")?.into_bytes())))
+    let secret_value = secret_reader(client, secret).await?;
+    Ok(Some(ByteString(secret_value("ca.crt")?.into_bytes())))
 }
 
 /// Sets the bundle on every entry, and returns whether any entry changed.

@@ -21,27 +21,27 @@ const REFUSED: &str = "belay_certificate_files_refused_total";
 fn no_call_fails_while_existing_secret_is_damaged_and_replaced() {
     test_alone("existing", async |ns: &Namespace| {
         let (first, second) = (self_signed()?, self_signed()?);
-        let authority = |data: &SecretData| String::from_utf8(data["ca.crt"].clone());
-        let (old, new) = (authority(&first)?, authority(&second)?);
+        let ca_pem = |data: &SecretData| String::from_utf8(data["ca.crt"].clone());
+        let (old_ca, new_ca) = (ca_pem(&first)?, ca_pem(&second)?);
         system_namespace(ns).await?;
         write(ns, SECRET, first.clone()).await?;
         let mode = json!({ "certs": { "mode": "existingSecret", "existingSecret": { "name": SECRET } } });
         let belay = ns.cluster().install_belay(values(&mode)).await?;
         let victim = victim(ns).await?;
         let hammer = Hammer::start(ns, &victim).await?;
-        let seen = hammer.seen();
-        wait_for_trusted_cas(ns, seen, &[&old]).await?;
-        wait_for_served_certificate(ns, &belay, seen, &first["tls.crt"]).await?;
+        let observed = hammer.seen();
+        wait_for_trusted_cas(ns, observed, &[&old_ca]).await?;
+        wait_for_served_certificate(ns, &belay, observed, &first["tls.crt"]).await?;
         hammer.ensure_no_failures(ns, "startup").await?;
 
         // Simulate a partial update: the certificate is new, but the key is the old one.
-        let mut halves = first.clone();
-        halves.insert("tls.crt".to_owned(), second["tls.crt"].clone());
-        write(ns, SECRET, halves).await?;
+        let mut mismatched = first.clone();
+        mismatched.insert("tls.crt".to_owned(), second["tls.crt"].clone());
+        write(ns, SECRET, mismatched).await?;
         ns.eventually("both replicas reject the mismatched key", PATIENCE, async || {
             for pod in belay.webhook_pods().await? {
-                let refused = belay.metric_sum(std::slice::from_ref(&pod), REFUSED, "").await?;
-                ensure!(refused == 1 && pod.ready, "{}: {refused} rejections, ready: {}", pod.name, pod.ready);
+                let rejections = belay.metric_sum(std::slice::from_ref(&pod), REFUSED, "").await?;
+                ensure!(rejections == 1 && pod.ready, "{}: {rejections} rejections, ready: {}", pod.name, pod.ready);
             }
             Ok(())
         })
@@ -50,16 +50,17 @@ fn no_call_fails_while_existing_secret_is_damaged_and_replaced() {
 
         // Replace all values with no overlapping bundle. Replicas serve the old leaf until the new one is trusted.
         write(ns, SECRET, second.clone()).await?;
-        wait_for_trusted_cas(ns, seen, &[&new, &old]).await?;
+        wait_for_trusted_cas(ns, observed, &[&new_ca, &old_ca]).await?;
         hammer.ensure_no_failures(ns, "adding the new CA to the bundles").await?;
-        wait_for_served_certificate(ns, &belay, seen, &second["tls.crt"]).await?;
+        wait_for_served_certificate(ns, &belay, observed, &second["tls.crt"]).await?;
         hammer.ensure_no_failures(ns, "the switch to the new certificate").await?;
         rolling_restart(ns).await?;
-        wait_for_served_certificate(ns, &belay, seen, &second["tls.crt"]).await?;
+        wait_for_served_certificate(ns, &belay, observed, &second["tls.crt"]).await?;
         hammer.ensure_no_failures(ns, "a rolling restart").await?;
         ensure!(read(ns, SECRET).await? == second, "the Secret was modified");
-        let unneeded = ns.cluster().kubectl(["-n", "belay-system", "get", "secret", "belay-ca", "--ignore-not-found"]);
-        ensure!(unneeded.ok().await?.is_empty(), "an unneeded CA was created");
+        let get_ca_secret =
+            ns.cluster().kubectl(["-n", "belay-system", "get", "secret", "belay-ca", "--ignore-not-found"]);
+        ensure!(get_ca_secret.ok().await?.is_empty(), "an unneeded CA was created");
         eprintln!("total: {}", hammer.results());
         Ok(())
     });

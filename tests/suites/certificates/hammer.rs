@@ -114,15 +114,15 @@ impl ObservedCerts {
         self.0.lock().leaves.get(pod).map_or(0, |(_, count)| *count)
     }
 
-    fn ready(&self) -> Vec<Endpoint> {
+    fn ready_endpoints(&self) -> Vec<Endpoint> {
         self.0.lock().endpoints.iter().filter(|endpoint| endpoint.ready).cloned().collect()
     }
 
-    fn note_leaf(&self, pod: &str, chain: &[CertificateDer<'_>]) {
-        let mut sight = self.0.lock();
-        let (known, count) = sight.leaves.entry(pod.to_owned()).or_default();
-        if known.as_slice() != chain {
-            *known = chain.iter().map(|certificate| certificate.clone().into_owned()).collect();
+    fn record_leaf(&self, pod: &str, chain: &[CertificateDer<'_>]) {
+        let mut observations = self.0.lock();
+        let (current_chain, count) = observations.leaves.entry(pod.to_owned()).or_default();
+        if current_chain.as_slice() != chain {
+            *current_chain = chain.iter().map(|certificate| certificate.clone().into_owned()).collect();
             *count += 1;
         }
     }
@@ -134,7 +134,10 @@ impl Hammer {
         let (tally, seen) = (Arc::new(Mutex::new(Tally::default())), ObservedCerts::default());
         let mut tasks = start_watches(ns, &seen);
         ns.eventually("the endpoints and CA bundles are observed", SOON, async || {
-            ensure!(!seen.ready().is_empty() && seen.bundles().len() > 1, "no ready endpoint, or too few bundles");
+            ensure!(
+                !seen.ready_endpoints().is_empty() && seen.bundles().len() > 1,
+                "no ready endpoint, or too few bundles"
+            );
             Ok(())
         })
         .await?;
@@ -143,10 +146,10 @@ impl Hammer {
             tasks.push(AbortOnDropHandle::new(runtime.spawn(task)));
         };
         let calls = [Call::eviction(ns.name(), victim)?, Call::creation(ns.name(), victim)?].map(Arc::new);
-        let began = tokio::time::Instant::now();
-        for number in 0..CLIENTS {
-            let call = calls[number % calls.len()].clone();
-            spawn(Box::pin(call_in_bursts(ns.client(), call, began, tally.clone())));
+        let started_at = tokio::time::Instant::now();
+        for index in 0..CLIENTS {
+            let call = calls[index % calls.len()].clone();
+            spawn(Box::pin(call_in_bursts(ns.client(), call, started_at, tally.clone())));
         }
         spawn(Box::pin(shake_hands(ns.cluster().network().clone(), seen.clone(), tally.clone())));
         Ok(Self { tally, seen, _tasks: tasks })
@@ -164,18 +167,21 @@ impl Hammer {
 
     /// Waits for 100 more calls of each kind, and checks that no call has failed since the start.
     pub(crate) async fn ensure_no_failures(&self, ns: &Namespace, after: &str) -> anyhow::Result<()> {
-        const MORE: u64 = 100;
+        const MIN_NEW_CALLS: u64 = 100;
         let before = self.results();
         let tally = ns
             .eventually(&format!("calls succeed after {after}"), SOON, async || {
-                let now = self.results();
-                let more = [
-                    now.evictions - before.evictions,
-                    now.creations - before.creations,
-                    now.handshakes - before.handshakes,
+                let current = self.results();
+                let new_calls = [
+                    current.evictions - before.evictions,
+                    current.creations - before.creations,
+                    current.handshakes - before.handshakes,
                 ];
-                ensure!(now.failed > 0 || more.iter().all(|count| *count >= MORE), "only {more:?} new calls");
-                Ok(now)
+                ensure!(
+                    current.failed > 0 || new_calls.iter().all(|count| *count >= MIN_NEW_CALLS),
+                    "only {new_calls:?} new calls"
+                );
+                Ok(current)
             })
             .await?;
         eprintln!("after {after}: {tally}");
@@ -239,8 +245,8 @@ impl Call {
 }
 
 /// Sends a call at every tick. All clients share the start time, so their calls coincide.
-async fn call_in_bursts(client: Client, call: Arc<Call>, began: tokio::time::Instant, tally: Arc<Mutex<Tally>>) {
-    let mut ticks = tokio::time::interval_at(began, BURST);
+async fn call_in_bursts(client: Client, call: Arc<Call>, started_at: tokio::time::Instant, tally: Arc<Mutex<Tally>>) {
+    let mut ticks = tokio::time::interval_at(started_at, BURST);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
         ticks.tick().await;
@@ -268,7 +274,7 @@ async fn shake_hands(network: Arc<Network>, seen: ObservedCerts, tally: Arc<Mute
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for turn in 0.. {
         ticks.tick().await;
-        let (ready, bundles) = (seen.ready(), seen.bundles());
+        let (ready, bundles) = (seen.ready_endpoints(), seen.bundles());
         // Covers every combination of replica and entry.
         let (Some(endpoint), Some((entry, bundle))) =
             (ready.get(turn % ready.len().max(1)), bundles.get(turn / ready.len().max(1) % bundles.len().max(1)))
@@ -283,7 +289,7 @@ async fn shake_hands(network: Arc<Network>, seen: ObservedCerts, tally: Arc<Mute
         record_outcome(
             &tally,
             |tally| &mut tally.handshakes,
-            outcome.map(|chain| seen.note_leaf(&endpoint.pod, &chain)),
+            outcome.map(|chain| seen.record_leaf(&endpoint.pod, &chain)),
         );
     }
 }
@@ -315,27 +321,27 @@ fn start_watches(ns: &Namespace, seen: &ObservedCerts) -> Vec<AbortOnDropHandle<
     let client = ns.client();
     let runtime = ns.cluster().runtime();
     let spawn = |task: futures::future::BoxFuture<'static, ()>| AbortOnDropHandle::new(runtime.spawn(task));
-    let of_belay = || watcher::Config::default().fields("metadata.name=belay");
+    let belay_only = || watcher::Config::default().fields("metadata.name=belay");
     let (validating, mutating, slices) = (seen.clone(), seen.clone(), seen.clone());
     vec![
         spawn(Box::pin({
             let api: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
-            for_each_applied(api, of_belay(), move |config| {
+            for_each_applied(api, belay_only(), move |config| {
                 let entries = config.webhooks.into_iter().flatten();
                 validating.set_bundles("validating", entries.map(|one| (one.name, one.client_config)));
             })
         })),
         spawn(Box::pin({
             let api: Api<MutatingWebhookConfiguration> = Api::all(client.clone());
-            for_each_applied(api, of_belay(), move |config| {
+            for_each_applied(api, belay_only(), move |config| {
                 let entries = config.webhooks.into_iter().flatten();
                 mutating.set_bundles("mutating", entries.map(|one| (one.name, one.client_config)));
             })
         })),
         spawn(Box::pin({
             let api: Api<EndpointSlice> = Api::namespaced(client, SYSTEM);
-            let of_webhook = watcher::Config::default().labels(&format!("{SERVICE_NAME}=belay-webhook"));
-            for_each_applied(api, of_webhook, move |slice| {
+            let webhook_only = watcher::Config::default().labels(&format!("{SERVICE_NAME}=belay-webhook"));
+            for_each_applied(api, webhook_only, move |slice| {
                 slices.0.lock().endpoints = endpoints::from_slices(std::iter::once(&slice), "https");
             })
         })),
@@ -350,7 +356,7 @@ impl ObservedCerts {
 }
 
 /// Calls the callback for every version of the watched objects.
-async fn for_each_applied<K>(api: Api<K>, config: watcher::Config, mut tell: impl FnMut(K))
+async fn for_each_applied<K>(api: Api<K>, config: watcher::Config, mut on_applied: impl FnMut(K))
 where
     K: kube::Resource + Clone + serde::de::DeserializeOwned + fmt::Debug + Send + 'static,
     K::DynamicType: Default,
@@ -358,7 +364,7 @@ where
     let mut stream = std::pin::pin!(changes(api, config));
     while let Some(change) = stream.next().await {
         if let Change::Applied(object) = change {
-            tell(object);
+            on_applied(object);
         }
     }
 }

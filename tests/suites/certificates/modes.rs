@@ -12,8 +12,8 @@ use crate::certificates::stage::{
 };
 
 /// The Secrets that cert-manager issues for the CA and the leaf.
-const AUTHORITY: &str = "belay-webhook-ca";
-const LEAF: &str = "belay-webhook-tls";
+const CA_SECRET: &str = "belay-webhook-ca";
+const LEAF_SECRET: &str = "belay-webhook-tls";
 
 const SECRET: &str = "somebody-elses";
 
@@ -27,39 +27,39 @@ fn no_call_fails_during_mode_changes_and_cert_manager_renewal() {
         let belay = ns.cluster().install_belay(mode(&json!({}))).await?;
         let victim = victim(ns).await?;
         let hammer = Hammer::start(ns, &victim).await?;
-        let seen = hammer.seen();
+        let observed = hammer.seen();
         hammer.ensure_no_failures(ns, "startup").await?;
-        let own = String::from_utf8(read(ns, "belay-ca").await?["ca.crt"].clone())?;
+        let belay_ca = String::from_utf8(read(ns, "belay-ca").await?["ca.crt"].clone())?;
         let cert_manager = CertManager::start(ns).await?;
 
         belay.upgrade(mode(&json!({ "mode": "certManager", "certManager": { "caInjector": false } }))).await?;
-        let issued = String::from_utf8(read(ns, AUTHORITY).await?["tls.crt"].clone())?;
-        wait_for_trusted_cas(ns, seen, &[&issued, &own]).await?;
-        wait_for_served_certificate(ns, &belay, seen, &read(ns, LEAF).await?["tls.crt"]).await?;
+        let cert_manager_ca = String::from_utf8(read(ns, CA_SECRET).await?["tls.crt"].clone())?;
+        wait_for_trusted_cas(ns, observed, &[&cert_manager_ca, &belay_ca]).await?;
+        wait_for_served_certificate(ns, &belay, observed, &read(ns, LEAF_SECRET).await?["tls.crt"]).await?;
         hammer.ensure_no_failures(ns, "the change to cert-manager, with the old CA still trusted").await?;
 
         belay.upgrade(mode(&json!({ "mode": "certManager" }))).await?;
-        wait_for_trusted_cas(ns, seen, &[&issued]).await?;
+        wait_for_trusted_cas(ns, observed, &[&cert_manager_ca]).await?;
         hammer.ensure_no_failures(ns, "the change to the cainjector").await?;
 
-        let before = read(ns, LEAF).await?["tls.crt"].clone();
-        cert_manager.renew(LEAF).await?;
-        let renewed = read(ns, LEAF).await?["tls.crt"].clone();
+        let before = read(ns, LEAF_SECRET).await?["tls.crt"].clone();
+        cert_manager.renew(LEAF_SECRET).await?;
+        let renewed = read(ns, LEAF_SECRET).await?["tls.crt"].clone();
         ensure!(before != renewed, "the leaf certificate was not renewed");
-        wait_for_served_certificate(ns, &belay, seen, &renewed).await?;
+        wait_for_served_certificate(ns, &belay, observed, &renewed).await?;
         hammer.ensure_no_failures(ns, "a renewal by cert-manager").await?;
 
-        let theirs = Authority::new("somebody else")?;
-        write(ns, SECRET, theirs.pair()?).await?;
+        let external_ca = Authority::new("somebody else")?;
+        write(ns, SECRET, external_ca.pair()?).await?;
         belay.upgrade(mode(&json!({ "mode": "existingSecret", "existingSecret": { "name": SECRET } }))).await?;
-        wait_for_trusted_cas(ns, seen, &[&theirs.pem(), &issued]).await?;
-        wait_for_served_certificate(ns, &belay, seen, &read(ns, SECRET).await?["tls.crt"]).await?;
+        wait_for_trusted_cas(ns, observed, &[&external_ca.pem(), &cert_manager_ca]).await?;
+        wait_for_served_certificate(ns, &belay, observed, &read(ns, SECRET).await?["tls.crt"]).await?;
         hammer.ensure_no_failures(ns, "the change to an existing Secret").await?;
 
         // The original CA Secret still exists, but includes none of the currently trusted CAs.
         belay.upgrade(mode(&json!({}))).await?;
-        wait_for_trusted_cas(ns, seen, &[&own, &theirs.pem(), &issued]).await?;
-        wait_for_leaves_signed_by(ns, &belay, seen, own.as_bytes()).await?;
+        wait_for_trusted_cas(ns, observed, &[&belay_ca, &external_ca.pem(), &cert_manager_ca]).await?;
+        wait_for_leaves_signed_by(ns, &belay, observed, belay_ca.as_bytes()).await?;
         hammer.ensure_no_failures(ns, "the change back to Belay's own CA").await?;
         eprintln!("total: {}", hammer.results());
         Ok(())

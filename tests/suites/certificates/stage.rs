@@ -31,10 +31,10 @@ pub(crate) const PATIENCE: Duration = Duration::from_mins(8);
 
 /// Returns chart values that turn a failed webhook call into an error, merged with `overrides`. The timeouts are the
 /// maximum, because these tests do not measure latency.
-pub(crate) fn values(more: &Value) -> Value {
+pub(crate) fn values(overrides: &Value) -> Value {
     let strict = json!({ "failurePolicy": "Fail", "timeoutSeconds": 10 });
     let mut values = json!({ "admission": { "eviction": strict, "podCreation": strict } });
-    merge(&mut values, more);
+    merge(&mut values, overrides);
     values
 }
 
@@ -87,12 +87,17 @@ pub(crate) async fn set(ns: &Namespace, name: &str, key: &str, value: &str) -> a
 }
 
 /// Waits until every entry of both webhook configurations has exactly this `caBundle`.
-pub(crate) async fn wait_for_bundle(ns: &Namespace, seen: &ObservedCerts, bundle: &[u8]) -> anyhow::Result<()> {
+pub(crate) async fn wait_for_bundle(
+    ns: &Namespace,
+    observed_certs: &ObservedCerts,
+    bundle: &[u8],
+) -> anyhow::Result<()> {
     ns.eventually("every webhook entry has the expected caBundle", SOON, async || {
-        let bundles = seen.bundles();
+        let bundles = observed_certs.bundles();
         ensure!(!bundles.is_empty(), "no webhook entry was observed yet");
-        let others: Vec<_> = bundles.iter().filter(|(_, found)| found != bundle).map(|(entry, _)| entry).collect();
-        ensure!(others.is_empty(), "{others:?} have a different caBundle");
+        let mismatched: Vec<_> =
+            bundles.iter().filter(|(_, actual)| actual != bundle).map(|(entry, _)| entry).collect();
+        ensure!(mismatched.is_empty(), "{mismatched:?} have a different caBundle");
         Ok(())
     })
     .await
@@ -102,12 +107,13 @@ pub(crate) async fn wait_for_bundle(ns: &Namespace, seen: &ObservedCerts, bundle
 pub(crate) async fn wait_for_leaves_signed_by(
     ns: &Namespace,
     belay: &Belay,
-    seen: &ObservedCerts,
+    observed_certs: &ObservedCerts,
     bundle: &[u8],
 ) -> anyhow::Result<()> {
     ns.eventually("every replica serves a leaf signed by the CA", PATIENCE, async || {
         for pod in belay.webhook_pods().await? {
-            let chain = seen.leaf_of(&pod.name).with_context(|| format!("no handshake with {} yet", pod.name))?;
+            let chain =
+                observed_certs.leaf_of(&pod.name).with_context(|| format!("no handshake with {} yet", pod.name))?;
             verify(&chain, bundle, NAME, clock::now()).with_context(|| pod.name.clone())?;
         }
         Ok(())
@@ -119,13 +125,14 @@ pub(crate) async fn wait_for_leaves_signed_by(
 pub(crate) async fn wait_for_served_certificate(
     ns: &Namespace,
     belay: &Belay,
-    seen: &ObservedCerts,
+    observed_certs: &ObservedCerts,
     certificate: &[u8],
 ) -> anyhow::Result<()> {
     let certificate = CertificateDer::from_pem_slice(certificate)?;
     ns.eventually("every replica serves the new certificate", PATIENCE, async || {
         for pod in belay.webhook_pods().await? {
-            let chain = seen.leaf_of(&pod.name).with_context(|| format!("no handshake with {} yet", pod.name))?;
+            let chain =
+                observed_certs.leaf_of(&pod.name).with_context(|| format!("no handshake with {} yet", pod.name))?;
             ensure!(chain.first() == Some(&certificate), "{} serves a different certificate", pod.name);
         }
         Ok(())
@@ -136,16 +143,16 @@ pub(crate) async fn wait_for_served_certificate(
 /// Waits until every entry of both webhook configurations trusts exactly these CAs (PEM), in any order.
 pub(crate) async fn wait_for_trusted_cas(
     ns: &Namespace,
-    seen: &ObservedCerts,
-    authorities: &[&str],
+    observed_certs: &ObservedCerts,
+    ca_pems: &[&str],
 ) -> anyhow::Result<()> {
-    let expected = certificates(authorities.concat().as_bytes())?;
+    let expected = certificates(ca_pems.concat().as_bytes())?;
     ns.eventually("every webhook configuration trusts these CAs", PATIENCE, async || {
-        let bundles = seen.bundles();
+        let bundles = observed_certs.bundles();
         ensure!(!bundles.is_empty(), "no webhook entry was observed yet");
         for (entry, bundle) in bundles {
-            let found = certificates(&bundle)?;
-            ensure!(found == expected, "{entry} trusts other CAs: has {}, expected {}", found.len(), expected.len());
+            let actual = certificates(&bundle)?;
+            ensure!(actual == expected, "{entry} trusts other CAs: has {}, expected {}", actual.len(), expected.len());
         }
         Ok(())
     })
@@ -153,7 +160,7 @@ pub(crate) async fn wait_for_trusted_cas(
 }
 
 fn certificates(pem: &[u8]) -> anyhow::Result<BTreeSet<Vec<u8>>> {
-    CertificateDer::pem_slice_iter(pem).map(|found| Ok(found?.to_vec())).collect()
+    CertificateDer::pem_slice_iter(pem).map(|certificate| Ok(certificate?.to_vec())).collect()
 }
 
 /// Runs `kubectl rollout restart` on the webhook, and waits for the rollout to complete.
@@ -165,6 +172,6 @@ pub(crate) async fn rolling_restart(ns: &Namespace) -> anyhow::Result<()> {
 }
 
 /// Returns the time that is `age` in the past, in the format that the CA Secret uses.
-pub(crate) fn ago(time: jiff::SignedDuration) -> String {
-    Timestamp::to_string(&(clock::now() - time))
+pub(crate) fn ago(age: jiff::SignedDuration) -> String {
+    Timestamp::to_string(&(clock::now() - age))
 }

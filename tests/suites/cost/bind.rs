@@ -32,9 +32,9 @@ const FAILED_OPEN: &str = "apiserver_admission_webhook_fail_open_count{name=\"bi
 fn new_pods_need_no_patch_after_binding() {
     with_long_settle("bind", async |ns: &Namespace, belay: &Belay| {
         let order = ranked_nodes(ns, belay).await?;
-        let web = need_no_patch(ns, belay, ns.web("web")).await?;
+        let web = ensure_scale_ups_need_no_patch(ns, belay, ns.web("web")).await?;
         ranked_in_order(ns, &web, &order.iter().collect::<Vec<_>>()).await?;
-        need_no_patch(ns, belay, over_zones(ns.web("spread"))).await.map(drop)
+        ensure_scale_ups_need_no_patch(ns, belay, over_zones(ns.web("spread"))).await.map(drop)
     });
 }
 
@@ -42,7 +42,7 @@ fn new_pods_need_no_patch_after_binding() {
 fn binding_keeps_the_cost_from_the_pod_template() {
     with_long_settle("template", async |ns: &Namespace, belay: &Belay| {
         ranked_nodes(ns, belay).await?;
-        let before = written_pods(ns)?.len();
+        let writes_before = written_pods(ns)?.len();
         let web = ns.web("web").replicas(3).grace(1).pod_annotation(COST, "42").create().await?;
         web.available(SOON).await?;
         wait_until_settled_for(ns, belay, LONG_SETTLE).await?;
@@ -50,7 +50,7 @@ fn binding_keeps_the_cost_from_the_pod_template() {
             ensure!(cost(&pod) == 42, "{} has cost {}", pod.name, cost(&pod));
             ensure!(crate::busy_support::record(&pod)?.is_empty(), "{} has a record", pod.name);
         }
-        let patched = written_pods(ns)?.split_off(before);
+        let patched = written_pods(ns)?.split_off(writes_before);
         ensure!(patched.is_empty(), "Belay patched the pods {patched:?}");
         Ok(())
     });
@@ -63,7 +63,7 @@ fn long_pending_pods_need_no_patch_after_binding() {
         let binds = Binds::start(ns, belay).await?;
         gated(ns.web("web")).create().await?;
         gated(over_zones(ns.web("spread"))).create().await?;
-        let waiting = ns
+        let pending_pods = ns
             .eventually("all pods wait for a node", SOON, async || {
                 let mut pods = ns.pods("app in (web, spread)").await?;
                 pods.retain(|pod| pod.node.is_empty());
@@ -73,7 +73,7 @@ fn long_pending_pods_need_no_patch_after_binding() {
             .await?;
         // Wait until all pods have settled, so that the gated pods are no longer treated as new.
         wait_until_settled_for(ns, belay, LONG_SETTLE).await?;
-        for pod in waiting {
+        for pod in pending_pods {
             let patch = Patch::Json::<()>(serde_json::from_value(
                 json!([{ "op": "remove", "path": "/spec/schedulingGates" }]),
             )?);
@@ -95,7 +95,7 @@ fn with_long_settle(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> an
 }
 
 /// Scales a workload up by many pods and by one pod, and checks that Belay patches no pod after binding.
-async fn need_no_patch(ns: &Namespace, belay: &Belay, web: Web<'_>) -> anyhow::Result<Workload> {
+async fn ensure_scale_ups_need_no_patch(ns: &Namespace, belay: &Belay, web: Web<'_>) -> anyhow::Result<Workload> {
     let binds = Binds::start(ns, belay).await?;
     let workload = web.replicas(9).grace(1).create().await?;
     wait_until_bound(ns, &workload).await?;
@@ -150,18 +150,18 @@ async fn wait_until_bound(ns: &Namespace, workload: &Workload) -> anyhow::Result
 /// The history of a namespace's pods since they were bound.
 struct Binds {
     /// Every deletion cost that each pod had, in order.
-    values: Arc<Mutex<BTreeMap<String, Vec<Option<String>>>>>,
-    written: usize,
-    unasked: u64,
-    stamped: u64,
+    cost_history: Arc<Mutex<BTreeMap<String, Vec<Option<String>>>>>,
+    writes_before: usize,
+    failed_open_before: u64,
+    stamped_before: u64,
     _task: AbortOnDropHandle<()>,
 }
 
 impl Binds {
     /// Starts recording.
     async fn start(ns: &Namespace, belay: &Belay) -> anyhow::Result<Self> {
-        let values: Arc<Mutex<BTreeMap<String, Vec<Option<String>>>>> = Arc::default();
-        let (noted, pods) = (values.clone(), ns.api::<Pod>());
+        let cost_history: Arc<Mutex<BTreeMap<String, Vec<Option<String>>>>> = Arc::default();
+        let (recorded, pods) = (cost_history.clone(), ns.api::<Pod>());
         let task = ns.cluster().runtime().spawn(async move {
             let mut changes = std::pin::pin!(changes::<Pod>(pods, watcher::Config::default()));
             while let Some(change) = changes.next().await {
@@ -171,18 +171,18 @@ impl Binds {
                     continue;
                 }
                 let value = mark(&pod, COST);
-                let mut noted = noted.lock();
-                let history = noted.entry(pod.name).or_default();
+                let mut histories = recorded.lock();
+                let history = histories.entry(pod.name).or_default();
                 if history.last() != Some(&value) {
                     history.push(value);
                 }
             }
         });
         Ok(Self {
-            values,
-            written: written_pods(ns)?.len(),
-            unasked: failed_open(ns).await?,
-            stamped: stamped(belay).await?,
+            cost_history,
+            writes_before: written_pods(ns)?.len(),
+            failed_open_before: failed_open(ns).await?,
+            stamped_before: stamped(belay).await?,
             _task: AbortOnDropHandle::new(task),
         })
     }
@@ -190,15 +190,18 @@ impl Binds {
     /// Checks that `count` pods were bound, and that each got its final deletion cost at binding.
     async fn ensure_costs_set_at_binding(&self, ns: &Namespace, belay: &Belay, count: u64) -> anyhow::Result<()> {
         wait_until_settled_for(ns, belay, LONG_SETTLE).await?;
-        let patched = written_pods(ns)?.split_off(self.written);
-        let values = self.values.lock().clone();
-        let changed: Vec<_> = patched.iter().map(|pod| (pod, values.get(pod))).collect();
-        let unasked = failed_open(ns).await? - self.unasked;
-        ensure!(unasked == 0, "{unasked} pods were bound without a response from Belay, and patched: {changed:?}");
+        let patched = written_pods(ns)?.split_off(self.writes_before);
+        let cost_history = self.cost_history.lock().clone();
+        let changed: Vec<_> = patched.iter().map(|pod| (pod, cost_history.get(pod))).collect();
+        let failed_open_count = failed_open(ns).await? - self.failed_open_before;
+        ensure!(
+            failed_open_count == 0,
+            "{failed_open_count} pods were bound without a response from Belay, and patched: {changed:?}"
+        );
         ensure!(patched.is_empty(), "{} of {count} pods were patched after binding: {changed:?}", patched.len());
-        let stamped = stamped(belay).await? - self.stamped;
+        let stamped = stamped(belay).await? - self.stamped_before;
         ensure!(stamped == count, "only {stamped} of {count} pods got their cost at binding");
-        for (pod, history) in values {
+        for (pod, history) in cost_history {
             ensure!(matches!(&history[..], [Some(_)]), "expected one cost on {pod} since binding, got {history:?}");
         }
         Ok(())
@@ -210,8 +213,12 @@ async fn failed_open(ns: &Namespace) -> anyhow::Result<u64> {
     let metrics = ns.cluster().kubectl(["get", "--raw", "/metrics"]).ok().await?;
     let mut sum = 0;
     for line in metrics.lines().filter(|line| line.starts_with(FAILED_OPEN)) {
-        sum +=
-            line.rsplit(' ').next().unwrap_or_default().parse::<u64>().with_context(|| format!("bad metric: {line}"))?;
+        sum += line
+            .rsplit(' ')
+            .next()
+            .unwrap_or_default()
+            .parse::<u64>()
+            .with_context(|| format!("bad metric: {line}"))?;
     }
     Ok(sum)
 }

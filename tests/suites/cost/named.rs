@@ -11,10 +11,10 @@ use crate::support::SOON;
 /// Annotates the pod that would be deleted last, scales down by one, and checks that this pod was deleted.
 async fn remove_specific_pod(ns: &Namespace, agents: &Workload, value: &str, flags: &[&str]) -> anyhow::Result<()> {
     let pods = ready_pods(agents).await?;
-    let named = pods.iter().max_by_key(|pod| values::cost(pod)).context("no pod")?;
-    ns.kubectl(["annotate", "pod", &named.name, &format!("{COST}={value}")].iter().chain(flags)).ok().await?;
-    let left = resize(ns, agents, pods.len() as i32 - 1).await?;
-    ensure!(!left.contains(&named.uid), "{} was marked but not deleted", named.name);
+    let marked_pod = pods.iter().max_by_key(|pod| values::cost(pod)).context("no pod")?;
+    ns.kubectl(["annotate", "pod", &marked_pod.name, &format!("{COST}={value}")].iter().chain(flags)).ok().await?;
+    let remaining_uids = resize(ns, agents, pods.len() as i32 - 1).await?;
+    ensure!(!remaining_uids.contains(&marked_pod.uid), "{} was marked but not deleted", marked_pod.name);
     Ok(())
 }
 
@@ -54,12 +54,13 @@ fn workload_with_negative_cost_is_skipped_with_an_event() {
         let agents = ns.web("steering").replicas(4).grace(1).create().await?;
         agents.available(SOON).await?;
         order(ns, belay, &agents).await?;
-        let set = agents.replica_sets().await?.pop().and_then(|set| set.metadata.name).context("no ReplicaSet")?;
+        let replica_set =
+            agents.replica_sets().await?.pop().and_then(|set| set.metadata.name).context("no ReplicaSet")?;
         remove_specific_pod(ns, &agents, "-2000000000", &["--overwrite"]).await?;
         wait_for_no_costs(ns, belay, &agents).await?;
         remove_specific_pod(ns, &agents, "-1", &[]).await?;
         ns.eventually("one Event is emitted", SOON, async || {
-            let events = events_by_reason(ns, "DeletionCostLeftAlone", &set).await?;
+            let events = events_by_reason(ns, "DeletionCostLeftAlone", &replica_set).await?;
             ensure!(
                 events.len() == 1 && events[0]["note"].to_string().contains("belay.dev/deletion-cost=Off"),
                 "{events:?}"

@@ -19,14 +19,14 @@ fn scaling_empties_nodes_in_order_without_writes() {
         let web = ns.web("web").replicas(9).grace(1).create().await?;
         web.available(SOON).await?;
         let nodes = order(ns, belay, &web).await?;
-        let before = written_pods(ns)?.len();
+        let writes_before = written_pods(ns)?.len();
         shrink(ns, &web, 6).await?;
         ensure!(placement(&web, &nodes).await? == [0, 3, 3], "scaled 9 to 6: {:?}", placement(&web, &nodes).await?);
         resize(ns, &web, 7).await?;
         ranked_in_order(ns, &web, &nodes.iter().collect::<Vec<_>>()).await?;
         shrink(ns, &web, 5).await?;
         ensure!(placement(&web, &nodes).await? == [0, 2, 3], "scaled 7 to 5: {:?}", placement(&web, &nodes).await?);
-        let written = written_pods(ns)?.split_off(before);
+        let written = written_pods(ns)?.split_off(writes_before);
         ensure!(written.is_empty(), "pods were patched although the node order did not change: {written:?}");
         Ok(())
     });
@@ -62,7 +62,7 @@ fn blocking_pdb_does_not_rank_a_cordoned_node_last() {
         let web = ns.web("web").replicas(4).grace(1).create().await?;
         web.available(SOON).await?;
         ns.kubectl(["create", "poddisruptionbudget", "web", "--selector=app=web", "--max-unavailable=0"]).ok().await?;
-        let ranked = async |node: &str| {
+        let ensure_only_ranked = async |node: &str| {
             for pod in ready_pods(&web).await? {
                 ensure!(
                     belay_cost(&pod)?.is_some() == (pod.node == node),
@@ -73,9 +73,9 @@ fn blocking_pdb_does_not_rank_a_cordoned_node_last() {
             }
             Ok(())
         };
-        ns.eventually("no node is ranked", SOON, async || ranked("").await).await?;
+        ns.eventually("no node is ranked", SOON, async || ensure_only_ranked("").await).await?;
         ns.cordon(&nodes[1]).await?;
-        ns.eventually("the cordoned node is ranked", SOON, async || ranked(&nodes[1]).await).await?;
+        ns.eventually("the cordoned node is ranked", SOON, async || ensure_only_ranked(&nodes[1]).await).await?;
         shrink(ns, &web, 2).await?;
         ensure!(placement(&web, &nodes).await? == [2, 0], "{:?}", placement(&web, &nodes).await?);
         Ok(())
@@ -107,8 +107,8 @@ fn replication_controller_empties_nodes_like_a_replica_set() {
         })
         .await?;
         ns.kubectl(["scale", "replicationcontroller/old", "--replicas=2"]).ok().await?;
-        let left = ns.eventually("two pods remain", SOON, async || values(2).await).await?;
-        ensure!(left.keys().eq(&nodes[..1]), "{left:?}");
+        let remaining = ns.eventually("two pods remain", SOON, async || values(2).await).await?;
+        ensure!(remaining.keys().eq(&nodes[..1]), "{remaining:?}");
         Ok(())
     });
 }
@@ -124,15 +124,15 @@ fn costs_and_explain_agree_on_whether_a_bare_pod_blocks_removal() {
             let text = belay.run(["explain", kind, name, "-o", "json"]).await?.ok().await?;
             anyhow::Ok(serde_json::from_str::<Value>(&text)?)
         };
-        for (hint, stays) in [(Some("true"), false), (Some("on-completion"), true), (None, true)] {
+        for (hint, blocks_removal) in [(Some("true"), false), (Some("on-completion"), true), (None, true)] {
             patch_metadata(ns, "bare", json!({ "annotations": { SAFE: hint } })).await?;
             let pod = explained("pod", &format!("{}/bare", ns.name())).await?;
             let node = explained("node", &node).await?;
-            let said =
+            let reported =
                 [pod["mustStay"].is_string(), pod["removers"][0]["verdict"] == "Stays", node["group"] == "Protected"];
-            ensure!(said == [stays; 3], "{hint:?}: {said:?}");
+            ensure!(reported == [blocks_removal; 3], "{hint:?}: {reported:?}");
             ns.eventually("the deletion costs agree with belay explain", SOON, async || {
-                ensure!(by_node(&ready_pods(&web).await?).is_err() == stays, "{hint:?}");
+                ensure!(by_node(&ready_pods(&web).await?).is_err() == blocks_removal, "{hint:?}");
                 Ok(())
             })
             .await?;

@@ -38,7 +38,7 @@ fn restarted_controllers_write_nothing() {
         let web = ns.web("web").replicas(9).grace(1).create().await?;
         web.available(SOON).await?;
         let nodes = order(ns, belay, &web).await?;
-        let before = all_writes(ns)?.len();
+        let writes_before = all_writes(ns)?.len();
         for pod in belay.controller_pods().await? {
             belay.kill(&pod)?;
         }
@@ -53,11 +53,11 @@ fn restarted_controllers_write_nothing() {
         })
         .await?;
         after_passes(ns, belay, 3).await?;
-        let mut since = all_writes(ns)?.split_off(before);
+        let mut new_writes = all_writes(ns)?.split_off(writes_before);
         // The new leader reports the node order in an Event on its own pod.
-        let leader = format!("{}.", belay.leader().await?.name);
-        since.retain(|write| write.resource != "events" || !write.name.starts_with(&leader));
-        ensure!(since.is_empty(), "{since:#?}");
+        let leader_event_prefix = format!("{}.", belay.leader().await?.name);
+        new_writes.retain(|write| write.resource != "events" || !write.name.starts_with(&leader_event_prefix));
+        ensure!(new_writes.is_empty(), "{new_writes:#?}");
         ensure!(order(ns, belay, &web).await? == nodes, "the order differs from {nodes:?}");
         Ok(())
     });

@@ -15,7 +15,7 @@ use crate::support::SOON;
 const CONFLICT: &str = "DeletionCostConflict";
 
 /// A deletion cost that is set in a workload's pod template.
-const GIVEN: &str = "100";
+const TEMPLATE_COST: &str = "100";
 
 /// Labels and annotations. Label keys have the prefix `label:`.
 type Metadata = BTreeMap<String, String>;
@@ -28,27 +28,31 @@ fn only_user_costs_survive_disabling_and_uninstalling() {
         wait_until_running(ns, belay).await?;
         scene.wait_for_costs(ns).await?;
         scene.users_change_values(ns, belay).await?;
-        scene.ranks_change(ns).await?;
+        scene.change_ranks(ns).await?;
 
-        let left = scene.expected_after_cleanup(ns).await?;
+        let expected_metadata = scene.expected_after_cleanup(ns).await?;
         belay.upgrade(off()).await?;
-        ensure_metadata(ns, &left).await?;
-        let quiet = written_pods(ns)?.len();
-        let grown = resize(ns, &scene.plain, 7).await?;
-        for pod in ready_pods(&scene.plain).await?.iter().filter(|pod| grown.contains(&pod.uid)) {
+        ensure_metadata(ns, &expected_metadata).await?;
+        let writes_before = written_pods(ns)?.len();
+        let pod_uids = resize(ns, &scene.plain, 7).await?;
+        for pod in ready_pods(&scene.plain).await?.iter().filter(|pod| pod_uids.contains(&pod.uid)) {
             ensure!(record(pod)?.is_empty(), "{} has a record while costs are disabled", pod.name);
         }
-        ensure!(written_pods(ns)?.len() == quiet, "patched while disabled: {:?}", written_pods(ns)?.split_off(quiet));
+        ensure!(
+            written_pods(ns)?.len() == writes_before,
+            "patched while disabled: {:?}",
+            written_pods(ns)?.split_off(writes_before)
+        );
 
         belay.upgrade(on()).await?;
         wait_until_running(ns, belay).await?;
         scene.wait_for_costs(ns).await?;
         // Cleanup erased the record, so Belay manages the removed value again. Changed values still belong to the user.
-        scene.conflicts(ns).await?;
+        scene.wait_for_conflict_events(ns).await?;
         after_passes(ns, belay, 2).await?;
-        let left = scene.expected_after_cleanup(ns).await?;
+        let expected_metadata = scene.expected_after_cleanup(ns).await?;
         belay.uninstall().await?;
-        ensure_metadata(ns, &left).await?;
+        ensure_metadata(ns, &expected_metadata).await?;
         Ok(())
     });
 }
@@ -63,7 +67,7 @@ struct Scene {
     /// Two pods. The test repeatedly removes the cost from one of them.
     stripped: Workload,
     /// The costs that users set, by pod name.
-    theirs: BTreeMap<String, String>,
+    user_costs: BTreeMap<String, String>,
     /// The pods that users took over from Belay.
     conflicts: Vec<String>,
 }
@@ -74,29 +78,29 @@ impl Scene {
         let plain = ns.web("plain").replicas(6).grace(1).create().await?;
         let spread = over_zones(ns.web("spread").replicas(3).grace(1)).create().await?;
         let stripped = ns.web("stripped").replicas(2).grace(1).create().await?;
-        let given = ns.web("given").replicas(3).grace(1).pod_annotation(COST, GIVEN).create().await?;
+        let template_cost = ns.web("given").replicas(3).grace(1).pod_annotation(COST, TEMPLATE_COST).create().await?;
         // A negative cost marks the pod for deletion first. A Belay cost on its sibling could reverse that order.
-        let steered = ns.web("steered").replicas(2).grace(1).create().await?;
-        for workload in [&plain, &spread, &stripped, &given, &steered] {
+        let negative_cost = ns.web("steered").replicas(2).grace(1).create().await?;
+        for workload in [&plain, &spread, &stripped, &template_cost, &negative_cost] {
             workload.available(SOON).await?;
         }
-        let mut theirs = BTreeMap::new();
-        for pod in ready_pods(&given).await? {
-            theirs.insert(pod.name, GIVEN.to_owned());
+        let mut user_costs = BTreeMap::new();
+        for pod in ready_pods(&template_cost).await? {
+            user_costs.insert(pod.name, TEMPLATE_COST.to_owned());
         }
-        for (workload, value) in [(&plain, "7"), (&steered, "-5")] {
+        for (workload, value) in [(&plain, "7"), (&negative_cost, "-5")] {
             let pod = ready_pods(workload).await?.swap_remove(0).name;
             annotate(ns, &pod, Some(value)).await?;
-            theirs.insert(pod, value.to_owned());
+            user_costs.insert(pod, value.to_owned());
         }
-        Ok(Self { nodes, plain, spread, stripped, theirs, conflicts: Vec::new() })
+        Ok(Self { nodes, plain, spread, stripped, user_costs, conflicts: Vec::new() })
     }
 
     /// Waits until exactly the pods that Belay may manage have a cost from Belay.
     async fn wait_for_costs(&self, ns: &Namespace) -> anyhow::Result<()> {
         ns.eventually("all pods have the expected cost", PATIENCE, async || {
             for pod in ns.pods("").await? {
-                if self.theirs.contains_key(&pod.name) {
+                if self.user_costs.contains_key(&pod.name) {
                     self.ensure_user_cost(&pod)?;
                 } else if pod.name.starts_with("steered-") {
                     ensure!(belay_cost(&pod)?.is_none(), "{} has a cost from Belay", pod.name);
@@ -111,7 +115,7 @@ impl Scene {
 
     /// Checks that a user's cost is unchanged and is not recorded as Belay's.
     fn ensure_user_cost(&self, pod: &PodInfo) -> anyhow::Result<()> {
-        let Some(expected) = self.theirs.get(&pod.name) else { return Ok(()) };
+        let Some(expected) = self.user_costs.get(&pod.name) else { return Ok(()) };
         let (value, record) = (mark(pod, COST), record(pod)?);
         ensure!(value.as_ref() == Some(expected), "{} has cost {value:?}, not {expected}", pod.name);
         ensure!(record.is_empty(), "{} has the record {record:?}", pod.name);
@@ -126,23 +130,24 @@ impl Scene {
     async fn users_change_values(&mut self, ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
         // Use different nodes. Belay attributes changes to several workloads on one node to another controller.
         let stripped = ready_pods(&self.stripped).await?.swap_remove(0);
-        let mut edited = BTreeSet::from([stripped.node]);
+        let mut edited_nodes = BTreeSet::from([stripped.node]);
         for (workload, value) in [(&self.spread, "50"), (&self.plain, "9")] {
             let pods = ready_pods(workload).await?.into_iter();
-            let mut open = pods.filter(|pod| !self.theirs.contains_key(&pod.name) && !edited.contains(&pod.node));
-            let pod = open.next().context("no pod without a user cost is on an unused node")?;
-            edited.insert(pod.node);
+            let mut candidates =
+                pods.filter(|pod| !self.user_costs.contains_key(&pod.name) && !edited_nodes.contains(&pod.node));
+            let pod = candidates.next().context("no pod without a user cost is on an unused node")?;
+            edited_nodes.insert(pod.node);
             annotate(ns, &pod.name, Some(value)).await?;
-            self.theirs.insert(pod.name.clone(), value.to_owned());
+            self.user_costs.insert(pod.name.clone(), value.to_owned());
             self.conflicts.push(pod.name);
         }
         self.wait_for_costs(ns).await?;
 
         let pod = stripped.name;
-        for time in 1..=2 {
+        for removal in 1..=2 {
             annotate(ns, &pod, None).await?;
             ns.eventually("a removed cost is restored", SOON, async || {
-                ensure!(belay_cost(&ns.pod_info(&pod).await?)?.is_some(), "not restored after removal {time}");
+                ensure!(belay_cost(&ns.pod_info(&pod).await?)?.is_some(), "not restored after removal {removal}");
                 Ok(())
             })
             .await?;
@@ -155,14 +160,14 @@ impl Scene {
         })
         .await?;
         self.conflicts.push(pod);
-        self.conflicts(ns).await?;
-        let counted = counted(belay, "belay_deletion_cost_conflicts_total", "").await?;
-        ensure!(counted == 3, "the metric reports {counted} conflicts, expected 3");
+        self.wait_for_conflict_events(ns).await?;
+        let conflict_count = counted(belay, "belay_deletion_cost_conflicts_total", "").await?;
+        ensure!(conflict_count == 3, "the metric reports {conflict_count} conflicts, expected 3");
         Ok(())
     }
 
     /// Waits for exactly one Event on each pod that a user took over, and none on other pods.
-    async fn conflicts(&self, ns: &Namespace) -> anyhow::Result<()> {
+    async fn wait_for_conflict_events(&self, ns: &Namespace) -> anyhow::Result<()> {
         ns.eventually("each conflict is reported once", SOON, async || {
             for pod in ns.pods("").await? {
                 let events = events_by_reason(ns, CONFLICT, &pod.name).await?;
@@ -177,7 +182,7 @@ impl Scene {
     }
 
     /// Cordons and protects a node, reverts each change, and checks that user costs are unchanged.
-    async fn ranks_change(&self, ns: &Namespace) -> anyhow::Result<()> {
+    async fn change_ranks(&self, ns: &Namespace) -> anyhow::Result<()> {
         let values = self.ranks().await?;
         let last = self.nodes.iter().max_by_key(|node| values.get(*node)).context("no nodes")?;
         ns.cordon(last).await?;
@@ -193,7 +198,11 @@ impl Scene {
         ns.kubectl(["annotate", "node", last, &format!("{key}=true")]).ok().await?;
         ns.eventually("a protected node has no rank", SOON, async || {
             for pod in ready_pods(&self.plain).await?.iter().filter(|pod| pod.node == *last) {
-                ensure!(self.theirs.contains_key(&pod.name) || belay_cost(pod)?.is_none(), "{} has a cost", pod.name);
+                ensure!(
+                    self.user_costs.contains_key(&pod.name) || belay_cost(pod)?.is_none(),
+                    "{} has a cost",
+                    pod.name
+                );
             }
             Ok(())
         })
@@ -212,34 +221,38 @@ impl Scene {
     /// Returns the node ranks, read from the pods of `plain` that Belay manages.
     async fn ranks(&self) -> anyhow::Result<BTreeMap<String, i32>> {
         let mut pods = ready_pods(&self.plain).await?;
-        pods.retain(|pod| !self.theirs.contains_key(&pod.name));
+        pods.retain(|pod| !self.user_costs.contains_key(&pod.name));
         by_node(&pods)
     }
 
     /// Returns each pod's metadata without the values that Belay recorded as its own.
     async fn expected_after_cleanup(&self, ns: &Namespace) -> anyhow::Result<BTreeMap<String, Metadata>> {
-        let mut left = BTreeMap::new();
+        let mut expected_metadata = BTreeMap::new();
         let mut removed = 0;
         for pod in ns.pods("").await? {
-            let mut all = metadata(&pod);
+            let mut pod_metadata = metadata(&pod);
             for (key, value) in record(&pod)? {
-                ensure!(value.is_none() || all.get(&key) == value.as_ref(), "{}: stale record of {key}", pod.name);
-                removed += usize::from(all.remove(&key).is_some());
+                ensure!(
+                    value.is_none() || pod_metadata.get(&key) == value.as_ref(),
+                    "{}: stale record of {key}",
+                    pod.name
+                );
+                removed += usize::from(pod_metadata.remove(&key).is_some());
             }
-            all.remove(RECORD);
-            left.insert(pod.name, all);
+            pod_metadata.remove(RECORD);
+            expected_metadata.insert(pod.name, pod_metadata);
         }
         ensure!(removed >= 6, "only {removed} costs were set by Belay, too few to test");
         self.ensure_user_costs(ns).await?;
-        Ok(left)
+        Ok(expected_metadata)
     }
 }
 
 async fn ensure_metadata(ns: &Namespace, expected: &BTreeMap<String, Metadata>) -> anyhow::Result<()> {
     for pod in ns.pods("").await? {
-        let all = metadata(&pod);
+        let actual = metadata(&pod);
         let Some(expected) = expected.get(&pod.name) else { bail!("unexpected pod {}", pod.name) };
-        ensure!(all == *expected, "{} is left with {all:#?}, not {expected:#?}", pod.name);
+        ensure!(actual == *expected, "{} is left with {actual:#?}, not {expected:#?}", pod.name);
     }
     Ok(())
 }

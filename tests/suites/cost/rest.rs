@@ -31,9 +31,9 @@ fn hundred_nodes_cause_writes_only_on_changed_nodes() {
         for number in 1..=WORKLOADS {
             idle(ns.web(&format!("web-{number}")).replicas(replicas as i32)).create().await?;
         }
-        let all = |number: usize| Workload::named(ns, &format!("web-{number}"));
+        let workload = |number: usize| Workload::named(ns, &format!("web-{number}"));
         for number in 1..=WORKLOADS {
-            all(number).available(PATIENCE * 2).await?;
+            workload(number).available(PATIENCE * 2).await?;
         }
         ensure!(written_pods(ns)?.is_empty(), "patched while costs are disabled: {:?}", written_pods(ns)?);
 
@@ -46,53 +46,56 @@ fn hundred_nodes_cause_writes_only_on_changed_nodes() {
             Ok(())
         })
         .await?;
-        let ranks = ranked(ns, RANKED).await?;
+        let ranks = wait_for_ranks(ns, RANKED).await?;
         after_passes(ns, belay, 2).await?;
-        let first = written_pods(ns)?;
-        let (writes, pods, expected) = (first.len(), as_set(&first).len(), RANKED * PODS_PER_NODE);
+        let initial_writes = written_pods(ns)?;
+        let (writes, pods, expected) = (initial_writes.len(), as_set(&initial_writes).len(), RANKED * PODS_PER_NODE);
         ensure!(writes == expected && pods == expected, "{writes} writes on {pods} pods, expected {expected} of each");
 
-        let quiet = all_writes(ns)?.len();
+        let writes_before = all_writes(ns)?.len();
         after_passes(ns, belay, 5).await?;
-        let since = all_writes(ns)?.split_off(quiet);
-        ensure!(since.is_empty(), "five passes over an unchanged cluster wrote {since:#?}");
+        let new_writes = all_writes(ns)?.split_off(writes_before);
+        ensure!(new_writes.is_empty(), "five passes over an unchanged cluster wrote {new_writes:#?}");
 
         // Protect a node in the middle of the order.
         let mut order: Vec<(&i32, &String)> = ranks.iter().map(|(node, rank)| (rank, node)).collect();
         order.sort_unstable();
         let (_, protected) = *order.get(order.len() / 2).context("no node is ranked")?;
-        let own = on_node(ns, protected).await?;
+        let protected_node_pods = pods_on_node(ns, protected).await?;
         let before = written_pods(ns)?.len();
         ns.kubectl(["annotate", "node", protected, &format!("{DO_NOT_DISRUPT}=true")]).ok().await?;
         let mut expected = ranks.clone();
         expected.remove(protected);
-        let left = ranked(ns, RANKED - 1).await?;
-        ensure!(left == expected, "the ranks of other nodes changed: {left:?}, expected {expected:?}");
-        after_passes(ns, belay, 2).await?;
-        let since: Vec<String> = written_pods(ns)?.split_off(before);
+        let remaining_ranks = wait_for_ranks(ns, RANKED - 1).await?;
         ensure!(
-            as_set(&since) == own && since.len() == own.len(),
-            "{} writes, expected {}: {since:?}",
-            since.len(),
-            own.len()
+            remaining_ranks == expected,
+            "the ranks of other nodes changed: {remaining_ranks:?}, expected {expected:?}"
+        );
+        after_passes(ns, belay, 2).await?;
+        let new_writes: Vec<String> = written_pods(ns)?.split_off(before);
+        ensure!(
+            as_set(&new_writes) == protected_node_pods && new_writes.len() == protected_node_pods.len(),
+            "{} writes, expected {}: {new_writes:?}",
+            new_writes.len(),
+            protected_node_pods.len()
         );
 
         // Add an empty node, and then fill it.
         let before = written_pods(ns)?.len();
-        let new = nodes(ns, 1, PODS_PER_NODE as u32).await?.swap_remove(0);
+        let new_node = nodes(ns, 1, PODS_PER_NODE as u32).await?.swap_remove(0);
         after_passes(ns, belay, 2).await?;
-        let since = written_pods(ns)?.split_off(before);
-        ensure!(since.is_empty(), "adding an empty node caused the writes {since:?}");
-        let grown = all(1);
+        let new_writes = written_pods(ns)?.split_off(before);
+        ensure!(new_writes.is_empty(), "adding an empty node caused the writes {new_writes:?}");
+        let grown = workload(1);
         grown.scale((replicas + PODS_PER_NODE) as i32).await?;
         grown.available(PATIENCE).await?;
-        let own = on_node(ns, &new).await?;
-        ensure!(own.len() == PODS_PER_NODE, "{} pods are on the new node", own.len());
-        let after = ranked(ns, RANKED).await?;
-        ensure!(after.contains_key(&new), "the new node has no rank: {after:?}");
+        let new_node_pods = pods_on_node(ns, &new_node).await?;
+        ensure!(new_node_pods.len() == PODS_PER_NODE, "{} pods are on the new node", new_node_pods.len());
+        let final_ranks = wait_for_ranks(ns, RANKED).await?;
+        ensure!(final_ranks.contains_key(&new_node), "the new node has no rank: {final_ranks:?}");
         after_passes(ns, belay, 3).await?;
-        let since = as_set(&written_pods(ns)?.split_off(before));
-        let others: Vec<&String> = since.difference(&own).collect();
+        let new_writes = as_set(&written_pods(ns)?.split_off(before));
+        let others: Vec<&String> = new_writes.difference(&new_node_pods).collect();
         ensure!(others.is_empty(), "adding a node caused writes to other pods: {others:?}");
         Ok(())
     });
@@ -111,18 +114,18 @@ fn idle(web: Web<'_>) -> Web<'_> {
 
 /// Waits until `count` nodes are ranked, and returns the ranks by node. All pods on a ranked node must have its
 /// rank, and pods on other nodes must have no cost.
-async fn ranked(ns: &Namespace, count: usize) -> anyhow::Result<BTreeMap<String, i32>> {
+async fn wait_for_ranks(ns: &Namespace, count: usize) -> anyhow::Result<BTreeMap<String, i32>> {
     ns.eventually(&format!("the pods on {count} nodes have their node's rank"), PATIENCE, async || {
         let pods = ns.pods("").await?;
-        let mut of_node: BTreeMap<&String, Vec<&PodInfo>> = BTreeMap::new();
+        let mut pods_by_node: BTreeMap<&String, Vec<&PodInfo>> = BTreeMap::new();
         for pod in &pods {
-            of_node.entry(&pod.node).or_default().push(pod);
+            pods_by_node.entry(&pod.node).or_default().push(pod);
         }
         let mut ranks = BTreeMap::new();
-        for (node, pods) in of_node {
-            let values = pods.iter().map(|pod| belay_cost(pod)).collect::<anyhow::Result<Vec<_>>>()?;
-            ensure!(values.iter().all(|value| *value == values[0]), "the pods on {node} differ: {values:?}");
-            ranks.extend(values[0].map(|value| (node.clone(), value)));
+        for (node, pods) in pods_by_node {
+            let costs = pods.iter().map(|pod| belay_cost(pod)).collect::<anyhow::Result<Vec<_>>>()?;
+            ensure!(costs.iter().all(|value| *value == costs[0]), "the pods on {node} differ: {costs:?}");
+            ranks.extend(costs[0].map(|value| (node.clone(), value)));
         }
         ensure!(ranks.len() == count, "{} nodes have ranks", ranks.len());
         ensure!(ranks.values().collect::<BTreeSet<_>>().len() == count, "some nodes share a rank: {ranks:?}");
@@ -131,7 +134,7 @@ async fn ranked(ns: &Namespace, count: usize) -> anyhow::Result<BTreeMap<String,
     .await
 }
 
-async fn on_node(ns: &Namespace, node: &str) -> anyhow::Result<BTreeSet<String>> {
+async fn pods_on_node(ns: &Namespace, node: &str) -> anyhow::Result<BTreeSet<String>> {
     Ok(ns.pods("").await?.into_iter().filter(|pod| pod.node == node).map(|pod| pod.name).collect())
 }
 

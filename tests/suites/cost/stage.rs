@@ -36,8 +36,8 @@ pub(crate) fn cost_test(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -
 /// Like [`cost_test`], with custom chart values.
 pub(crate) fn with_values(name: &str, values: Value, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
     // A failed test poisons the lock. That is harmless, because each test installs what it needs.
-    let _alone = STAGE.lock().unwrap_or_else(PoisonError::into_inner);
-    test_on(&Cluster::shared("cost"), name, async |ns: &Namespace| installed(ns, values, body).await);
+    let _guard = STAGE.lock().unwrap_or_else(PoisonError::into_inner);
+    test_on(&Cluster::shared("cost"), name, async |ns: &Namespace| install_and_run(ns, values, body).await);
 }
 
 /// Like [`with_values`], on a dedicated cluster. Use this if deleting the test's pods would take too long.
@@ -46,11 +46,11 @@ pub(crate) fn on_own_cluster(
     values: Value,
     body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>,
 ) {
-    let _alone = STAGE.lock().unwrap_or_else(PoisonError::into_inner);
-    test_alone(name, async |ns: &Namespace| installed(ns, values, body).await);
+    let _guard = STAGE.lock().unwrap_or_else(PoisonError::into_inner);
+    test_alone(name, async |ns: &Namespace| install_and_run(ns, values, body).await);
 }
 
-async fn installed(
+async fn install_and_run(
     ns: &Namespace,
     values: Value,
     body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>,
@@ -105,8 +105,8 @@ pub(crate) async fn wait_until_running(ns: &Namespace, belay: &Belay) -> anyhow:
 /// Adds nodes with capacity for `pods` pods each, round-robin across three zones.
 pub(crate) async fn nodes(ns: &Namespace, count: usize, pods: u32) -> anyhow::Result<Vec<String>> {
     let capacity = json!({ "cpu": "16", "memory": "64Gi", "pods": pods.to_string() });
-    let more = json!({ "metadata": { "labels": { POOL.0: POOL.1 } }, "status": { "capacity": capacity } });
-    ns.nodes_with(count, &more).await
+    let overrides = json!({ "metadata": { "labels": { POOL.0: POOL.1 } }, "status": { "capacity": capacity } });
+    ns.nodes_with(count, &overrides).await
 }
 
 /// Sums a metric over the controller pods that are not terminating.
@@ -127,13 +127,14 @@ pub(crate) async fn after_passes(ns: &Namespace, belay: &Belay, count: u64) -> a
     let nodes: Api<Node> = Api::all(ns.client());
     let pod = ns.pods("").await?.into_iter().find(|pod| !pod.node.is_empty()).context("this test has no pods")?;
     let before = passes(belay).await?;
-    let mut turn = 0;
+    let mut attempt = 0;
     ns.eventually(&format!("Belay completes {count} ranking passes"), PATIENCE, async || {
-        turn += 1;
-        let seen = json!({ "metadata": { "annotations": { "example.com/seen": format!("{before}-{turn}") } } });
-        nodes.patch(&pod.node, &PatchParams::default(), &Patch::Merge(seen)).await?;
-        let made = passes(belay).await?.saturating_sub(before);
-        ensure!(made >= count, "only {made} passes so far");
+        attempt += 1;
+        let annotation_patch =
+            json!({ "metadata": { "annotations": { "example.com/seen": format!("{before}-{attempt}") } } });
+        nodes.patch(&pod.node, &PatchParams::default(), &Patch::Merge(annotation_patch)).await?;
+        let completed = passes(belay).await?.saturating_sub(before);
+        ensure!(completed >= count, "only {completed} passes so far");
         Ok(())
     })
     .await
@@ -150,10 +151,10 @@ pub(crate) async fn wait_until_settled_for(ns: &Namespace, belay: &Belay, settle
     let youngest = pods.into_iter().filter_map(|pod| pod.pod.metadata.creation_timestamp).max();
     let youngest = youngest.context("this test has no pods")?.0;
     // Pods settle in batches, one to two settle periods after creation. Timestamps have one-second precision.
-    let settled = 2 * settle.as_secs() as i64 + 1;
+    let min_age_secs = 2 * settle.as_secs() as i64 + 1;
     ns.eventually("all pods have settled", PATIENCE, async || {
         let age = clock::now().duration_since(youngest);
-        ensure!(age.as_secs() >= settled, "the youngest pod is only {age:#} old");
+        ensure!(age.as_secs() >= min_age_secs, "the youngest pod is only {age:#} old");
         Ok(())
     })
     .await?;
@@ -164,7 +165,7 @@ pub(crate) async fn wait_until_settled_for(ns: &Namespace, belay: &Belay, settle
 /// such as the self-probe.
 pub(crate) fn all_writes(ns: &Namespace) -> anyhow::Result<Vec<Write>> {
     let mut writes = ns.cluster().writes_by("system:serviceaccount:belay-system:")?;
-    let is_apart = |resource: &str| matches!(resource, "leases" | "tokenreviews" | "subjectaccessreviews");
-    writes.retain(|write| !write.dry_run && !is_apart(&write.resource));
+    let is_ignored = |resource: &str| matches!(resource, "leases" | "tokenreviews" | "subjectaccessreviews");
+    writes.retain(|write| !write.dry_run && !is_ignored(&write.resource));
     Ok(writes)
 }

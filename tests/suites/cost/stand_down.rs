@@ -12,15 +12,15 @@ use crate::cost::values::{belay_cost, events_by_reason, only_on, order, ready_po
 use crate::support::SOON;
 
 /// The other controller writes costs greater than this.
-const LEAST: i32 = 5;
+const FOREIGN_COST_BASE: i32 = 5;
 
 #[test]
 fn other_writer_pauses_a_replica_set_with_backoff() {
     cost_test("set", async |ns: &Namespace, belay: &Belay| {
         let nodes = nodes(ns, 3, 4).await?;
         let mut bystanders = Vec::new();
-        for (number, node) in nodes.iter().enumerate() {
-            let name = format!("bystander-{number}");
+        for (index, node) in nodes.iter().enumerate() {
+            let name = format!("bystander-{index}");
             bystanders.push(only_on(ns.web(&name).replicas(2).grace(1), node).create().await?);
         }
         for bystander in &bystanders {
@@ -29,18 +29,19 @@ fn other_writer_pauses_a_replica_set_with_backoff() {
         let web = ns.web("web").replicas(6).grace(1).create().await?;
         web.available(SOON).await?;
         order(ns, belay, &web).await?;
-        let set = replica_set_name(&web).await?;
-        let [first, second] = one_of_each_node(&web, &nodes).await?;
+        let replica_set = replica_set_name(&web).await?;
+        let [first, second] = split_pods_per_node(&web, &nodes).await?;
 
-        for (turn, rewritten, others) in [(1, &first, &second[..]), (2, &second, &[])] {
-            let since = overwrite_until_paused(ns, belay, rewritten, ("ReplicaSet", &set), turn).await?;
+        for (pause_number, rewritten, others) in [(1, &first, &second[..]), (2, &second, &[])] {
+            let overwritten_at =
+                overwrite_until_paused(ns, belay, rewritten, ("ReplicaSet", &replica_set), pause_number).await?;
             wait_for_no_costs(ns, others).await?;
             for bystander in &bystanders {
                 ensure!(all_have_belay_cost(bystander).await?, "{} has lost its costs", bystander.name());
             }
-            wait_for_resume(ns, belay, "ReplicaSet", &set, turn).await?;
-            let (away, least) = (since.elapsed(), STAND_DOWN * turn);
-            ensure!(away >= least, "Belay resumed after {away:?}, expected at least {least:?}");
+            wait_for_resume(ns, belay, "ReplicaSet", &replica_set, pause_number).await?;
+            let (paused_for, min_pause) = (overwritten_at.elapsed(), STAND_DOWN * pause_number);
+            ensure!(paused_for >= min_pause, "Belay resumed after {paused_for:?}, expected at least {min_pause:?}");
             ensure_costs_after_resume(ns, others, rewritten).await?;
         }
         Ok(())
@@ -53,8 +54,8 @@ fn other_writer_pauses_a_node_until_it_stops() {
         let nodes = nodes(ns, 2, 8).await?;
         let mut workloads = Vec::new();
         for name in ["web", "api"] {
-            for (number, node) in nodes.iter().enumerate() {
-                workloads.push(only_on(ns.web(&format!("{name}-{number}")).replicas(2).grace(1), node).create().await?);
+            for (index, node) in nodes.iter().enumerate() {
+                workloads.push(only_on(ns.web(&format!("{name}-{index}")).replicas(2).grace(1), node).create().await?);
             }
         }
         for workload in &workloads {
@@ -72,14 +73,14 @@ fn other_writer_pauses_a_node_until_it_stops() {
         for workload in [web, api] {
             pods.extend(ready_pods(workload).await?.into_iter().map(|pod| pod.name));
         }
-        let (rewritten, left) = pods.split_at(3);
+        let (rewritten, untouched) = pods.split_at(3);
         overwrite_until_paused(ns, belay, rewritten, ("Node", &nodes[0]), 1).await?;
-        wait_for_no_costs(ns, left).await?;
+        wait_for_no_costs(ns, untouched).await?;
         for workload in [elsewhere, also_elsewhere] {
             ensure!(all_have_belay_cost(workload).await?, "{} has lost its costs", workload.name());
         }
         wait_for_resume(ns, belay, "Node", &nodes[0], 1).await?;
-        ensure_costs_after_resume(ns, left, rewritten).await
+        ensure_costs_after_resume(ns, untouched, rewritten).await
     });
 }
 
@@ -106,28 +107,28 @@ async fn overwrite_until_paused(
     (kind, object): (&str, &str),
     times: u32,
 ) -> anyhow::Result<Instant> {
-    let mut came: Option<Instant> = None;
-    let mut value = LEAST;
+    let mut last_overwrite: Option<Instant> = None;
+    let mut value = FOREIGN_COST_BASE;
     ns.eventually(&format!("Belay pauses for the {kind} {object}"), SOON, async || {
-        if came.is_none_or(|came| came.elapsed() >= STAND_DOWN / 2) {
-            came = Some(Instant::now());
+        if last_overwrite.is_none_or(|came| came.elapsed() >= STAND_DOWN / 2) {
+            last_overwrite = Some(Instant::now());
             value += 1;
             for pod in pods {
                 patch_metadata(ns, pod, json!({ "annotations": { COST: value.to_string() } })).await?;
             }
         }
-        let standing = paused_count(belay, kind).await?;
-        ensure!(standing == 1, "belay_deletion_cost_stood_down is {standing}");
+        let paused = paused_count(belay, kind).await?;
+        ensure!(paused == 1, "belay_deletion_cost_stood_down is {paused}");
         ensure_event_count(ns, "DeletionCostStoodDown", object, times).await
     })
     .await?;
-    came.context("the other controller never wrote")
+    last_overwrite.context("the other controller never wrote")
 }
 
 async fn wait_for_resume(ns: &Namespace, belay: &Belay, kind: &str, object: &str, times: u32) -> anyhow::Result<()> {
     ns.eventually(&format!("Belay resumes for the {kind} {object}"), SOON, async || {
-        let standing = paused_count(belay, kind).await?;
-        ensure!(standing == 0, "belay_deletion_cost_stood_down is {standing}");
+        let paused = paused_count(belay, kind).await?;
+        ensure!(paused == 0, "belay_deletion_cost_stood_down is {paused}");
         ensure_event_count(ns, "DeletionCostResumed", object, times).await
     })
     .await
@@ -160,7 +161,7 @@ async fn wait_for_no_costs(ns: &Namespace, pods: &[String]) -> anyhow::Result<()
 fn ensure_foreign_cost(pod: &PodInfo) -> anyhow::Result<()> {
     let value = mark(pod, COST);
     let number = value.as_ref().and_then(|value| value.parse::<i32>().ok());
-    ensure!(number.is_some_and(|number| number > LEAST), "{} has cost {value:?}", pod.name);
+    ensure!(number.is_some_and(|number| number > FOREIGN_COST_BASE), "{} has cost {value:?}", pod.name);
     ensure!(record(pod)?.is_empty(), "{} has a record", pod.name);
     Ok(())
 }
@@ -176,7 +177,7 @@ async fn replica_set_name(workload: &Workload) -> anyhow::Result<String> {
 }
 
 /// Splits a workload with two pods per node into two halves, each with one pod from every node.
-async fn one_of_each_node(workload: &Workload, nodes: &[String]) -> anyhow::Result<[Vec<String>; 2]> {
+async fn split_pods_per_node(workload: &Workload, nodes: &[String]) -> anyhow::Result<[Vec<String>; 2]> {
     let mut halves = [Vec::new(), Vec::new()];
     let pods = ready_pods(workload).await?;
     for node in nodes {

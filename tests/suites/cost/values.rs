@@ -64,23 +64,23 @@ pub(crate) async fn placement(workload: &Workload, nodes: &[String]) -> anyhow::
 
 /// Returns Belay's cost for each node. Fails if a pod has no cost, or if pods on one node have different costs.
 pub(crate) fn by_node(pods: &[PodInfo]) -> anyhow::Result<BTreeMap<String, i32>> {
-    let mut values = BTreeMap::new();
+    let mut node_costs = BTreeMap::new();
     for pod in pods {
         let value = belay_cost(pod)?.with_context(|| format!("{} has no cost", pod.name))?;
-        let first = *values.entry(pod.node.clone()).or_insert(value);
+        let first = *node_costs.entry(pod.node.clone()).or_insert(value);
         ensure!(first == value, "{} has cost {value}, but other pods on {} have {first}", pod.name, pod.node);
     }
-    Ok(values)
+    Ok(node_costs)
 }
 
 /// Waits until a workload's pods have settled and have their nodes' ranks. Returns the nodes in emptying order.
 pub(crate) async fn order(ns: &Namespace, belay: &Belay, workload: &Workload) -> anyhow::Result<Vec<String>> {
     wait_until_settled(ns, belay).await?;
     ns.eventually(&format!("the costs of {} match its nodes' ranks", workload.name()), PATIENCE, async || {
-        let values = by_node(&ready_pods(workload).await?)?;
-        let mut order: Vec<(i32, String)> = values.into_iter().map(|(node, value)| (value, node)).collect();
+        let node_costs = by_node(&ready_pods(workload).await?)?;
+        let mut order: Vec<(i32, String)> = node_costs.into_iter().map(|(node, value)| (value, node)).collect();
         order.sort_unstable();
-        ensure!(order.windows(2).all(|two| two[0].0 < two[1].0), "nodes share a rank: {order:?}");
+        ensure!(order.windows(2).all(|pair| pair[0].0 < pair[1].0), "nodes share a rank: {order:?}");
         Ok(order.into_iter().map(|(_, node)| node).collect())
     })
     .await
@@ -89,10 +89,10 @@ pub(crate) async fn order(ns: &Namespace, belay: &Belay, workload: &Workload) ->
 /// Waits until a workload's pods have their nodes' ranks, and the ranks ascend in the order of `nodes`.
 pub(crate) async fn ranked_in_order(ns: &Namespace, workload: &Workload, nodes: &[&String]) -> anyhow::Result<()> {
     ns.eventually(&format!("{} has ascending costs on {nodes:?}", workload.name()), PATIENCE, async || {
-        let values = by_node(&ready_pods(workload).await?)?;
-        let row: Option<Vec<i32>> = nodes.iter().map(|node| values.get(*node).copied()).collect();
-        let row = row.with_context(|| format!("some of the nodes have no pod: {values:?}"))?;
-        ensure!(row.is_sorted_by(|one, next| one < next), "the ranks are {values:?}");
+        let node_costs = by_node(&ready_pods(workload).await?)?;
+        let ordered_costs: Option<Vec<i32>> = nodes.iter().map(|node| node_costs.get(*node).copied()).collect();
+        let ordered_costs = ordered_costs.with_context(|| format!("some of the nodes have no pod: {node_costs:?}"))?;
+        ensure!(ordered_costs.is_sorted_by(|one, next| one < next), "the ranks are {node_costs:?}");
         Ok(())
     })
     .await
@@ -101,15 +101,17 @@ pub(crate) async fn ranked_in_order(ns: &Namespace, workload: &Workload, nodes: 
 /// Scales a workload down, checks that the pods with the lowest costs were deleted, and returns those pods.
 pub(crate) async fn shrink(ns: &Namespace, workload: &Workload, replicas: i32) -> anyhow::Result<Vec<PodInfo>> {
     let before = ready_pods(workload).await?;
-    let stay = resize(ns, workload, replicas).await?;
-    let (stayed, gone): (Vec<_>, Vec<_>) = before.into_iter().partition(|pod| stay.contains(&pod.uid));
-    ensure!(stayed.len() == stay.len(), "{} has new pods", workload.name());
-    let highest = gone.iter().map(cost).max();
+    let remaining_uids = resize(ns, workload, replicas).await?;
+    let (survivors, deleted_pods): (Vec<_>, Vec<_>) =
+        before.into_iter().partition(|pod| remaining_uids.contains(&pod.uid));
+    ensure!(survivors.len() == remaining_uids.len(), "{} has new pods", workload.name());
+    let highest = deleted_pods.iter().map(cost).max();
     if let Some(highest) = highest {
-        let lower: Vec<_> = stayed.iter().filter(|pod| cost(pod) < highest).map(|pod| (&pod.name, cost(pod))).collect();
+        let lower: Vec<_> =
+            survivors.iter().filter(|pod| cost(pod) < highest).map(|pod| (&pod.name, cost(pod))).collect();
         ensure!(lower.is_empty(), "a pod with cost {highest} was deleted, but lower costs remain: {lower:?}");
     }
-    Ok(gone)
+    Ok(deleted_pods)
 }
 
 /// Scales a workload, waits until all replicas are Ready, and returns their UIDs.

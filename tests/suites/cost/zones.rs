@@ -93,30 +93,34 @@ impl Zones {
 
     /// Checks that the zones' pod counts differ by at most one.
     fn ensure_balanced(&self, pods: &[PodInfo]) -> anyhow::Result<()> {
-        let mut heights = [0; 3];
+        let mut pod_counts = [0; 3];
         for pod in pods {
-            heights[self.zone(pod)?] += 1;
+            pod_counts[self.zone(pod)?] += 1;
         }
-        let skew = heights.iter().max().unwrap_or(&0) - heights.iter().min().unwrap_or(&0);
-        ensure!(skew <= 1, "the zones have {heights:?} pods");
+        let skew = pod_counts.iter().max().unwrap_or(&0) - pod_counts.iter().min().unwrap_or(&0);
+        ensure!(skew <= 1, "the zones have {pod_counts:?} pods");
         Ok(())
     }
 
     /// Waits until every pod has a cost, and the costs in each zone follow the node ranks.
     async fn wait_for_costs(&self, ns: &Namespace, workload: &Workload) -> anyhow::Result<()> {
-        ns.eventually(&format!("the costs of {} follow the ranks in each zone", workload.name()), PATIENCE, async || {
-            let pods = ready_pods(workload).await?;
-            let mut of_zone: BTreeMap<usize, Vec<(i32, i32)>> = BTreeMap::new();
-            for pod in &pods {
-                let value = belay_cost(pod)?.with_context(|| format!("{} has no cost", pod.name))?;
-                of_zone.entry(self.zone(pod)?).or_default().push((value, rank(value)));
-            }
-            for (zone, values) in &mut of_zone {
-                values.sort_unstable();
-                ensure!(values.is_sorted_by_key(|(_, rank)| *rank), "zone {zone} is not in rank order: {values:?}");
-            }
-            Ok(())
-        })
+        ns.eventually(
+            &format!("the costs of {} follow the ranks in each zone", workload.name()),
+            PATIENCE,
+            async || {
+                let pods = ready_pods(workload).await?;
+                let mut costs_by_zone: BTreeMap<usize, Vec<(i32, i32)>> = BTreeMap::new();
+                for pod in &pods {
+                    let value = belay_cost(pod)?.with_context(|| format!("{} has no cost", pod.name))?;
+                    costs_by_zone.entry(self.zone(pod)?).or_default().push((value, rank(value)));
+                }
+                for (zone, values) in &mut costs_by_zone {
+                    values.sort_unstable();
+                    ensure!(values.is_sorted_by_key(|(_, rank)| *rank), "zone {zone} is not in rank order: {values:?}");
+                }
+                Ok(())
+            },
+        )
         .await
     }
 }

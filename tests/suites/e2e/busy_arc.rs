@@ -56,8 +56,8 @@ fn hints_follow_jobs_from_either_listener_with_one_write_per_job() {
             arc.complete(runner).await?;
         }
         ns.eventually("the runners with a job are gone", SOON, async || {
-            let left = ns.pods("actions-ephemeral-runner=True").await?.len();
-            ensure!(left == jobs.len() - busy.len(), "{left} runners are left");
+            let remaining = ns.pods("actions-ephemeral-runner=True").await?.len();
+            ensure!(remaining == jobs.len() - busy.len(), "{remaining} runners are left");
             Ok(())
         })
         .await?;
@@ -73,12 +73,12 @@ fn unrelated_changes_cause_no_writes_to_an_idle_runner() {
         let arc = ArcSimulator::start(ns).await?;
         let set = arc.create_set("linux", &json!({})).await?;
         let runners = arc.create_runners(&set, 5, SOON).await?;
-        let (marker, quiet) = runners.split_first().context("no runners")?;
+        let (marker, idle_runners) = runners.split_first().context("no runners")?;
         worker(ns, "pauses", "all-hints", "working").await?;
         ns.ready("pauses", SOON).await?;
 
         for round in 0..10 {
-            for runner in quiet {
+            for runner in idle_runners {
                 // Changes that ARC and other controllers make, unrelated to jobs.
                 let status = json!({ "status": { "message": format!("{round}"), "runnerId": 100 + round } });
                 arc.api().patch_status(runner, &PatchParams::default(), &Patch::Merge(status)).await?;
@@ -108,20 +108,20 @@ fn job_of_an_earlier_pod_with_the_same_name_is_ignored() {
         let set = arc.create_set("linux", &json!({})).await?;
         let names = arc.create_runners(&set, 1, SOON).await?;
         let name = names.first().context("no runner")?;
-        let former = ns.pod_info(name).await?;
+        let previous_pod = ns.pod_info(name).await?;
         arc.assign(name, Listener::New).await?;
         wait_for_hints(ns, name, WORKING, &[]).await?;
         // Write and creation timestamps have one-second precision, so they must differ to be ordered.
-        let reported = clock::time();
+        let reported_at = clock::time();
         ns.eventually("the clock reaches the next second", SOON, async || {
-            ensure!(clock::time() > reported);
+            ensure!(clock::time() > reported_at);
             Ok(())
         })
         .await?;
         ns.api::<Pod>().delete(name, &DeleteParams::default().grace_period(0)).await?;
         ns.eventually("a new pod has the same name", SOON, async || {
             let pod = ns.pod_info(name).await?;
-            ensure!(pod.uid != former.uid && pod.ready, "{} is not Ready", pod.uid);
+            ensure!(pod.uid != previous_pod.uid && pod.ready, "{} is not Ready", pod.uid);
             ensure_hints(&pod, IDLE, &[])
         })
         .await?;
@@ -141,23 +141,23 @@ fn workflow_pod_makes_its_runner_busy_without_a_reported_job() {
         let arc = ArcSimulator::start(ns).await?;
         let set = arc.create_set("linux", &json!({})).await?;
         let names = arc.create_runners(&set, 2, SOON).await?;
-        let [with, without] = names.as_slice() else { anyhow::bail!("{names:?}") };
+        let [busy_runner, idle_runner] = names.as_slice() else { anyhow::bail!("{names:?}") };
         // The listener was unavailable when the job started, so the job is never reported.
-        arc.start_job(with)?;
-        let linked = arc.workflow_pod(with).await?;
+        arc.start_job(busy_runner)?;
+        let linked = arc.workflow_pod(busy_runner).await?;
         ensure_hints(&linked, WORKING, &[])?;
-        wait_for_hints(ns, with, WORKING, &[]).await?;
-        ensure_hints(&ns.pod_info(without).await?, IDLE, &[])?;
+        wait_for_hints(ns, busy_runner, WORKING, &[]).await?;
+        ensure_hints(&ns.pod_info(idle_runner).await?, IDLE, &[])?;
         ns.ready(&linked.name, SOON).await?;
-        for pod in [with, &linked.name] {
+        for pod in [busy_runner, &linked.name] {
             ensure_held(ns, pod, "PodBusy").await?;
         }
-        let seen = written_pods(ns)?;
-        ensure!(seen == [with.as_str()], "{seen:?}");
+        let written = written_pods(ns)?;
+        ensure!(written == [busy_runner.as_str()], "{written:?}");
         // A finished workflow pod no longer makes its runner busy.
         ns.cluster().finish_pod(ns.name(), &linked.name, 0)?;
-        wait_for_hints(ns, with, IDLE, &[]).await?;
-        arc.complete(with).await
+        wait_for_hints(ns, busy_runner, IDLE, &[]).await?;
+        arc.complete(busy_runner).await
     });
 }
 
@@ -178,7 +178,7 @@ fn runner_without_an_owner_is_treated_as_busy() {
 
 #[test]
 fn kind_installed_after_belay_is_found_within_a_minute() {
-    const WITHIN: Duration = Duration::from_mins(1);
+    const DISCOVERY_TIMEOUT: Duration = Duration::from_mins(1);
     test_with_belay("late-kind", async |ns: &Namespace| {
         ns.nodes(1).await?;
         worker(ns, "early", "late", "").await?;
@@ -203,11 +203,11 @@ fn kind_installed_after_belay_is_found_within_a_minute() {
         });
         ns.pod(json!({ "metadata": { "name": "late", "labels": { RULE: "late" }, "ownerReferences": [owner] } }))
             .await?;
-        ns.eventually("Belay discovers the Worker kind", WITHIN, async || {
+        ns.eventually("Belay discovers the Worker kind", DISCOVERY_TIMEOUT, async || {
             ensure_hints(&ns.pod_info("late").await?, WORKING, &[])?;
             // The reason must not be a missing owner.
-            let refusal = try_evict(ns, "late").await?.context("the eviction was allowed")?;
-            ensure!(refusal.cause == "PodBusy", "{refusal:?}");
+            let denial = try_evict(ns, "late").await?.context("the eviction was allowed")?;
+            ensure!(denial.cause == "PodBusy", "{denial:?}");
             Ok(())
         })
         .await?;
@@ -229,8 +229,8 @@ fn runner_deleted_by_another_client_keeps_its_job() {
         wait_for_hints(ns, name, WORKING, &[]).await?;
         ns.custom(&ephemeral_runners()).delete(name, &DeleteParams::default()).await?;
         // GitHub does not remove a runner that has a job. The pod keeps running, so Belay denies its eviction.
-        let refusal = try_evict(ns, name).await?.context("the eviction was allowed")?;
-        ensure!(["PodBusy", "OwnerRetiring"].contains(&refusal.cause.as_str()), "{refusal:?}");
+        let denial = try_evict(ns, name).await?.context("the eviction was allowed")?;
+        ensure!(["PodBusy", "OwnerRetiring"].contains(&denial.cause.as_str()), "{denial:?}");
         ensure_hints(&ns.pod_info(name).await?, WORKING, &[])?;
         arc.complete(name).await?;
         ensure!(arc.lost().is_empty(), "{:?}", arc.lost());

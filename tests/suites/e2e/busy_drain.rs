@@ -48,9 +48,9 @@ fn drain_evicts_idle_runner_and_waits_for_busy_runner() {
         let hold = hold_in_phase(ns, &busy, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "JobEnded", "{hold}");
         ensure!(holds(ns).await?.len() == 1, "{:#?}", holds(ns).await?);
-        let told = events(ns, &busy.name).await?;
-        let count = told.iter().filter(|event| event.starts_with("EvictionHeld")).count();
-        ensure!(count == 1, "EvictionHeld was emitted {count} times: {told:#?}");
+        let pod_events = events(ns, &busy.name).await?;
+        let count = pod_events.iter().filter(|event| event.starts_with("EvictionHeld")).count();
+        ensure!(count == 1, "EvictionHeld was emitted {count} times: {pod_events:#?}");
         Ok(())
     });
 }
@@ -79,9 +79,9 @@ fn drain_retires_an_idle_runner_by_deleting_its_owner() {
         arc.complete(&busy.name).await?;
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
-        let told = events(ns, &idle.name).await?;
-        let retired = told.iter().filter(|event| event.starts_with("OwnerRetired")).count();
-        ensure!(retired == 1, "OwnerRetired was emitted {retired} times: {told:#?}");
+        let pod_events = events(ns, &idle.name).await?;
+        let retired = pod_events.iter().filter(|event| event.starts_with("OwnerRetired")).count();
+        ensure!(retired == 1, "OwnerRetired was emitted {retired} times: {pod_events:#?}");
         Ok(())
     });
 }
@@ -107,10 +107,10 @@ fn job_that_starts_just_before_the_eviction_is_not_lost() {
         })
         .await?;
         // The finalizer remains while the job runs, so the drain keeps retrying.
-        let asked = drain.lines().iter().filter(|line| line.text.contains("belay: holding")).count();
+        let denials_before = drain.lines().iter().filter(|line| line.text.contains("belay: holding")).count();
         ns.eventually("the drain retries twice", SOON, async || {
-            let now = drain.lines().iter().filter(|line| line.text.contains("belay: holding")).count();
-            ensure!(now >= asked + 2, "only {now} denials so far");
+            let denial_count = drain.lines().iter().filter(|line| line.text.contains("belay: holding")).count();
+            ensure!(denial_count >= denials_before + 2, "only {denial_count} denials so far");
             Ok(())
         })
         .await?;
@@ -149,11 +149,11 @@ fn live_read_sees_a_job_reported_just_before_the_eviction() {
 #[test]
 fn no_job_is_lost_while_a_node_is_drained_and_jobs_are_assigned() {
     /// The job duration. It spans several kubectl retries, which are 5 s apart.
-    const JOB: Duration = Duration::from_secs(8);
+    const JOB_DURATION: Duration = Duration::from_secs(8);
     /// How long the listener takes to report a job.
-    const LATE: Duration = Duration::from_millis(700);
+    const REPORT_DELAY: Duration = Duration::from_millis(700);
     /// The interval between job starts, which spreads them over the first seconds of the drain.
-    const EVERY: Duration = Duration::from_millis(150);
+    const START_INTERVAL: Duration = Duration::from_millis(150);
 
     test_with_belay("burst", async |ns: &Namespace| {
         let nodes = ns.nodes(1).await?;
@@ -163,16 +163,16 @@ fn no_job_is_lost_while_a_node_is_drained_and_jobs_are_assigned() {
         let names = arc.create_runners(&set, 16, SOON).await?;
         let drain = ns.drain(node, &["--timeout=240s"]).await?;
         let jobs = (0_u32..).zip(&names).map(async |(index, name)| {
-            tokio::time::sleep(EVERY * index).await;
+            tokio::time::sleep(START_INTERVAL * index).await;
             // As on GitHub, a retired runner gets no job.
             if arc.start_job(name).is_err() {
                 return anyhow::Ok(0);
             }
             if index % 3 != 2 {
-                tokio::time::sleep(LATE).await;
+                tokio::time::sleep(REPORT_DELAY).await;
                 arc.report(name, Listener::New).await?;
             }
-            tokio::time::sleep(JOB).await;
+            tokio::time::sleep(JOB_DURATION).await;
             arc.complete(name).await.map(|()| 1)
         });
         let ended: usize = futures::future::try_join_all(jobs).await?.into_iter().sum();
@@ -182,8 +182,8 @@ fn no_job_is_lost_while_a_node_is_drained_and_jobs_are_assigned() {
         ensure!(ended > 0 && arc.running().is_empty(), "{ended} jobs ended");
         // A drain waits only for pods. A runner's finalizer is removed after its pod is gone.
         ns.eventually("no runner is left", SOON, async || {
-            let left = arc.api().list(&kube::api::ListParams::default()).await?.items;
-            ensure!(left.is_empty(), "{} runners remain", left.len());
+            let remaining = arc.api().list(&kube::api::ListParams::default()).await?.items;
+            ensure!(remaining.is_empty(), "{} runners remain", remaining.len());
             Ok(())
         })
         .await
@@ -200,8 +200,8 @@ fn new_runner_is_held_during_its_startup_grace() {
         let name = names.first().context("no runner")?;
         let pod = ns.pod_info(name).await?;
         ensure_hints(&pod, IDLE, &[])?;
-        let refusal = ensure_held(ns, name, "PodStarting").await?;
-        ensure!(refusal.message.contains("startupGrace"), "{refusal:?}");
+        let denial = ensure_held(ns, name, "PodStarting").await?;
+        ensure!(denial.message.contains("startupGrace"), "{denial:?}");
         evict_until_allowed(ns, &pod).await
     });
 }
@@ -214,8 +214,8 @@ fn dry_run_drain_reports_holds_and_changes_nothing() {
         let exit = ns.drain(&busy.node, &["--dry-run=server"]).await?.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
         for runner in [&idle, &busy] {
-            let would = format!("belay: dry run: the eviction of {} would be held", runner.name);
-            ensure!(exit.text().contains(&would), "{exit}");
+            let expected_warning = format!("belay: dry run: the eviction of {} would be held", runner.name);
+            ensure!(exit.text().contains(&expected_warning), "{exit}");
         }
         ensure!(!exit.text().contains("will retry"), "{exit}");
         // A real eviction creates a hold, which the dry runs did not.
@@ -242,8 +242,8 @@ fn done_or_overdue_pod_is_evicted() {
         evict_until_allowed(ns, &hung).await?;
         let hold = hold_in_phase(ns, &hung, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
-        let passed = try_evict(ns, "hung").await;
-        ensure!(!matches!(passed, Ok(Some(_))), "the eviction was denied again: {passed:?}");
+        let outcome = try_evict(ns, "hung").await;
+        ensure!(!matches!(outcome, Ok(Some(_))), "the eviction was denied again: {outcome:?}");
         Ok(())
     });
 }

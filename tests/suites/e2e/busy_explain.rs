@@ -24,7 +24,7 @@ fn explain_shows_state_expression_and_eviction_clients() {
         ensure_held(ns, busy, "PodBusy").await?;
         hold_in_phase(ns, &ns.pod_info(busy).await?, "Active").await?;
 
-        let report = explained(ns, busy).await?;
+        let report = explain_json(ns, busy).await?;
         let state = &report["state"];
         ensure!(state["state"] == "Busy" && state["rule"] == "arc-allow", "{state}");
         ensure!(state["expression"].as_str().is_some_and(|text| text.contains("jobRequestId")), "{state}");
@@ -42,7 +42,7 @@ fn explain_shows_state_expression_and_eviction_clients() {
         ensure_prediction(&report, "kubectl drain", "Waits", "")?;
         ensure!(report["unread"].is_null(), "{report:#}");
         let text = explain_text(ns, busy).await?;
-        for words in [
+        for expected in [
             "State: Busy (rule arc-allow)",
             "is true",
             "jobRequestId",
@@ -55,11 +55,11 @@ fn explain_shows_state_expression_and_eviction_clients() {
             "Cluster Autoscaler",
             "kubectl drain",
         ] {
-            ensure!(text.contains(words), "no {words:?} in\n{text}");
+            ensure!(text.contains(expected), "no {expected:?} in\n{text}");
         }
 
         wait_for_hints(ns, idle, IDLE, &[]).await?;
-        let report = explained(ns, idle).await?;
+        let report = explain_json(ns, idle).await?;
         ensure!(report["state"]["state"] == "Idle" && report["state"]["expression"].is_null(), "{report:#}");
         ensure!(report["eviction"]["held"] == false && report["eviction"]["reason"] == "Idle", "{report:#}");
         ensure!(report["hints"].as_array().is_some_and(|hints| hints.len() == 1), "{report:#}");
@@ -80,12 +80,12 @@ fn explain_attributes_a_changed_hint_to_another_client() {
         worker(ns, "worker", "patient", "working").await?;
         patch_metadata(ns, "worker", json!({ "annotations": { SAFE: "true" } })).await?;
         ns.eventually("Belay stops managing the hint", SOON, async || {
-            let told = events(ns, "worker").await?;
-            ensure!(told.iter().any(|event| event.starts_with("HintConflict")), "{told:#?}");
+            let pod_events = events(ns, "worker").await?;
+            ensure!(pod_events.iter().any(|event| event.starts_with("HintConflict")), "{pod_events:#?}");
             Ok(())
         })
         .await?;
-        let report = explained(ns, "worker").await?;
+        let report = explain_json(ns, "worker").await?;
         ensure!(hint(&report, SAFE)?["owner"] == "Other" && hint(&report, SAFE)?["value"] == "true", "{report:#}");
         ensure!(hint(&report, KARPENTER)?["owner"] == "Belay", "{report:#}");
         // Cluster Autoscaler reads the value regardless of who set it. Belay still holds the eviction.
@@ -104,7 +104,7 @@ fn explain_handles_unselected_and_missing_pods() {
         ns.nodes(1).await?;
         ns.pod(json!({ "metadata": { "name": "other" } })).await?;
         ns.ready("other", SOON).await?;
-        let report = explained(ns, "other").await?;
+        let report = explain_json(ns, "other").await?;
         ensure!(report["state"].is_null() && report["hints"] == json!([]), "{report:#}");
         ensure!(report["eviction"]["held"] == false, "{report:#}");
         ensure!(explain_text(ns, "other").await?.contains("no busy rule selects this pod"));
@@ -116,9 +116,9 @@ fn explain_handles_unselected_and_missing_pods() {
 }
 
 /// Runs `belay explain pod NS/POD -o json`.
-async fn explained(ns: &Namespace, pod: &str) -> anyhow::Result<Value> {
-    let tool = ns.cluster().belay().await?;
-    let text = tool.run(["explain", "pod", &format!("{}/{pod}", ns.name()), "-o", "json"]).await?.ok().await?;
+async fn explain_json(ns: &Namespace, pod: &str) -> anyhow::Result<Value> {
+    let belay = ns.cluster().belay().await?;
+    let text = belay.run(["explain", "pod", &format!("{}/{pod}", ns.name()), "-o", "json"]).await?.ok().await?;
     serde_json::from_str(&text).with_context(|| format!("the output is not JSON: {text}"))
 }
 
@@ -134,15 +134,18 @@ fn hint<'a>(report: &'a Value, key: &str) -> anyhow::Result<&'a Value> {
         None => ("annotation", key),
     };
     let hints = report["hints"].as_array().context("no hints")?;
-    let found = hints.iter().find(|hint| hint["kind"] == kind && hint["key"] == name);
-    found.with_context(|| format!("the report omits {key}: {hints:#?}"))
+    let entry = hints.iter().find(|hint| hint["kind"] == kind && hint["key"] == name);
+    entry.with_context(|| format!("the report omits {key}: {hints:#?}"))
 }
 
 /// Checks an eviction client's predicted verdict, and that the reason contains `because`.
-fn ensure_prediction(report: &Value, remover: &str, verdict: &str, because: &str) -> anyhow::Result<()> {
-    let all = report["removers"].as_array().context("no removers")?;
-    let one = all.iter().find(|one| one["remover"] == remover).with_context(|| format!("no {remover}: {all:#?}"))?;
-    ensure!(one["verdict"] == verdict, "{one:#}");
-    ensure!(one["because"].as_str().is_some_and(|why| why.contains(because)), "{one:#}");
+fn ensure_prediction(report: &Value, client: &str, verdict: &str, because: &str) -> anyhow::Result<()> {
+    let predictions = report["removers"].as_array().context("no removers")?;
+    let prediction = predictions
+        .iter()
+        .find(|prediction| prediction["remover"] == client)
+        .with_context(|| format!("no {client}: {predictions:#?}"))?;
+    ensure!(prediction["verdict"] == verdict, "{prediction:#}");
+    ensure!(prediction["because"].as_str().is_some_and(|why| why.contains(because)), "{prediction:#}");
     Ok(())
 }

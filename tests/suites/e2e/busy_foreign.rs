@@ -132,9 +132,9 @@ fn invalid_record_makes_existing_hints_foreign() {
 /// Waits for exactly one `HintConflict` Event about `key`.
 async fn wait_for_conflict(ns: &Namespace, key: &str) -> anyhow::Result<()> {
     ns.eventually("an Event reports the conflict", SOON, async || {
-        let told = events(ns, "worker").await?;
-        let count = told.iter().filter(|event| event.starts_with("HintConflict") && event.contains(key)).count();
-        ensure!(count == 1, "{told:#?}");
+        let pod_events = events(ns, "worker").await?;
+        let count = pod_events.iter().filter(|event| event.starts_with("HintConflict") && event.contains(key)).count();
+        ensure!(count == 1, "{pod_events:#?}");
         Ok(())
     })
     .await

@@ -40,9 +40,9 @@ fn each_state_sets_exact_hints_with_one_write_per_change() {
             ("broken", ALL),
             ("nothing", IDLE),
         ];
-        for (count, (doing, expected)) in (1..).zip(table) {
-            set_activity(ns, "worker", doing).await?;
-            wait_for_hints(ns, "worker", expected, &[]).await.with_context(|| format!("step {count}: {doing}"))?;
+        for (count, (activity, expected)) in (1..).zip(table) {
+            set_activity(ns, "worker", activity).await?;
+            wait_for_hints(ns, "worker", expected, &[]).await.with_context(|| format!("step {count}: {activity}"))?;
             // A write can be read before it is in the audit log.
             ns.eventually("the write is logged", SOON, async || {
                 let writes = written_pods(ns)?.len();
@@ -79,20 +79,20 @@ fn idle_hints_are_written_only_after_the_debounce() {
         for round in 1..=3 {
             set_activity(ns, "flickers", "nothing").await?;
             // The marker's label changes later, so the controller has seen the idle pod once it updates the marker.
-            for (doing, marks) in [("working", ALL), ("nothing", IDLE)] {
-                set_activity(ns, "marker", doing).await?;
-                wait_for_hints(ns, "marker", marks, &[]).await?;
+            for (activity, hints) in [("working", ALL), ("nothing", IDLE)] {
+                set_activity(ns, "marker", activity).await?;
+                wait_for_hints(ns, "marker", hints, &[]).await?;
             }
             set_activity(ns, "flickers", "working").await?;
             let writes = written_pods(ns)?;
             ensure!(writes.iter().all(|name| name == "marker"), "round {round}: {writes:?}");
         }
         worker(ns, "rests", "patient", "working").await?;
-        let idle = clock::now();
+        let idle_since = clock::now();
         set_activity(ns, "rests", "nothing").await?;
         wait_for_hints(ns, "rests", IDLE, &[]).await?;
-        let took = clock::now().duration_since(idle);
-        ensure!(took >= SignedDuration::from_secs(4), "hints changed after {took:#}");
+        let elapsed = clock::now().duration_since(idle_since);
+        ensure!(elapsed >= SignedDuration::from_secs(4), "hints changed after {elapsed:#}");
         Ok(())
     });
 }
@@ -105,15 +105,15 @@ fn on_completion_is_set_only_after_a_minute_of_false() {
         ensure_hints(&pod, WORKING, &[])?;
         let since: Timestamp = mark(&pod, SINCE).context("the pod has no busy-since annotation")?.parse()?;
         let due = since + SignedDuration::from_secs(60);
-        let mut later = WORKING.to_vec();
-        later.iter_mut().filter(|(key, _)| *key == SAFE).for_each(|(_, value)| *value = "on-completion");
-        let told_at = ns
+        let mut expected_hints = WORKING.to_vec();
+        expected_hints.iter_mut().filter(|(key, _)| *key == SAFE).for_each(|(_, value)| *value = "on-completion");
+        let observed_at = ns
             .eventually("safe-to-evict changes to on-completion", Duration::from_mins(1) + SOON, async || {
-                ensure_hints(&ns.pod_info("worker").await?, &later, &[])?;
+                ensure_hints(&ns.pod_info("worker").await?, &expected_hints, &[])?;
                 Ok(clock::now())
             })
             .await?;
-        ensure!(told_at >= due, "on-completion was set at {told_at}, less than a minute after {since}");
+        ensure!(observed_at >= due, "on-completion was set at {observed_at}, less than a minute after {since}");
         set_activity(ns, "worker", "ending").await?;
         wait_for_hints(ns, "worker", IDLE, &[]).await?;
         Ok(())
@@ -130,14 +130,14 @@ fn pod_past_max_busy_is_treated_as_idle_with_an_event() {
         // The busy-since annotation remains, so that the pod does not become busy again.
         wait_for_hints(ns, "hung", &[(SAFE, "true"), (SINCE, ANY_TIME)], &[]).await?;
         ns.eventually("a BusyTooLong Event is emitted", SOON, async || {
-            let told = events(ns, "hung").await?;
-            let count = told.iter().filter(|event| event.starts_with("BusyTooLong")).count();
-            ensure!(count > 0, "{told:#?}");
+            let pod_events = events(ns, "hung").await?;
+            let count = pod_events.iter().filter(|event| event.starts_with("BusyTooLong")).count();
+            ensure!(count > 0, "{pod_events:#?}");
             Ok(())
         })
         .await?;
-        let passed = try_evict(ns, "hung").await?;
-        ensure!(passed.is_none(), "{passed:?}");
+        let denial = try_evict(ns, "hung").await?;
+        ensure!(denial.is_none(), "{denial:?}");
         Ok(())
     });
 }
@@ -152,8 +152,8 @@ fn unselected_pods_get_no_hints() {
         set_activity(ns, "marker", "ending").await?;
         wait_for_hints(ns, "marker", IDLE, &[]).await?;
         ensure_hints(&ns.pod_info("other").await?, &[], &[])?;
-        let passed = try_evict(ns, "other").await?;
-        ensure!(passed.is_none(), "{passed:?}");
+        let denial = try_evict(ns, "other").await?;
+        ensure!(denial.is_none(), "{denial:?}");
         Ok(())
     });
 }

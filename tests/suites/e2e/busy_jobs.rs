@@ -27,13 +27,13 @@ async fn next_job(ns: &Namespace, pod: &str) -> anyhow::Result<PodInfo> {
 fn max_busy_resets_per_job_except_during_a_drain() {
     test_with_belay("jobs", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let first = mark(&worker(ns, "worker", "queue", "working").await?, SINCE);
+        let first_since = mark(&worker(ns, "worker", "queue", "working").await?, SINCE);
         let pod = ns.ready("worker", SOON).await?;
         // The timestamp has one-second precision.
-        let next = ns
+        let next_since = ns
             .eventually("a new job resets busy-since", SOON, async || {
                 let since = mark(&next_job(ns, "worker").await?, SINCE);
-                ensure!(since > first, "busy-since is still {since:?}");
+                ensure!(since > first_since, "busy-since is still {since:?}");
                 Ok(since)
             })
             .await?;
@@ -41,7 +41,7 @@ fn max_busy_resets_per_job_except_during_a_drain() {
         ensure!(!drain.success(), "{drain}");
         ensure_held(ns, "worker", "PodBusy").await?;
         hold_in_phase(ns, &pod, "Active").await?;
-        ensure!(mark(&next_job(ns, "worker").await?, SINCE) == next, "the deadline was extended");
+        ensure!(mark(&next_job(ns, "worker").await?, SINCE) == next_since, "the deadline was extended");
         Ok(())
     });
 }
@@ -50,33 +50,39 @@ fn max_busy_resets_per_job_except_during_a_drain() {
 fn short_jobs_outlast_max_busy_until_the_node_is_being_removed() {
     test_with_belay("short-jobs", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let since = |pod: &PodInfo| anyhow::Ok(mark(pod, SINCE).context("the pod is not busy")?.parse::<Timestamp>()?);
+        let busy_since =
+            |pod: &PodInfo| anyhow::Ok(mark(pod, SINCE).context("the pod is not busy")?.parse::<Timestamp>()?);
         worker(ns, "worker", "soon-too-long", "working").await?;
-        let first = since(&wait_for_hints(ns, "worker", WORKING, &[]).await?)?;
-        let works = Cell::new(true);
+        let first_job_start = busy_since(&wait_for_hints(ns, "worker", WORKING, &[]).await?)?;
+        let is_working = Cell::new(true);
         // Each poll ends or starts a job.
-        let turn = async || {
-            set_activity(ns, "worker", if works.replace(!works.get()) { "nothing" } else { "working" }).await?;
+        let toggle_job = async || {
+            set_activity(ns, "worker", if is_working.replace(!is_working.get()) { "nothing" } else { "working" })
+                .await?;
             ns.pod_info("worker").await
         };
         let pod = ns.eventually("a job starts after the first job's maxBusy has elapsed", SOON, async || {
-            let pod = turn().await?;
-            ensure!(since(&pod)?.duration_since(first).as_secs() > 20, "the pod is busy since {}", since(&pod)?);
+            let pod = toggle_job().await?;
+            ensure!(
+                busy_since(&pod)?.duration_since(first_job_start).as_secs() > 20,
+                "the pod is busy since {}",
+                busy_since(&pod)?
+            );
             Ok(pod)
         });
         let pod = pod.await?;
         ensure_hints(&pod, WORKING, &[])?;
-        let so_far = events(ns, "worker").await?;
-        ensure!(!so_far.iter().any(|event| event.starts_with("BusyTooLong")), "{so_far:#?}");
+        let earlier_events = events(ns, "worker").await?;
+        ensure!(!earlier_events.iter().any(|event| event.starts_with("BusyTooLong")), "{earlier_events:#?}");
 
         ns.kubectl(["taint", "node", &pod.node, "karpenter.sh/disrupted:NoSchedule"]).ok().await?;
         ns.eventually("the pod's consecutive jobs exceed maxBusy", SOON, async || {
-            ensure!(mark(&turn().await?, KARPENTER).is_none(), "the pod still has do-not-disrupt");
+            ensure!(mark(&toggle_job().await?, KARPENTER).is_none(), "the pod still has do-not-disrupt");
             Ok(())
         })
         .await?;
-        let said = events_with(ns, "worker", &["BusyTooLong"]).await?;
-        ensure!(said.iter().any(|event| event.contains("jobs count as one during a drain")), "{said:#?}");
+        let pod_events = events_with(ns, "worker", &["BusyTooLong"]).await?;
+        ensure!(pod_events.iter().any(|event| event.contains("jobs count as one during a drain")), "{pod_events:#?}");
         Ok(())
     });
 }
@@ -96,9 +102,9 @@ fn scale_down_during_debounce_deletes_the_idle_worker() {
         wait_for_hints(ns, &idle, WORKING, &[]).await?;
         web.scale(3).await?;
         ns.eventually("only the busy pods remain", SOON, async || {
-            let left: Vec<_> =
+            let remaining: Vec<_> =
                 web.pods().await?.into_iter().filter(|pod| !pod.terminating).map(|pod| pod.name).collect();
-            ensure!(left.len() == 3 && !left.contains(&idle), "the remaining pods are {left:?}");
+            ensure!(remaining.len() == 3 && !remaining.contains(&idle), "the remaining pods are {remaining:?}");
             Ok(())
         })
         .await
@@ -142,12 +148,15 @@ fn hint_in_a_pod_template_is_counted_and_reported_once() {
         for replicas in [4, 1, 3] {
             web.scale(replicas).await?;
             ns.eventually(&format!("{replicas} pods are counted"), SOON, async || {
-                let counted =
+                let foreign_hints =
                     belay.metric_sum(&belay.controller_pods().await?, "belay_foreign_hints", "rule=\"steady\"").await?;
                 let events = ["get", "events", "--namespace=belay-system", "--field-selector=reason=HintNotManaged"];
                 let events = ns.cluster().kubectl(events).ok().await?;
-                let told = events.matches(&format!("Busy rule steady cannot manage {SAFE}")).count();
-                ensure!(counted == replicas as u64 && told == 1, "the metric is {counted}; Events: {events}");
+                let event_count = events.matches(&format!("Busy rule steady cannot manage {SAFE}")).count();
+                ensure!(
+                    foreign_hints == replicas as u64 && event_count == 1,
+                    "the metric is {foreign_hints}; Events: {events}"
+                );
                 Ok(())
             })
             .await?;

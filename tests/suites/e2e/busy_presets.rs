@@ -42,9 +42,9 @@ impl Custom {
     async fn create(&self, name: &str, content: Value) -> anyhow::Result<Value> {
         let mut object = DynamicObject::new(name, &self.resource);
         object.data = content;
-        let made = self.api.create(&PostParams::default(), &object).await?;
+        let created = self.api.create(&PostParams::default(), &object).await?;
         Ok(json!({
-            "apiVersion": self.resource.api_version, "kind": self.resource.kind, "name": name, "uid": made.uid(),
+            "apiVersion": self.resource.api_version, "kind": self.resource.kind, "name": name, "uid": created.uid(),
             "controller": true, "blockOwnerDeletion": true,
         }))
     }
@@ -62,20 +62,20 @@ impl Custom {
 }
 
 async fn ensure_eviction_allowed(ns: &Namespace, pod: &str) -> anyhow::Result<()> {
-    let refused = try_evict(ns, pod).await?;
-    ensure!(refused.is_none(), "{refused:?}");
+    let denial = try_evict(ns, pod).await?;
+    ensure!(denial.is_none(), "{denial:?}");
     Ok(())
 }
 
 /// Waits until a finished pod has no busy hints and its eviction is allowed.
 async fn ensure_finished_pod_evicts(ns: &Namespace, pod: &PodInfo, phase: &str) -> anyhow::Result<()> {
     ns.eventually("the pod has finished and has no busy hints", SOON, async || {
-        let now = ns.pod_info(&pod.name).await?.pod.status.and_then(|status| status.phase);
-        ensure!(now.as_deref() == Some(phase), "the pod's phase is {now:?}");
-        let ours = record(&ns.pod_info(&pod.name).await?)?;
+        let actual_phase = ns.pod_info(&pod.name).await?.pod.status.and_then(|status| status.phase);
+        ensure!(actual_phase.as_deref() == Some(phase), "the pod's phase is {actual_phase:?}");
+        let recorded = record(&ns.pod_info(&pod.name).await?)?;
         ensure!(
-            ours.iter().all(|(key, value)| key == SAFE && value.as_deref() == Some("true")),
-            "the record is {ours:?}"
+            recorded.iter().all(|(key, value)| key == SAFE && value.as_deref() == Some("true")),
+            "the record is {recorded:?}"
         );
         Ok(())
     })
@@ -140,7 +140,7 @@ fn a_task_run_is_busy_until_it_has_succeeded_or_failed() {
         for (name, outcome) in [("good", "True"), ("bad", "False")] {
             let owner = runs.create(name, json!({ "spec": { "taskRef": { "name": "build" } } })).await?;
             let pod = format!("{name}-pod");
-            let made = ns
+            let created_pod = ns
                 .pod(json!({
                     "metadata": {
                         "name": pod,
@@ -165,10 +165,10 @@ fn a_task_run_is_busy_until_it_has_succeeded_or_failed() {
             ensure_held(ns, &pod, "PodBusy").await?;
             // The step has ended; the sidecar runs on until Tekton stops it.
             ns.cluster().node_agent().finish(ns.name(), &pod, Some("step-build"), 0)?;
-            let over = json!({ "type": "Succeeded", "status": outcome, "reason": "Over" });
-            runs.patch_status(name, json!({ "podName": pod, "conditions": [over] })).await?;
+            let finished = json!({ "type": "Succeeded", "status": outcome, "reason": "Over" });
+            runs.patch_status(name, json!({ "podName": pod, "conditions": [finished] })).await?;
             wait_for_hints(ns, &pod, IDLE, &[]).await?;
-            ensure!(!ns.pod_info(&pod).await?.terminating && !made.terminating);
+            ensure!(!ns.pod_info(&pod).await?.terminating && !created_pod.terminating);
             ensure_eviction_allowed(ns, &pod).await?;
         }
         Ok(())
@@ -255,10 +255,10 @@ fn a_job_pod_of_buildkite_is_busy_until_it_ends() {
             "labels": { "buildkite.com/job-uuid": "01900000-0000-7000-8000-000000000001", "tag.buildkite.com/queue": "k8s" },
             "annotations": { SAFE: "false", "buildkite.com/pipeline-slug": "app" },
         });
-        let mut whole = metadata.clone();
-        whole["name"] = json!("buildkite-01900000");
+        let mut job_metadata = metadata.clone();
+        job_metadata["name"] = json!("buildkite-01900000");
         let job: Job = serde_json::from_value(json!({
-            "metadata": whole,
+            "metadata": job_metadata,
             "spec": { "backoffLimit": 0, "template": { "metadata": metadata, "spec": spec } },
         }))?;
         ns.api().create(&PostParams::default(), &job).await?;

@@ -6,7 +6,7 @@ use belay_e2e::world::Namespace;
 use crate::support::{SOON, evict, hold_of, protected_web, test_with_belay};
 
 /// The default terminal width.
-const TERMINAL: usize = 80;
+const TERMINAL_WIDTH: usize = 80;
 
 /// The length of the longest reason of an active hold, `ReplacementUnschedulable`.
 const LONGEST_REASON: usize = 24;
@@ -28,19 +28,20 @@ fn hold_with_a_long_pod_name_fits_a_terminal() {
             Ok(())
         })
         .await?;
-        let all = ["get", "evictionholds", "--all-namespaces", "--field-selector"];
-        let table = ns.kubectl(all.iter().copied().chain([&*format!("metadata.namespace={}", ns.name())])).ok().await?;
+        let get_args = ["get", "evictionholds", "--all-namespaces", "--field-selector"];
+        let table =
+            ns.kubectl(get_args.iter().copied().chain([&*format!("metadata.namespace={}", ns.name())])).ok().await?;
         let mut lines = table.lines();
-        let head: Vec<_> = lines.next().context("no header line")?.split_whitespace().collect();
-        ensure!(head == ["NAMESPACE", "NAME", "REASON", "AGE"], "{table}");
+        let columns: Vec<_> = lines.next().context("no header line")?.split_whitespace().collect();
+        ensure!(columns == ["NAMESPACE", "NAME", "REASON", "AGE"], "{table}");
         let cells: Vec<_> = lines.next().context("no row")?.split_whitespace().collect();
         let [namespace, name, reason, age] = cells[..] else { anyhow::bail!("{table}") };
         ensure!(namespace == ns.name() && name.starts_with(&victim.name) && !reason.is_empty(), "{table}");
         // Compute the width of kubectl's table for the longest reason, first without the NAMESPACE column.
-        let within = name.len() + 3 + LONGEST_REASON + 3 + age.len().max("AGE".len() + 1);
-        ensure!(within <= TERMINAL, "{within} columns: {table}");
-        let over_all = NAMESPACE_COLUMN + name.len() + 3 + reason.len() + 3 + age.len();
-        ensure!(reason.len() > 19 || over_all <= TERMINAL, "{over_all} columns: {table}");
+        let namespaced_width = name.len() + 3 + LONGEST_REASON + 3 + age.len().max("AGE".len() + 1);
+        ensure!(namespaced_width <= TERMINAL_WIDTH, "{namespaced_width} columns: {table}");
+        let all_namespaces_width = NAMESPACE_COLUMN + name.len() + 3 + reason.len() + 3 + age.len();
+        ensure!(reason.len() > 19 || all_namespaces_width <= TERMINAL_WIDTH, "{all_namespaces_width} columns: {table}");
         Ok(())
     });
 }
@@ -65,10 +66,11 @@ fn policy_target_column_shows_names_and_selectors() {
         for (name, target, _) in table {
             ns.apply(&policy(name, target)).await?;
         }
-        let shown = ns.kubectl(["get", "handoverpolicies"]).ok().await?;
+        let output = ns.kubectl(["get", "handoverpolicies"]).ok().await?;
         for (name, _, target) in table {
-            let line = shown.lines().find(|line| line.starts_with(&format!("{name} "))).context("a policy has no row")?;
-            ensure!(line.split_whitespace().nth(1) == Some(target), "{shown}");
+            let line =
+                output.lines().find(|line| line.starts_with(&format!("{name} "))).context("a policy has no row")?;
+            ensure!(line.split_whitespace().nth(1) == Some(target), "{output}");
         }
         Ok(())
     });

@@ -14,21 +14,21 @@ use crate::support::{SOON, test_with_belay};
 /// The binary, installed under the names that kubectl searches for.
 struct Plugin<'a> {
     ns: &'a Namespace,
-    folder: PathBuf,
+    dir: PathBuf,
     path: OsString,
 }
 
 impl<'a> Plugin<'a> {
     async fn install(ns: &'a Namespace) -> anyhow::Result<Self> {
-        let folder = ns.cluster().control_plane().work_dir().join(format!("plugin-{}", ns.name()));
-        std::fs::create_dir_all(&folder)?;
-        let program = ns.cluster().belay().await?.program().await?;
+        let dir = ns.cluster().control_plane().work_dir().join(format!("plugin-{}", ns.name()));
+        std::fs::create_dir_all(&dir)?;
+        let binary = ns.cluster().belay().await?.program().await?;
         for name in ["kubectl-belay", "kubectl_complete-belay"] {
-            std::os::unix::fs::symlink(&program, folder.join(name))?;
+            std::os::unix::fs::symlink(&binary, dir.join(name))?;
         }
         let path =
-            std::env::join_paths(std::iter::once(folder.clone()).chain([PathBuf::from("/usr/bin"), "/bin".into()]))?;
-        Ok(Self { ns, folder, path })
+            std::env::join_paths(std::iter::once(dir.clone()).chain([PathBuf::from("/usr/bin"), "/bin".into()]))?;
+        Ok(Self { ns, dir, path })
     }
 
     async fn run(&self, args: &[&str]) -> anyhow::Result<Exit> {
@@ -44,13 +44,13 @@ impl<'a> Plugin<'a> {
         context["context"]["namespace"] = json!(self.ns.name());
         config["contexts"] = json!([context]);
         config["current-context"] = json!("elsewhere");
-        let file = self.folder.join("kubeconfig");
+        let file = self.dir.join("kubeconfig");
         std::fs::write(&file, config.to_string())?;
         file.to_str().map(str::to_owned).context("the work directory's path is not UTF-8")
     }
 }
 
-async fn pod(ns: &Namespace) -> anyhow::Result<()> {
+async fn create_ready_pod(ns: &Namespace) -> anyhow::Result<()> {
     ns.nodes(1).await?;
     ns.pod(json!({ "metadata": { "name": "other" } })).await?;
     ns.ready("other", SOON).await.map(drop)
@@ -59,32 +59,35 @@ async fn pod(ns: &Namespace) -> anyhow::Result<()> {
 #[test]
 fn kubectl_plugin_accepts_kubectl_flags() {
     test_with_belay("plugin", async |ns: &Namespace| {
-        pod(ns).await?;
+        create_ready_pod(ns).await?;
         let plugin = Plugin::install(ns).await?;
-        let (here, kubeconfig) = (ns.name(), plugin.kubeconfig()?);
-        let both = format!("{here}/other");
+        let (ns_name, kubeconfig) = (ns.name(), plugin.kubeconfig()?);
+        let qualified_name = format!("{ns_name}/other");
         let spellings: [&[&str]; 5] = [
-            &["pod", "other", "-n", here],
-            &["pods/other", "--namespace", here],
-            &["-n", here, "po", "other", "-o", "text"],
-            &["pod", &both],
+            &["pod", "other", "-n", ns_name],
+            &["pods/other", "--namespace", ns_name],
+            &["-n", ns_name, "po", "other", "-o", "text"],
+            &["pod", &qualified_name],
             &["pod/other", "--kubeconfig", &kubeconfig, "--context", "here"],
         ];
         for spelling in spellings {
             let exit = plugin.run(&[&["belay", "explain"], spelling].concat()).await?;
-            ensure!(exit.success() && exit.stdout().starts_with(&format!("Pod {here}/other on ")), "{exit}");
+            ensure!(exit.success() && exit.stdout().starts_with(&format!("Pod {ns_name}/other on ")), "{exit}");
         }
 
         let table: [(&[&str], i32, &str); 5] = [
             (&["pod/other", "--kubeconfig", &kubeconfig], 1, "the current context of the kubeconfig"),
             (&["pod/other", "--context", "nowhere"], 1, "has no context \"nowhere\"; available contexts: belay"),
-            (&["pod/nobody", "-n", here], 1, "kubectl belay: cannot read the pod"),
-            (&["pod/other", "-n", here, "--as", "nobody"], 1, "cannot list resource \"configmaps\""),
+            (&["pod/nobody", "-n", ns_name], 1, "kubectl belay: cannot read the pod"),
+            (&["pod/other", "-n", ns_name, "--as", "nobody"], 1, "cannot list resource \"configmaps\""),
             (&["pod"], 2, "missing pod name"),
         ];
-        for (args, code, words) in table {
+        for (args, code, message) in table {
             let exit = plugin.run(&[&["belay", "explain"], args].concat()).await?;
-            ensure!(exit.code == Some(code) && exit.text().contains(words), "expected {code} and {words:?}: {exit}");
+            ensure!(
+                exit.code == Some(code) && exit.text().contains(message),
+                "expected {code} and {message:?}: {exit}"
+            );
         }
 
         let help = plugin.run(&["belay", "explain", "--help"]).await?;
@@ -105,8 +108,8 @@ fn explain_is_wrapped_and_colored_only_on_a_terminal() {
         ns.nodes(1).await?;
         worker(ns, "worker", "patient", "working").await?;
         ns.ready("worker", SOON).await?;
-        let program = ns.cluster().belay().await?.program().await?;
-        let command = format!("'{}' explain pod worker -n {}", program.display(), ns.name());
+        let binary = ns.cluster().belay().await?.program().await?;
+        let command = format!("'{}' explain pod worker -n {}", binary.display(), ns.name());
         let on_terminal = async |environment: &str| -> anyhow::Result<String> {
             // `script` runs the command in a pseudo-terminal.
             let line = format!("stty cols 80 && {environment} {command}");
@@ -114,8 +117,8 @@ fn explain_is_wrapped_and_colored_only_on_a_terminal() {
             let tool = Tool::new(spawner, Path::new("script"), ["-qec", &line, "/dev/null"]);
             tool.env("TERM", "xterm").env("KUBECONFIG", ns.cluster().kubeconfig()).ok().await
         };
-        let coloured = on_terminal("").await?;
-        ensure!(coloured.contains("\u{1b}[1mEviction clients:"), "{coloured:?}");
+        let colored = on_terminal("").await?;
+        ensure!(colored.contains("\u{1b}[1mEviction clients:"), "{colored:?}");
         let plain = on_terminal("NO_COLOR=1").await?;
         ensure!(!plain.contains('\u{1b}'), "{plain:?}");
         for line in plain.lines() {
@@ -132,22 +135,23 @@ fn explain_is_wrapped_and_colored_only_on_a_terminal() {
 #[test]
 fn commands_exit_with_their_documented_codes() {
     test_with_belay("codes", async |ns: &Namespace| {
-        pod(ns).await?;
+        create_ready_pod(ns).await?;
         let belay = ns.cluster().belay().await?;
-        let folder = ns.cluster().control_plane().work_dir();
+        let work_dir = ns.cluster().control_plane().work_dir();
         let file = |name: &str, text: &str| -> anyhow::Result<String> {
-            let file = folder.join(name);
+            let file = work_dir.join(name);
             std::fs::write(&file, text)?;
             file.to_str().map(str::to_owned).context("the work directory's path is not UTF-8")
         };
-        let needed = "certs: {secretName: ca, dnsNames: [b]}\nwebhookConfigurations: {validating: b, mutating: b}\n";
-        let good = file("good.yaml", needed)?;
-        let wrong = file("wrong.yaml", &format!("{needed}writesPerSecond: 0"))?;
-        let here = ns.name();
+        let required_settings =
+            "certs: {secretName: ca, dnsNames: [b]}\nwebhookConfigurations: {validating: b, mutating: b}\n";
+        let good = file("good.yaml", required_settings)?;
+        let wrong = file("wrong.yaml", &format!("{required_settings}writesPerSecond: 0"))?;
+        let ns_name = ns.name();
         let table: [(&[&str], i32, &str); 14] = [
-            (&["explain", "pod", "other", "-n", here], 0, "Pod "),
-            (&["explain", "pod", "other", "-n", here, "-o", "json"], 0, "\"removers\""),
-            (&["explain", "pod", "nobody", "-n", here], 1, "not found"),
+            (&["explain", "pod", "other", "-n", ns_name], 0, "Pod "),
+            (&["explain", "pod", "other", "-n", ns_name, "-o", "json"], 0, "\"removers\""),
+            (&["explain", "pod", "nobody", "-n", ns_name], 1, "not found"),
             (&["explain", "node", "nobody"], 1, "node nobody not found"),
             (&["explain", "statefulset", "web"], 2, "deployment"),
             (&["check-config", &good], 0, "good.yaml: valid"),
@@ -160,9 +164,12 @@ fn commands_exit_with_their_documented_codes() {
             (&["completions", "bash"], 0, "complete "),
             (&["explain-everything"], 2, "unrecognized subcommand"),
         ];
-        for (args, code, words) in table {
+        for (args, code, message) in table {
             let exit = belay.run(args.iter().copied()).await?.output().await?;
-            ensure!(exit.code == Some(code) && exit.text().contains(words), "expected {code} and {words:?}: {exit}");
+            ensure!(
+                exit.code == Some(code) && exit.text().contains(message),
+                "expected {code} and {message:?}: {exit}"
+            );
             ensure!(
                 code == 0 || !exit.lines.iter().all(|line| !line.stderr),
                 "the error is not on standard error: {exit}"

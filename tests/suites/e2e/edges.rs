@@ -35,16 +35,19 @@ fn hold_is_released_at_its_deadline_and_stays_released() {
         let victim = web.only_pod().await?;
         let drain = ns.drain(&victim.node, &[]).await?;
         drain.line("is unschedulable", SOON).await?;
-        let budget = drain.line("disruption budget", SOON).await?;
+        let first_pdb_denial = drain.line("disruption budget", SOON).await?;
         let hold = hold_in_phase(ns, &victim, "Released").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
 
         ns.eventually("the PodDisruptionBudget denies the eviction twice more", SOON, async || {
             let lines = drain.lines();
-            let after: Vec<_> = lines.iter().filter(|line| line.at > budget.at).collect();
-            ensure!(after.iter().all(|line| !line.text.contains("belay: holding")), "held again: {after:#?}");
-            let refused = after.iter().filter(|line| line.text.contains("disruption budget")).count();
-            ensure!(refused >= 2, "only {refused} denials so far");
+            let later_lines: Vec<_> = lines.iter().filter(|line| line.at > first_pdb_denial.at).collect();
+            ensure!(
+                later_lines.iter().all(|line| !line.text.contains("belay: holding")),
+                "held again: {later_lines:#?}"
+            );
+            let pdb_denials = later_lines.iter().filter(|line| line.text.contains("disruption budget")).count();
+            ensure!(pdb_denials >= 2, "only {pdb_denials} denials so far");
             Ok(())
         })
         .await?;
@@ -52,8 +55,8 @@ fn hold_is_released_at_its_deadline_and_stays_released() {
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
         ensure!(restarts(ns, "web").await? == 1);
-        let told = events(ns, "web").await?;
-        ensure!(told.iter().any(|event| event.starts_with("HandoverFailed")), "{told:#?}");
+        let deployment_events = events(ns, "web").await?;
+        ensure!(deployment_events.iter().any(|event| event.starts_with("HandoverFailed")), "{deployment_events:#?}");
         Ok(())
     });
 }
@@ -126,8 +129,8 @@ fn rollout_in_progress_hands_over_its_old_pod() {
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         ensure!(restarts(ns, "web").await? == 0, "Belay restarted during the rollout");
         ensure!(restart_annotation(ns, "web").await?.is_null());
-        let served = load.stop().await;
-        ensure!(served.failed() == 0, "{served}");
+        let load_results = load.stop().await;
+        ensure!(load_results.failed() == 0, "{load_results}");
         Ok(())
     });
 }
@@ -145,8 +148,8 @@ fn rollout_completes_before_its_new_pod_is_handed_over() {
             })
             .await?;
         ns.eventually("the new pod waits for its own rollout", SOON, async || {
-            let refusal = evict(ns, &victim.name).await?.context("the new pod's eviction was allowed")?;
-            ensure!(refusal.contains("waiting for the current rollout of Deployment web"), "{refusal}");
+            let denial = evict(ns, &victim.name).await?.context("the new pod's eviction was allowed")?;
+            ensure!(denial.contains("waiting for the current rollout of Deployment web"), "{denial}");
             Ok(())
         })
         .await?;
@@ -210,11 +213,11 @@ fn pod_that_reuses_a_held_pods_name_is_not_held() {
         let pods: Api<Pod> = ns.api();
         let mut spec = victim.pod.spec.clone().unwrap_or_default();
         spec.node_name = Some(victim.node.clone());
-        let mut namesake = Pod { spec: Some(spec), ..Pod::default() };
-        namesake.metadata.name = Some(victim.name.clone());
-        namesake.metadata.annotations = victim.pod.metadata.annotations.clone();
+        let mut same_name_pod = Pod { spec: Some(spec), ..Pod::default() };
+        same_name_pod.metadata.name = Some(victim.name.clone());
+        same_name_pod.metadata.annotations = victim.pod.metadata.annotations.clone();
         ns.eventually("a new pod is created with the held pod's name", SOON, async || {
-            pods.create(&PostParams::default(), &namesake).await?;
+            pods.create(&PostParams::default(), &same_name_pod).await?;
             Ok(())
         })
         .await?;
@@ -242,7 +245,7 @@ fn pod_that_reuses_a_held_pods_name_is_not_held() {
 #[test]
 fn invalid_policy_is_rejected_or_reported_in_status() {
     test_with_belay("invalid", async |ns: &Namespace| {
-        let refused = |spec: &str| {
+        let apply_policy = |spec: &str| {
             let yaml =
                 format!("apiVersion: belay.dev/v1alpha1\nkind: HandoverPolicy\nmetadata: {{name: bad}}\nspec: {spec}");
             async move { ns.kubectl(["apply", "-f", "-"]).stdin(&yaml).output().await }
@@ -257,11 +260,11 @@ fn invalid_policy_is_rejected_or_reported_in_status() {
             ("a misspelled field", "{targetRef: {name: a}, onFailed: Release}", "unknown field"),
         ];
         for (name, spec, expected) in table {
-            let exit = refused(spec).await?;
+            let exit = apply_policy(spec).await?;
             ensure!(!exit.success() && exit.text().contains(expected), "{name}: {exit}");
         }
-        let like_an_autoscalers = refused("{targetRef: {apiVersion: apps/v1, kind: Deployment, name: a}}").await?;
-        ensure!(like_an_autoscalers.success(), "{like_an_autoscalers}");
+        let hpa_style_target = apply_policy("{targetRef: {apiVersion: apps/v1, kind: Deployment, name: a}}").await?;
+        ensure!(hpa_style_target.success(), "{hpa_style_target}");
         // The status reports errors that the schema cannot detect.
         ns.apply(
             "apiVersion: belay.dev/v1alpha1\nkind: HandoverPolicy\nmetadata: {name: odd}\nspec: {selector: \

@@ -21,9 +21,9 @@ fn drain_waits_for_the_replacement_and_no_request_fails() {
         load.wait_for_successes(20, SOON).await?;
 
         let drain = ns.drain(&victim.node, &["--timeout=120s"]).await?;
-        let refusal = drain.line("admission webhook", SOON).await?;
-        ensure!(refusal.text.contains(&format!("belay: holding {}", victim.name)), "{}", refusal.text);
-        ensure!(refusal.text.contains("at the latest"), "{}", refusal.text);
+        let denial = drain.line("admission webhook", SOON).await?;
+        ensure!(denial.text.contains(&format!("belay: holding {}", victim.name)), "{}", denial.text);
+        ensure!(denial.text.contains("at the latest"), "{}", denial.text);
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
 
@@ -32,8 +32,8 @@ fn drain_waits_for_the_replacement_and_no_request_fails() {
         ensure!(hold["spec"]["evictor"].is_string() && hold["spec"]["workload"]["name"] == "web", "{hold}");
         ensure!(web.only_pod().await?.node != victim.node, "the replacement is on the drained node");
         ensure!(restarts(ns, "web").await? == 1);
-        let served = load.stop().await;
-        ensure!(served.failed() == 0 && served.ok > 0, "{served}");
+        let load_results = load.stop().await;
+        ensure!(load_results.failed() == 0 && load_results.ok > 0, "{load_results}");
 
         let reasons = ["EvictionHeld", "HandoverStarted", "EvictionReleased"];
         let events = events_with(ns, "web", &reasons).await?;
@@ -71,21 +71,21 @@ fn a_replacement_counts_only_after_min_ready_seconds() {
         ns.nodes(2).await?;
         let (web, victim) = protected_web(ns.web("web").min_ready_seconds(12), "").await?;
         let drain = ns.drain(&victim.node, &["--timeout=120s"]).await?;
-        let mut leaving = None;
+        let mut terminating_pod = None;
         while drain.is_running() {
             let pods = web.pods().await?;
-            leaving = pods.into_iter().find(|pod| pod.uid == victim.uid && pod.terminating).or(leaving);
+            terminating_pod = pods.into_iter().find(|pod| pod.uid == victim.uid && pod.terminating).or(terminating_pod);
         }
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success() && exit.text().contains("is not available yet (minReadySeconds: 12)"), "{exit}");
 
-        let asked =
-            deletion_requested_at(&leaving.context("the pod never terminated")?.pod).context("no deletionTimestamp")?;
-        let ready = ready_since(&web.only_pod().await?.pod).context("the replacement is not ready")?;
-        let served = asked.duration_since(ready);
+        let deleted_at = deletion_requested_at(&terminating_pod.context("the pod never terminated")?.pod)
+            .context("no deletionTimestamp")?;
+        let ready_at = ready_since(&web.only_pod().await?.pod).context("the replacement is not ready")?;
+        let overlap = deleted_at.duration_since(ready_at);
         ensure!(
-            served >= SignedDuration::from_secs(11),
-            "the pod was deleted {served:#} after the replacement was ready: {asked}, {ready}"
+            overlap >= SignedDuration::from_secs(11),
+            "the pod was deleted {overlap:#} after the replacement was ready: {deleted_at}, {ready_at}"
         );
         Ok(())
     });
@@ -121,8 +121,8 @@ fn concurrent_drains_cause_one_restart() {
         }
         hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(holds(ns).await?.len() == 1 && restarts(ns, "web").await? == 1);
-        let served = load.stop().await;
-        ensure!(served.failed() == 0, "{served}");
+        let load_results = load.stop().await;
+        ensure!(load_results.failed() == 0, "{load_results}");
         Ok(())
     });
 }
@@ -188,15 +188,15 @@ fn twenty_handovers_leave_one_replica_set() {
 fn replacement_avoids_the_uncordoned_node_of_the_held_pod() {
     test_with_belay("uncordoned", async |ns: &Namespace| {
         let nodes = ns.nodes(1).await?;
-        let home = nodes.first().cloned().context("no node")?;
-        let wish = json!({"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "preference": {
-            "matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [home]}]}}]});
+        let preferred_node = nodes.first().cloned().context("no node")?;
+        let preferred_affinity = json!({"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "preference": {
+            "matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [preferred_node]}]}}]});
         let web = ns
             .web("web")
             .edit(move |deployment| {
                 if let Some(spec) = deployment.spec.template.spec.as_mut() {
                     let affinity = spec.affinity.get_or_insert_default();
-                    affinity.node_affinity = serde_json::from_value(wish).ok();
+                    affinity.node_affinity = serde_json::from_value(preferred_affinity).ok();
                 }
             })
             .create()
@@ -232,15 +232,15 @@ fn nothing_is_written_while_nothing_changes() {
         })
         .await?;
         events_with(ns, "web", &["EvictionReleased"]).await?;
-        let written = || {
+        let belay_writes = || {
             let all = ns.cluster().writes_by("system:serviceaccount:belay-system:")?;
             anyhow::Ok(all.into_iter().filter(|write| write.namespace == ns.name()).collect::<Vec<_>>())
         };
-        let before = written()?;
+        let before = belay_writes()?;
         ensure!(!before.is_empty(), "the audit log lacks the writes of the handover itself");
         ns.throughout("nothing is written", Duration::from_secs(15), async || {
-            let now = written()?;
-            ensure!(now.len() == before.len(), "unexpected writes: {:?}", &now[before.len()..]);
+            let current = belay_writes()?;
+            ensure!(current.len() == before.len(), "unexpected writes: {:?}", &current[before.len()..]);
             Ok(())
         })
         .await

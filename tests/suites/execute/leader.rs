@@ -56,8 +56,8 @@ fn describe_write(request: &Value) -> Option<String> {
 
 /// Installs a webhook that blocks each write of a command until the test allows it.
 async fn intercept(ns: &Namespace) -> anyhow::Result<(Webhook, mpsc::UnboundedReceiver<PendingWrite>)> {
-    let (sender, asked) = mpsc::unbounded_channel();
-    let refusal = move |request: Value| {
+    let (sender, pending_writes) = mpsc::unbounded_channel();
+    let review = move |request: Value| {
         let sender = sender.clone();
         async move {
             if request["dryRun"] == true {
@@ -68,14 +68,14 @@ async fn intercept(ns: &Namespace) -> anyhow::Result<(Webhook, mpsc::UnboundedRe
             allowed.await.err().map(|_| json!({"code": 503, "message": "the client was killed"}))
         }
     };
-    let webhook = Webhook::serve(ns, "writes", refusal).await?;
+    let webhook = Webhook::serve(ns, "writes", review).await?;
     let rule = json!({"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"],
         "resources": ["nodes", "nodeclaims", "consolidationplans/status"]});
-    let of_belay = format!("request.userInfo.username.startsWith('{BELAY_USER_PREFIX}') || request.dryRun");
+    let match_expression = format!("request.userInfo.username.startsWith('{BELAY_USER_PREFIX}') || request.dryRun");
     let configuration = json!({
         "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration", "metadata": {"name": "writes"},
         "webhooks": [{"name": "writes.example.com", "clientConfig": webhook.client_config, "rules": [rule],
-            "matchConditions": [{"name": "belay", "expression": of_belay}],
+            "matchConditions": [{"name": "belay", "expression": match_expression}],
             "admissionReviewVersions": ["v1"], "sideEffects": "None", "timeoutSeconds": 30}],
     });
     ns.apply(&configuration.to_string()).await?;
@@ -85,12 +85,12 @@ async fn intercept(ns: &Namespace) -> anyhow::Result<(Webhook, mpsc::UnboundedRe
         Ok(())
     })
     .await?;
-    Ok((webhook, asked))
+    Ok((webhook, pending_writes))
 }
 
-async fn is_replaced(ns: &Namespace, pool: &Pool<'_>, old: &str) -> anyhow::Result<()> {
+async fn ensure_replaced(ns: &Namespace, pool: &Pool<'_>, old_node: &str) -> anyhow::Result<()> {
     let nodes = pool.nodes().await?;
-    ensure!(matches!(&nodes[..], [node] if node.metadata.name.as_deref() != Some(old)), "{} nodes", nodes.len());
+    ensure!(matches!(&nodes[..], [node] if node.metadata.name.as_deref() != Some(old_node)), "{} nodes", nodes.len());
     ensure_nothing_is_left(ns).await
 }
 
@@ -100,55 +100,58 @@ fn next_leader_completes_or_undoes_a_command_after_any_write() {
     let cluster = cluster();
     test_on(&cluster, "leaders", async |ns: &Namespace| {
         let _karpenter = Karpenter::start(&cluster, &[]).await?;
-        let named = [ns];
-        let (belay, (pool, web)) = tokio::try_join!(install(&cluster, &named), singleton(ns))?;
-        let (old, (_webhook, mut asked)) = (web.only_pod().await?.node, intercept(ns).await?);
+        let executed_pools = [ns];
+        let (belay, (pool, web)) = tokio::try_join!(install(&cluster, &executed_pools), singleton(ns))?;
+        let (old_node, (_webhook, mut pending_writes)) = (web.only_pod().await?.node, intercept(ns).await?);
         open(ns, true).await?;
 
-        let (mut tried, mut passed) = (Vec::new(), BTreeSet::new());
+        let (mut attempted, mut allowed_writes) = (Vec::new(), BTreeSet::new());
         let work = async {
-            while tried.len() < WRITES.len() || is_replaced(ns, &pool, &old).await.is_err() {
-                let Ok(write) = tokio::time::timeout(POLL_INTERVAL, asked.recv()).await else {
+            while attempted.len() < WRITES.len() || ensure_replaced(ns, &pool, &old_node).await.is_err() {
+                let Ok(write) = tokio::time::timeout(POLL_INTERVAL, pending_writes.recv()).await else {
                     // This can conflict with a write by Karpenter. The next iteration retries.
                     drop(start_node(ns).await);
                     continue;
                 };
                 let (write, allow) = write.context("the intercepting webhook stopped")?;
-                if !tried.contains(&write) {
+                if !attempted.contains(&write) {
                     kill_the_leader(ns, &belay).await?;
-                    tried.push(write);
-                } else if allow.send(()).is_ok() && passed.insert(write.clone()) && write.contains("Withdrawing to") {
-                    after_the_withdrawal(ns, &belay, &mut asked).await?;
+                    attempted.push(write);
+                } else if allow.send(()).is_ok()
+                    && allowed_writes.insert(write.clone())
+                    && write.contains("Withdrawing to")
+                {
+                    reset_after_withdrawal(ns, &belay, &mut pending_writes).await?;
                 }
             }
             anyhow::Ok(())
         };
-        let ended = tokio::time::timeout(4 * PATIENCE, work).await;
-        ended.with_context(|| format!("the node was not replaced; attempted writes: {tried:?}"))??;
-        ensure!(tried == WRITES, "{tried:?}");
+        let outcome = tokio::time::timeout(4 * PATIENCE, work).await;
+        outcome.with_context(|| format!("the node was not replaced; attempted writes: {attempted:?}"))??;
+        ensure!(attempted == WRITES, "{attempted:?}");
         web.available(PATIENCE).await?;
-        let mut made = cluster.writes_by(BELAY_USER_PREFIX)?;
-        made.retain(|write| write.resource == "nodeclaims" && write.verb == "create" && write.code < 300);
-        ensure!(made.len() == 1, "{made:?}");
+        let mut creations = cluster.writes_by(BELAY_USER_PREFIX)?;
+        creations.retain(|write| write.resource == "nodeclaims" && write.verb == "create" && write.code < 300);
+        ensure!(creations.len() == 1, "{creations:?}");
         Ok(())
     });
 }
 
 /// Waits for cleanup and kills the leader, which would otherwise back off from the node for minutes.
-async fn after_the_withdrawal(
+async fn reset_after_withdrawal(
     ns: &Namespace,
     belay: &Belay,
-    asked: &mut mpsc::UnboundedReceiver<PendingWrite>,
+    pending_writes: &mut mpsc::UnboundedReceiver<PendingWrite>,
 ) -> anyhow::Result<()> {
     // Belay retries the last write if a plan was published in the meantime.
-    let repeated = async {
-        while let Some((_, allow)) = asked.recv().await {
+    let allow_retries = async {
+        while let Some((_, allow)) = pending_writes.recv().await {
             let _ = allow.send(());
         }
     };
     tokio::select! {
         clean = ns.eventually("cleanup is complete", PATIENCE, async || ensure_nothing_is_left(ns).await) => clean?,
-        () = repeated => bail!("the intercepting webhook stopped"),
+        () = allow_retries => bail!("the intercepting webhook stopped"),
     }
     kill_the_leader(ns, belay).await
 }
@@ -158,28 +161,28 @@ fn empty_replacement_is_kept_and_command_survives_api_outage() {
     let cluster = cluster();
     test_on(&cluster, "outage", async |ns: &Namespace| {
         let karpenter = Karpenter::start(&cluster, &[]).await?;
-        let named = [ns];
-        let (belay, (pool, web)) = tokio::try_join!(install(&cluster, &named), singleton(ns))?;
-        let old = web.only_pod().await?.node;
+        let executed_pools = [ns];
+        let (belay, (pool, web)) = tokio::try_join!(install(&cluster, &executed_pools), singleton(ns))?;
+        let old_node = web.only_pod().await?.node;
         open(ns, true).await?;
         wait_for_launching(ns).await?;
 
         belay.scale(ns, "controller", 0, PATIENCE).await?;
-        let new = start_nodes(ns).await?;
+        let new_node = start_nodes(ns).await?;
         ns.eventually("Karpenter reports that the empty node is blocked", PATIENCE, async || {
-            let of = format!("--field-selector=reason=DisruptionBlocked,involvedObject.name={new}");
-            let told = cluster.kubectl(["get", "events", "--all-namespaces", &of]).ok().await?;
-            ensure!(told.contains("karpenter.sh/do-not-disrupt"), "{told}");
+            let selector = format!("--field-selector=reason=DisruptionBlocked,involvedObject.name={new_node}");
+            let blocked_events = cluster.kubectl(["get", "events", "--all-namespaces", &selector]).ok().await?;
+            ensure!(blocked_events.contains("karpenter.sh/do-not-disrupt"), "{blocked_events}");
             Ok(())
         })
         .await?;
         ensure!(karpenter.decisions()?.is_empty() && status(ns).await?["execution"]["step"] == "Launching");
 
         // Start the outage when the leader has decided to delete the node.
-        let (webhook, mut asked) = intercept(ns).await?;
+        let (webhook, mut pending_writes) = intercept(ns).await?;
         belay.scale(ns, "controller", 2, PATIENCE).await?;
-        let waiting = tokio::time::timeout(PATIENCE, async {
-            while let Some((write, allow)) = asked.recv().await {
+        let next_delete = tokio::time::timeout(PATIENCE, async {
+            while let Some((write, allow)) = pending_writes.recv().await {
                 if write == "NodeClaim: DELETE" {
                     return Some(allow);
                 }
@@ -187,18 +190,19 @@ fn empty_replacement_is_kept_and_command_survives_api_outage() {
             }
             None
         });
-        let waiting = waiting.await?.context("Belay never tried to delete the NodeClaim")?;
+        let blocked_delete = next_delete.await?.context("Belay never tried to delete the NodeClaim")?;
         cluster.control_plane().lose_machine().await?;
-        drop((waiting, asked));
+        drop((blocked_delete, pending_writes));
         cluster.control_plane().restore_machine().await?;
 
-        let replaced = ns.eventually("the node is replaced", 2 * PATIENCE, async || is_replaced(ns, &pool, &old).await);
+        let replaced =
+            ns.eventually("the node is replaced", 2 * PATIENCE, async || ensure_replaced(ns, &pool, &old_node).await);
         let (replaced, withdrawals) = (replaced.await, plan_event_notes(&cluster, "ConsolidationWithdrawn").await?);
         ensure!(withdrawals.is_empty(), "the command was canceled: {withdrawals:?}");
         replaced?;
         drop(webhook);
         web.available(PATIENCE).await?;
-        ensure!(web.only_pod().await?.node == new, "the pod is not on the replacement");
+        ensure!(web.only_pod().await?.node == new_node, "the pod is not on the replacement");
         Ok(())
     });
 }

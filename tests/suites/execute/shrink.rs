@@ -21,7 +21,7 @@ const LONG: &str = "BELAY_EXECUTE_LONG";
 const TEN_MINUTES: Duration = Duration::from_mins(10);
 
 /// Karpenter checks every 10 seconds, and waits 15 seconds before it acts.
-const KARPENTERS_TURN: Duration = Duration::from_secs(25);
+const KARPENTER_CYCLE: Duration = Duration::from_secs(25);
 
 /// A half-used pool, and a pool whose only node is too large.
 struct Underused<'a> {
@@ -43,7 +43,7 @@ impl<'a> Underused<'a> {
 }
 
 /// Returns the names of the NodeClaims on which `user` has performed `verb` since `since`.
-fn claims(cluster: &Cluster, user: &str, verb: &str, since: Timestamp) -> anyhow::Result<Vec<String>> {
+fn written_node_claims(cluster: &Cluster, user: &str, verb: &str, since: Timestamp) -> anyhow::Result<Vec<String>> {
     let mut writes = cluster.writes_by(user)?;
     writes
         .retain(|write| write.at >= since && write.resource == "nodeclaims" && write.verb == verb && write.code < 300);
@@ -52,31 +52,34 @@ fn claims(cluster: &Cluster, user: &str, verb: &str, since: Timestamp) -> anyhow
 
 #[test]
 fn pools_shrink_without_failed_requests_or_karpenter_conflicts() {
-    let alone = std::env::var_os(LONG).map(|_| cluster());
-    let (cluster, nodes) = (cluster(), if alone.is_some() { 12 } else { 4 });
+    let baseline_cluster = std::env::var_os(LONG).map(|_| cluster());
+    let (cluster, nodes) = (cluster(), if baseline_cluster.is_some() { 12 } else { 4 });
     test_on(&cluster, "shop", async |ns: &Namespace| {
         let karpenter = Karpenter::start(&cluster, &[]).await?;
         let (single, kept) = (cluster.namespace("single").await?, cluster.namespace("kept").await?);
         Pool::create(&kept, Consolidation::WhenEmptyOrUnderutilized, NEVER).await?;
-        let named = [ns, &single, &kept];
-        let (belay, pools) = tokio::try_join!(install(&cluster, &named), Underused::create(ns, &single, nodes))?;
+        let executed_pools = [ns, &single, &kept];
+        let (belay, pools) =
+            tokio::try_join!(install(&cluster, &executed_pools), Underused::create(ns, &single, nodes))?;
         single.apply(&policy("web", "")).await?;
         single.protected("web", PATIENCE).await?;
-        let beside = match &alone {
-            Some(it) => {
-                Some((Karpenter::start(it, &[]).await?, it.namespace("shop").await?, it.namespace("single").await?))
-            }
+        let baseline = match &baseline_cluster {
+            Some(other_cluster) => Some((
+                Karpenter::start(other_cluster, &[]).await?,
+                other_cluster.namespace("shop").await?,
+                other_cluster.namespace("single").await?,
+            )),
             None => None,
         };
-        let mut karpenters = None;
-        if let Some((_, shop, single)) = &beside {
-            karpenters = Some(Underused::create(shop, single, nodes).await?);
+        let mut baseline_pools = None;
+        if let Some((_, shop, single)) = &baseline {
+            baseline_pools = Some(Underused::create(shop, single, nodes).await?);
         }
 
         let (before, load) = (pools.remaining().await?, single.load("web", 20).await?);
-        let (since, begun) = (clock::now(), Instant::now());
+        let (since, started_at) = (clock::now(), Instant::now());
         let by_karpenter = async {
-            let Some((_, shop, single)) = &beside else { return Ok(()) };
+            let Some((_, shop, single)) = &baseline else { return Ok(()) };
             tokio::try_join!(open(shop, false), open(single, false))?;
             single
                 .eventually("Karpenter replaces the node", TEN_MINUTES, async || start_nodes(single).await)
@@ -93,48 +96,49 @@ fn pools_shrink_without_failed_requests_or_karpenter_conflicts() {
                 ensure_nothing_is_left(ns).await
             })
             .await?;
-            Ok((replacement, begun.elapsed()))
+            Ok((replacement, started_at.elapsed()))
         };
-        let ((replacement, shrunk), ()) = tokio::try_join!(by_belay, by_karpenter)?;
+        let ((replacement, shrink_time), ()) = tokio::try_join!(by_belay, by_karpenter)?;
         pools.shop.filled(nodes / 2).await?;
         let (node, name) =
             (pools.web.only_pod().await?.node, replacement["metadata"]["name"].as_str().unwrap_or_default());
         ensure!(ns.get("nodeclaim", name).await?["status"]["nodeName"] == *node, "the singleton runs on {node}");
-        let served = load.stop().await;
-        ensure!(served.failed() == 0 && !single.holds().await?.is_empty(), "{served}");
+        let load_results = load.stop().await;
+        ensure!(load_results.failed() == 0 && !single.holds().await?.is_empty(), "{load_results}");
 
-        let watched = if alone.is_some() { TEN_MINUTES.saturating_sub(begun.elapsed()) } else { KARPENTERS_TURN };
-        let (after, rested) = (pools.remaining().await?, clock::now());
-        ns.throughout("the pools do not change", watched, async || {
+        let watch_duration =
+            if baseline_cluster.is_some() { TEN_MINUTES.saturating_sub(started_at.elapsed()) } else { KARPENTER_CYCLE };
+        let (after, settled_at) = (pools.remaining().await?, clock::now());
+        ns.throughout("the pools do not change", watch_duration, async || {
             let left = pools.remaining().await?;
             ensure!(left == after, "node count and cost changed to {left:?}");
             Ok(())
         })
         .await?;
         let by_belay = [
-            claims(&cluster, BELAY_USER_PREFIX, "create", since)?,
-            claims(&cluster, BELAY_USER_PREFIX, "delete", since)?,
+            written_node_claims(&cluster, BELAY_USER_PREFIX, "create", since)?,
+            written_node_claims(&cluster, BELAY_USER_PREFIX, "delete", since)?,
         ];
         ensure!(by_belay[0] == [name] && !by_belay[1].contains(&name.to_owned()), "{by_belay:?}");
-        let created = claims(&cluster, USER, "create", since)?;
+        let created = written_node_claims(&cluster, USER, "create", since)?;
         ensure!(created.is_empty(), "Karpenter created {created:?}");
         let decisions = karpenter.decisions()?;
         ensure!(decisions.iter().all(|decision| decision.reason == "Empty"), "{decisions:?}");
-        let mut late = cluster.writes_by(BELAY_USER_PREFIX)?;
-        late.retain(|write| write.at > rested && write.resource.starts_with("node"));
-        ensure!(late.is_empty(), "{late:?}");
+        let mut late_writes = cluster.writes_by(BELAY_USER_PREFIX)?;
+        late_writes.retain(|write| write.at > settled_at && write.resource.starts_with("node"));
+        ensure!(late_writes.is_empty(), "{late_writes:?}");
         let withdrawn = counted(&belay, "belay_consolidation_commands_withdrawn_total", "").await?;
         let started = plan_event_notes(&cluster, "ConsolidationStarted").await?;
         ensure!(withdrawn == 0 && started.iter().any(|note| note.starts_with("Removing")), "{started:?}");
         let refused = &status(ns).await?["refused"];
         ensure!(refused.as_array().map(Vec::len) == Some(1) && refused[0]["nodePool"] == kept.name(), "{refused}");
 
-        if let Some((karpenters, alone)) = karpenters.zip(alone.as_ref()) {
-            let left = karpenters.remaining().await?;
-            let by_karpenter =
-                ["create", "delete"].map(|verb| claims(alone, USER, verb, since).map(|all| all.len()).ok());
+        if let Some((baseline_pools, alone)) = baseline_pools.zip(baseline_cluster.as_ref()) {
+            let left = baseline_pools.remaining().await?;
+            let by_karpenter = ["create", "delete"]
+                .map(|verb| written_node_claims(alone, USER, verb, since).map(|all| all.len()).ok());
             println!(
-                "nodes and cost: {before:?} before, {after:?} with Belay after {shrunk:?}, {left:?} with Karpenter alone"
+                "nodes and cost: {before:?} before, {after:?} with Belay after {shrink_time:?}, {left:?} with Karpenter alone"
             );
             println!(
                 "NodeClaims created and deleted: {:?} by Belay, {by_karpenter:?} by Karpenter alone",

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use crate::karpenter::scene::{NEVER, PATIENCE};
 
 const TAINT: &str = "belay.dev/consolidating";
-const STARTING: &str = "example.com/starting";
-const LABEL: &str = "belay.dev/replacement";
+const STARTUP_TAINT: &str = "example.com/starting";
+const REPLACEMENT_LABEL: &str = "belay.dev/replacement";
 
 /// The CPU counts of the instance types that a pool can launch after [`open`]. Before that, only the largest.
 const SIZES: [u32; 3] = [1, 2, 4];
@@ -24,10 +24,10 @@ fn type_name(cpus: u32) -> String {
 /// Returns an instance type as Karpenter's kwok provider defines it.
 fn instance_type(cpus: u32) -> Value {
     let price = f64::from(cpus) * (0.025 + 0.001 * 2.0 * f64::from(1 << 30) / 1e9);
-    let is = |key: &str, value: &str| json!({"key": key, "operator": "In", "values": [value]});
+    let requirement = |key: &str, value: &str| json!({"key": key, "operator": "In", "values": [value]});
     let offerings = ["a", "b", "c", "d"].map(|zone| {
-        let zone = is("topology.kubernetes.io/zone", &format!("test-zone-{zone}"));
-        json!({"Price": price, "Requirements": [is("karpenter.sh/capacity-type", "on-demand"), zone]})
+        let zone = requirement("topology.kubernetes.io/zone", &format!("test-zone-{zone}"));
+        json!({"Price": price, "Requirements": [requirement("karpenter.sh/capacity-type", "on-demand"), zone]})
     });
     json!({
         "name": type_name(cpus), "architecture": "amd64", "operatingSystems": ["linux"], "offerings": offerings,
@@ -56,7 +56,7 @@ pub(crate) async fn install(cluster: &Cluster, pools: &[&Namespace]) -> anyhow::
 pub(crate) async fn singleton(ns: &Namespace) -> anyhow::Result<(Pool<'_>, Workload)> {
     let pool = Pool::create(ns, Consolidation::WhenEmptyOrUnderutilized, NEVER).await?;
     let taints =
-        json!({"spec": {"template": {"spec": {"startupTaints": [{"key": STARTING, "effect": "NoSchedule"}]}}}});
+        json!({"spec": {"template": {"spec": {"startupTaints": [{"key": STARTUP_TAINT, "effect": "NoSchedule"}]}}}});
     patch(ns, "nodepool", ns.name(), &taints).await?;
     let web = ns.web("web").ready_after(Duration::from_secs(2)).pre_stop(2).edit(|deployment| {
         let spec = deployment.spec.template.spec.get_or_insert_default();
@@ -71,16 +71,16 @@ pub(crate) async fn singleton(ns: &Namespace) -> anyhow::Result<(Pool<'_>, Workl
 
 /// Enables consolidation of a namespace's pool, and allows smaller instance types. If `belay_executes`, a NodePool
 /// disruption budget stops Karpenter from removing underutilized nodes, which leaves them to Belay.
-pub(crate) async fn open(ns: &Namespace, is_handed_over: bool) -> anyhow::Result<()> {
+pub(crate) async fn open(ns: &Namespace, belay_executes: bool) -> anyhow::Result<()> {
     let mut budgets = vec![json!({"nodes": "100%"})];
-    budgets.extend(is_handed_over.then(|| json!({"nodes": "0", "reasons": ["Underutilized"]})));
+    budgets.extend(belay_executes.then(|| json!({"nodes": "0", "reasons": ["Underutilized"]})));
     let requirements = json!([
         {"key": "node.kubernetes.io/instance-type", "operator": "In", "values": SIZES.map(type_name)},
         {"key": "karpenter.sh/capacity-type", "operator": "In", "values": ["on-demand"]},
     ]);
     let disruption = json!({"consolidateAfter": "0s", "budgets": budgets});
-    let opened = json!({"spec": {"disruption": disruption, "template": {"spec": {"requirements": requirements}}}});
-    patch(ns, "nodepool", ns.name(), &opened).await
+    let pool_patch = json!({"spec": {"disruption": disruption, "template": {"spec": {"requirements": requirements}}}});
+    patch(ns, "nodepool", ns.name(), &pool_patch).await
 }
 
 pub(crate) async fn patch(ns: &Namespace, resource: &str, name: &str, patch: &Value) -> anyhow::Result<()> {
@@ -95,18 +95,19 @@ pub(crate) async fn start_nodes(ns: &Namespace) -> anyhow::Result<String> {
 /// Like [`start_nodes`], without waiting.
 pub(crate) async fn start_node(ns: &Namespace) -> anyhow::Result<Option<String>> {
     let nodes = ns.list("nodes").await?;
-    let starts = |node: &&Value| {
+    let is_starting = |node: &&Value| {
         let (labels, taints) = (&node["metadata"]["labels"], node["spec"]["taints"].to_string());
-        let stays = node["metadata"]["deletionTimestamp"].is_null() && !taints.contains("karpenter.sh/disrupted");
+        let is_not_disrupted =
+            node["metadata"]["deletionTimestamp"].is_null() && !taints.contains("karpenter.sh/disrupted");
         labels["karpenter.sh/nodepool"] == ns.name()
             && labels["karpenter.sh/registered"] == "true"
-            && taints.contains(STARTING)
-            && stays
+            && taints.contains(STARTUP_TAINT)
+            && is_not_disrupted
     };
-    let Some(name) = nodes.iter().find(starts).and_then(|node| node["metadata"]["name"].as_str()) else {
+    let Some(name) = nodes.iter().find(is_starting).and_then(|node| node["metadata"]["name"].as_str()) else {
         return Ok(None);
     };
-    ns.kubectl(["taint", "node", name, &format!("{STARTING}-")]).ok().await?;
+    ns.kubectl(["taint", "node", name, &format!("{STARTUP_TAINT}-")]).ok().await?;
     Ok(Some(name.to_owned()))
 }
 
@@ -114,8 +115,8 @@ pub(crate) async fn start_node(ns: &Namespace) -> anyhow::Result<Option<String>>
 /// has no backoff state.
 pub(crate) async fn kill_the_leader(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
     belay.force_delete(&ns.eventually("a leader is elected", PATIENCE, async || belay.leader().await).await?).await?;
-    let free = ["delete", "lease/belay-controller", "--namespace=belay-system"];
-    ns.cluster().kubectl(free).ok().await.map(drop)
+    let delete_lease = ["delete", "lease/belay-controller", "--namespace=belay-system"];
+    ns.cluster().kubectl(delete_lease).ok().await.map(drop)
 }
 
 /// Waits until a command is cleaned up and has one `ConsolidationWithdrawn` Event not in `before`. Returns its note.
@@ -156,9 +157,14 @@ pub(crate) async fn ensure_nothing_is_left(ns: &Namespace) -> anyhow::Result<()>
 pub(crate) async fn ensure_nodes_are_clean(ns: &Namespace) -> anyhow::Result<()> {
     for object in ns.list("nodes,nodeclaims").await? {
         let (meta, taints) = (&object["metadata"], object["spec"]["taints"].to_string());
-        let is_marked = !meta["labels"][LABEL].is_null() || !meta["annotations"][ANNOTATION_DO_NOT_DISRUPT].is_null();
+        let is_marked =
+            !meta["labels"][REPLACEMENT_LABEL].is_null() || !meta["annotations"][ANNOTATION_DO_NOT_DISRUPT].is_null();
         ensure!(!is_marked && !taints.contains(TAINT), "{meta}: {taints}");
-        ensure!(!taints.contains(STARTING) && meta["deletionTimestamp"].is_null(), "{} has not settled", meta["name"]);
+        ensure!(
+            !taints.contains(STARTUP_TAINT) && meta["deletionTimestamp"].is_null(),
+            "{} has not settled",
+            meta["name"]
+        );
         ensure!(object["kind"] == "Node" || object["status"]["nodeName"].is_string(), "{} has no node", meta["name"]);
     }
     Ok(())
@@ -166,25 +172,25 @@ pub(crate) async fn ensure_nodes_are_clean(ns: &Namespace) -> anyhow::Result<()>
 
 /// Returns the notes of the ConsolidationPlan's Events with this reason.
 pub(crate) async fn plan_event_notes(cluster: &Cluster, reason: &str) -> anyhow::Result<Vec<String>> {
-    let of = format!("--field-selector=involvedObject.kind=ConsolidationPlan,reason={reason}");
-    let notes = r#"--output=jsonpath={range .items[*]}{.message}{"\n"}{end}"#;
-    let exit = cluster.kubectl(["get", "events", "--all-namespaces", &of, notes]).output().await?;
+    let selector = format!("--field-selector=involvedObject.kind=ConsolidationPlan,reason={reason}");
+    let output_format = r#"--output=jsonpath={range .items[*]}{.message}{"\n"}{end}"#;
+    let exit = cluster.kubectl(["get", "events", "--all-namespaces", &selector, output_format]).output().await?;
     ensure!(exit.success(), "{exit}");
     Ok(exit.stdout().lines().map(str::to_owned).collect())
 }
 
 /// Returns the node count and the hourly cost of these pools.
 pub(crate) async fn nodes_and_cost(pools: &[&Pool<'_>]) -> anyhow::Result<(usize, f64)> {
-    let (mut nodes, mut money) = (0, 0.0);
+    let (mut nodes, mut hourly_cost) = (0, 0.0);
     for pool in pools {
         for node in pool.nodes().await? {
             nodes += 1;
-            money += node
+            hourly_cost += node
                 .labels()
                 .get("eks-node-viewer/instance-price")
                 .context("a node without a price")?
                 .parse::<f64>()?;
         }
     }
-    Ok((nodes, money))
+    Ok((nodes, hourly_cost))
 }

@@ -17,24 +17,27 @@ fn canceled_command_keeps_its_nodes_and_leaves_nothing_behind() {
     let cluster = cluster();
     test_on(&cluster, "undone", async |ns: &Namespace| {
         let _karpenter = Karpenter::start(&cluster, &[]).await?;
-        let named = [ns];
-        let (belay, (pool, web)) = tokio::try_join!(install(&cluster, &named), singleton(ns))?;
+        let executed_pools = [ns];
+        let (belay, (pool, web)) = tokio::try_join!(install(&cluster, &executed_pools), singleton(ns))?;
         let pod = web.only_pod().await?;
         open(ns, true).await?;
 
-        let mut told = vec![cancel_by_failed_replacement(ns, &belay).await?];
-        told.push(cancel_by_annotation(ns, &belay, &pod.node, &told).await?);
-        told.push(cancel_by_new_pod(ns, &belay, &pod.node, &told).await?);
-        cancel_by_budget(ns, &belay, &told).await?;
+        let mut withdrawal_notes = vec![cancel_by_failed_replacement(ns, &belay).await?];
+        withdrawal_notes.push(cancel_by_annotation(ns, &belay, &pod.node, &withdrawal_notes).await?);
+        withdrawal_notes.push(cancel_by_new_pod(ns, &belay, &pod.node, &withdrawal_notes).await?);
+        cancel_by_budget(ns, &belay, &withdrawal_notes).await?;
 
         kill_the_leader(ns, &belay).await?;
         wait_for_launching(ns).await?;
-        let found = belay.run(["cleanup", "--dry-run"]).await?.output().await?;
-        ensure!(found.stdout().contains(&format!("Node {}: belay.dev/consolidating", pod.node)), "{found}");
+        let dry_run_output = belay.run(["cleanup", "--dry-run"]).await?.output().await?;
+        ensure!(
+            dry_run_output.stdout().contains(&format!("Node {}: belay.dev/consolidating", pod.node)),
+            "{dry_run_output}"
+        );
         belay.upgrade(values("Advise", &[])).await?;
         ns.eventually("the command is cleaned up", PATIENCE, async || ensure_nothing_is_left(ns).await).await?;
 
-        belay.upgrade(values("Execute", &named)).await?;
+        belay.upgrade(values("Execute", &executed_pools)).await?;
         wait_for_launching(ns).await?;
         belay.uninstall().await?;
         ns.eventually("the nodes are cleaned up", PATIENCE, async || ensure_nodes_are_clean(ns).await).await?;
@@ -58,11 +61,19 @@ async fn cancel_by_failed_replacement(ns: &Namespace, belay: &Belay) -> anyhow::
 }
 
 /// Cancels the command by annotating its node, as `belay plan` advises, while the replacement is still starting.
-async fn cancel_by_annotation(ns: &Namespace, belay: &Belay, node: &str, told: &[String]) -> anyhow::Result<String> {
+async fn cancel_by_annotation(
+    ns: &Namespace,
+    belay: &Belay,
+    node: &str,
+    earlier_notes: &[String],
+) -> anyhow::Result<String> {
     kill_the_leader(ns, belay).await?;
     wait_for_launching(ns).await?;
-    let said = belay.run(["plan"]).await?.ok().await?;
-    ensure!(said.contains("Executing: Launching") && said.contains(ANNOTATION_DO_NOT_DISRUPT), "{said}");
+    let plan_output = belay.run(["plan"]).await?.ok().await?;
+    ensure!(
+        plan_output.contains("Executing: Launching") && plan_output.contains(ANNOTATION_DO_NOT_DISRUPT),
+        "{plan_output}"
+    );
     ns.kubectl(["annotate", "node", node, &format!("{ANNOTATION_DO_NOT_DISRUPT}=true")]).ok().await?;
     ns.eventually("the taint is removed and the annotation remains", PATIENCE, async || {
         let node = ns.get("node", node).await?;
@@ -72,12 +83,17 @@ async fn cancel_by_annotation(ns: &Namespace, belay: &Belay, node: &str, told: &
     })
     .await?;
     ns.kubectl(["annotate", "node", node, &format!("{ANNOTATION_DO_NOT_DISRUPT}-")]).ok().await?;
-    let why = wait_for_withdrawal(ns, told).await?;
-    ensure!(why.contains("(NoCandidate)"), "{why}");
-    Ok(why)
+    let withdrawal = wait_for_withdrawal(ns, earlier_notes).await?;
+    ensure!(withdrawal.contains("(NoCandidate)"), "{withdrawal}");
+    Ok(withdrawal)
 }
 
-async fn cancel_by_new_pod(ns: &Namespace, belay: &Belay, node: &str, told: &[String]) -> anyhow::Result<String> {
+async fn cancel_by_new_pod(
+    ns: &Namespace,
+    belay: &Belay,
+    node: &str,
+    earlier_notes: &[String],
+) -> anyhow::Result<String> {
     kill_the_leader(ns, belay).await?;
     wait_for_launching(ns).await?;
     let container = json!({"name": "main", "image": "idle", "resources": {"requests": {"cpu": "3"}}});
@@ -86,19 +102,19 @@ async fn cancel_by_new_pod(ns: &Namespace, belay: &Belay, node: &str, told: &[St
     ns.apply(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "large"}, "spec": spec}).to_string())
         .await?;
     start_nodes(ns).await?;
-    let why = wait_for_withdrawal(ns, told).await?;
-    ensure!(why.contains("(NoPlace)") && why.contains("/large"), "{why}");
+    let withdrawal = wait_for_withdrawal(ns, earlier_notes).await?;
+    ensure!(withdrawal.contains("(NoPlace)") && withdrawal.contains("/large"), "{withdrawal}");
     ns.kubectl(["delete", "pod/large", "--grace-period=0", "--force"]).ok().await?;
-    Ok(why)
+    Ok(withdrawal)
 }
 
-async fn cancel_by_budget(ns: &Namespace, belay: &Belay, told: &[String]) -> anyhow::Result<()> {
+async fn cancel_by_budget(ns: &Namespace, belay: &Belay, earlier_notes: &[String]) -> anyhow::Result<()> {
     kill_the_leader(ns, belay).await?;
     wait_for_launching(ns).await?;
     let budgets: Value = json!([{"nodes": "0", "reasons": ["Underutilized"]}, {"nodes": "0"}]);
     patch(ns, "nodepool", ns.name(), &json!({"spec": {"disruption": {"budgets": budgets}}})).await?;
     start_nodes(ns).await?;
-    let why = wait_for_withdrawal(ns, told).await?;
-    ensure!(why.contains("(NoBudget)"), "{why}");
+    let note = wait_for_withdrawal(ns, earlier_notes).await?;
+    ensure!(note.contains("(NoBudget)"), "{note}");
     open(ns, true).await
 }

@@ -21,24 +21,24 @@ fn handover_survives_an_api_server_restart() {
         finish_drain(ns, &scene, drain).await?;
         ensure_never_failed_open(ns).await?;
 
-        let first = scene.victim.clone();
-        let hold = hold_in_phase(ns, &first, "Completed").await?;
+        let first_pod = scene.victim.clone();
+        let hold = hold_in_phase(ns, &first_pod, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
-        let second = scene.web.only_pod().await?;
-        ensure!(second.node != first.node, "the replacement is on the drained node");
+        let second_pod = scene.web.only_pod().await?;
+        ensure!(second_pod.node != first_pod.node, "the replacement is on the drained node");
 
         // The caches have recovered, so a second handover works normally.
-        ns.uncordon(&first.node).await?;
-        let back = ns.drain(&second.node, &["--timeout=240s"]).await?;
-        let exit = back.exit(PATIENCE).await?;
+        ns.uncordon(&first_pod.node).await?;
+        let second_drain = ns.drain(&second_pod.node, &["--timeout=240s"]).await?;
+        let exit = second_drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
-        let hold = hold_in_phase(ns, &second, "Completed").await?;
+        let hold = hold_in_phase(ns, &second_pod, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         let (count, revision) = (restarts(ns, "web").await?, scene.revision().await?);
         ensure!(count == 2, "{count} restarts for two held pods");
         ensure!((2..=3).contains(&revision), "revision {revision}");
-        let served = scene.load.stop().await;
-        ensure!(served.failed() == 0 && served.ok > 0, "{served}");
+        let load_results = scene.load.stop().await;
+        ensure!(load_results.failed() == 0 && load_results.ok > 0, "{load_results}");
         Ok(())
     });
 }
@@ -51,7 +51,7 @@ fn handover_resumes_after_an_outage_without_a_leader() {
         scene.wait_for_restart(ns).await?;
         let controllers = belay.controller_pods().await?;
         kill_api_server(ns).await?;
-        let nobody_leads = ns
+        let leaderless = ns
             .eventually("there is no leader", PATIENCE, async || {
                 for pod in &controllers {
                     let leading = metric(belay, pod, "belay_leader").await?;
@@ -61,7 +61,7 @@ fn handover_resumes_after_an_outage_without_a_leader() {
             })
             .await;
         start_api_server(ns).await?;
-        nobody_leads?;
+        leaderless?;
         finish_drain(ns, &scene, drain).await?;
         ensure_never_failed_open(ns).await?;
         scene.ensure_handed_over(ns).await
@@ -96,7 +96,10 @@ async fn finish_drain(ns: &Namespace, scene: &Scene, drain: Running) -> anyhow::
 
 /// Checks that the restarted API server never failed open, so that later results are due to Belay.
 async fn ensure_never_failed_open(ns: &Namespace) -> anyhow::Result<()> {
-    let unheld = failed_open(ns).await?;
-    ensure!(unheld == 0.0, "{unheld} evictions were allowed because the API server reached no webhook replica");
+    let failed_open_count = failed_open(ns).await?;
+    ensure!(
+        failed_open_count == 0.0,
+        "{failed_open_count} evictions were allowed because the API server reached no webhook replica"
+    );
     Ok(())
 }

@@ -19,10 +19,10 @@ use crate::faults::webhook::failed_open;
 use crate::support::SOON;
 
 /// Clients of each kind per replica. The total is below a replica's connection limit.
-const EACH: usize = 20;
+const CLIENTS_PER_KIND: usize = 20;
 
 /// The pause between a client's connections, so that the test loads the webhook without starving the machine of CPU.
-const REST: Duration = Duration::from_millis(500);
+const PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy)]
 enum Kind {
@@ -47,16 +47,16 @@ fn drain_is_unaffected_by_hostile_webhook_clients() {
         let unheld = failed_open(ns).await?;
         let before = belay.webhook_pods().await?;
         let caller = ReplicaClient::from_ca_bundle(ns).await?;
-        let done = Arc::new(AtomicUsize::new(0));
+        let handshakes = Arc::new(AtomicUsize::new(0));
         let mut attackers = JoinSet::new();
         for address in belay.replicas(ns).await? {
-            for kind in KINDS.repeat(EACH) {
-                attackers.spawn(attack(kind, address, caller.clone(), Arc::clone(&done)));
+            for kind in KINDS.repeat(CLIENTS_PER_KIND) {
+                attackers.spawn(attack(kind, address, caller.clone(), Arc::clone(&handshakes)));
             }
         }
         ns.eventually("the hostile clients are connecting", SOON, async || {
-            let count = done.load(Ordering::Relaxed);
-            ensure!(count > 10 * EACH, "{count} connections so far");
+            let count = handshakes.load(Ordering::Relaxed);
+            ensure!(count > 10 * CLIENTS_PER_KIND, "{count} connections so far");
             Ok(())
         })
         .await?;
@@ -67,26 +67,32 @@ fn drain_is_unaffected_by_hostile_webhook_clients() {
         drop(attackers);
         let unheld = failed_open(ns).await? - unheld;
         ensure!(unheld == 0.0, "{unheld} evictions were allowed because the webhook did not answer in time");
-        let restarted = |pods: &[PodInfo]| pods.iter().map(|pod| (pod.uid.clone(), pod.restarts())).collect::<Vec<_>>();
+        let restart_counts =
+            |pods: &[PodInfo]| pods.iter().map(|pod| (pod.uid.clone(), pod.restarts())).collect::<Vec<_>>();
         let after = belay.webhook_pods().await?;
-        ensure!(restarted(&before) == restarted(&after), "a replica restarted: {:?}", restarted(&after));
-        eprintln!("{} hostile connections meanwhile", done.load(Ordering::Relaxed));
+        ensure!(restart_counts(&before) == restart_counts(&after), "a replica restarted: {:?}", restart_counts(&after));
+        eprintln!("{} hostile connections meanwhile", handshakes.load(Ordering::Relaxed));
         scene.ensure_handed_over(ns).await
     });
 }
 
 /// Opens connections one after another, until the task is dropped.
-async fn attack(kind: Kind, address: SocketAddr, caller: ReplicaClient, done: Arc<AtomicUsize>) {
+async fn attack(kind: Kind, address: SocketAddr, caller: ReplicaClient, handshakes: Arc<AtomicUsize>) {
     loop {
         // Reconnect regardless of the result.
-        let _ = once(kind, address, &caller, &done).await;
-        tokio::time::sleep(REST).await;
+        let _ = connect_once(kind, address, &caller, &handshakes).await;
+        tokio::time::sleep(PAUSE).await;
     }
 }
 
 /// Makes one connection, and counts it after the TLS handshake.
-async fn once(kind: Kind, address: SocketAddr, caller: &ReplicaClient, done: &AtomicUsize) -> anyhow::Result<()> {
-    let head = |more: &str| format!("{}{more}\r\n", eviction_head());
+async fn connect_once(
+    kind: Kind,
+    address: SocketAddr,
+    caller: &ReplicaClient,
+    handshakes: &AtomicUsize,
+) -> anyhow::Result<()> {
+    let head = |extra_headers: &str| format!("{}{extra_headers}\r\n", eviction_head());
     let mut stream = TcpStream::connect(address).await?;
     if matches!(kind, Kind::Noise) {
         stream.write_all(&[0xa5; 4096]).await?;
@@ -94,13 +100,13 @@ async fn once(kind: Kind, address: SocketAddr, caller: &ReplicaClient, done: &At
         return Ok(());
     }
     let mut stream = caller.handshake(stream).await?;
-    done.fetch_add(1, Ordering::Relaxed);
+    handshakes.fetch_add(1, Ordering::Relaxed);
     match kind {
         Kind::Noise => {}
         Kind::SlowHead => {
             stream.write_all(b"POST /validate/eviction HTTP/1.1\r\nx: ").await?;
             while stream.write_all(b"x").await.is_ok() && stream.flush().await.is_ok() {
-                tokio::time::sleep(REST).await;
+                tokio::time::sleep(PAUSE).await;
             }
         }
         Kind::HalfBody => {
@@ -117,9 +123,9 @@ async fn once(kind: Kind, address: SocketAddr, caller: &ReplicaClient, done: &At
         }
         Kind::UnreadResponses => {
             let body = r#"{"request":{"uid":"u","name":"x","namespace":"default"}}"#;
-            let asked = head(&format!("content-length: {}\r\n", body.len())) + body;
-            while stream.write_all(asked.repeat(100).as_bytes()).await.is_ok() {
-                tokio::time::sleep(REST).await;
+            let raw_request = head(&format!("content-length: {}\r\n", body.len())) + body;
+            while stream.write_all(raw_request.repeat(100).as_bytes()).await.is_ok() {
+                tokio::time::sleep(PAUSE).await;
             }
         }
     }

@@ -20,7 +20,7 @@ fn leader_failover_writes_each_of_a_hundred_pods_once() {
         ns.nodes(2).await?;
         let arc = ArcSimulator::start(ns).await?;
         // Belay is not running while the runners are created and get their jobs.
-        let away = async {
+        let outage = async {
             scale(ns, belay, "webhook", 0).await?;
             scale(ns, belay, "controller", 0).await?;
             let set = arc.create_set("linux", &json!({})).await?;
@@ -29,7 +29,7 @@ fn leader_failover_writes_each_of_a_hundred_pods_once() {
                 arc.assign(runner, Listener::New).await?;
             }
             // At this rate the writes take about 90 s, so they are still in progress when a standby has started.
-            writes_per_second(ns, 1).await?;
+            set_writes_per_second(ns, 1).await?;
             scale(ns, belay, "controller", 1).await?;
             ns.eventually("Belay has started to write hints", PATIENCE, async || {
                 ensure!(!written_pods(ns)?.is_empty(), "no pod was patched yet");
@@ -38,12 +38,12 @@ fn leader_failover_writes_each_of_a_hundred_pods_once() {
             .await?;
             Ok(runners)
         };
-        let back = async {
-            writes_per_second(ns, 20).await?;
+        let restore = async {
+            set_writes_per_second(ns, 20).await?;
             scale(ns, belay, "controller", 2).await?;
             scale(ns, belay, "webhook", 2).await
         };
-        let runners = finally(away, back).await?;
+        let runners = finally(outage, restore).await?;
         let leader = belay.leader().await?;
         let before = written_pods(ns)?.len();
         belay.kill(&leader)?;
@@ -61,15 +61,15 @@ fn hints_are_correct_after_an_api_server_outage() {
         let arc = ArcSimulator::start(ns).await?;
         let set = arc.create_set("linux", &json!({})).await?;
         let runners = arc.create_runners(&set, 12, SOON).await?;
-        let (before, rest) = runners.split_at(4);
-        let (after, never) = rest.split_at(4);
-        for runner in before {
+        let (busy_before_outage, rest) = runners.split_at(4);
+        let (busy_after_outage, idle_runners) = rest.split_at(4);
+        for runner in busy_before_outage {
             arc.assign(runner, Listener::Old).await?;
         }
         // Kill the API server immediately, whether or not the hints have been written.
         kill_api_server(ns).await?;
         start_api_server(ns).await?;
-        for runner in after {
+        for runner in busy_after_outage {
             let assigned = ns.eventually("the API server responds", PATIENCE, async || {
                 if arc.running().iter().all(|running| running != runner) {
                     arc.start_job(runner)?;
@@ -78,18 +78,18 @@ fn hints_are_correct_after_an_api_server_outage() {
             });
             assigned.await?;
         }
-        let busy = before.iter().chain(after).map(|name| (name.as_str(), true));
-        let jobs: Vec<_> = busy.chain(never.iter().map(|name| (name.as_str(), false))).collect();
+        let busy = busy_before_outage.iter().chain(busy_after_outage).map(|name| (name.as_str(), true));
+        let jobs: Vec<_> = busy.chain(idle_runners.iter().map(|name| (name.as_str(), false))).collect();
         wait_for_all_hints(ns, &jobs).await?;
         // Evictions also see the jobs that were reported after the outage.
-        for runner in after {
+        for runner in busy_after_outage {
             ensure_held(ns, runner, "PodBusy").await?;
         }
         let mut counts = BTreeMap::new();
         successfully_written_pods(ns)?.into_iter().for_each(|name| *counts.entry(name).or_insert(0) += 1);
         // A write that was in flight when the API server was killed may be missing from the audit log.
         ensure!(counts.values().all(|count| *count == 1), "written more than once: {counts:?}");
-        ensure!(never.iter().all(|name| !counts.contains_key(name)), "idle runners were patched: {counts:?}");
+        ensure!(idle_runners.iter().all(|name| !counts.contains_key(name)), "idle runners were patched: {counts:?}");
         ensure!(arc.lost().is_empty(), "{:?}", arc.lost());
         Ok(())
     });
@@ -103,8 +103,8 @@ fn pods_created_while_a_webhook_replica_dies_get_hints() {
         let set = arc.create_set("linux", &json!({})).await?;
         let replicas = belay.webhook_pods().await?;
         let dying = replicas.first().context("no webhook replica")?;
-        let (made, killed) = tokio::join!(arc.create_runners(&set, 40, PATIENCE), kill_and_await(ns, belay, dying));
-        let (runners, ()) = (made?, killed?);
+        let (created, killed) = tokio::join!(arc.create_runners(&set, 40, PATIENCE), kill_and_await(ns, belay, dying));
+        let (runners, ()) = (created?, killed?);
         for runner in runners.iter().step_by(4) {
             arc.assign(runner, Listener::New).await?;
         }
@@ -148,14 +148,14 @@ async fn wait_for_all_hints(ns: &Namespace, jobs: &[(&str, bool)]) -> anyhow::Re
         for (name, busy) in jobs {
             let pod = pods.iter().find(|pod| pod.name == *name).with_context(|| format!("{name} is gone"))?;
             ensure_hints(pod, if *busy { WORKING } else { IDLE }, &[])
-                .with_context(|| format!("{} of {} have hints", count(&pods), jobs.len()))?;
+                .with_context(|| format!("{} of {} have hints", count_with_hints(&pods), jobs.len()))?;
         }
         Ok(())
     })
     .await
 }
 
-fn count(pods: &[belay_e2e::world::PodInfo]) -> usize {
+fn count_with_hints(pods: &[belay_e2e::world::PodInfo]) -> usize {
     pods.iter().filter(|pod| !marks(pod).is_empty()).count()
 }
 
@@ -169,12 +169,12 @@ fn ensure_written_once(ns: &Namespace, jobs: &[(&str, bool)]) -> anyhow::Result<
 }
 
 /// Sets `writesPerSecond` for Belay processes that start after this call.
-async fn writes_per_second(ns: &Namespace, rate: u32) -> anyhow::Result<()> {
+async fn set_writes_per_second(ns: &Namespace, rate: u32) -> anyhow::Result<()> {
     let kubectl = |args: [&str; 3]| {
         ns.cluster().kubectl(args.into_iter().chain(["--namespace", SYSTEM, "configmap/belay-config"]))
     };
     let config = kubectl(["get", "--output", r"jsonpath={.data.config\.yaml}"]).ok().await?;
-    let others: Vec<&str> = config.lines().filter(|line| !line.starts_with("writesPerSecond:")).collect();
-    let patch = json!({ "data": { "config.yaml": format!("{}\nwritesPerSecond: {rate}\n", others.join("\n")) } });
+    let other_lines: Vec<&str> = config.lines().filter(|line| !line.starts_with("writesPerSecond:")).collect();
+    let patch = json!({ "data": { "config.yaml": format!("{}\nwritesPerSecond: {rate}\n", other_lines.join("\n")) } });
     kubectl(["patch", "--patch", &patch.to_string()]).ok().await.map(drop)
 }

@@ -11,11 +11,11 @@ use crate::faults::webhook::kill_and_await;
 use crate::support::{SOON, hold_in_phase, restarts};
 
 /// Denies the eviction after Belay's release, so that the client keeps retrying.
-const BUDGET: &str = "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {name: web}\nspec:\n  minAvailable: \
+const PDB: &str = "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {name: web}\nspec:\n  minAvailable: \
                       1\n  selector: {matchLabels: {app: web}}\n";
 
 /// The message that kubectl prints when the PodDisruptionBudget denies the eviction.
-const BY_THE_BUDGET: &str = "would violate the pod's disruption budget";
+const PDB_DENIAL: &str = "would violate the pod's disruption budget";
 
 #[test]
 fn hold_expires_without_controllers_and_across_webhook_restarts() {
@@ -23,17 +23,17 @@ fn hold_expires_without_controllers_and_across_webhook_restarts() {
         let scene = Scene::create(ns, Duration::from_secs(1), "readinessDeadlineSeconds: 12").await?;
         let body = Box::pin(async {
             strand_controllers(ns, belay, true).await?;
-            ns.apply(BUDGET).await?;
+            ns.apply(PDB).await?;
             let drain = scene.drain(ns).await?;
             drain.line(&format!("belay: holding {}", scene.victim.name), SOON).await?;
             drain.line("belay: the hold timed out", PATIENCE).await?;
-            drain.line(BY_THE_BUDGET, PATIENCE).await?;
+            drain.line(PDB_DENIAL, PATIENCE).await?;
 
             for replica in belay.webhook_pods().await? {
                 kill_and_await(ns, belay, &replica).await?;
             }
-            let since = drain.lines().len();
-            refused_twice_more(ns, &drain).await?;
+            let lines_before = drain.lines().len();
+            wait_for_two_more_denials(ns, &drain).await?;
             let mut released = 0.0;
             for replica in belay.webhook_pods().await? {
                 let series = "belay_eviction_reviews_total{decision=\"Allow\",reason=\"DeadlinePassed\"}";
@@ -41,7 +41,7 @@ fn hold_expires_without_controllers_and_across_webhook_restarts() {
             }
             // The replicas read the deadline from the EvictionHold. The API server did not just fail open.
             ensure!(released > 0.0, "no replica released the hold after the restarts");
-            let later: Vec<_> = drain.lines().split_off(since).into_iter().map(|line| line.text).collect();
+            let later: Vec<_> = drain.lines().split_off(lines_before).into_iter().map(|line| line.text).collect();
             ensure!(!later.iter().any(|line| line.contains("belay: holding")), "held again: {later:#?}");
 
             ns.kubectl(["delete", "pdb", "web"]).ok().await?;
@@ -58,11 +58,11 @@ fn hold_expires_without_controllers_and_across_webhook_restarts() {
 }
 
 /// Waits until the PodDisruptionBudget has denied the eviction two more times.
-async fn refused_twice_more(ns: &Namespace, drain: &Running) -> anyhow::Result<()> {
-    let refusals = || drain.lines().iter().filter(|line| line.text.contains(BY_THE_BUDGET)).count();
-    let goal = refusals() + 2;
+async fn wait_for_two_more_denials(ns: &Namespace, drain: &Running) -> anyhow::Result<()> {
+    let denial_count = || drain.lines().iter().filter(|line| line.text.contains(PDB_DENIAL)).count();
+    let goal = denial_count() + 2;
     ns.eventually("the PodDisruptionBudget denies the eviction twice more", PATIENCE, async || {
-        let count = refusals();
+        let count = denial_count();
         ensure!(drain.is_running(), "the drain has exited");
         (count >= goal).then_some(()).with_context(|| format!("only {count} of {goal} denials"))
     })

@@ -23,10 +23,10 @@ fn standby_completes_the_handover_of_a_lost_leader() {
         scene.ensure_handed_over(ns).await?;
         ensure!(belay.leader().await?.name != lost.name, "the deleted pod is still the leader");
         for reason in ["EvictionHeld", "HandoverStarted", "EvictionReleased"] {
-            let told = events(ns, "web").await?;
-            let count = told.iter().filter(|event| event.starts_with(reason)).count();
+            let deployment_events = events(ns, "web").await?;
+            let count = deployment_events.iter().filter(|event| event.starts_with(reason)).count();
             // An Event may be lost with the leader that was about to write it, but it is never emitted twice.
-            ensure!(count <= 1, "{reason} was emitted {count} times: {told:#?}");
+            ensure!(count <= 1, "{reason} was emitted {count} times: {deployment_events:#?}");
         }
         Ok(())
     });
@@ -38,7 +38,7 @@ fn leader_killed_before_the_restart_restarts_the_workload_once() {
         let scene = Scene::create(ns, Duration::from_secs(2), "").await?;
         // Without this permission, the leader activates the hold but cannot restart the Deployment. This is the only
         // external way to stop the leader between those two steps.
-        let right = RevokedPermission::revoke(ns, "controller", "patch", "deployments.apps").await?;
+        let permission = RevokedPermission::revoke(ns, "controller", "patch", "deployments.apps").await?;
         let body = async {
             let drain = scene.drain(ns).await?;
             let hold = hold_in_phase(ns, &scene.victim, "Active").await?;
@@ -46,7 +46,7 @@ fn leader_killed_before_the_restart_restarts_the_workload_once() {
             belay.kill(&belay.leader().await?)?;
             Ok(drain)
         };
-        let drain = finally(body, right.restore()).await?;
+        let drain = finally(body, permission.restore()).await?;
 
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
@@ -82,9 +82,9 @@ fn controller_scaled_to_zero_allows_evictions_with_a_warning() {
             let explained = belay.run(["explain", "pod", &scene.victim.name, "-n", ns.name()]).await?.ok().await?;
             ensure!(explained.contains("allowed (NoController)"), "{explained}");
             let exit = scene.drain(ns).await?.exit(PATIENCE).await?;
-            let (passed, told) =
+            let (allowed_immediately, warned) =
                 (!exit.text().contains("holding"), exit.text().contains("controller is scaled to zero"));
-            ensure!(exit.success() && passed && told, "{exit}");
+            ensure!(exit.success() && allowed_immediately && warned, "{exit}");
             Ok(())
         };
         finally(Box::pin(body), scale(ns, belay, "controller", 2)).await
@@ -99,7 +99,7 @@ fn paused_leader_writes_nothing_after_losing_its_lease() {
         let paused = Paused::stop(&stale)?;
         let drain = scene.drain(ns).await?;
         scene.wait_for_hold(ns).await?;
-        let next = ns
+        let new_leader = ns
             .eventually("another replica is the leader", PATIENCE, async || {
                 let leader = belay.leader().await?;
                 ensure!(leader.name != stale.name, "{} is still the leader", stale.name);
@@ -122,12 +122,12 @@ fn paused_leader_writes_nothing_after_losing_its_lease() {
         .await?;
         scene.ensure_handed_over(ns).await?;
 
-        let since = written_by(ns, &stale)?.split_off(before);
+        let new_writes = written_by(ns, &stale)?.split_off(before);
         // A Lease renewal that was in flight when the process was paused fails with a conflict.
-        let refused =
+        let is_lease_conflict =
             |write: &Value| write["objectRef"]["resource"] == "leases" && write["responseStatus"]["code"] == 409;
-        ensure!(since.iter().all(refused), "the stale leader wrote {since:#?}");
-        ensure!(belay.leader().await?.name == next.name, "the leader has changed again");
+        ensure!(new_writes.iter().all(is_lease_conflict), "the stale leader wrote {new_writes:#?}");
+        ensure!(belay.leader().await?.name == new_leader.name, "the leader has changed again");
         Ok(())
     });
 }
@@ -136,9 +136,9 @@ fn paused_leader_writes_nothing_after_losing_its_lease() {
 fn written_by(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<Vec<Value>> {
     let log = std::fs::read_to_string(ns.cluster().control_plane().audit_log())?;
     // The last line may still be being written.
-    let whole = log.rfind('\n').map_or("", |end| &log[..end]);
+    let complete_lines = log.rfind('\n').map_or("", |end| &log[..end]);
     let mut writes = Vec::new();
-    for line in whole.lines().filter(|line| line.contains(&pod.name)) {
+    for line in complete_lines.lines().filter(|line| line.contains(&pod.name)) {
         let event: Value = serde_json::from_str(line)?;
         if event["user"]["extra"]["authentication.kubernetes.io/pod-name"][0] == *pod.name {
             writes.push(event);

@@ -42,8 +42,8 @@ async fn wait_for_leader_event(ns: &Namespace, belay: &Belay, reason: &str) -> a
 /// Runs `belay probe`, and returns its exit code and JSON output.
 async fn run_probe(belay: &Belay, attempts: &str) -> anyhow::Result<(Option<i32>, Value)> {
     let exit = belay.run(["probe", "--attempts", attempts, "-o", "json"]).await?.output().await?;
-    let found = serde_json::from_str(&exit.stdout()).with_context(|| format!("{exit}"))?;
-    Ok((exit.code, found))
+    let report = serde_json::from_str(&exit.stdout()).with_context(|| format!("{exit}"))?;
+    Ok((exit.code, report))
 }
 
 async fn test_pod(ns: &Namespace) -> anyhow::Result<Option<Pod>> {
@@ -55,11 +55,11 @@ async fn test_pod(ns: &Namespace) -> anyhow::Result<Option<Pod>> {
 fn probe_reports_a_webhook_outage_and_its_recovery() {
     fault("probe", async |ns: &Namespace, belay: &Belay| {
         wait_for_probe_metric(ns, belay, 1.0).await?;
-        let (code, found) = run_probe(belay, "20").await?;
-        ensure!(code == Some(0) && found["result"] == "Reached", "{code:?}: {found}");
+        let (code, report) = run_probe(belay, "20").await?;
+        ensure!(code == Some(0) && report["result"] == "Reached", "{code:?}: {report}");
         let replicas: Vec<_> = belay.webhook_pods().await?.into_iter().map(|pod| pod.name).collect();
-        let answered = found["replicas"].as_object().context("no replicas")?;
-        ensure!(!answered.is_empty() && answered.keys().all(|name| replicas.contains(name)), "{found}");
+        let responders = report["replicas"].as_object().context("no replicas")?;
+        ensure!(!responders.is_empty() && responders.keys().all(|name| replicas.contains(name)), "{report}");
         let exit = belay.helm_test().await?;
         ensure!(exit.success(), "{exit}");
         ensure!(test_pod(ns).await?.is_none(), "the successful test pod was not deleted");
@@ -69,8 +69,8 @@ fn probe_reports_a_webhook_outage_and_its_recovery() {
             wait_for_probe_metric(ns, belay, 0.0).await?;
             let note = wait_for_leader_event(ns, belay, "WebhookNotReached").await?;
             ensure!(note.contains("no webhook replica answered"), "{note}");
-            let (code, found) = run_probe(belay, "2").await?;
-            ensure!(code == Some(3) && found["reason"] == "Silent", "{code:?}: {found}");
+            let (code, report) = run_probe(belay, "2").await?;
+            ensure!(code == Some(3) && report["reason"] == "Silent", "{code:?}: {report}");
             let exit = belay.helm_test().await?;
             ensure!(!exit.success() && exit.text().contains("belay-probe-"), "{exit}");
             ensure!(test_pod(ns).await?.is_some(), "the failed test pod was not kept");
@@ -101,23 +101,23 @@ fn probe_reports_a_wrong_ca_bundle() {
         let body = async {
             // Otherwise the controller repairs the bundle immediately.
             scale(ns, belay, "controller", 0).await?;
-            let others = ns.get("configmap", "kube-root-ca.crt").await?["data"]["ca.crt"].clone();
-            let others = ByteString(others.as_str().context("no cluster CA")?.as_bytes().to_vec());
-            let spoil = async |entries: &[&str]| {
+            let cluster_ca = ns.get("configmap", "kube-root-ca.crt").await?["data"]["ca.crt"].clone();
+            let wrong_ca = ByteString(cluster_ca.as_str().context("no cluster CA")?.as_bytes().to_vec());
+            let set_wrong_ca = async |entries: &[&str]| {
                 let entries: Vec<_> = entries
                     .iter()
-                    .map(|name| json!({ "name": name, "clientConfig": { "caBundle": others } }))
+                    .map(|name| json!({ "name": name, "clientConfig": { "caBundle": wrong_ca } }))
                     .collect();
                 let patch = json!({ "webhooks": entries }).to_string();
                 ns.kubectl(["patch", KIND, "belay", "--type=strategic", "--patch", &patch]).ok().await
             };
-            spoil(&["eviction.hold.belay.dev"]).await?;
-            let (code, found) = run_probe(belay, "1").await?;
-            ensure!(code == Some(3) && found["reason"] == "OtherAuthority", "{code:?}: {found}");
-            spoil(&["canary.hold.belay.dev"]).await?;
+            set_wrong_ca(&["eviction.hold.belay.dev"]).await?;
+            let (code, report) = run_probe(belay, "1").await?;
+            ensure!(code == Some(3) && report["reason"] == "OtherAuthority", "{code:?}: {report}");
+            set_wrong_ca(&["canary.hold.belay.dev"]).await?;
             ns.eventually("the API server trusts no replica", SOON, async || {
-                let (code, found) = run_probe(belay, "1").await?;
-                ensure!(code == Some(3) && found["reason"] == "Silent", "{code:?}: {found}");
+                let (code, report) = run_probe(belay, "1").await?;
+                ensure!(code == Some(3) && report["reason"] == "Silent", "{code:?}: {report}");
                 Ok(())
             })
             .await
@@ -131,27 +131,33 @@ fn probe_reports_a_wrong_ca_bundle() {
 fn only_annotated_dry_runs_in_belays_namespace_are_probes() {
     fault("probe-match", async |ns: &Namespace, belay: &Belay| {
         wait_for_probe_metric(ns, belay, 1.0).await?;
-        let ask = async |namespace: &str, query: &str, annotations: Value, more: Value| {
+        let reaches_canary = async |namespace: &str, query: &str, annotations: Value, overrides: Value| {
             let metadata = json!({ "name": "belay-canary", "namespace": namespace, "annotations": annotations });
             let mut eviction = json!({ "apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata });
-            merge(&mut eviction, &more);
+            merge(&mut eviction, &overrides);
             let path = format!("/api/v1/namespaces/{namespace}/pods/belay-canary/eviction{query}");
             let request = Request::post(path).header("content-type", "application/json");
-            let answer = ns.client().send(request.body(Body::from(eviction.to_string().into_bytes()))?).await?;
-            ensure!(answer.status() == StatusCode::NOT_FOUND, "expected HTTP 404, got {}", answer.status());
-            let mut warnings = answer.headers().get_all("warning").iter().filter_map(|value| value.to_str().ok());
+            let response = ns.client().send(request.body(Body::from(eviction.to_string().into_bytes()))?).await?;
+            ensure!(response.status() == StatusCode::NOT_FOUND, "expected HTTP 404, got {}", response.status());
+            let mut warnings = response.headers().get_all("warning").iter().filter_map(|value| value.to_str().ok());
             anyhow::Ok(warnings.any(|warning| warning.contains("reached")))
         };
-        let marked = || json!({ "belay.dev/probe": "0123456789abcdef" });
+        let probe_annotation = || json!({ "belay.dev/probe": "0123456789abcdef" });
         let in_body = json!({ "deleteOptions": { "dryRun": ["All"] } });
-        ensure!(ask(SYSTEM, "?dryRun=All", marked(), json!({})).await?, "a valid probe did not reach the canary");
-        for (what, is_asked) in [
-            ("a real eviction", ask(SYSTEM, "", marked(), json!({})).await?),
-            ("a dry run that is set only in the body", ask(SYSTEM, "", marked(), in_body).await?),
-            ("a dry run without the annotation", ask(SYSTEM, "?dryRun=All", json!({}), json!({})).await?),
-            ("a dry run in another namespace", ask(ns.name(), "?dryRun=All", marked(), json!({})).await?),
+        ensure!(
+            reaches_canary(SYSTEM, "?dryRun=All", probe_annotation(), json!({})).await?,
+            "a valid probe did not reach the canary"
+        );
+        for (case, did_reach) in [
+            ("a real eviction", reaches_canary(SYSTEM, "", probe_annotation(), json!({})).await?),
+            ("a dry run that is set only in the body", reaches_canary(SYSTEM, "", probe_annotation(), in_body).await?),
+            ("a dry run without the annotation", reaches_canary(SYSTEM, "?dryRun=All", json!({}), json!({})).await?),
+            (
+                "a dry run in another namespace",
+                reaches_canary(ns.name(), "?dryRun=All", probe_annotation(), json!({})).await?,
+            ),
         ] {
-            ensure!(!is_asked, "{what} reached the canary");
+            ensure!(!did_reach, "{case} reached the canary");
         }
         let asked = ns.cluster().writes_by("system:serviceaccount:belay-system:belay-controller")?;
         let asked: Vec<_> = asked.into_iter().filter(|write| write.resource == "pods/eviction").collect();

@@ -43,8 +43,8 @@ pub(crate) fn fault(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> an
     let cluster = Cluster::shared("faults");
     test_on(&cluster, name, async |ns: &Namespace| {
         if installed.is_none() {
-            for definitions in busy_support::PRESET_CRDS {
-                cluster.install_crds(definitions).await?;
+            for crds in busy_support::PRESET_CRDS {
+                cluster.install_crds(crds).await?;
             }
             *installed = Some(cluster.install_belay(values()?).await?);
         }
@@ -71,9 +71,9 @@ pub(crate) async fn scale(ns: &Namespace, belay: &Belay, component: &str, replic
 
 /// Makes the controller pods unschedulable without changing the replica count, or reverts that.
 pub(crate) async fn strand_controllers(ns: &Namespace, belay: &Belay, stranded: bool) -> anyhow::Result<()> {
-    let (unavailable, nowhere) = if stranded { (2, json!("true")) } else { (0, Value::Null) };
+    let (unavailable, selector_value) = if stranded { (2, json!("true")) } else { (0, Value::Null) };
     let patch = json!({"spec": {"strategy": {"rollingUpdate": {"maxUnavailable": unavailable}},
-        "template": {"spec": {"nodeSelector": {"nowhere": nowhere}}}}});
+        "template": {"spec": {"nodeSelector": {"nowhere": selector_value}}}}});
     let args =
         ["--namespace", SYSTEM, "patch", "deployment/belay-controller", "--type=merge", "--patch", &patch.to_string()];
     ns.cluster().kubectl(args).ok().await?;
@@ -106,34 +106,35 @@ impl<'a> RevokedPermission<'a> {
         resource: &'a str,
     ) -> anyhow::Result<Self> {
         let role = ns.get("clusterrole", &format!("belay-{component}")).await?;
-        let right = Self { ns, component, verb, resource, rules: role["rules"].clone() };
-        let (whole, subresource) = parts(resource);
-        let plural = whole.split('.').next().unwrap_or_default();
-        let named = if subresource.is_empty() { plural.to_owned() } else { format!("{plural}/{subresource}") };
-        let mut fewer = right.rules.clone();
-        let rules = fewer.as_array_mut().context("a ClusterRole without rules")?;
+        let permission = Self { ns, component, verb, resource, rules: role["rules"].clone() };
+        let (qualified_resource, subresource) = split_subresource(resource);
+        let plural = qualified_resource.split('.').next().unwrap_or_default();
+        let rule_resource = if subresource.is_empty() { plural.to_owned() } else { format!("{plural}/{subresource}") };
+        let mut reduced_rules = permission.rules.clone();
+        let rules = reduced_rules.as_array_mut().context("a ClusterRole without rules")?;
         for rule in &mut *rules {
-            let concerned = rule["resources"].as_array().is_some_and(|all| all.iter().any(|one| *one == *named));
-            if let Some(verbs) = rule["verbs"].as_array_mut().filter(|_| concerned) {
+            let covers_resource =
+                rule["resources"].as_array().is_some_and(|all| all.iter().any(|one| *one == *rule_resource));
+            if let Some(verbs) = rule["verbs"].as_array_mut().filter(|_| covers_resource) {
                 verbs.retain(|one| *one != *verb);
             }
         }
         rules.retain(|rule| rule["verbs"] != json!([]));
-        right.write(&fewer, "no").await?;
-        Ok(right)
+        permission.apply_rules(&reduced_rules, "no").await?;
+        Ok(permission)
     }
 
     /// Grants the permission again.
     pub(crate) async fn restore(&self) -> anyhow::Result<()> {
-        self.write(&self.rules, "yes").await
+        self.apply_rules(&self.rules, "yes").await
     }
 
     /// Writes the rules, and waits until the API server enforces them.
-    async fn write(&self, rules: &Value, expected: &str) -> anyhow::Result<()> {
+    async fn apply_rules(&self, rules: &Value, expected: &str) -> anyhow::Result<()> {
         let role = format!("belay-{}", self.component);
         let patch = json!({ "rules": rules }).to_string();
         self.ns.kubectl(["patch", "clusterrole", &role, "--type=merge", "--patch", &patch]).ok().await?;
-        let (verb, (resource, subresource)) = (self.verb, parts(self.resource));
+        let (verb, (resource, subresource)) = (self.verb, split_subresource(self.resource));
         let subresource = format!("--subresource={subresource}");
         let user = format!("--as=system:serviceaccount:{SYSTEM}:{role}");
         self.ns
@@ -148,7 +149,7 @@ impl<'a> RevokedPermission<'a> {
 }
 
 /// Splits off the subresource, which is empty if there is none.
-fn parts(resource: &str) -> (&str, &str) {
+fn split_subresource(resource: &str) -> (&str, &str) {
     resource.split_once('/').unwrap_or((resource, ""))
 }
 
@@ -181,8 +182,8 @@ impl Scene {
 
     /// Waits until the pod's EvictionHold exists.
     pub(crate) async fn wait_for_hold(&self, ns: &Namespace) -> anyhow::Result<Value> {
-        let what = format!("the hold of {} is recorded", self.victim.name);
-        ns.eventually(&what, SOON, async || hold_of(ns, &self.victim).await).await
+        let label = format!("the hold of {} is recorded", self.victim.name);
+        ns.eventually(&label, SOON, async || hold_of(ns, &self.victim).await).await
     }
 
     /// Waits until Belay has restarted the Deployment.
@@ -200,9 +201,9 @@ impl Scene {
         let hold = hold_in_phase(ns, &self.victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         ensure!(self.web.only_pod().await?.node != self.victim.node, "the replacement is on the drained node");
-        self.restarted_once(ns).await?;
-        let served = self.load.stop().await;
-        ensure!(served.failed() == 0 && served.ok > 0, "{served}");
+        self.ensure_restarted_once(ns).await?;
+        let load_results = self.load.stop().await;
+        ensure!(load_results.failed() == 0 && load_results.ok > 0, "{load_results}");
         Ok(())
     }
 
@@ -213,7 +214,7 @@ impl Scene {
     }
 
     /// Checks for exactly one restart in Belay's records, the Deployment's revision and the audit log.
-    async fn restarted_once(&self, ns: &Namespace) -> anyhow::Result<()> {
+    async fn ensure_restarted_once(&self, ns: &Namespace) -> anyhow::Result<()> {
         let recorded = restarts(ns, "web").await?;
         let revision = self.revision().await?;
         let patches = ns.cluster().writes_by(CONTROLLER)?;

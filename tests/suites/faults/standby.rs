@@ -15,14 +15,14 @@ fn standby_entry_holds_eviction_when_a_replica_hangs() {
         let scene = Scene::create(ns, Duration::from_secs(1), "").await?;
         ns.quota(1).await?;
         // The API server reuses its last connection, so one of the two requests below reaches the paused replica.
-        let mut refusals = vec![evict(ns, &scene.victim.name).await?.context("an eviction was allowed")?];
+        let mut denials = vec![evict(ns, &scene.victim.name).await?.context("an eviction was allowed")?];
         for replica in belay.webhook_pods().await? {
             belay.wait_until_available(PATIENCE).await?;
             belay.wait_for_endpoints(SOON).await?;
-            let _silent = Paused::stop(&replica)?;
-            refusals.push(evict(ns, &scene.victim.name).await?.context("an eviction was allowed")?);
+            let _paused = Paused::stop(&replica)?;
+            denials.push(evict(ns, &scene.victim.name).await?.context("an eviction was allowed")?);
         }
-        ensure!(refusals.iter().any(|refusal| refusal.contains(".eviction.hold")), "no standby used: {refusals:#?}");
+        ensure!(denials.iter().any(|refusal| refusal.contains(".eviction.hold")), "no standby used: {denials:#?}");
         ns.thaw().await?;
         scene.ensure_handed_over(ns).await
     });

@@ -13,10 +13,10 @@ use crate::handover::surge::{up_and_back, written_by_belay};
 use crate::support::{hold_in_phase, hold_of};
 
 /// A surge pod startup time that is long enough to kill the leader in the meantime.
-const SLOW: Duration = Duration::from_secs(6);
+const SLOW_START: Duration = Duration::from_secs(6);
 
 /// A startup time that is long enough to revoke a permission, which takes four kubectl calls on a loaded machine.
-const SLOWER: Duration = Duration::from_secs(13);
+const SLOWER_START: Duration = Duration::from_secs(13);
 
 /// The permission to raise and restore the replica count.
 const PATCH_DEPLOYMENTS: (&str, &str) = ("patch", "deployments.apps");
@@ -49,27 +49,27 @@ impl<'a> Surge<'a> {
         self.ns
             .eventually(&format!("a surge pod exists with ready: {ready}"), PATIENCE, async || {
                 let pods = self.scene.web.pods().await?;
-                let new = pods.into_iter().find(|pod| self.scene.pods.iter().all(|known| known.uid != pod.uid));
-                let new = new.context("no surge pod yet")?;
-                ensure!(new.ready == ready, "{} is ready: {}", new.name, new.ready);
-                Ok(new)
+                let candidate = pods.into_iter().find(|pod| self.scene.pods.iter().all(|known| known.uid != pod.uid));
+                let surge_pod = candidate.context("no surge pod yet")?;
+                ensure!(surge_pod.ready == ready, "{} is ready: {}", surge_pod.name, surge_pod.ready);
+                Ok(surge_pod)
             })
             .await
     }
 
     /// Returns how many of the controller's Deployment writes were forbidden.
-    fn refused(&self) -> anyhow::Result<usize> {
+    fn forbidden_writes(&self) -> anyhow::Result<usize> {
         let writes = self.ns.cluster().writes_by(CONTROLLER)?;
-        let refused = writes.iter().filter(|write| write.namespace == self.ns.name() && write.code == 403);
-        Ok(refused.filter(|write| write.resource == "deployments").count())
+        let denied = writes.iter().filter(|write| write.namespace == self.ns.name() && write.code == 403);
+        Ok(denied.filter(|write| write.resource == "deployments").count())
     }
 
     /// Waits until another of the controller's Deployment writes is forbidden.
-    async fn refused_again(&self) -> anyhow::Result<()> {
-        let before = self.refused()?;
+    async fn wait_for_forbidden_write(&self) -> anyhow::Result<()> {
+        let before = self.forbidden_writes()?;
         self.ns
             .eventually("a replica count update is forbidden", PATIENCE, async || {
-                ensure!(self.refused()? > before, "no new attempt");
+                ensure!(self.forbidden_writes()? > before, "no new attempt");
                 Ok(())
             })
             .await
@@ -81,9 +81,9 @@ impl<'a> Surge<'a> {
         ensure!(exit.success(), "{exit}");
         let hold = hold_in_phase(self.ns, &self.victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
-        let now = self.scene.at_rest().await?;
-        let left = now.iter().find(|pod| pod.node == self.victim.node);
-        ensure!(left.is_none(), "{left:?} is on the drained node");
+        let final_pods = self.scene.at_rest().await?;
+        let on_drained_node = final_pods.iter().find(|pod| pod.node == self.victim.node);
+        ensure!(on_drained_node.is_none(), "{on_drained_node:?} is on the drained node");
         let written = written_by_belay(self.ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3), "{written:?}");
         self.scene.ensure_served().await
@@ -93,16 +93,16 @@ impl<'a> Surge<'a> {
 #[test]
 fn leader_killed_before_scaling_up_scales_up_once() {
     fault("surge-recorded", async |ns: &Namespace, belay: &Belay| {
-        let surge = Surge::create(ns, SLOW).await?;
-        let right = RevokedPermission::revoke(ns, "controller", PATCH_DEPLOYMENTS.0, PATCH_DEPLOYMENTS.1).await?;
+        let surge = Surge::create(ns, SLOW_START).await?;
+        let permission = RevokedPermission::revoke(ns, "controller", PATCH_DEPLOYMENTS.0, PATCH_DEPLOYMENTS.1).await?;
         let body = async {
             let drain = surge.drain().await?;
-            surge.refused_again().await?;
+            surge.wait_for_forbidden_write().await?;
             hold_of(ns, &surge.victim).await?;
             belay.kill(&belay.leader().await?)?;
             Ok(drain)
         };
-        let drain = finally(body, right.restore()).await?;
+        let drain = finally(body, permission.restore()).await?;
         surge.ensure_completed(drain).await
     });
 }
@@ -110,7 +110,7 @@ fn leader_killed_before_scaling_up_scales_up_once() {
 #[test]
 fn standby_resumes_a_surge_whose_pod_is_starting() {
     fault("surge-starting", async |ns: &Namespace, belay: &Belay| {
-        let surge = Surge::create(ns, SLOW).await?;
+        let surge = Surge::create(ns, SLOW_START).await?;
         let drain = surge.drain().await?;
         surge.scene.surged().await?;
         surge.wait_for_surge_pod(false).await?;
@@ -125,19 +125,19 @@ fn standby_resumes_a_surge_whose_pod_is_starting() {
 #[test]
 fn leader_killed_with_surge_pod_available_releases_the_hold() {
     fault("surge-available", async |ns: &Namespace, belay: &Belay| {
-        let surge = Surge::create(ns, SLOWER).await?;
+        let surge = Surge::create(ns, SLOWER_START).await?;
         let drain = surge.drain().await?;
         surge.scene.surged().await?;
         // The leader sees that the pod can be released but cannot write. This is the only external way to stop it at
         // this point.
-        let right = RevokedPermission::revoke(ns, "controller", PATCH_DEPLOYMENTS.0, PATCH_DEPLOYMENTS.1).await?;
+        let permission = RevokedPermission::revoke(ns, "controller", PATCH_DEPLOYMENTS.0, PATCH_DEPLOYMENTS.1).await?;
         let body = async {
             surge.wait_for_surge_pod(true).await?;
-            surge.refused_again().await?;
+            surge.wait_for_forbidden_write().await?;
             belay.kill(&belay.leader().await?)?;
             Ok(())
         };
-        finally(body, right.restore()).await?;
+        finally(body, permission.restore()).await?;
         surge.ensure_completed(drain).await
     });
 }
@@ -145,10 +145,10 @@ fn leader_killed_with_surge_pod_available_releases_the_hold() {
 #[test]
 fn leader_killed_after_scaling_back_completes_the_hold() {
     fault("surge-released", async |ns: &Namespace, belay: &Belay| {
-        let surge = Surge::create(ns, SLOWER).await?;
+        let surge = Surge::create(ns, SLOWER_START).await?;
         let drain = surge.drain().await?;
         surge.scene.surged().await?;
-        let right = RevokedPermission::revoke(ns, "controller", PATCH_HOLD_STATUS.0, PATCH_HOLD_STATUS.1).await?;
+        let permission = RevokedPermission::revoke(ns, "controller", PATCH_HOLD_STATUS.0, PATCH_HOLD_STATUS.1).await?;
         let body = async {
             ns.eventually("the replica count is restored", PATIENCE, async || {
                 let written = written_by_belay(ns, "deployments", "replicas")?;
@@ -161,7 +161,7 @@ fn leader_killed_after_scaling_back_completes_the_hold() {
             ensure!(hold["status"]["releasedAt"].is_null(), "{hold}");
             Ok(())
         };
-        finally(body, right.restore()).await?;
+        finally(body, permission.restore()).await?;
         surge.ensure_completed(drain).await
     });
 }

@@ -34,19 +34,19 @@ fn drain_is_held_while_the_responding_replica_is_killed_twice() {
     fault("replicas-killed", async |ns: &Namespace, belay: &Belay| {
         let scene = Scene::create(ns, Duration::from_secs(16), "").await?;
         let unheld = failed_open(ns).await?;
-        let mut before = held_by(belay).await?;
+        let mut before = denials_per_replica(belay).await?;
         let drain = scene.drain(ns).await?;
         for _ in 0..2 {
             let replica = ns
                 .eventually("a replica holds the eviction", SOON, async || {
-                    let now = held_by(belay).await?;
-                    let risen = now.into_iter().zip(&before).find(|((_, now), (_, before))| now > before);
-                    risen.map(|((replica, _), _)| replica).context("no replica has denied the eviction yet")
+                    let now = denials_per_replica(belay).await?;
+                    let increased = now.into_iter().zip(&before).find(|((_, now), (_, before))| now > before);
+                    increased.map(|((replica, _), _)| replica).context("no replica has denied the eviction yet")
                 })
                 .await?;
             // Kill the replica just after it responds. kubectl retries 5 s later, long after the endpoint is removed.
             kill_and_await(ns, belay, &replica).await?;
-            before = held_by(belay).await?;
+            before = denials_per_replica(belay).await?;
         }
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
@@ -59,58 +59,63 @@ fn drain_is_held_while_the_responding_replica_is_killed_twice() {
 #[test]
 fn evictions_fail_open_only_until_the_dead_endpoint_is_removed() {
     /// Concurrent clients, so that the API server keeps connections to both replicas.
-    const AT_ONCE: usize = 4;
+    const CLIENTS: usize = 4;
     /// Additional clients after the replica restarts, which force the API server to open new connections.
-    const MORE_AT_ONCE: usize = 8;
+    const EXTRA_CLIENTS: usize = 8;
     /// The interval between each client's requests.
-    const EVERY: Duration = Duration::from_millis(20);
+    const INTERVAL: Duration = Duration::from_millis(20);
     /// The tolerance between when this test and the proxy observe an endpoint change, on a loaded machine.
     const TOLERANCE: Duration = Duration::from_secs(1);
 
     fault("endpoint-leaves", async |ns: &Namespace, belay: &Belay| {
         let scene = Scene::create(ns, Duration::from_secs(1), "").await?;
-        let asked = Arc::new(Mutex::new(Vec::new()));
-        let mut askers = JoinSet::new();
-        let mut ask = |count: usize| {
+        let attempts = Arc::new(Mutex::new(Vec::new()));
+        let mut senders = JoinSet::new();
+        let mut start_clients = |count: usize| {
             for _ in 0..count {
                 let (client, namespace, pod) = (ns.client(), ns.name().to_owned(), scene.victim.name.clone());
-                askers.spawn(send_dry_run_evictions(client, namespace, pod, EVERY, asked.clone()));
+                senders.spawn(send_dry_run_evictions(client, namespace, pod, INTERVAL, attempts.clone()));
             }
         };
-        let answers = async |more: usize| {
-            let goal = asked.lock().len() + more;
+        let wait_for_responses = async |more: usize| {
+            let goal = attempts.lock().len() + more;
             ns.eventually("evictions are answered", SOON, async || {
-                let count = asked.lock().len();
+                let count = attempts.lock().len();
                 ensure!(count >= goal, "only {count} of {goal} responses");
                 Ok(())
             })
             .await
         };
-        ask(AT_ONCE);
-        answers(200).await?;
+        start_clients(CLIENTS);
+        wait_for_responses(200).await?;
         let pods = belay.webhook_pods().await?;
         let killed = pods.first().context("no webhook replica")?;
-        let left = EndpointRemoval::follow(ns, killed);
-        let at = Instant::now();
+        let removal = EndpointRemoval::follow(ns, killed);
+        let killed_at = Instant::now();
         kill_and_await(ns, belay, killed).await?;
-        let left = left.at(ns).await?;
-        ask(MORE_AT_ONCE);
+        let removed_at = removal.wait(ns).await?;
+        start_clients(EXTRA_CLIENTS);
         ns.eventually("the restarted replica receives requests", SOON, async || {
             let dry_runs = metric_sum(belay, killed, "belay_eviction_reviews_total", "reason=\"DryRun\"").await?;
             ensure!(dry_runs >= 100.0, "only {dry_runs} dry runs so far");
             Ok(())
         })
         .await?;
-        drop(askers);
+        drop(senders);
 
-        let asked = std::mem::take(&mut *asked.lock());
-        let unheld: Vec<_> = asked.iter().filter(|one| one.answer != Answer::WouldHold).collect();
-        let meanwhile = asked.iter().filter(|one| one.begun >= at && one.begun < left).count();
-        let window = left.duration_since(at);
-        eprintln!("{meanwhile} evictions in the {window:.0?} between kill and endpoint removal; not held: {unheld:?}");
-        let wrong: Vec<_> =
-            unheld.iter().filter(|one| one.begun < at - TOLERANCE || one.begun > left + TOLERANCE).collect();
-        ensure!(wrong.is_empty(), "evictions were not held although no dead endpoint was listed: {wrong:?}");
+        let attempts = std::mem::take(&mut *attempts.lock());
+        let unheld: Vec<_> = attempts.iter().filter(|one| one.answer != Answer::WouldHold).collect();
+        let in_window = attempts.iter().filter(|one| one.sent_at >= killed_at && one.sent_at < removed_at).count();
+        let window = removed_at.duration_since(killed_at);
+        eprintln!("{in_window} evictions in the {window:.0?} between kill and endpoint removal; not held: {unheld:?}");
+        let outside_window: Vec<_> = unheld
+            .iter()
+            .filter(|one| one.sent_at < killed_at - TOLERANCE || one.sent_at > removed_at + TOLERANCE)
+            .collect();
+        ensure!(
+            outside_window.is_empty(),
+            "evictions were not held although no dead endpoint was listed: {outside_window:?}"
+        );
         ensure!(restarts(ns, "web").await? == 0, "a dry run restarted the Deployment");
         Ok(())
     });
@@ -136,15 +141,15 @@ fn drain_succeeds_silently_without_any_webhook_replica() {
 
 /// Kills a replica's process, and waits until the restarted container is ready.
 pub(crate) async fn kill_and_await(ns: &Namespace, belay: &Belay, replica: &PodInfo) -> anyhow::Result<()> {
-    let starts = async || {
+    let restarts_and_readiness = async || {
         let pods = belay.webhook_pods().await?;
         let pod = pods.into_iter().find(|pod| pod.uid == replica.uid).context("the replica is gone")?;
         anyhow::Ok((pod.restarts(), pod.ready))
     };
-    let (before, _) = starts().await?;
+    let (before, _) = restarts_and_readiness().await?;
     belay.kill(replica)?;
     ns.eventually(&format!("{} has restarted and is Ready", replica.name), SOON, async || {
-        let (count, ready) = starts().await?;
+        let (count, ready) = restarts_and_readiness().await?;
         ensure!(count > before && ready, "{count} restarts, ready: {ready}");
         Ok(())
     })
@@ -152,13 +157,13 @@ pub(crate) async fn kill_and_await(ns: &Namespace, belay: &Belay, replica: &PodI
 }
 
 /// Returns how many evictions each replica has denied since it started, sorted by pod name.
-async fn held_by(belay: &Belay) -> anyhow::Result<Vec<(PodInfo, f64)>> {
-    let mut all = Vec::new();
+async fn denials_per_replica(belay: &Belay) -> anyhow::Result<Vec<(PodInfo, f64)>> {
+    let mut counts = Vec::new();
     for pod in belay.webhook_pods().await? {
         let count = metric_sum(belay, &pod, "belay_eviction_reviews_total", "decision=\"Hold\"").await?;
-        all.push((pod, count));
+        counts.push((pod, count));
     }
-    Ok(all)
+    Ok(counts)
 }
 
 /// Returns how many evictions the API server has allowed since it started because the webhook did not respond.
@@ -171,33 +176,34 @@ pub(crate) async fn failed_open(ns: &Namespace) -> anyhow::Result<f64> {
 
 /// A watch for the time at which a pod's endpoint is removed from its Service.
 struct EndpointRemoval {
-    at: Arc<Mutex<Option<Instant>>>,
+    removed_at: Arc<Mutex<Option<Instant>>>,
     _task: AbortOnDropHandle<()>,
 }
 
 impl EndpointRemoval {
     fn follow(ns: &Namespace, pod: &PodInfo) -> Self {
-        let at = Arc::new(Mutex::new(None));
+        let removed_at = Arc::new(Mutex::new(None));
         let slices: Api<EndpointSlice> = Api::namespaced(ns.client(), SYSTEM);
-        let of_webhook = watcher::Config::default().labels(&format!("{SERVICE_NAME}=belay-webhook"));
-        let (found, name) = (at.clone(), pod.name.clone());
+        let webhook_only = watcher::Config::default().labels(&format!("{SERVICE_NAME}=belay-webhook"));
+        let (shared_time, name) = (removed_at.clone(), pod.name.clone());
         let task = tokio::spawn(async move {
-            let mut stream = std::pin::pin!(changes(slices, of_webhook));
+            let mut stream = std::pin::pin!(changes(slices, webhook_only));
             while let Some(change) = stream.next().await {
                 let Change::Applied(slice) = change else { continue };
                 let port = slice.ports.iter().flatten().find_map(|port| port.name.clone()).unwrap_or_default();
-                let all = endpoints::from_slices(std::iter::once(&slice), &port);
-                if !all.iter().any(|endpoint| endpoint.pod == name && endpoint.ready) {
+                let slice_endpoints = endpoints::from_slices(std::iter::once(&slice), &port);
+                if !slice_endpoints.iter().any(|endpoint| endpoint.pod == name && endpoint.ready) {
                     tracing::debug!(slice = slice.name_any(), "the endpoint was removed");
-                    found.lock().get_or_insert_with(Instant::now);
+                    shared_time.lock().get_or_insert_with(Instant::now);
                 }
             }
         });
-        Self { at, _task: AbortOnDropHandle::new(task) }
+        Self { removed_at, _task: AbortOnDropHandle::new(task) }
     }
 
-    async fn at(&self, ns: &Namespace) -> anyhow::Result<Instant> {
-        ns.eventually("the endpoint is removed", SOON, async || self.at.lock().context("it is still listed")).await
+    async fn wait(&self, ns: &Namespace) -> anyhow::Result<Instant> {
+        ns.eventually("the endpoint is removed", SOON, async || self.removed_at.lock().context("it is still listed"))
+            .await
     }
 }
 
@@ -215,7 +221,7 @@ enum Answer {
 
 #[derive(Debug)]
 struct Attempt {
-    begun: Instant,
+    sent_at: Instant,
     answer: Answer,
 }
 
@@ -224,19 +230,19 @@ async fn send_dry_run_evictions(
     client: Client,
     namespace: String,
     pod: String,
-    every: Duration,
-    asked: Arc<Mutex<Vec<Attempt>>>,
+    period: Duration,
+    attempts: Arc<Mutex<Vec<Attempt>>>,
 ) {
     let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}/eviction?dryRun=All");
     let metadata = json!({ "name": pod, "namespace": namespace });
     let eviction = json!({ "apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata }).to_string();
-    let mut ticks = tokio::time::interval(every);
+    let mut ticks = tokio::time::interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         let request = Request::post(&path).header("content-type", "application/json");
         let Ok(request) = request.body(Body::from(eviction.clone().into_bytes())) else { return };
-        let begun = Instant::now();
+        let sent_at = Instant::now();
         let answer = match client.send(request).await {
             Ok(response) if response.status().is_success() => {
                 let warnings: Vec<_> =
@@ -249,6 +255,6 @@ async fn send_dry_run_evictions(
             }
             _ => Answer::Refused,
         };
-        asked.lock().push(Attempt { begun, answer });
+        attempts.lock().push(Attempt { sent_at, answer });
     }
 }

@@ -24,8 +24,13 @@ struct Usage {
     devices: Vec<(String, String, String, bool)>,
 }
 
-fn device(claim: &Value, of: &Value) -> (String, String, String, bool) {
-    (text(claim).into(), text(&of["request"]).into(), text(&of["driver"]).into(), of["adminAccess"] == true)
+fn device(claim: &Value, allocation: &Value) -> (String, String, String, bool) {
+    (
+        text(claim).into(),
+        text(&allocation["request"]).into(),
+        text(&allocation["driver"]).into(),
+        allocation["adminAccess"] == true,
+    )
 }
 
 /// Returns the pods of a node template.
@@ -41,10 +46,10 @@ fn predicted(template: &Value) -> BTreeMap<String, Usage> {
 /// Returns the DaemonSet pods on a node.
 async fn daemon_set_pods(ns: &Namespace, node: &str) -> anyhow::Result<BTreeMap<String, Usage>> {
     let (pods, claims) = (ns.list("pods").await?, ns.list("resourceclaims").await?);
-    let mut carried = BTreeMap::new();
+    let mut usage_by_pod = BTreeMap::new();
     for pod in pods.iter().filter(|pod| pod["spec"]["nodeName"] == node) {
         let owner = &pod["metadata"]["ownerReferences"][0];
-        let asked = |name: &str| {
+        let requested = |name: &str| {
             let containers = items(&pod["spec"]["containers"]).map(|one| milli(&one["resources"]["requests"][name]));
             containers.sum::<i64>() + milli(&pod["spec"]["overhead"][name])
         };
@@ -55,24 +60,24 @@ async fn daemon_set_pods(ns: &Namespace, node: &str) -> anyhow::Result<BTreeMap<
             devices.extend(items(results).map(|result| device(&status["name"], result)));
         }
         if owner["kind"] == "DaemonSet" {
-            let taken = Usage { cpu: asked("cpu"), memory: asked("memory"), devices };
-            carried.insert(format!("{}/{}", ns.name(), text(&owner["name"])), taken);
+            let usage = Usage { cpu: requested("cpu"), memory: requested("memory"), devices };
+            usage_by_pod.insert(format!("{}/{}", ns.name(), text(&owner["name"])), usage);
         }
     }
-    Ok(carried)
+    Ok(usage_by_pod)
 }
 
 /// Creates one full node and three pending pods.
 async fn set_up(ns: &Namespace) -> anyhow::Result<()> {
     prepare(ns).await?;
-    let large = "device.capacity['gpu.example.com'].memory.compareTo(quantity('40Gi')) >= 0";
-    let small =
+    let large_gpu_selector = "device.capacity['gpu.example.com'].memory.compareTo(quantity('40Gi')) >= 0";
+    let small_spec =
         json!({"containers": [{"name": "main", "image": IDLE_IMAGE, "resources": {"limits": {"cpu": "100m"}}}]});
     let objects = [
-        claim_template("one", &json!({"selectors": [{"cel": {"expression": large}}]})),
+        claim_template("one", &json!({"selectors": [{"cel": {"expression": large_gpu_selector}}]})),
         claim_template("all", &json!({"allocationMode": "All", "adminAccess": true})),
-        workload("monitor", None, "one", &small),
-        workload("exporter", None, "all", &small),
+        workload("monitor", None, "one", &small_spec),
+        workload("exporter", None, "all", &small_spec),
         workload("elsewhere", None, "one", &json!({"nodeSelector": {"kubernetes.io/os": "windows"}})),
         // The API server rejects this DaemonSet's pods until the ServiceAccount exists.
         workload("late", None, "one", &json!({"serviceAccountName": "late", "runtimeClassName": "sandbox"})),
@@ -87,18 +92,18 @@ async fn set_up(ns: &Namespace) -> anyhow::Result<()> {
 }
 
 /// Runs a command on the live cluster, a snapshot and a kubectl dump. Checks that the results match, and returns one.
-async fn same_from_all(ns: &Namespace, command: &str) -> anyhow::Result<Value> {
+async fn run_on_all_sources(ns: &Namespace, command: &str) -> anyhow::Result<Value> {
     let live = belay_json(ns, &[command], "").await?;
     ensure!(live["unread"] == json!([]) && live["unpredictable"] == json!([]), "{live:#}");
     let snapshot = belay(ns, &["snapshot"], "").await?.stdout();
     let dump = ns.cluster().kubectl(["get", KINDS, "-A", "-o", "yaml"]).output().await?.stdout();
     for (from, input) in [("a snapshot", snapshot), ("a dump", dump)] {
-        let mut same = belay_json(ns, &[command, "--from", "-"], &input).await?;
+        let mut result = belay_json(ns, &[command, "--from", "-"], &input).await?;
         if from == "a dump" {
             // A dump does not show which kinds have no objects.
-            same["unread"] = json!([]);
+            result["unread"] = json!([]);
         }
-        ensure!(same == live, "from {from}: {same:#}\nfrom the cluster: {live:#}");
+        ensure!(result == live, "from {from}: {result:#}\nfrom the cluster: {live:#}");
     }
     Ok(live)
 }
@@ -107,7 +112,7 @@ async fn same_from_all(ns: &Namespace, command: &str) -> anyhow::Result<Value> {
 fn new_nodes_match_the_predicted_template_and_count() {
     test_alone("fresh", async |ns: &Namespace| {
         set_up(ns).await?;
-        let templates = same_from_all(ns, "template").await?;
+        let templates = run_on_all_sources(ns, "template").await?;
         let template = &templates["templates"][0];
         let missing: Vec<_> = items(&template["pods"]).filter(|pod| pod["missing"] == true).collect();
         ensure!(matches!(*missing, [pod] if text(&pod["pod"]).ends_with("/late")), "{template:#}");
@@ -115,24 +120,24 @@ fn new_nodes_match_the_predicted_template_and_count() {
         let free = items(&template["devices"]).filter(|device| device["free"] == true).count();
         ensure!(expected.len() == 3 && free == GPUS - 2, "{template:#}");
 
-        let fit = same_from_all(ns, "fit").await?;
+        let fit = run_on_all_sources(ns, "fit").await?;
         let pods = items(&fit["pods"]).filter(|pod| text(&pod["pod"]).contains("/train-"));
-        let places: Vec<&str> = pods.map(|pod| text(&pod["on"])).collect();
-        ensure!(places == ["gpu (new 1)", "gpu (new 2)", "gpu (new 3)"], "{fit:#}");
+        let placements: Vec<&str> = pods.map(|pod| text(&pod["on"])).collect();
+        ensure!(placements == ["gpu (new 1)", "gpu (new 2)", "gpu (new 3)"], "{fit:#}");
         ensure!(fit["freshNodes"][0]["nodePool"] == GPU && fit["freshNodes"][0]["count"] == 3, "{fit:#}");
 
         ns.kubectl(["create", "serviceaccount", "late"]).ok().await?;
-        for come in 1..=3 {
+        for added in 1..=3 {
             let name = node(ns, expected.len()).await?;
-            let (nodes, _) = settled(ns, "train", (2 + come, 3 - come)).await?;
+            let (nodes, _) = settled(ns, "train", (2 + added, 3 - added)).await?;
             ensure!(nodes.get(&name) == Some(&1), "{nodes:?}");
-            let carried = daemon_set_pods(ns, &name).await?;
-            ensure!(carried == expected, "{name} has {carried:#?}\nexpected {expected:#?}");
-            let left = CPUS * 1000 - carried.values().map(|taken| taken.cpu).sum::<i64>();
-            ensure!(milli(&template["free"]["cpu"]) == left, "the node has {left}m CPU free: {template:#}");
+            let actual = daemon_set_pods(ns, &name).await?;
+            ensure!(actual == expected, "{name} has {actual:#?}\nexpected {expected:#?}");
+            let free_cpu = CPUS * 1000 - actual.values().map(|usage| usage.cpu).sum::<i64>();
+            ensure!(milli(&template["free"]["cpu"]) == free_cpu, "the node has {free_cpu}m CPU free: {template:#}");
             let fit = belay_json(ns, &["fit"], "").await?;
-            let lacking = fit["freshNodes"][0]["count"].as_u64().unwrap_or_default();
-            ensure!(lacking == 3 - come as u64, "after adding {come} nodes: {fit:#}");
+            let still_needed = fit["freshNodes"][0]["count"].as_u64().unwrap_or_default();
+            ensure!(still_needed == 3 - added as u64, "after adding {added} nodes: {fit:#}");
         }
         Ok(())
     });

@@ -14,20 +14,20 @@ use crate::fit::scene::{
 const CONFIG: &str = "certs: {secretName: ca, dnsNames: [b]}\nwebhookConfigurations: {validating: b, mutating: b}\n";
 
 /// Runs `belay explain pod` with additional arguments, and returns the JSON and text output.
-async fn explained(ns: &Namespace, pod: &str, more: &[&str]) -> anyhow::Result<(Value, String)> {
+async fn explain_pod(ns: &Namespace, pod: &str, extra_args: &[&str]) -> anyhow::Result<(Value, String)> {
     let config = ns.cluster().control_plane().work_dir().join("config.yaml");
     std::fs::write(&config, CONFIG)?;
     let config = config.display().to_string();
-    let args = [&["explain", "pod", pod, "--config", &config], more].concat();
+    let args = [&["explain", "pod", pod, "--config", &config], extra_args].concat();
     Ok((belay_json(ns, &args, "").await?, belay(ns, &args, "").await?.stdout()))
 }
 
 async fn ensure_explain_includes_fit(ns: &Namespace, pod: &str) -> anyhow::Result<()> {
-    let (json, words) = explained(ns, pod, &[]).await?;
+    let (json, output) = explain_pod(ns, pod, &[]).await?;
     let fit = belay_json(ns, &["fit", pod], "").await?;
     ensure!(json["fit"] == fit && fit["pods"][0]["pendingBecause"][0]["reason"] == "Resources", "{json:#}\n{fit:#}");
-    ensure!(words.contains(&belay(ns, &["fit", pod], "").await?.stdout()), "{words}");
-    ensure!(words.contains("fits on a new node in pool gpu"), "{words}");
+    ensure!(output.contains(&belay(ns, &["fit", pod], "").await?.stdout()), "{output}");
+    ensure!(output.contains("fits on a new node in pool gpu"), "{output}");
     Ok(())
 }
 
@@ -42,10 +42,11 @@ async fn ensure_missing_permissions_are_reported(ns: &Namespace, pod: &str) -> a
         ns.kubectl(command.split(' ')).ok().await?;
     }
     let (json, words) =
-        ns.eventually("the user dev is authorized", SOON, async || explained(ns, pod, &["--as=dev"]).await).await?;
+        ns.eventually("the user dev is authorized", SOON, async || explain_pod(ns, pod, &["--as=dev"]).await).await?;
     ensure!(json.get("fit").is_none() && items(&json["removers"]).count() > 0, "{json:#}");
-    let why: Vec<_> = words.lines().filter(|line| line.starts_with("Not read: where the pod would fit")).collect();
-    ensure!(matches!(*why, [line] if line.contains("nodes is forbidden")), "{words}");
+    let not_read_lines: Vec<_> =
+        words.lines().filter(|line| line.starts_with("Not read: where the pod would fit")).collect();
+    ensure!(matches!(*not_read_lines, [line] if line.contains("nodes is forbidden")), "{words}");
 
     let fit = ns
         .eventually("operator is authorized", SOON, async || belay_json(ns, &["fit", "--as=operator"], "").await)
@@ -75,9 +76,9 @@ fn manifest_pods_run_where_predicted_and_pending_are_explained() {
         let serve = workload("serve", Some(5), "one", &json!({"runtimeClassName": "sandbox"}));
         let manifest = documents(&[claim_template("one", &json!({})), serve]);
         let fit = belay_json(ns, &["fit", "-n", ns.name(), "-f", "-"], &manifest).await?;
-        let mut places: BTreeMap<&str, usize> = BTreeMap::new();
-        items(&fit["pods"]).for_each(|pod| *places.entry(text(&pod["on"])).or_default() += 1);
-        ensure!(places == [(&*first, 2), ("gpu (new 1)", 2), ("gpu (new 2)", 1)].into(), "{fit:#}");
+        let mut placements: BTreeMap<&str, usize> = BTreeMap::new();
+        items(&fit["pods"]).for_each(|pod| *placements.entry(text(&pod["on"])).or_default() += 1);
+        ensure!(placements == [(&*first, 2), ("gpu (new 1)", 2), ("gpu (new 2)", 1)].into(), "{fit:#}");
         ensure!(fit["pods"][0]["pod"] == format!("{}/serve-1", ns.name()), "{fit:#}");
 
         ns.apply(&manifest).await?;
@@ -91,7 +92,7 @@ fn manifest_pods_run_where_predicted_and_pending_are_explained() {
         node(ns, 0).await?;
         let (nodes, _) = settled(ns, "serve", (5, 0)).await?;
         ensure!(nodes.values().eq(&[2, 2, 1]), "{nodes:?}");
-        let (json, _) = explained(ns, &pod, &[]).await?;
+        let (json, _) = explain_pod(ns, &pod, &[]).await?;
         ensure!(json.get("fit").is_none(), "a running pod has a fit report: {json:#}");
         Ok(())
     });

@@ -24,7 +24,7 @@ pub(crate) const CPUS: i64 = 4;
 const DRIVER: &str = "gpu.example.com";
 
 /// A startup taint that keeps other pods off a new node until the DaemonSet pods have their devices.
-const STARTING: &str = "test.belay.dev/starting";
+const STARTUP_TAINT: &str = "test.belay.dev/starting";
 
 /// Creates the DeviceClass, a LimitRange with default CPU and memory, and a RuntimeClass with 500m CPU of overhead.
 pub(crate) async fn prepare(ns: &Namespace) -> anyhow::Result<()> {
@@ -46,23 +46,23 @@ pub(crate) fn documents(objects: &[Value]) -> String {
 }
 
 /// Returns a ResourceClaimTemplate for one GPU, with `overrides` merged into its request.
-pub(crate) fn claim_template(name: &str, more: &Value) -> Value {
+pub(crate) fn claim_template(name: &str, overrides: &Value) -> Value {
     let mut exactly = json!({"deviceClassName": GPU});
-    merge(&mut exactly, more);
+    merge(&mut exactly, overrides);
     json!({"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaimTemplate", "metadata": {"name": name},
         "spec": {"spec": {"devices": {"requests": [{"name": "card", "exactly": exactly}]}}}})
 }
 
 /// Returns a Deployment, or a DaemonSet if `replicas` is `None`. Its pods use the ResourceClaimTemplate `claim`, and
 /// `overrides` is merged into their spec.
-pub(crate) fn workload(name: &str, replicas: Option<usize>, claim: &str, more: &Value) -> Value {
-    let keys = ["test.belay.dev/namespace"].into_iter().chain(replicas.is_none().then_some(STARTING));
+pub(crate) fn workload(name: &str, replicas: Option<usize>, claim: &str, overrides: &Value) -> Value {
+    let keys = ["test.belay.dev/namespace"].into_iter().chain(replicas.is_none().then_some(STARTUP_TAINT));
     let mut pod = json!({
         "containers": [{"name": "main", "image": IDLE_IMAGE}],
         "tolerations": keys.map(|key| json!({"key": key, "operator": "Exists"})).collect::<Vec<_>>(),
         "resourceClaims": [{"name": GPU, "resourceClaimTemplateName": claim}],
     });
-    merge(&mut pod, more);
+    merge(&mut pod, overrides);
     let mut object = json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": name}, "spec": {
         "selector": {"matchLabels": {"app": name}}, "template": {"metadata": {"labels": {"app": name}}, "spec": pod}}});
     if let Some(replicas) = replicas {
@@ -75,7 +75,7 @@ pub(crate) fn workload(name: &str, replicas: Option<usize>, claim: &str, more: &
 pub(crate) async fn node(ns: &Namespace, daemons: usize) -> anyhow::Result<String> {
     let taints = json!([
         {"key": "test.belay.dev/namespace", "value": ns.name(), "effect": "NoSchedule"},
-        {"key": STARTING, "effect": "NoSchedule"},
+        {"key": STARTUP_TAINT, "effect": "NoSchedule"},
     ]);
     let machine = json!({
         "metadata": {"labels": {"eks.amazonaws.com/nodegroup": GPU, "node.kubernetes.io/instance-type": "g3"}},
@@ -89,12 +89,12 @@ pub(crate) async fn node(ns: &Namespace, daemons: usize) -> anyhow::Result<Strin
         "devices": (0..GPUS).map(device).collect::<Vec<_>>()}});
     ns.apply(&slice.to_string()).await?;
     ns.eventually(&format!("{name} has {daemons} DaemonSet pods"), SOON, async || {
-        let there = ns.pods("").await?.into_iter().filter(|pod| pod.node == name).count();
-        ensure!(there >= daemons, "the node has only {there} pods");
+        let pod_count = ns.pods("").await?.into_iter().filter(|pod| pod.node == name).count();
+        ensure!(pod_count >= daemons, "the node has only {pod_count} pods");
         Ok(())
     })
     .await?;
-    ns.kubectl(["taint", "node", &name, &format!("{STARTING}-")]).ok().await?;
+    ns.kubectl(["taint", "node", &name, &format!("{STARTUP_TAINT}-")]).ok().await?;
     Ok(name)
 }
 
@@ -103,21 +103,28 @@ pub(crate) async fn node(ns: &Namespace, daemons: usize) -> anyhow::Result<Strin
 pub(crate) async fn settled(
     ns: &Namespace,
     app: &str,
-    (running, refused): (usize, usize),
+    (running, unschedulable_count): (usize, usize),
 ) -> anyhow::Result<(BTreeMap<String, usize>, Vec<String>)> {
-    ns.eventually(&format!("{running} pods of {app} run and {refused} are unschedulable"), SOON, async || {
-        let (mut nodes, mut pending) = (BTreeMap::new(), Vec::new());
-        for pod in ns.pods(&format!("app={app}")).await? {
-            let mut conditions = pod.pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-            if pod.ready {
-                *nodes.entry(pod.node).or_default() += 1;
-            } else if conditions.any(|one| one.reason.as_deref() == Some("Unschedulable")) && has_claims(&pod.pod) {
-                pending.push(pod.name);
+    ns.eventually(
+        &format!("{running} pods of {app} run and {unschedulable_count} are unschedulable"),
+        SOON,
+        async || {
+            let (mut nodes, mut pending) = (BTreeMap::new(), Vec::new());
+            for pod in ns.pods(&format!("app={app}")).await? {
+                let mut conditions = pod.pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+                if pod.ready {
+                    *nodes.entry(pod.node).or_default() += 1;
+                } else if conditions.any(|one| one.reason.as_deref() == Some("Unschedulable")) && has_claims(&pod.pod) {
+                    pending.push(pod.name);
+                }
             }
-        }
-        ensure!((nodes.values().sum(), pending.len()) == (running, refused), "running {nodes:?}, pending {pending:?}");
-        Ok((nodes, pending))
-    })
+            ensure!(
+                (nodes.values().sum(), pending.len()) == (running, unschedulable_count),
+                "running {nodes:?}, pending {pending:?}"
+            );
+            Ok((nodes, pending))
+        },
+    )
     .await
 }
 

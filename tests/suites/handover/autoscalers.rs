@@ -12,7 +12,7 @@ use crate::handover::surge::{self, PATIENCE, written_by_belay};
 use crate::support::{SOON, condition, evict, evict_until_allowed, holds, policy, protected};
 
 /// Creates a HorizontalPodAutoscaler for Deployment `web`. There is no metrics server, so it only enforces its bounds.
-async fn autoscaler(ns: &Namespace, minimum: i32, maximum: i32) -> anyhow::Result<()> {
+async fn create_hpa(ns: &Namespace, minimum: i32, maximum: i32) -> anyhow::Result<()> {
     ns.apply(&format!(
         "apiVersion: autoscaling/v2\nkind: HorizontalPodAutoscaler\nmetadata: {{name: web}}\nspec:\n  minReplicas: \
          {minimum}\n  maxReplicas: {maximum}\n  scaleTargetRef: {{apiVersion: apps/v1, kind: Deployment, name: web}}\n  \
@@ -25,39 +25,45 @@ async fn autoscaler(ns: &Namespace, minimum: i32, maximum: i32) -> anyhow::Resul
 async fn wait_for_autoscaler(ns: &Namespace, name: &str) -> anyhow::Result<()> {
     ns.eventually(&format!("the autoscaler {name} is reconciled"), SOON, async || {
         let autoscaler = ns.get("horizontalpodautoscaler", name).await?;
-        let able = autoscaler["status"]["conditions"].as_array().into_iter().flatten();
-        ensure!(able.clone().any(|condition| condition["type"] == "AbleToScale"), "{}", autoscaler["status"]);
+        let conditions = autoscaler["status"]["conditions"].as_array().into_iter().flatten();
+        ensure!(conditions.clone().any(|condition| condition["type"] == "AbleToScale"), "{}", autoscaler["status"]);
         Ok(())
     })
     .await
 }
 
 /// Drains the Deployment's only node, and checks the writes to its autoscaler and the final state.
-async fn drain_and_check_handover(scene: Scene<'_>, governor: &str, field: &str, minimum: i64) -> anyhow::Result<()> {
+async fn drain_and_check_handover(
+    scene: Scene<'_>,
+    scaler_resource: &str,
+    field: &str,
+    minimum: i64,
+) -> anyhow::Result<()> {
     let ns = scene.ns;
     let node = only_node(&scene.pods)?;
     ns.nodes(2).await?;
     let drain = ns.drain(&node, &["--timeout=180s"]).await?;
-    let record = surge::begun(ns, governor, "web").await?;
+    let record = surge::begun(ns, scaler_resource, "web").await?;
     ensure!(record["original"] == minimum && record["base"] == 3, "{record}");
     surge::ensure_none(ns, "deployment", "web").await?;
     let exit = drain.exit(PATIENCE).await?;
     ensure!(exit.success(), "{exit}");
-    ns.eventually("the minimum is restored", SOON, async || surge::ensure_none(ns, governor, "web").await).await?;
-    let now = scene.at_rest().await?;
-    scene.ensure_moved(&now, &[&node])?;
+    ns.eventually("the minimum is restored", SOON, async || surge::ensure_none(ns, scaler_resource, "web").await)
+        .await?;
+    let final_pods = scene.at_rest().await?;
+    scene.ensure_moved(&final_pods, &[&node])?;
     for victim in &scene.pods {
         handed_over(ns, victim).await?;
     }
-    let written = written_by_belay(ns, governor, field)?;
+    let written = written_by_belay(ns, scaler_resource, field)?;
     ensure!(written == [4, minimum], "{field}: {written:?}");
     // The autoscaler scales up. Belay scales back down itself, because an autoscaler would wait for minutes.
     let replicas = written_by_belay(ns, "deployments", "replicas")?;
     ensure!(replicas == [3], "replicas: {replicas:?}");
-    let object = ns.get(governor, "web").await?;
+    let object = ns.get(scaler_resource, "web").await?;
     ensure!(object["spec"][field] == minimum, "{}", object["spec"]);
-    let most = scene.availability.max_non_terminating();
-    ensure!(most == 4, "the pod count peaked at {most}, expected 4");
+    let peak_pods = scene.availability.max_non_terminating();
+    ensure!(peak_pods == 4, "the pod count peaked at {peak_pods}, expected 4");
     scene.ensure_served().await
 }
 
@@ -68,7 +74,7 @@ fn hpa_minimum_is_raised_and_restored() {
         let web = web(ns, 3).ready_after(Duration::from_secs(2)).create().await?;
         web.available(SOON).await?;
         // The workload has more replicas than the minimum, as after a scale-up.
-        autoscaler(ns, 1, 8).await?;
+        create_hpa(ns, 1, 8).await?;
         wait_for_autoscaler(ns, "web").await?;
         let scene = protect_and_measure(ns, web).await?;
         drain_and_check_handover(scene, "horizontalpodautoscalers", "minReplicas", 1).await
@@ -110,7 +116,7 @@ fn eviction_at_autoscaler_maximum_is_allowed_with_warning() {
         ns.nodes(1).await?;
         let web = web(ns, 3).create().await?;
         web.available(SOON).await?;
-        autoscaler(ns, 3, 3).await?;
+        create_hpa(ns, 3, 3).await?;
         wait_for_autoscaler(ns, "web").await?;
         ns.apply(&policy("web", "handover: Scale")).await?;
         condition(ns, "web", "Protected", "False", "AutoscalerAtMaximum").await?;
@@ -132,7 +138,7 @@ fn surge_is_capped_at_autoscaler_maximum() {
         ns.nodes(1).await?;
         let web = web(ns, 3).ready_after(Duration::from_secs(1)).create().await?;
         web.available(SOON).await?;
-        autoscaler(ns, 3, 4).await?;
+        create_hpa(ns, 3, 4).await?;
         wait_for_autoscaler(ns, "web").await?;
         ns.apply(&policy("web", "handover: Scale\nsurgeReplicas: 3")).await?;
         protected(ns, "web").await?;
@@ -156,7 +162,7 @@ fn rapid_eviction_retries_leave_no_extra_replicas() {
         ns.nodes(1).await?;
         let web = web(ns, 3).ready_after(Duration::from_secs(2)).create().await?;
         web.available(SOON).await?;
-        autoscaler(ns, 3, 8).await?;
+        create_hpa(ns, 3, 8).await?;
         wait_for_autoscaler(ns, "web").await?;
         let scene = protect_and_measure(ns, web).await?;
         let node = only_node(&scene.pods)?;
@@ -165,8 +171,8 @@ fn rapid_eviction_retries_leave_no_extra_replicas() {
         for victim in &scene.pods {
             evict_until_allowed(ns, victim).await?;
         }
-        let now = scene.at_rest().await?;
-        scene.ensure_moved(&now, &[&node])?;
+        let final_pods = scene.at_rest().await?;
+        scene.ensure_moved(&final_pods, &[&node])?;
         let autoscaler = ns.get("horizontalpodautoscaler", "web").await?;
         ensure!(autoscaler["spec"]["minReplicas"] == 3, "{}", autoscaler["spec"]);
         scene.ensure_served().await

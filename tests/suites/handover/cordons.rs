@@ -43,8 +43,8 @@ fn uncordon_does_not_end_surge() {
         for victim in &scene.pods {
             handed_over(ns, victim).await?;
         }
-        let now = scene.at_rest().await?;
-        scene.ensure_moved(&now, &[&node])?;
+        let final_pods = scene.at_rest().await?;
+        scene.ensure_moved(&final_pods, &[&node])?;
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3), "{written:?}");
         scene.ensure_served().await

@@ -25,22 +25,22 @@ fn drained_pod_is_replaced_and_removed_by_scale_down() {
         };
         let victim = victim.clone();
         let drain = ns.drain(&node, &["--timeout=120s"]).await?;
-        let refusal = drain.line("admission webhook", SOON).await?;
-        ensure!(refusal.text.contains(&format!("belay: holding {}", victim.name)), "{}", refusal.text);
+        let denial = drain.line("admission webhook", SOON).await?;
+        ensure!(denial.text.contains(&format!("belay: holding {}", victim.name)), "{}", denial.text);
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
 
         handed_over(ns, &victim).await?;
-        let now = scene.at_rest().await?;
-        scene.ensure_moved(&now, &[&node])?;
-        let most = scene.availability.max_non_terminating();
-        ensure!(most == 4, "the pod count peaked at {most}, expected 4");
+        let final_pods = scene.at_rest().await?;
+        scene.ensure_moved(&final_pods, &[&node])?;
+        let peak_pods = scene.availability.max_non_terminating();
+        ensure!(peak_pods == 4, "the pod count peaked at {peak_pods}, expected 4");
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3), "{written:?}");
         for reason in ["EvictionHeld", "EvictionReleased"] {
-            let told = events_with(ns, "web", &[reason]).await?;
-            let count = told.iter().filter(|event| event.starts_with(reason)).count();
-            ensure!(count == 1, "{reason} was emitted {count} times: {told:#?}");
+            let deployment_events = events_with(ns, "web", &[reason]).await?;
+            let count = deployment_events.iter().filter(|event| event.starts_with(reason)).count();
+            ensure!(count == 1, "{reason} was emitted {count} times: {deployment_events:#?}");
         }
         scene.ensure_served().await
     });
@@ -57,8 +57,8 @@ fn pods_on_one_node_move_in_turn_with_one_surge_replica() {
         for victim in &scene.pods {
             handed_over(ns, victim).await?;
         }
-        let most = scene.availability.max_non_terminating();
-        ensure!(most == 4, "the pod count peaked at {most}, expected 4");
+        let peak_pods = scene.availability.max_non_terminating();
+        ensure!(peak_pods == 4, "the pod count peaked at {peak_pods}, expected 4");
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3), "{written:?}");
         scene.ensure_served().await
@@ -72,13 +72,13 @@ fn concurrent_drains_cause_no_downtime() {
         let scene = Scene::create(spread(web(ns, 3).ready_after(Duration::from_secs(2))), SCALE).await?;
         ns.nodes(2).await?;
         let nodes = [scene.pods[0].node.clone(), scene.pods[1].node.clone()];
-        let (one, other) = tokio::try_join!(ns.drain(&nodes[0], &[]), ns.drain(&nodes[1], &[]))?;
-        for drain in [one, other] {
+        let (first_drain, second_drain) = tokio::try_join!(ns.drain(&nodes[0], &[]), ns.drain(&nodes[1], &[]))?;
+        for drain in [first_drain, second_drain] {
             let exit = drain.exit(PATIENCE).await?;
             ensure!(exit.success(), "{exit}");
         }
-        let now = scene.at_rest().await?;
-        scene.ensure_moved(&now, &[&nodes[0], &nodes[1]])?;
+        let final_pods = scene.at_rest().await?;
+        scene.ensure_moved(&final_pods, &[&nodes[0], &nodes[1]])?;
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3), "{written:?}");
         ensure!(holds(ns).await?.len() == 2);
@@ -95,15 +95,18 @@ fn surge_replicas_sets_number_of_concurrent_handovers() {
         let node = only_node(&scene.pods)?;
         ns.nodes(2).await?;
         scene.drained(&node, "--timeout=180s").await?;
-        let most = scene.availability.max_non_terminating();
-        ensure!(most == 5, "the pod count peaked at {most}, expected 5");
+        let peak_pods = scene.availability.max_non_terminating();
+        ensure!(peak_pods == 5, "the pod count peaked at {peak_pods}, expected 5");
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(
             written.iter().all(|number| number.as_i64().is_some_and(|number| (3..=5).contains(&number))),
             "{written:?}"
         );
-        let ends = written.iter().filter(|number| **number == 3).count();
-        ensure!(ends == 1 && written.last().is_some_and(|last| *last == 3), "restored {ends} times: {written:?}");
+        let restore_count = written.iter().filter(|number| **number == 3).count();
+        ensure!(
+            restore_count == 1 && written.last().is_some_and(|last| *last == 3),
+            "restored {restore_count} times: {written:?}"
+        );
         scene.ensure_served().await
     });
 }
@@ -115,8 +118,8 @@ fn single_replica_is_handed_over_to_surge_pod() {
         let scene = Scene::create(web(ns, 1).ready_after(Duration::from_secs(3)), SCALE).await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(1).await?;
-        let now = scene.drained(&node, "--timeout=120s").await?;
-        ensure!(now[0].hash == scene.pods[0].hash, "the template has changed");
+        let final_pods = scene.drained(&node, "--timeout=120s").await?;
+        ensure!(final_pods[0].hash == scene.pods[0].hash, "the template has changed");
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(1), "{written:?}");
         scene.ensure_served().await
@@ -151,22 +154,22 @@ fn surge_pod_counts_only_after_min_ready_seconds() {
         ns.nodes(1).await?;
         let victim = &scene.pods[0];
         let drain = ns.drain(&node, &["--timeout=120s"]).await?;
-        let mut leaving = None;
+        let mut terminating_pod = None;
         while drain.is_running() {
             let pods = scene.web.pods().await?;
-            leaving = pods.into_iter().find(|pod| pod.uid == victim.uid && pod.terminating).or(leaving);
+            terminating_pod = pods.into_iter().find(|pod| pod.uid == victim.uid && pod.terminating).or(terminating_pod);
         }
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
-        let now = scene.at_rest().await?;
-        let asked = leaving
+        let final_pods = scene.at_rest().await?;
+        let deleted_at = terminating_pod
             .as_ref()
             .and_then(|victim| deletion_requested_at(&victim.pod))
             .context("the pod was not deleted")?;
-        let ready = ready_since(&now[0].pod).context("the surge pod is not ready")?;
-        let served = asked.duration_since(ready);
+        let ready_at = ready_since(&final_pods[0].pod).context("the surge pod is not ready")?;
+        let overlap = deleted_at.duration_since(ready_at);
         // Both timestamps have a resolution of one second.
-        ensure!(served.as_secs() >= 8, "deleted {served:#} after the surge pod was ready: {asked}, {ready}");
+        ensure!(overlap.as_secs() >= 8, "deleted {overlap:#} after the surge pod was ready: {deleted_at}, {ready_at}");
         scene.ensure_served().await
     });
 }

@@ -19,7 +19,7 @@ const TAINT: &str = "example.com/retired";
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Startup time of a replacement pod. It is longer than the clients' retry intervals.
-const SLOW: Duration = Duration::from_secs(8);
+const SLOW_START: Duration = Duration::from_secs(8);
 
 /// Checks that each original pod was handed over, and that `user` requested its eviction and was denied at first.
 async fn ensure_held_then_handed_over(scene: &Scene<'_>, user: &str) -> anyhow::Result<Vec<EvictionAttempts>> {
@@ -42,13 +42,13 @@ async fn ensure_held_then_handed_over(scene: &Scene<'_>, user: &str) -> anyhow::
 fn kubectl_drain_retries_until_eviction_is_allowed() {
     handover("kubectl", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let scene = Scene::create(web(ns, 1).ready_after(SLOW), "").await?;
+        let scene = Scene::create(web(ns, 1).ready_after(SLOW_START), "").await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(1).await?;
         let exit = ns.drain(&node, &["--timeout=120s"]).await?.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
-        let asked = ensure_held_then_handed_over(&scene, "belay-admin").await?;
-        ensure!(asked[0].agent.starts_with("kubectl"), "{asked:?}");
+        let attempts = ensure_held_then_handed_over(&scene, "belay-admin").await?;
+        ensure!(attempts[0].agent.starts_with("kubectl"), "{attempts:?}");
         scene.ensure_served().await
     });
 }
@@ -57,12 +57,12 @@ fn kubectl_drain_retries_until_eviction_is_allowed() {
 fn descheduler_retries_in_its_next_cycle() {
     handover("descheduler", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let scene = Scene::create(web(ns, 3).ready_after(SLOW), "handover: Scale").await?;
+        let scene = Scene::create(web(ns, 3).ready_after(SLOW_START), "handover: Scale").await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(2).await?;
         ns.kubectl(["taint", "node", &node, &format!("{TAINT}=:NoSchedule")]).ok().await?;
         let descheduler = Descheduler::start(ns, TAINT, INTERVAL).await?;
-        let now = ns
+        let final_pods = ns
             .eventually("the descheduler has moved all pods", PATIENCE, async || {
                 descheduler.log()?;
                 let pods = scene.web.pods().await?;
@@ -71,12 +71,15 @@ fn descheduler_retries_in_its_next_cycle() {
             })
             .await?;
         scene.at_rest().await?;
-        scene.ensure_moved(&now, &[&node])?;
-        let asked = ensure_held_then_handed_over(&scene, &Descheduler::user()).await?;
+        scene.ensure_moved(&final_pods, &[&node])?;
+        let attempts = ensure_held_then_handed_over(&scene, &Descheduler::user()).await?;
         let log = descheduler.log()?;
         ensure!(log.contains("belay: holding"), "the descheduler's log does not contain the denial:\n{log}");
-        let (least, _) = asked[0].retry_intervals().context("the descheduler did not retry")?;
-        ensure!(least.as_secs_f64() >= INTERVAL.as_secs_f64() - 1.0, "the descheduler retried after {least:#}");
+        let (min_interval, _) = attempts[0].retry_intervals().context("the descheduler did not retry")?;
+        ensure!(
+            min_interval.as_secs_f64() >= INTERVAL.as_secs_f64() - 1.0,
+            "the descheduler retried after {min_interval:#}"
+        );
         descheduler.stop().await;
         scene.ensure_served().await
     });

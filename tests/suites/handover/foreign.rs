@@ -13,7 +13,7 @@ use crate::handover::surge::{self, PATIENCE, written_by_belay};
 use crate::support::{SOON, events, hold_of};
 
 /// Startup time of a surge pod. It leaves time for another client to intervene.
-const SLOW: Duration = Duration::from_secs(12);
+const SLOW_START: Duration = Duration::from_secs(12);
 
 /// A workload during a surge. One of its three pods is being drained, and the surge pod is not ready yet.
 struct Surging<'a> {
@@ -22,28 +22,28 @@ struct Surging<'a> {
     drain: Running,
     record: Value,
     /// The user's manifest, which specifies three replicas.
-    file: String,
+    user_manifest: String,
 }
 
 impl<'a> Surging<'a> {
     async fn begin(ns: &'a Namespace) -> anyhow::Result<Self> {
         ns.nodes(3).await?;
-        let scene = Scene::create(spread(web(ns, 3).ready_after(SLOW)), "handover: Scale").await?;
+        let scene = Scene::create(spread(web(ns, 3).ready_after(SLOW_START)), "handover: Scale").await?;
         let spec = scene.web.deployment().await?.spec;
-        let file =
+        let manifest_json =
             json!({ "apiVersion": "apps/v1", "kind": "Deployment", "metadata": { "name": "web" }, "spec": spec });
-        let file = file.to_string();
-        ns.apply(&file).await?;
+        let user_manifest = manifest_json.to_string();
+        ns.apply(&user_manifest).await?;
         ns.nodes(1).await?;
         let victim = scene.pods[0].clone();
         let drain = ns.drain(&victim.node, &["--timeout=180s"]).await?;
         let record = scene.surged().await?;
         ensure!(record["renewed"].is_null() && record["base"] == 3, "{record}");
-        Ok(Self { scene, victim, drain, record, file })
+        Ok(Self { scene, victim, drain, record, user_manifest })
     }
 
     /// Waits until Belay has raised the replica count again, to `replicas`.
-    async fn renewed(&self, replicas: i32) -> anyhow::Result<()> {
+    async fn wait_for_renewal(&self, replicas: i32) -> anyhow::Result<()> {
         let ns = self.scene.ns;
         ns.eventually("the surge is renewed", PATIENCE, async || {
             let record = self.scene.surged().await?;
@@ -60,13 +60,13 @@ impl<'a> Surging<'a> {
 fn surge_is_renewed_after_apply_resets_replicas() {
     handover("reset-once", async |ns: &Namespace| {
         let surging = Surging::begin(ns).await?;
-        ns.apply(&surging.file).await?;
-        surging.renewed(4).await?;
+        ns.apply(&surging.user_manifest).await?;
+        surging.wait_for_renewal(4).await?;
         let exit = surging.drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         handed_over(ns, &surging.victim).await?;
-        let now = surging.scene.at_rest().await?;
-        surging.scene.ensure_moved(&now, &[&surging.victim.node])?;
+        let final_pods = surging.scene.at_rest().await?;
+        surging.scene.ensure_moved(&final_pods, &[&surging.victim.node])?;
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == [4, 4, 3], "{written:?}");
         surging.scene.ensure_served().await
@@ -77,9 +77,9 @@ fn surge_is_renewed_after_apply_resets_replicas() {
 fn second_replica_reset_ends_surge() {
     handover("reset-twice", async |ns: &Namespace| {
         let surging = Surging::begin(ns).await?;
-        ns.apply(&surging.file).await?;
-        surging.renewed(4).await?;
-        ns.apply(&surging.file).await?;
+        ns.apply(&surging.user_manifest).await?;
+        surging.wait_for_renewal(4).await?;
+        ns.apply(&surging.user_manifest).await?;
         ns.eventually("the hold is Reverted and the surge record is removed", SOON, async || {
             let hold = hold_of(ns, &surging.victim).await?;
             ensure!(hold["status"]["outcome"] == "Reverted", "{}", hold["status"]);
@@ -88,14 +88,17 @@ fn second_replica_reset_ends_surge() {
         .await?;
         let exit = surging.drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
-        let now = surging.scene.at_rest().await?;
-        ensure!(now.len() == 3 && now.iter().all(|pod| pod.node != surging.victim.node), "{now:?}");
+        let final_pods = surging.scene.at_rest().await?;
+        ensure!(
+            final_pods.len() == 3 && final_pods.iter().all(|pod| pod.node != surging.victim.node),
+            "{final_pods:?}"
+        );
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == [4, 4], "{written:?}");
-        let told = events(ns, "web").await?;
-        ensure!(told.iter().any(|event| event.starts_with("HandoverFailed")), "{told:#?}");
-        let served = surging.scene.load.stop().await;
-        ensure!(served.failed() == 0, "{served}");
+        let deployment_events = events(ns, "web").await?;
+        ensure!(deployment_events.iter().any(|event| event.starts_with("HandoverFailed")), "{deployment_events:#?}");
+        let load_results = surging.scene.load.stop().await;
+        ensure!(load_results.failed() == 0, "{load_results}");
         Ok(())
     });
 }
@@ -106,7 +109,7 @@ fn surge_continues_from_replica_count_set_by_user() {
         let surging = Surging::begin(ns).await?;
         ns.nodes(2).await?;
         ns.kubectl(["scale", "deployment", "web", "--replicas=5"]).ok().await?;
-        surging.renewed(6).await?;
+        surging.wait_for_renewal(6).await?;
         let exit = surging.drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         handed_over(ns, &surging.victim).await?;

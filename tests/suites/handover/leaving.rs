@@ -22,18 +22,18 @@ const COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 fn uninstall_during_surge_restores_replica_counts() {
     let cluster = Cluster::start(Options::default()).unwrap();
     test_on(&cluster, "leaving", async |ns: &Namespace| {
-        let other = cluster.namespace("leaving-keda").await?;
-        let keda = Keda::start(&other).await?;
+        let keda_ns = cluster.namespace("leaving-keda").await?;
+        let keda = Keda::start(&keda_ns).await?;
         let belay = cluster.install_belay(values()).await?;
         // The surge pods cannot be scheduled, so both surges last until the uninstall ends them.
-        let (plain, governed) = (surging(ns).await?, surging(&other).await?);
+        let (plain, keda_scaled) = (create_protected_workload(ns).await?, create_protected_workload(&keda_ns).await?);
         keda.scaled_object("web", 2, 8).await?;
-        let victims = [begin(ns, &plain).await?, begin(&other, &governed).await?];
+        let victims = [start_held_eviction(ns, &plain).await?, start_held_eviction(&keda_ns, &keda_scaled).await?];
         let record = surge::begun(ns, "deployment", "web").await?;
         ensure!(record["original"] == 2, "{record}");
-        let record = surge::begun(&other, "scaledobjects", "web").await?;
+        let record = surge::begun(&keda_ns, "scaledobjects", "web").await?;
         ensure!(record["original"] == 2, "{record}");
-        for (ns, victim) in [(ns, &victims[0]), (&other, &victims[1])] {
+        for (ns, victim) in [(ns, &victims[0]), (&keda_ns, &victims[1])] {
             ns.eventually("the held pod is annotated", SOON, async || {
                 let pod = ns.pod_info(&victim.name).await?.pod;
                 ensure!(pod.annotations().contains_key(COST) && pod.annotations().contains_key(MANAGED));
@@ -45,15 +45,15 @@ fn uninstall_during_surge_restores_replica_counts() {
         belay.uninstall().await?;
         ns.eventually("replica counts and pod annotations are restored", PATIENCE, async || {
             surge::ensure_none(ns, "deployment", "web").await?;
-            surge::ensure_none(&other, "scaledobjects", "web").await?;
-            let object = other.get("scaledobjects", "web").await?;
+            surge::ensure_none(&keda_ns, "scaledobjects", "web").await?;
+            let object = keda_ns.get("scaledobjects", "web").await?;
             ensure!(object["spec"]["minReplicaCount"] == 2, "{}", object["spec"]);
             let replicas = plain.deployment().await?.spec.replicas;
             ensure!(replicas == Some(2), "{replicas:?} replicas");
-            for (ns, victim) in [(ns, &victims[0]), (&other, &victims[1])] {
+            for (ns, victim) in [(ns, &victims[0]), (&keda_ns, &victims[1])] {
                 let pod = ns.pod_info(&victim.name).await?.pod;
-                let left = pod.annotations().keys().find(|key| [COST, MANAGED].contains(&key.as_str()));
-                ensure!(left.is_none(), "the annotation {left:?} remains on {}", victim.name);
+                let leftover = pod.annotations().keys().find(|key| [COST, MANAGED].contains(&key.as_str()));
+                ensure!(leftover.is_none(), "the annotation {leftover:?} remains on {}", victim.name);
             }
             Ok(())
         })
@@ -62,7 +62,7 @@ fn uninstall_during_surge_restores_replica_counts() {
 }
 
 /// Creates a protected workload with two pods on the namespace's only node.
-async fn surging(ns: &Namespace) -> anyhow::Result<Workload> {
+async fn create_protected_workload(ns: &Namespace) -> anyhow::Result<Workload> {
     ns.nodes(1).await?;
     let web = web(ns, 2).ready_after(Duration::from_secs(1)).create().await?;
     web.available(SOON).await?;
@@ -72,7 +72,7 @@ async fn surging(ns: &Namespace) -> anyhow::Result<Workload> {
 }
 
 /// Cordons a pod's node and requests its eviction, which must be held.
-async fn begin(ns: &Namespace, web: &Workload) -> anyhow::Result<PodInfo> {
+async fn start_held_eviction(ns: &Namespace, web: &Workload) -> anyhow::Result<PodInfo> {
     let victim = web.pods().await?.swap_remove(0);
     ns.cordon(&victim.node).await?;
     ensure!(evict(ns, &victim.name).await?.is_some(), "{} was not held", victim.name);

@@ -15,10 +15,10 @@ use crate::handover::surge::{up_and_back, written_by_belay};
 use crate::support::{SOON, hold_of, holds, policy, protected, restarts};
 
 /// Cluster Autoscaler's `PreferNoSchedule` taint for a node that it may remove later.
-const SOFT: &str = "DeletionCandidateOfClusterAutoscaler";
+const SOFT_TAINT: &str = "DeletionCandidateOfClusterAutoscaler";
 
 /// Cluster Autoscaler's taint for a node that it is about to remove.
-const HARD: &str = "ToBeDeletedByClusterAutoscaler";
+const HARD_TAINT: &str = "ToBeDeletedByClusterAutoscaler";
 
 async fn taint(ns: &Namespace, node: &str, taint: &str) -> anyhow::Result<()> {
     ns.kubectl(["taint", "node", node, taint, "--overwrite"]).ok().await.map(drop)
@@ -37,12 +37,12 @@ async fn single_replica_on_doom(ns: &Namespace) -> anyhow::Result<(Workload, Pod
 }
 
 /// Waits until one restart has moved the pod off its node without an eviction request.
-async fn moved(ns: &Namespace, web: &Workload, victim: &PodInfo) -> anyhow::Result<()> {
+async fn wait_until_moved(ns: &Namespace, web: &Workload, victim: &PodInfo) -> anyhow::Result<()> {
     let hold = handed_over(ns, victim).await?;
     ensure!(hold["spec"]["trigger"] == "Doom", "{}", hold["spec"]);
     ensure!(hold["spec"]["evictor"].as_str().unwrap_or_default().is_empty(), "unexpected evictor: {}", hold["spec"]);
-    let now = web.only_pod().await?;
-    ensure!(now.node != victim.node && now.uid != victim.uid, "{now:?}");
+    let replacement = web.only_pod().await?;
+    ensure!(replacement.node != victim.node && replacement.uid != victim.uid, "{replacement:?}");
     ensure!(restarts(ns, "web").await? == 1 && holds(ns).await?.len() == 1);
     Ok(())
 }
@@ -54,12 +54,12 @@ fn cordon_moves_single_pod_before_drain() {
         let load = ns.load("web", 50).await?;
         load.wait_for_successes(20, SOON).await?;
         ns.cordon(&victim.node).await?;
-        moved(ns, &web, &victim).await?;
+        wait_until_moved(ns, &web, &victim).await?;
         let exit = ns.drain(&victim.node, &["--timeout=60s"]).await?.exit(SOON).await?;
         ensure!(exit.success() && !exit.text().contains("will retry"), "{exit}");
         ensure!(restarts(ns, "web").await? == 1, "the drain restarted the Deployment again");
-        let served = load.stop().await;
-        ensure!(served.failed() == 0, "{served}");
+        let load_results = load.stop().await;
+        ensure!(load_results.failed() == 0, "{load_results}");
         Ok(())
     });
 }
@@ -84,8 +84,8 @@ fn cordon_moves_three_pods_in_turn() {
         })
         .await?;
         // No client evicts the pods. A scale-down removes each one, and a new surge starts for the next.
-        let now = scene.at_rest().await?;
-        scene.ensure_moved(&now, &[&node])?;
+        let final_pods = scene.at_rest().await?;
+        scene.ensure_moved(&final_pods, &[&node])?;
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3).repeat(3), "{written:?}");
         scene.ensure_served().await
@@ -99,9 +99,9 @@ fn soft_taint_starts_no_handover() {
         let generation = web.deployment().await?.metadata.generation;
         // Each taint outlasts `signalStability`, so only its kind can prevent a handover.
         for _ in 0..5 {
-            taint(ns, &pod.node, &format!("{SOFT}=1:PreferNoSchedule")).await?;
+            taint(ns, &pod.node, &format!("{SOFT_TAINT}=1:PreferNoSchedule")).await?;
             ensure_unchanged(ns, &web, &pod, generation, STABILITY + Duration::from_secs(1)).await?;
-            taint(ns, &pod.node, &format!("{SOFT}-")).await?;
+            taint(ns, &pod.node, &format!("{SOFT_TAINT}-")).await?;
         }
         ensure_unchanged(ns, &web, &pod, generation, Duration::from_secs(2)).await
     });
@@ -113,12 +113,12 @@ fn unstable_signal_starts_no_handover() {
         let (web, pod) = single_replica_on_doom(ns).await?;
         let generation = web.deployment().await?.metadata.generation;
         let nodes: Api<Node> = Api::all(ns.client());
-        let own = nodes.get(&pod.node).await?.spec.and_then(|spec| spec.taints).unwrap_or_default();
-        let signal = Taint { key: HARD.to_owned(), effect: "NoSchedule".to_owned(), ..Taint::default() };
-        let with_signal = [own.clone(), vec![signal]].concat();
+        let original_taints = nodes.get(&pod.node).await?.spec.and_then(|spec| spec.taints).unwrap_or_default();
+        let signal = Taint { key: HARD_TAINT.to_owned(), effect: "NoSchedule".to_owned(), ..Taint::default() };
+        let with_signal = [original_taints.clone(), vec![signal]].concat();
         // Each signal is shorter than `signalStability`, but their sum is longer. Patch the node directly, because
         // kubectl can take seconds on a loaded machine.
-        for taints in [&with_signal, &own].repeat(13) {
+        for taints in [&with_signal, &original_taints].repeat(13) {
             let patch = Patch::Merge(json!({ "spec": { "taints": taints } }));
             nodes.patch(&pod.node, &PatchParams::default(), &patch).await?;
             tokio::time::sleep(STABILITY / 12).await;
@@ -133,9 +133,9 @@ async fn ensure_unchanged(
     web: &Workload,
     pod: &PodInfo,
     generation: Option<i64>,
-    during: Duration,
+    duration: Duration,
 ) -> anyhow::Result<()> {
-    ns.throughout("the workload is unchanged", during, async || {
+    ns.throughout("the workload is unchanged", duration, async || {
         ensure!(holds(ns).await?.is_empty(), "a hold was created");
         ensure!(web.deployment().await?.metadata.generation == generation, "the Deployment was changed");
         ensure!(web.only_pod().await?.uid == pod.uid, "the pod was replaced");
@@ -148,16 +148,16 @@ async fn ensure_unchanged(
 fn to_be_deleted_taint_starts_handover() {
     handover("doom-hard", async |ns: &Namespace| {
         let (web, victim) = single_replica_on_doom(ns).await?;
-        taint(ns, &victim.node, &format!("{HARD}=1:NoSchedule")).await?;
-        moved(ns, &web, &victim).await?;
+        taint(ns, &victim.node, &format!("{HARD_TAINT}=1:NoSchedule")).await?;
+        wait_until_moved(ns, &web, &victim).await?;
         // Remove the taint and add it again. The workload no longer has a pod on the node.
-        taint(ns, &victim.node, &format!("{HARD}-")).await?;
-        taint(ns, &victim.node, &format!("{HARD}=1:NoSchedule")).await?;
-        let now = web.only_pod().await?;
+        taint(ns, &victim.node, &format!("{HARD_TAINT}-")).await?;
+        taint(ns, &victim.node, &format!("{HARD_TAINT}=1:NoSchedule")).await?;
+        let replacement = web.only_pod().await?;
         let generation = web.deployment().await?.metadata.generation;
         ns.throughout("the replacement pod keeps running", STABILITY + Duration::from_secs(2), async || {
             ensure!(web.deployment().await?.metadata.generation == generation, "the Deployment was changed");
-            ensure!(web.only_pod().await?.uid == now.uid, "the pod was replaced");
+            ensure!(web.only_pod().await?.uid == replacement.uid, "the pod was replaced");
             Ok(())
         })
         .await

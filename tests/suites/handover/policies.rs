@@ -18,24 +18,24 @@ use crate::support::{SOON, hold_in_phase, protected_web, restarts};
 const CONTROLLER: &str = "system:serviceaccount:belay-system:belay-controller";
 
 /// The prefixes that the API server puts before each policy's message.
-const RECORDS: &str = "ValidatingAdmissionPolicy 'belay-records'";
-const LIMITS: &str = "ValidatingAdmissionPolicy 'belay-limits'";
+const RECORDS_POLICY: &str = "ValidatingAdmissionPolicy 'belay-records'";
+const LIMITS_POLICY: &str = "ValidatingAdmissionPolicy 'belay-limits'";
 
 /// Returns chart values that enable all features and the admission policies.
-fn everything() -> anyhow::Result<Value> {
-    let mut all = values();
-    merge(&mut all, &busy_support::values()?);
-    merge(&mut all, &json!({ "admissionPolicy": { "enabled": true }, "deletionCost": { "enabled": true } }));
-    Ok(all)
+fn all_features() -> anyhow::Result<Value> {
+    let mut merged = values();
+    merge(&mut merged, &busy_support::values()?);
+    merge(&mut merged, &json!({ "admissionPolicy": { "enabled": true }, "deletionCost": { "enabled": true } }));
+    Ok(merged)
 }
 
 /// Runs kubectl and checks that it fails with output that contains all of `fragments`.
-async fn ensure_denied(ns: &Namespace, args: &[&str], words: &[&str]) -> anyhow::Result<()> {
+async fn ensure_denied(ns: &Namespace, args: &[&str], fragments: &[&str]) -> anyhow::Result<()> {
     let exit = ns.kubectl(args).output().await?;
-    let said = exit.to_string();
+    let exit_text = exit.to_string();
     ensure!(!exit.success(), "{args:?} was allowed");
-    for word in words {
-        ensure!(said.contains(word), "{args:?}: `{word}` is not in: {said}");
+    for fragment in fragments {
+        ensure!(exit_text.contains(fragment), "{args:?}: `{fragment}` is not in: {exit_text}");
     }
     Ok(())
 }
@@ -49,26 +49,26 @@ fn policies_protect_records_and_limit_controller_writes() {
     let cluster = Cluster::start(Options::default()).unwrap();
     test_on(&cluster, "policies", async |ns: &Namespace| {
         keda::install_crd(&cluster).await?;
-        for definitions in busy_support::PRESET_CRDS {
-            cluster.install_crds(definitions).await?;
+        for crds in busy_support::PRESET_CRDS {
+            cluster.install_crds(crds).await?;
         }
-        let belay = cluster.install_belay(everything()?).await?;
-        policies_are_in_force(ns).await?;
+        let belay = cluster.install_belay(all_features()?).await?;
+        wait_for_policies(ns).await?;
 
         busy_pod_record_is_protected(ns).await?;
-        let released = cluster.namespace("policies-solo").await?;
-        restart_and_rollouts_are_allowed(&released).await?;
-        for governor in ["deployment", "horizontalpodautoscaler"] {
-            let other = cluster.namespace(&format!("policies-{governor}")).await?;
-            surge_is_allowed(&other, governor).await?;
+        let deployment_ns = cluster.namespace("policies-solo").await?;
+        restart_and_rollouts_are_allowed(&deployment_ns).await?;
+        for scaler_resource in ["deployment", "horizontalpodautoscaler"] {
+            let other = cluster.namespace(&format!("policies-{scaler_resource}")).await?;
+            surge_is_allowed(&other, scaler_resource).await?;
         }
         keda_annotation_copy_is_allowed(ns).await?;
-        controller_writes_are_limited(ns, &released).await?;
+        controller_writes_are_limited(ns, &deployment_ns).await?;
 
         belay.uninstall().await?;
         let pod = ns.pod_info("busy").await?.pod;
-        let left = serde_json::to_string(&pod.metadata.annotations)?;
-        ensure!(!left.contains("belay.dev/"), "Belay's annotations remain after the uninstall: {left}");
+        let remaining = serde_json::to_string(&pod.metadata.annotations)?;
+        ensure!(!remaining.contains("belay.dev/"), "Belay's annotations remain after the uninstall: {remaining}");
         ns.eventually("the policies are gone", SOON, async || {
             ensure_allowed(ns, &["annotate", "pod", "busy", "belay.dev/managed={}"]).await
         })
@@ -77,18 +77,19 @@ fn policies_protect_records_and_limit_controller_writes() {
 }
 
 /// Waits until the policies take effect, and checks that their expressions have no type-checking warnings.
-async fn policies_are_in_force(ns: &Namespace) -> anyhow::Result<()> {
+async fn wait_for_policies(ns: &Namespace) -> anyhow::Result<()> {
     ns.nodes(1).await?;
     busy_support::worker(ns, "marked", "none", "nothing").await?;
     ns.eventually("a forged record is denied", SOON, async || {
-        ensure_denied(ns, &["annotate", "--dry-run=server", "pod", "marked", "belay.dev/managed={}"], &[RECORDS]).await
+        ensure_denied(ns, &["annotate", "--dry-run=server", "pod", "marked", "belay.dev/managed={}"], &[RECORDS_POLICY])
+            .await
     })
     .await?;
     ns.eventually("the expressions are checked", SOON, async || {
         for policy in ["belay-records", "belay-limits"] {
             let policy = ns.get("validatingadmissionpolicy", policy).await?;
-            let (checked, meant) = (&policy["status"]["observedGeneration"], &policy["metadata"]["generation"]);
-            ensure!(checked == meant, "observedGeneration is {checked}, expected {meant}");
+            let (observed, current) = (&policy["status"]["observedGeneration"], &policy["metadata"]["generation"]);
+            ensure!(observed == current, "observedGeneration is {observed}, expected {current}");
             let warnings = &policy["status"]["typeChecking"]["expressionWarnings"];
             ensure!(warnings.is_null(), "{warnings}");
         }
@@ -103,10 +104,10 @@ async fn busy_pod_record_is_protected(ns: &Namespace) -> anyhow::Result<()> {
     busy_support::wait_for_hints(ns, "busy", busy_support::IDLE, busy_support::NOTHING).await?;
     busy_support::set_activity(ns, "busy", "working").await?;
     busy_support::wait_for_hints(ns, "busy", busy_support::WORKING, busy_support::NOTHING).await?;
-    let record = "only Belay writes the annotation belay.dev/managed";
-    ensure_denied(ns, &["annotate", "pod", "busy", "belay.dev/managed-"], &[RECORDS, record]).await?;
-    let both = ["annotate", "pod", "busy", "belay.dev/managed-", "belay.dev/busy-since-"];
-    ensure_denied(ns, &both, &["belay.dev/managed, belay.dev/busy-since"]).await?;
+    let denial = "only Belay writes the annotation belay.dev/managed";
+    ensure_denied(ns, &["annotate", "pod", "busy", "belay.dev/managed-"], &[RECORDS_POLICY, denial]).await?;
+    let remove_both = ["annotate", "pod", "busy", "belay.dev/managed-", "belay.dev/busy-since-"];
+    ensure_denied(ns, &remove_both, &["belay.dev/managed, belay.dev/busy-since"]).await?;
     ensure_denied(ns, &["label", "pod", "busy", "belay.dev/busy-"], &["only Belay writes the label belay.dev/busy"])
         .await?;
     // Any client can change other systems' annotations and unrelated metadata.
@@ -131,9 +132,10 @@ async fn restart_and_rollouts_are_allowed(ns: &Namespace) -> anyhow::Result<()> 
     hold_in_phase(ns, &victim, "Completed").await?;
     ensure!(restarts(ns, "solo").await? == 1, "expected exactly one restart");
 
-    let record = "only Belay writes the annotation belay.dev/handovers";
-    ensure_denied(ns, &["annotate", "deployment", "solo", "belay.dev/handovers-"], &[RECORDS, record]).await?;
-    ensure_denied(ns, &["annotate", "deployment", "solo", "belay.dev/surge={}"], &[RECORDS, "belay.dev/surge"]).await?;
+    let denial = "only Belay writes the annotation belay.dev/handovers";
+    ensure_denied(ns, &["annotate", "deployment", "solo", "belay.dev/handovers-"], &[RECORDS_POLICY, denial]).await?;
+    ensure_denied(ns, &["annotate", "deployment", "solo", "belay.dev/surge={}"], &[RECORDS_POLICY, "belay.dev/surge"])
+        .await?;
     ensure_allowed(ns, &["annotate", "deployment", "solo", "belay.dev/handover=Off"]).await?;
     ensure_allowed(ns, &["scale", "deployment", "solo", "--replicas=2"]).await?;
     ensure_allowed(ns, &["scale", "deployment", "solo", "--replicas=1"]).await?;
@@ -144,30 +146,31 @@ async fn restart_and_rollouts_are_allowed(ns: &Namespace) -> anyhow::Result<()> 
     solo.available(PATIENCE).await.map(drop)
 }
 
-async fn surge_is_allowed(ns: &Namespace, governor: &str) -> anyhow::Result<()> {
+async fn surge_is_allowed(ns: &Namespace, scaler_resource: &str) -> anyhow::Result<()> {
     ns.nodes(1).await?;
-    let served: Web<'_> = web(ns, 2).ready_after(Duration::from_secs(1));
-    if governor == "horizontalpodautoscaler" {
+    let builder: Web<'_> = web(ns, 2).ready_after(Duration::from_secs(1));
+    if scaler_resource == "horizontalpodautoscaler" {
         ns.apply(
             "apiVersion: autoscaling/v2\nkind: HorizontalPodAutoscaler\nmetadata: {name: web}\nspec:\n  minReplicas: 2\n  \
              maxReplicas: 6\n  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}",
         )
         .await?;
     }
-    let scene = Scene::create(served, "handover: Scale").await?;
+    let scene = Scene::create(builder, "handover: Scale").await?;
     let node = only_node(&scene.pods)?;
     ns.nodes(1).await?;
     let drain = ns.drain(&node, &["--timeout=180s"]).await?;
-    let record = surge::begun(ns, governor, "web").await?;
+    let record = surge::begun(ns, scaler_resource, "web").await?;
     ensure!(record["original"] == 2, "{record}");
     // The write is denied whether or not the record still exists.
-    let forged = ["annotate", "--overwrite", governor, "web", "belay.dev/surge={}"];
-    ensure_denied(ns, &forged, &[RECORDS, "only Belay writes the annotation belay.dev/surge"]).await?;
+    let forged = ["annotate", "--overwrite", scaler_resource, "web", "belay.dev/surge={}"];
+    ensure_denied(ns, &forged, &[RECORDS_POLICY, "only Belay writes the annotation belay.dev/surge"]).await?;
     let exit = drain.exit(PATIENCE).await?;
     ensure!(exit.success(), "{exit}");
-    ns.eventually("the surge has ended", PATIENCE, async || surge::ensure_none(ns, governor, "web").await).await?;
-    let now = scene.at_rest().await?;
-    scene.ensure_moved(&now, &[&node])
+    ns.eventually("the surge has ended", PATIENCE, async || surge::ensure_none(ns, scaler_resource, "web").await)
+        .await?;
+    let final_pods = scene.at_rest().await?;
+    scene.ensure_moved(&final_pods, &[&node])
 }
 
 /// Checks that KEDA can copy all annotations from a ScaledObject to its HorizontalPodAutoscaler.
@@ -185,7 +188,7 @@ async fn keda_annotation_copy_is_allowed(ns: &Namespace) -> anyhow::Result<()> {
          maxReplicas: 6\n  scaleTargetRef: {{apiVersion: apps/v1, kind: Deployment, name: none}}"
     ))
     .await?;
-    ensure_denied(ns, &["annotate", "scaledobject", "web", "belay.dev/surge={}"], &[RECORDS]).await?;
+    ensure_denied(ns, &["annotate", "scaledobject", "web", "belay.dev/surge={}"], &[RECORDS_POLICY]).await?;
     ensure_allowed(ns, &["annotate", "horizontalpodautoscaler", "keda-hpa-web", "belay.dev/surge={}"]).await?;
     keda_exception_cannot_forge_records(ns, uid).await
 }
@@ -214,13 +217,17 @@ async fn keda_exception_cannot_forge_records(ns: &Namespace, uid: &str) -> anyho
     ];
     for (object, metadata) in &forged {
         let patch = json!({ "metadata": metadata }).to_string();
-        ensure_denied(ns, &["patch", object, "--type=merge", "--patch", &patch], &[RECORDS]).await?;
+        ensure_denied(ns, &["patch", object, "--type=merge", "--patch", &patch], &[RECORDS_POLICY]).await?;
     }
     // The status subresource is protected too.
     for object in ["pod/busy", "deployment/web", "horizontalpodautoscaler/own"] {
         let patch = json!({ "metadata": { "annotations": { "belay.dev/surge": "{}" } } }).to_string();
-        ensure_denied(ns, &["patch", object, "--subresource=status", "--type=merge", "--patch", &patch], &[RECORDS])
-            .await?;
+        ensure_denied(
+            ns,
+            &["patch", object, "--subresource=status", "--type=merge", "--patch", &patch],
+            &[RECORDS_POLICY],
+        )
+        .await?;
     }
     Ok(())
 }
@@ -241,39 +248,39 @@ async fn patch_as_controller(ns: &Namespace, resource: &str, name: &str, body: S
 }
 
 /// Checks which patches the controller is allowed to send. The Deployment is in the namespace `deployment_ns`.
-async fn controller_writes_are_limited(ns: &Namespace, released: &Namespace) -> anyhow::Result<()> {
-    let place = |resource: &str| if resource == "deployment" { released } else { ns };
-    let restart = "only the belay.dev/restart annotation in the pod template";
-    let spec = "only the replica count in the spec";
-    let own = "only belay.dev/ annotations and the belay.dev/surge label";
+async fn controller_writes_are_limited(ns: &Namespace, deployment_ns: &Namespace) -> anyhow::Result<()> {
+    let namespace_of = |resource: &str| if resource == "deployment" { deployment_ns } else { ns };
+    let template_denial = "only the belay.dev/restart annotation in the pod template";
+    let spec_denial = "only the replica count in the spec";
+    let metadata_denial = "only belay.dev/ annotations and the belay.dev/surge label";
     let patch = |patch: &Value| patch.to_string();
     let image =
         patch(&json!({ "spec": { "template": { "spec": { "containers": [{ "name": "web", "image": "x" }] } } } }));
     let cases = [
-        ("deployment", "solo", image, restart),
+        ("deployment", "solo", image, template_denial),
         (
             "deployment",
             "solo",
             patch(&json!({ "spec": { "template": { "metadata": { "labels": { "x": "y" } } } } })),
-            restart,
+            template_denial,
         ),
         (
             "deployment",
             "solo",
             patch(&json!({ "spec": { "template": { "metadata": { "annotations": { "x": "y" } } } } })),
-            restart,
+            template_denial,
         ),
-        ("deployment", "solo", patch(&json!({ "spec": { "paused": true } })), spec),
-        ("deployment", "solo", patch(&json!({ "spec": { "minReadySeconds": 7 } })), spec),
-        ("deployment", "solo", patch(&json!({ "metadata": { "labels": { "x": "y" } } })), own),
-        ("deployment", "solo", patch(&json!({ "metadata": { "annotations": { "x": "y" } } })), own),
+        ("deployment", "solo", patch(&json!({ "spec": { "paused": true } })), spec_denial),
+        ("deployment", "solo", patch(&json!({ "spec": { "minReadySeconds": 7 } })), spec_denial),
+        ("deployment", "solo", patch(&json!({ "metadata": { "labels": { "x": "y" } } })), metadata_denial),
+        ("deployment", "solo", patch(&json!({ "metadata": { "annotations": { "x": "y" } } })), metadata_denial),
         (
             "deployment",
             "solo",
             patch(&json!({ "metadata": { "finalizers": ["example.com/x"] } })),
             "owners or finalizers",
         ),
-        ("horizontalpodautoscaler", "keda-hpa-web", patch(&json!({ "spec": { "maxReplicas": 7 } })), spec),
+        ("horizontalpodautoscaler", "keda-hpa-web", patch(&json!({ "spec": { "maxReplicas": 7 } })), spec_denial),
         (
             "pod",
             "busy",
@@ -282,14 +289,17 @@ async fn controller_writes_are_limited(ns: &Namespace, released: &Namespace) -> 
         ),
     ];
     let container = ns.pod_info("busy").await?.pod.spec.map(|spec| spec.containers[0].name.clone()).unwrap_or_default();
-    for (resource, name, patch, words) in cases {
+    for (resource, name, patch, expected) in cases {
         let patch = patch.replace("\"main\"", &format!("\"{container}\""));
-        let said = patch_as_controller(place(resource), resource, name, patch)
+        let denial = patch_as_controller(namespace_of(resource), resource, name, patch)
             .await
             .err()
             .map(|error| error.to_string())
             .unwrap_or_default();
-        ensure!(said.contains(LIMITS) && said.contains(words), "{resource} {name}: `{words}` is not in `{said}`");
+        ensure!(
+            denial.contains(LIMITS_POLICY) && denial.contains(expected),
+            "{resource} {name}: `{expected}` is not in `{denial}`"
+        );
     }
     for (resource, name, patch) in [
         ("deployment", "solo", json!({ "spec": { "replicas": 2 } })),
@@ -301,7 +311,7 @@ async fn controller_writes_are_limited(ns: &Namespace, released: &Namespace) -> 
         ("horizontalpodautoscaler", "keda-hpa-web", json!({ "spec": { "minReplicas": 2 } })),
         ("pod", "busy", json!({ "metadata": { "annotations": { "example.com/hint": "true" } } })),
     ] {
-        patch_as_controller(place(resource), resource, name, patch.to_string()).await?;
+        patch_as_controller(namespace_of(resource), resource, name, patch.to_string()).await?;
     }
     Ok(())
 }

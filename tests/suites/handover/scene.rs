@@ -102,29 +102,33 @@ impl<'a> Scene<'a> {
     pub(crate) async fn drained(&self, node: &str, timeout: &str) -> anyhow::Result<Vec<PodInfo>> {
         let exit = self.ns.drain(node, &[timeout]).await?.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
-        let now = self.at_rest().await?;
-        self.ensure_moved(&now, &[node])?;
-        Ok(now)
+        let final_pods = self.at_rest().await?;
+        self.ensure_moved(&final_pods, &[node])?;
+        Ok(final_pods)
     }
 
     /// Checks that no pods remain on the drained nodes, and that all original pods on other nodes still exist.
-    pub(crate) fn ensure_moved(&self, now: &[PodInfo], drained: &[&str]) -> anyhow::Result<()> {
+    pub(crate) fn ensure_moved(&self, current_pods: &[PodInfo], drained: &[&str]) -> anyhow::Result<()> {
         let uids = |pods: &[PodInfo]| pods.iter().map(|pod| pod.uid.clone()).collect::<BTreeSet<_>>();
-        let (before, after) = (uids(&self.pods), uids(now));
-        let stayed: BTreeSet<String> =
+        let (before, after) = (uids(&self.pods), uids(current_pods));
+        let expected_survivors: BTreeSet<String> =
             self.pods.iter().filter(|pod| !drained.contains(&&*pod.node)).map(|pod| pod.uid.clone()).collect();
-        let kept: BTreeSet<String> = before.intersection(&after).cloned().collect();
-        ensure!(kept == stayed, "the wrong pods were replaced; before: {:?}, after: {now:?}", self.pods);
-        let left = now.iter().find(|pod| drained.contains(&&*pod.node));
-        ensure!(left.is_none(), "{left:?} is on a drained node");
+        let survivors: BTreeSet<String> = before.intersection(&after).cloned().collect();
+        ensure!(
+            survivors == expected_survivors,
+            "the wrong pods were replaced; before: {:?}, after: {current_pods:?}",
+            self.pods
+        );
+        let on_drained_node = current_pods.iter().find(|pod| drained.contains(&&*pod.node));
+        ensure!(on_drained_node.is_none(), "{on_drained_node:?} is on a drained node");
         Ok(())
     }
 
     /// Checks that no request failed and that the number of available pods never dropped below the original number.
     pub(crate) async fn ensure_served(self) -> anyhow::Result<()> {
         self.availability.ensure_never_fewer_than(self.pods.len())?;
-        let served = self.load.stop().await;
-        ensure!(served.failed() == 0 && served.ok > 0, "{served}: {:?}", served.failures);
+        let load_results = self.load.stop().await;
+        ensure!(load_results.failed() == 0 && load_results.ok > 0, "{load_results}: {:?}", load_results.failures);
         Ok(())
     }
 }

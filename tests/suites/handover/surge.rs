@@ -49,13 +49,13 @@ pub(crate) fn written_by_belay(ns: &Namespace, resource: &str, field: &str) -> a
     // is treated as not changing it.
     let numbers =
         writes.iter().filter_map(|write| Some((write.user.starts_with(BELAY), write.body["spec"].get(field)?)));
-    let mut now = &Value::Null;
+    let mut previous = &Value::Null;
     let mut changes = Vec::new();
     for (by_belay, number) in numbers {
-        if number != now && by_belay {
+        if number != previous && by_belay {
             changes.push(number.clone());
         }
-        now = number;
+        previous = number;
     }
     Ok(changes)
 }

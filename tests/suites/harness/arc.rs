@@ -31,13 +31,13 @@ fn runner_owns_its_pod_and_is_deleted_when_job_completes() {
         ensure!(Some(&owner.uid) == runner.metadata.uid.as_ref() && owner.controller == Some(true), "{owner:?}");
         ensure!(runner.data["status"]["phase"] == "Running" && runner.data["status"]["runnerId"] == 1);
 
-        for (listener, reported) in [(Listener::Old, false), (Listener::New, true)] {
+        for (listener, has_job_id) in [(Listener::Old, false), (Listener::New, true)] {
             if listener == Listener::Old {
                 arc.start_job(name)?;
             }
             arc.report(name, listener).await?;
             let status = arc.runner(name).await?.context("no runner")?.data["status"].clone();
-            ensure!(status["jobRequestId"] == 1001 && status["jobId"].is_string() == reported, "{status}");
+            ensure!(status["jobRequestId"] == 1001 && status["jobId"].is_string() == has_job_id, "{status}");
         }
         arc.complete(name).await?;
         ns.eventually("the runner and its pod are deleted", SOON, async || {
@@ -64,12 +64,12 @@ fn runner_deletion_waits_only_for_running_job() {
         for name in [idle, busy] {
             arc.api().delete(name, &DeleteParams::default()).await?;
         }
-        let gone = async |name: &str| {
+        let ensure_deleted = async |name: &str| {
             ensure!(ns.api::<Pod>().get_opt(name).await?.is_none(), "the pod still exists");
             ensure!(arc.runner(name).await?.is_none(), "the runner still exists");
             anyhow::Ok(())
         };
-        ns.eventually("the idle runner is deleted", SOON, async || gone(idle).await).await?;
+        ns.eventually("the idle runner is deleted", SOON, async || ensure_deleted(idle).await).await?;
         ensure!(arc.start_job(idle).is_err(), "a deleted runner got a job");
         ns.throughout("the busy runner keeps running", Duration::from_secs(2), async || {
             ensure!(!ns.pod_info(busy).await?.terminating, "the busy runner's pod is terminating");
@@ -77,7 +77,7 @@ fn runner_deletion_waits_only_for_running_job() {
         })
         .await?;
         arc.complete(busy).await?;
-        ns.eventually("the busy runner is deleted", SOON, async || gone(busy).await).await?;
+        ns.eventually("the busy runner is deleted", SOON, async || ensure_deleted(busy).await).await?;
         ensure!(arc.lost().is_empty(), "{:?}", arc.lost());
         Ok(())
     });
@@ -95,8 +95,8 @@ fn evicted_runner_loses_job_and_gets_new_pod() {
         arc.assign(name, Listener::New).await?;
         ns.api::<Pod>().evict(name, &EvictParams::default()).await?;
         ns.eventually("a new pod with the same name is Ready", SOON, async || {
-            let now = ns.pod_info(name).await?;
-            ensure!(now.uid != before.uid && now.ready, "{} is not Ready", now.uid);
+            let current = ns.pod_info(name).await?;
+            ensure!(current.uid != before.uid && current.ready, "{} is not Ready", current.uid);
             Ok(())
         })
         .await?;

@@ -17,15 +17,15 @@ fn scaled_object_minimum_scales_workload_up() {
         let web = ns.web("web").create().await?;
         let keda = Keda::start(ns).await?;
         keda.scaled_object("web", 2, 5).await?;
-        let has = async |replicas: i32| {
+        let wait_for_replicas = async |replicas: i32| {
             ns.eventually(&format!("the Deployment has {replicas} replicas"), SOON, async || {
-                let found = web.deployment().await?.spec.replicas;
-                ensure!(found == Some(replicas), "{found:?}");
+                let actual = web.deployment().await?.spec.replicas;
+                ensure!(actual == Some(replicas), "{actual:?}");
                 Ok(())
             })
             .await
         };
-        has(2).await?;
+        wait_for_replicas(2).await?;
         for (minimum, expected) in [(4, 4), (1, 4)] {
             let patch = Patch::Merge(json!({ "spec": { "minReplicaCount": minimum } }));
             ns.custom(&scaled_objects()).patch("web", &PatchParams::default(), &patch).await?;
@@ -36,7 +36,7 @@ fn scaled_object_minimum_scales_workload_up() {
             })
             .await?;
             // Without metrics, the autoscaler never scales down.
-            has(expected).await?;
+            wait_for_replicas(expected).await?;
         }
         Ok(())
     });

@@ -12,9 +12,9 @@ const SOON: Duration = Duration::from_secs(30);
 fn belay_is_installed_killed_and_uninstalled() {
     let cluster = Cluster::start(Options::default()).unwrap();
     world::test_on(&cluster, "belay", async |ns: &Namespace| {
-        let began = std::time::Instant::now();
+        let started_at = std::time::Instant::now();
         let belay = ns.cluster().install_belay(json!({})).await?;
-        println!("belay installed after {:.1} s", began.elapsed().as_secs_f64());
+        println!("belay installed after {:.1} s", started_at.elapsed().as_secs_f64());
         let webhooks = belay.webhook_pods().await?;
         ensure!(webhooks.len() >= 2 && webhooks.iter().all(|pod| pod.ready), "{webhooks:?}");
         ensure!(!belay.metrics(&webhooks[0]).await?.is_empty(), "no metrics");
@@ -23,9 +23,9 @@ fn belay_is_installed_killed_and_uninstalled() {
         belay.kill(&leader)?;
         ns.eventually("the killed leader has restarted", SOON, async || {
             let pods = belay.controller_pods().await?;
-            let same = pods.iter().find(|pod| pod.uid == leader.uid);
-            let restarts = same.and_then(|pod| pod.pod.status.clone()?.container_statuses?.pop());
-            ensure!(restarts.is_some_and(|status| status.restart_count == 1 && status.ready));
+            let leader_pod = pods.iter().find(|pod| pod.uid == leader.uid);
+            let container_status = leader_pod.and_then(|pod| pod.pod.status.clone()?.container_statuses?.pop());
+            ensure!(container_status.is_some_and(|status| status.restart_count == 1 && status.ready));
             Ok(())
         })
         .await?;

@@ -32,8 +32,8 @@ fn simulated_containers_exit_separately_with_given_code() {
             ensure!(phase_of(ns, pod).await? == "Running", "the pod is not Running although one container still runs");
             ns.cluster().finish_pod(ns.name(), pod, 0)?;
             ns.eventually("the pod has finished", SOON, async || {
-                let now = phase_of(ns, pod).await?;
-                ensure!(now == phase, "the pod's phase is {now}");
+                let actual = phase_of(ns, pod).await?;
+                ensure!(actual == phase, "the pod's phase is {actual}");
                 Ok(())
             })
             .await?;
@@ -125,9 +125,9 @@ fn chart_of_one_hook(ns: &Namespace, script: &str) -> anyhow::Result<PathBuf> {
         "metadata": { "name": "hook", "annotations": { "helm.sh/hook": "pre-delete" } },
         "spec": { "backoffLimit": 0, "template": { "spec": pod } },
     });
-    let folder = ns.cluster().control_plane().work_dir().join("charts").join(ns.name());
-    std::fs::create_dir_all(folder.join("templates"))?;
-    std::fs::write(folder.join("Chart.yaml"), "apiVersion: v2\nname: hook\nversion: 0.1.0\n")?;
-    std::fs::write(folder.join("templates/job.yaml"), job.to_string())?;
-    Ok(folder)
+    let chart_dir = ns.cluster().control_plane().work_dir().join("charts").join(ns.name());
+    std::fs::create_dir_all(chart_dir.join("templates"))?;
+    std::fs::write(chart_dir.join("Chart.yaml"), "apiVersion: v2\nname: hook\nversion: 0.1.0\n")?;
+    std::fs::write(chart_dir.join("templates/job.yaml"), job.to_string())?;
+    Ok(chart_dir)
 }

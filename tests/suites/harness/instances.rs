@@ -15,13 +15,13 @@ use kube::Api;
 const SOON: Duration = Duration::from_secs(30);
 
 /// Marks the output line in which `owner_of_a_cluster` lists its resources.
-const FACTS: &str = "facts: ";
+const RESOURCES_MARKER: &str = "facts: ";
 
 #[test]
 fn two_clusters_run_side_by_side_and_leave_nothing() {
-    let began = Instant::now();
+    let started_at = Instant::now();
     let clusters = [(); 2].map(|()| Cluster::start(Options::default()).unwrap());
-    println!("two clusters started after {:.1} s", began.elapsed().as_secs_f64());
+    println!("two clusters started after {:.1} s", started_at.elapsed().as_secs_f64());
     let octets = clusters.each_ref().map(|cluster| cluster.control_plane().octet());
     assert_ne!(octets[0], octets[1]);
     for cluster in &clusters {
@@ -30,8 +30,8 @@ fn two_clusters_run_side_by_side_and_leave_nothing() {
             ns.web("web").create().await?.available(SOON).await?;
             let load = ns.load("web", 50).await?;
             load.wait_for_successes(20, SOON).await?;
-            let served = load.stop().await;
-            ensure!(served.failed() == 0, "{served}");
+            let load_results = load.stop().await;
+            ensure!(load_results.failed() == 0, "{load_results}");
             Ok(())
         });
     }
@@ -42,14 +42,14 @@ fn two_clusters_run_side_by_side_and_leave_nothing() {
         assert!(in_second.get_opt(only_in_first.name()).await.unwrap().is_none());
     });
 
-    let left = clusters.each_ref().map(resources_of);
+    let cluster_resources = clusters.each_ref().map(resources_of);
     for cluster in clusters {
-        let began = Instant::now();
+        let stop_started_at = Instant::now();
         drop(cluster);
-        println!("a cluster stopped after {:.1} s", began.elapsed().as_secs_f64());
+        println!("a cluster stopped after {:.1} s", stop_started_at.elapsed().as_secs_f64());
     }
-    for remains in left {
-        remains.ensure_gone().unwrap();
+    for resources in cluster_resources {
+        resources.ensure_gone().unwrap();
     }
 }
 
@@ -61,20 +61,22 @@ fn cluster_is_cleaned_up_when_owner_is_killed() {
         .spawn()
         .unwrap();
     let output = BufReader::new(owner.stdout.take().unwrap());
-    let facts = output
+    let resource_line = output
         .lines()
-        .find_map(|line| line.ok()?.split_once(FACTS).map(|(_, facts)| facts.to_owned()))
+        .find_map(|line| line.ok()?.split_once(RESOURCES_MARKER).map(|(_, facts)| facts.to_owned()))
         .expect("the owner did not list its resources");
-    let remains = ClusterResources::parse(&facts).expect(&facts);
-    assert_eq!(remains.processes.len(), 5, "expected four control plane components and one pod process");
-    for process in &remains.processes {
+    let cluster_resources = ClusterResources::parse(&resource_line).expect(&resource_line);
+    assert_eq!(cluster_resources.processes.len(), 5, "expected four control plane components and one pod process");
+    for process in &cluster_resources.processes {
         assert!(Path::new(&format!("/proc/{process}")).exists(), "{process} does not run before its owner is killed");
     }
     owner.kill().unwrap();
     owner.wait().unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     runtime
-        .block_on(eventually("the cluster is cleaned up", Duration::from_secs(10), async || remains.ensure_gone()))
+        .block_on(eventually("the cluster is cleaned up", Duration::from_secs(10), async || {
+            cluster_resources.ensure_gone()
+        }))
         .unwrap();
 }
 
@@ -87,9 +89,9 @@ fn owner_of_a_cluster() {
         let ns = cluster.namespace("owner").await.unwrap();
         ns.nodes(1).await.unwrap();
         let log = super::programs::run_a_sleeper(&ns).await.unwrap();
-        let mut remains = resources_of(&cluster);
-        remains.processes.push(log.trim().parse().unwrap());
-        println!("\n{FACTS}{}", remains.print());
+        let mut resources = resources_of(&cluster);
+        resources.processes.push(log.trim().parse().unwrap());
+        println!("\n{RESOURCES_MARKER}{}", resources.to_line());
     });
     std::thread::sleep(Duration::from_mins(5));
 }
@@ -98,7 +100,7 @@ fn owner_of_a_cluster() {
 fn component_crash_is_reported_immediately() {
     let cluster = Cluster::start(Options::default()).unwrap();
     let scheduler = cluster.control_plane().process_id(Component::Scheduler).unwrap();
-    let began = Instant::now();
+    let started_at = Instant::now();
     let panic = std::panic::catch_unwind(AssertUnwindSafe(|| {
         world::test_on(&cluster, "reported", async |ns: &Namespace| {
             let kill = Command::new("sh").args(["-c", &format!("kill -9 {scheduler}")]).status()?;
@@ -111,7 +113,7 @@ fn component_crash_is_reported_immediately() {
     let message = *panic.unwrap_err().downcast::<String>().unwrap();
     assert!(message.contains("kube-scheduler ended by itself with signal 9"), "{message}");
     assert!(message.contains("its last lines:\n"), "{message}");
-    assert!(began.elapsed() < SOON, "the crash was reported only after {:?}", began.elapsed());
+    assert!(started_at.elapsed() < SOON, "the crash was reported only after {:?}", started_at.elapsed());
 }
 
 #[test]
@@ -135,7 +137,7 @@ fn options_reach_every_program() {
 /// The address range, directory and processes that a cluster uses on this machine.
 struct ClusterResources {
     octet: u8,
-    folder: PathBuf,
+    work_dir: PathBuf,
     processes: Vec<u32>,
 }
 
@@ -144,22 +146,22 @@ fn resources_of(cluster: &Cluster) -> ClusterResources {
     let running = Component::ALL.into_iter().filter_map(|component| control_plane.process_id(component));
     ClusterResources {
         octet: control_plane.octet(),
-        folder: control_plane.work_dir().to_owned(),
+        work_dir: control_plane.work_dir().to_owned(),
         processes: running.collect(),
     }
 }
 
 impl ClusterResources {
-    fn print(&self) -> String {
+    fn to_line(&self) -> String {
         let processes: Vec<String> = self.processes.iter().map(u32::to_string).collect();
-        format!("{} {} {}", self.octet, self.folder.display(), processes.join(" "))
+        format!("{} {} {}", self.octet, self.work_dir.display(), processes.join(" "))
     }
 
     fn parse(text: &str) -> Option<Self> {
         let mut words = text.split_whitespace();
         Some(Self {
             octet: words.next()?.parse().ok()?,
-            folder: words.next()?.into(),
+            work_dir: words.next()?.into(),
             processes: words.map(|word| word.parse().ok()).collect::<Option<_>>()?,
         })
     }
@@ -171,7 +173,7 @@ impl ClusterResources {
             let state = state.rsplit_once(')').map(|(_, rest)| rest.trim_start().chars().next());
             ensure!(matches!(state, None | Some(Some('Z'))), "the process {process} still runs");
         }
-        ensure!(!self.folder.exists(), "{} still exists", self.folder.display());
+        ensure!(!self.work_dir.exists(), "{} still exists", self.work_dir.display());
         ensure!(!instance::owned_octets().contains(&self.octet), "127.{}.0.1 is still owned", self.octet);
         Ok(())
     }
@@ -187,15 +189,15 @@ fn a_component_is_stopped_and_started_again() {
         web.available(SOON).await?;
         let control_plane = ns.cluster().control_plane();
         for component in Component::ALL {
-            let began = Instant::now();
+            let stop_started_at = Instant::now();
             control_plane.stop(component).await?;
             ensure!(control_plane.process_id(component).is_none());
-            let (stopped, began) = (began.elapsed(), Instant::now());
+            let (stop_time, restarted_at) = (stop_started_at.elapsed(), Instant::now());
             control_plane.start_component(component).await?;
             control_plane.process_id(component).context("the component is not running")?;
-            println!("{component}: stopped in {stopped:.1?}, ready {:.1?} later", began.elapsed());
-            let twice = control_plane.start_component(component).await;
-            ensure!(twice.is_err(), "{component} was started twice");
+            println!("{component}: stopped in {stop_time:.1?}, ready {:.1?} later", restarted_at.elapsed());
+            let second_start = control_plane.start_component(component).await;
+            ensure!(second_start.is_err(), "{component} was started twice");
         }
         web.scale(2).await?;
         web.available(SOON).await?;

@@ -34,19 +34,19 @@ fn drain_moves_pod_to_another_node() {
 fn two_hundred_pods_become_ready() {
     super::test("many", async |ns: &Namespace| {
         ns.nodes(4).await?;
-        let began = Instant::now();
+        let started_at = Instant::now();
         let web = ns.web("web").replicas(200).create().await?;
         web.available(Duration::from_mins(2)).await?;
-        println!("200 pods available after {:.1} s", began.elapsed().as_secs_f64());
-        let began = Instant::now();
+        println!("200 pods available after {:.1} s", started_at.elapsed().as_secs_f64());
+        let scaled_down_at = Instant::now();
         web.scale(0).await?;
         ns.eventually("all pods are deleted", Duration::from_mins(2), async || {
-            let left = web.pods().await?.len();
-            ensure!(left == 0, "{left} pods remain");
+            let remaining = web.pods().await?.len();
+            ensure!(remaining == 0, "{remaining} pods remain");
             Ok(())
         })
         .await?;
-        println!("200 pods gone after {:.1} s", began.elapsed().as_secs_f64());
+        println!("200 pods gone after {:.1} s", scaled_down_at.elapsed().as_secs_f64());
         Ok(())
     });
 }
@@ -91,8 +91,8 @@ fn pods_and_nodes_survive_api_server_restart() {
         let other = ns.web("other").create().await?;
         other.available(SOON).await?;
         delete_and_await_replacement(ns, &web).await?;
-        let served = load.stop().await;
-        ensure!(served.failed() == 0, "pods should keep serving without an API server: {served}");
+        let load_results = load.stop().await;
+        ensure!(load_results.failed() == 0, "pods should keep serving without an API server: {load_results}");
         ensure!(control_plane.problems().all().is_empty(), "{:?}", control_plane.problems().all());
         Ok(())
     });

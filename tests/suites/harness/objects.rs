@@ -7,7 +7,7 @@ use kube::core::GroupVersionKind;
 use serde_json::{Value, json};
 
 /// The CRD manifest, group, version and kind of each resource that a busy rule reads.
-const SHAPES: [(&str, &str, &str, &str); 4] = [
+const OWNER_KINDS: [(&str, &str, &str, &str); 4] = [
     (include_str!("../../fixtures/crds/actions.github.com.yaml"), "actions.github.com", "v1alpha1", "EphemeralRunner"),
     (include_str!("../../fixtures/crds/agones.dev.yaml"), "agones.dev", "v1", "GameServer"),
     (include_str!("../../fixtures/crds/tekton.dev.yaml"), "tekton.dev", "v1", "TaskRun"),
@@ -17,21 +17,20 @@ const SHAPES: [(&str, &str, &str, &str); 4] = [
 #[test]
 fn crds_preserve_fields_that_busy_rules_read() {
     super::test("shapes", async |ns: &Namespace| {
-        for (definitions, group, version, kind) in SHAPES {
+        for (manifest, group, version, kind) in OWNER_KINDS {
             // Apply the CRDs twice concurrently, as parallel tests do.
-            let (one, two) =
-                tokio::join!(ns.cluster().install_crds(definitions), ns.cluster().install_crds(definitions));
+            let (one, two) = tokio::join!(ns.cluster().install_crds(manifest), ns.cluster().install_crds(manifest));
             one.and(two)?;
             let api = ns.custom(&ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind)));
-            let (spec, status, by_status) = shape(kind);
+            let (spec, status, has_status_subresource) = sample_object(kind);
             let object: DynamicObject = serde_json::from_value(json!({
                 "apiVersion": format!("{group}/{version}"), "kind": kind, "metadata": { "name": "one" },
                 "spec": spec, "status": status,
             }))?;
-            let made = api.create(&PostParams::default(), &object).await?;
-            ensure!(made.data["status"].is_null() == by_status, "{kind}: {}", made.data);
+            let created = api.create(&PostParams::default(), &object).await?;
+            ensure!(created.data["status"].is_null() == has_status_subresource, "{kind}: {}", created.data);
             let patch = Patch::Merge(json!({ "status": status }));
-            let written = if by_status {
+            let written = if has_status_subresource {
                 api.patch_status("one", &PatchParams::default(), &patch).await?
             } else {
                 api.patch("one", &PatchParams::default(), &patch).await?
@@ -49,7 +48,7 @@ fn crds_preserve_fields_that_busy_rules_read() {
 }
 
 /// Returns a sample spec and status for a kind, and whether it has a status subresource.
-fn shape(kind: &str) -> (Value, Value, bool) {
+fn sample_object(kind: &str) -> (Value, Value, bool) {
     match kind {
         "EphemeralRunner" => (
             json!({ "githubConfigSecret": "s", "githubConfigUrl": "u", "runnerScaleSetId": 1 }),
@@ -83,11 +82,14 @@ fn audit_log_reports_pod_writes_by_namespace() {
         };
         label("--dry-run=server").ok().await?;
         label("--dry-run=none").ok().await?;
-        let all = ns.cluster().writes_by(account)?;
-        let mine = ns.pod_writes()?;
-        ensure!(mine.len() == 2 && all.len() == 2, "{all:?}");
-        ensure!(mine.iter().all(|write| write.name == "one" && write.verb == "patch"), "{mine:?}");
-        ensure!(mine.iter().filter(|write| write.dry_run).count() == 1, "{mine:?}");
+        let account_writes = ns.cluster().writes_by(account)?;
+        let namespace_writes = ns.pod_writes()?;
+        ensure!(namespace_writes.len() == 2 && account_writes.len() == 2, "{account_writes:?}");
+        ensure!(
+            namespace_writes.iter().all(|write| write.name == "one" && write.verb == "patch"),
+            "{namespace_writes:?}"
+        );
+        ensure!(namespace_writes.iter().filter(|write| write.dry_run).count() == 1, "{namespace_writes:?}");
         Ok(())
     });
 }

@@ -109,8 +109,8 @@ fn kubectl_shows_and_follows_a_programs_log() {
         let container = json!({ "name": "c", "image": "shell", "args": ["-c", script] });
         create_pod(ns, "writer", json!({ "restartPolicy": "Never", "containers": [container] })).await?;
         ns.eventually("kubectl logs shows the first two lines", SOON, async || {
-            let shown = ns.kubectl(["logs", "writer"]).ok().await?;
-            ensure!(shown == "one\ntwo\n", "{shown}");
+            let log_text = ns.kubectl(["logs", "writer"]).ok().await?;
+            ensure!(log_text == "one\ntwo\n", "{log_text}");
             Ok(())
         })
         .await?;
@@ -118,9 +118,9 @@ fn kubectl_shows_and_follows_a_programs_log() {
         following.line("two", SOON).await?;
         let exec = ns.kubectl(["exec", "writer", "--", "true"]).output().await?;
         ensure!(exec.text().contains("a simulated node serves logs and nothing else"), "{exec}");
-        let folder = ns.cluster().control_plane().work_dir().join("pods");
+        let pods_dir = ns.cluster().control_plane().work_dir().join("pods");
         let uid = ns.api::<Pod>().get("writer").await?.metadata.uid.context("no UID")?;
-        std::fs::write(folder.join(uid).join("go"), "")?;
+        std::fs::write(pods_dir.join(uid).join("go"), "")?;
         let exit = following.exit(SOON).await?;
         ensure!(exit.success() && exit.stdout() == "two\nthree\n", "{exit}");
         Ok(())
@@ -144,7 +144,7 @@ fn program_uses_its_service_account_permissions() {
               subjects: [{kind: ServiceAccount, name: default}]}",
         )
         .await?;
-        for (name, resource, phase, said) in [
+        for (name, resource, phase, expected_log) in [
             ("may", "configmaps", "Succeeded", "kube-root-ca.crt"),
             ("may-not", "secrets", "Failed", "cannot list resource \"secrets\""),
         ] {
@@ -158,7 +158,7 @@ fn program_uses_its_service_account_permissions() {
             create_pod(ns, name, spec).await?;
             wait_for_phase(ns, name, phase).await?;
             let log = ns.cluster().pod_log(ns.name(), name)?;
-            ensure!(log.contains(said), "{name}: {log}");
+            ensure!(log.contains(expected_log), "{name}: {log}");
             ensure!(
                 phase == "Succeeded" || log.contains(&format!("system:serviceaccount:{}:default", ns.name())),
                 "{log}"
@@ -181,7 +181,7 @@ fn program_follows_readiness_probe_and_restarts_when_killed() {
              --listen-peer-urls=http://0.0.0.0:2380 --initial-advertise-peer-urls=http://0.0.0.0:2380 \
              --initial-cluster=default=http://0.0.0.0:2380"
         );
-        let began = Instant::now();
+        let started_at = Instant::now();
         create_pod(
             ns,
             "etcd",
@@ -198,24 +198,28 @@ fn program_follows_readiness_probe_and_restarts_when_killed() {
             }),
         )
         .await?;
-        let is = async |ready: bool, restarts: i32| {
+        let ensure_state = async |ready: bool, restarts: i32| {
             let (_, container) = status_of(ns, "etcd").await?;
             ensure!(container.restart_count == restarts, "{} restarts", container.restart_count);
             ensure!(container.ready == ready, "Ready: {}, {:?}", container.ready, container.state);
             anyhow::Ok(())
         };
-        ns.eventually("etcd is Ready", SOON, async || is(true, 0).await).await?;
-        ensure!(began.elapsed() < Duration::from_secs(4), "readiness took a full probe period: {:?}", began.elapsed());
+        ns.eventually("etcd is Ready", SOON, async || ensure_state(true, 0).await).await?;
+        ensure!(
+            started_at.elapsed() < Duration::from_secs(4),
+            "readiness took a full probe period: {:?}",
+            started_at.elapsed()
+        );
 
         let log = ns.cluster().pod_log(ns.name(), "etcd")?;
         let process = log.lines().find_map(|line| line.strip_prefix("pid ")).context("no process id")?.to_owned();
         signal("STOP", &process)?;
-        ns.eventually("the stopped etcd is not Ready", SOON, async || is(false, 0).await).await?;
+        ns.eventually("the stopped etcd is not Ready", SOON, async || ensure_state(false, 0).await).await?;
         signal("CONT", &process)?;
-        ns.eventually("the resumed etcd is Ready again", SOON, async || is(true, 0).await).await?;
+        ns.eventually("the resumed etcd is Ready again", SOON, async || ensure_state(true, 0).await).await?;
 
         ns.cluster().kill_pod(ns.name(), "etcd")?;
-        ns.eventually("etcd has restarted and is Ready", SOON, async || is(true, 1).await).await?;
+        ns.eventually("etcd has restarted and is Ready", SOON, async || ensure_state(true, 1).await).await?;
         let (_, container) = status_of(ns, "etcd").await?;
         let last = container.last_state.and_then(|last| last.terminated).context("no last state")?;
         ensure!(last.exit_code == 137, "{last:?}");
@@ -257,7 +261,7 @@ fn program_gets_sigterm_and_is_killed_after_grace_period() {
     super::test("stopped", async |ns: &Namespace| {
         ns.nodes(1).await?;
         register_shell_image(ns)?;
-        for (name, script, least, most) in [
+        for (name, script, min_secs, max_secs) in [
             ("obedient", "trap 'echo asked; exit 0' TERM; echo up; while :; do sleep 0.05; done", 0.0, 2.0),
             ("stubborn", "trap 'echo asked' TERM; echo up; while :; do sleep 0.05; done", 3.0, 6.0),
         ] {
@@ -268,15 +272,15 @@ fn program_gets_sigterm_and_is_killed_after_grace_period() {
                 Ok(())
             })
             .await?;
-            let began = Instant::now();
+            let deleted_at = Instant::now();
             ns.api::<Pod>().delete(name, &DeleteParams::default()).await?;
             ns.eventually("the pod is deleted", SOON, async || {
                 ensure!(ns.api::<Pod>().get_opt(name).await?.is_none(), "the pod still exists");
                 Ok(())
             })
             .await?;
-            let took = began.elapsed().as_secs_f64();
-            ensure!((least..most).contains(&took), "{name} was gone after {took:.1} s");
+            let elapsed_secs = deleted_at.elapsed().as_secs_f64();
+            ensure!((min_secs..max_secs).contains(&elapsed_secs), "{name} was gone after {elapsed_secs:.1} s");
             let log = ns.cluster().pod_log(ns.name(), name)?;
             ensure!(log.contains("asked"), "{name} did not receive SIGTERM: {log}");
         }
@@ -306,15 +310,15 @@ fn pod_waits_for_config_map_and_sees_updates() {
         })
         .await?;
         ns.apply("{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {value: first}}").await?;
-        let reads = async |value: &str| {
+        let ensure_logged = async |value: &str| {
             let log = ns.cluster().pod_log(ns.name(), "follower")?;
             ensure!(log.contains(value), "the log ({} bytes) does not contain {value}", log.len());
             anyhow::Ok(())
         };
-        ns.eventually("the pod reads the first value", SOON, async || reads("first").await).await?;
+        ns.eventually("the pod reads the first value", SOON, async || ensure_logged("first").await).await?;
         let patch = Patch::Merge(json!({ "data": { "value": "second" } }));
         ns.api::<ConfigMap>().patch("settings", &PatchParams::default(), &patch).await?;
-        ns.eventually("the pod reads the second value", SOON, async || reads("second").await).await?;
+        ns.eventually("the pod reads the second value", SOON, async || ensure_logged("second").await).await?;
         Ok(())
     });
 }

@@ -22,9 +22,9 @@ fn a_deployment_becomes_available_and_serves() {
 
         let load = ns.load("web", 50).await?;
         load.wait_for_successes(60, SOON).await?;
-        let served = load.stop().await;
-        ensure!(served.failed() == 0, "{served}");
-        ensure!(served.longest_gap < Duration::from_secs(1), "{served}");
+        let load_results = load.stop().await;
+        ensure!(load_results.failed() == 0, "{load_results}");
+        ensure!(load_results.longest_gap < Duration::from_secs(1), "{load_results}");
         Ok(())
     });
 }
@@ -36,8 +36,8 @@ fn a_load_awaits_the_first_endpoint_of_its_service() {
         ns.web("web").ready_after(Duration::from_secs(2)).create().await?;
         let load = ns.load("web", 50).await?;
         load.wait_for_successes(20, SOON).await?;
-        let served = load.stop().await;
-        ensure!(served.failed() == 0, "{served}");
+        let load_results = load.stop().await;
+        ensure!(load_results.failed() == 0, "{load_results}");
         Ok(())
     });
 }
@@ -62,12 +62,13 @@ fn deleting_the_only_pod_is_counted_as_failures() {
         .await?;
         load.wait_for_successes(20, SOON).await?;
 
-        let served = load.stop().await;
-        ensure!(served.no_endpoint > 0, "expected requests without an endpoint: {served}");
-        ensure!(served.longest_gap >= outage, "the gap is shorter than the pod's startup: {served}");
-        ensure!(served.longest_gap < outage + Duration::from_secs(3), "the gap is too long: {served}");
-        let (first, last) = served.first_failure.zip(served.last_failure).context("no failure time was recorded")?;
-        ensure!(last > first, "{served}");
+        let load_results = load.stop().await;
+        ensure!(load_results.no_endpoint > 0, "expected requests without an endpoint: {load_results}");
+        ensure!(load_results.longest_gap >= outage, "the gap is shorter than the pod's startup: {load_results}");
+        ensure!(load_results.longest_gap < outage + Duration::from_secs(3), "the gap is too long: {load_results}");
+        let (first, last) =
+            load_results.first_failure.zip(load_results.last_failure).context("no failure time was recorded")?;
+        ensure!(last > first, "{load_results}");
         Ok(())
     });
 }
@@ -87,8 +88,8 @@ fn a_rolling_update_with_a_pre_stop_sleep_loses_no_request() {
         let after = web.only_pod().await?;
         ensure!(before.uid != after.uid, "the rollout did not replace the pod");
         ensure!(web.replica_sets().await?.len() == 2);
-        let served = load.stop().await;
-        ensure!(served.failed() == 0, "{served}");
+        let load_results = load.stop().await;
+        ensure!(load_results.failed() == 0, "{load_results}");
         Ok(())
     });
 }
@@ -101,7 +102,7 @@ fn pod_serves_during_pre_stop_and_exits_within_grace_period() {
         web.available(SOON).await?;
         let victim = web.only_pod().await?;
         let pods = ns.api::<Pod>();
-        let asked = std::time::Instant::now();
+        let deleted_at = std::time::Instant::now();
         pods.delete(&victim.name, &DeleteParams::default()).await?;
         let address = ns.cluster().resolve(&victim.address, 8090)?;
         ns.throughout("the pod serves during its preStop sleep", Duration::from_millis(1500), async || {
@@ -111,12 +112,12 @@ fn pod_serves_during_pre_stop_and_exits_within_grace_period() {
         })
         .await?;
         ns.eventually("the Pod object is deleted", SOON, async || {
-            let found = pods.get_opt(&victim.name).await?;
-            ensure!(found.is_none(), "the pod still exists");
+            let existing = pods.get_opt(&victim.name).await?;
+            ensure!(existing.is_none(), "the pod still exists");
             Ok(())
         })
         .await?;
-        let took = asked.elapsed();
+        let took = deleted_at.elapsed();
         ensure!(took >= Duration::from_secs(2), "the pod was removed after {took:?}, before preStop finished");
         ensure!(took < Duration::from_secs(10), "the pod was removed only after {took:?}");
         ensure!(belay_e2e::plain_http::get(address, "/").await.is_err(), "the deleted pod still serves");
@@ -153,16 +154,16 @@ fn a_killed_pod_stops_serving_and_is_restarted_in_place() {
         ns.cluster().kill_pod(ns.name(), &pod.name)?;
         let restarted = ns
             .eventually("the pod has restarted and is Ready again", SOON, async || {
-                let again = web.only_pod().await?;
-                let status = again.pod.status.clone().context("no status")?;
+                let current = web.only_pod().await?;
+                let status = current.pod.status.clone().context("no status")?;
                 let containers = status.container_statuses.unwrap_or_default();
                 let container = containers.first().context("no container")?.clone();
                 ensure!(container.restart_count == 1, "{} restarts", container.restart_count);
-                Ok((again, container))
+                Ok((current, container))
             })
             .await?;
-        let (again, container) = restarted;
-        ensure!(again.uid == pod.uid, "the pod was replaced instead of restarted in place");
+        let (restarted_pod, container) = restarted;
+        ensure!(restarted_pod.uid == pod.uid, "the pod was replaced instead of restarted in place");
         let last = container.last_state.and_then(|last| last.terminated).context("no last state")?;
         ensure!(last.exit_code == 137, "{last:?}");
         Ok(())

@@ -24,11 +24,11 @@ struct Hook {
 async fn serve_hook(ns: &Namespace, service: &str) -> anyhow::Result<Hook> {
     let calls = Arc::new(AtomicUsize::new(0));
     let counted = calls.clone();
-    let refuse = move |_| {
+    let deny = move |_| {
         counted.fetch_add(1, Ordering::SeqCst);
         std::future::ready(Some(json!({ "code": 429, "reason": "TooManyRequests", "message": "held for a test" })))
     };
-    Ok(Hook { calls, server: Webhook::serve(ns, service, refuse).await? })
+    Ok(Hook { calls, server: Webhook::serve(ns, service, deny).await? })
 }
 
 fn configuration(ns: &Namespace, client_config: &Value) -> anyhow::Result<ValidatingWebhookConfiguration> {
@@ -60,15 +60,15 @@ fn a_webhook_behind_a_service_is_called_by_the_api_server() {
         let hook = serve_hook(ns, "hook").await?;
         let object = configuration(ns, &hook.server.client_config)?;
         configurations.create(&PostParams::default(), &object).await?;
-        let refusal = ns
+        let denial = ns
             .eventually("the webhook denies a creation", SOON, async || match create_config_map(ns).await {
                 Err(kube::Error::Api(status)) => Ok(status),
                 other => anyhow::bail!("{other:?}"),
             })
             .await?;
         configurations.delete(ns.name(), &DeleteParams::default()).await?;
-        ensure!(refusal.code == 429, "{refusal:?}");
-        ensure!(refusal.message.contains("held for a test"), "{refusal:?}");
+        ensure!(denial.code == 429, "{denial:?}");
+        ensure!(denial.message.contains("held for a test"), "{denial:?}");
         ensure!(hook.calls.load(Ordering::SeqCst) > 0, "the webhook was not called");
         Ok(())
     });
@@ -79,9 +79,9 @@ fn webhook_without_endpoints_follows_failure_policy() {
     super::test("no-hook", async |ns: &Namespace| {
         let configurations: Api<ValidatingWebhookConfiguration> = Api::all(ns.client());
         ns.apply("{apiVersion: v1, kind: Service, metadata: {name: hook}, spec: {ports: [{port: 443}]}}").await?;
-        let authority = rcgen::generate_simple_self_signed(["unused".to_owned()])?.cert.pem();
-        let authority = k8s_openapi::ByteString(authority.into_bytes());
-        let client_config = json!({ "service": { "namespace": ns.name(), "name": "hook" }, "caBundle": authority });
+        let ca_pem = rcgen::generate_simple_self_signed(["unused".to_owned()])?.cert.pem();
+        let ca_bundle = k8s_openapi::ByteString(ca_pem.into_bytes());
+        let client_config = json!({ "service": { "namespace": ns.name(), "name": "hook" }, "caBundle": ca_bundle });
         let mut object = configuration(ns, &client_config)?;
         configurations.create(&PostParams::default(), &object).await?;
         let error = ns

@@ -44,27 +44,27 @@ fn rendered_chart_installs_idempotently_and_upgrades() {
 fn kustomize_installs_belay_and_argo_cd_deletion_stops_it() {
     test_alone("kustomized", async |ns: &Namespace| {
         prepare(ns).await?;
-        let folder = ns.cluster().control_plane().work_dir().join("kustomize");
-        std::fs::create_dir_all(&folder)?;
+        let dir = ns.cluster().control_plane().work_dir().join("kustomize");
+        std::fs::create_dir_all(&dir)?;
         let chart = json!({"name": "belay", "releaseName": "belay", "namespace": "belay-system",
             "valuesInline": {"image": {"pullPolicy": "Never"}}});
-        let home = format!("{}/..", Belay::chart()?);
-        let kustomization = json!({"helmGlobals": {"chartHome": home}, "helmCharts": [chart]});
-        std::fs::write(folder.join("kustomization.yaml"), kustomization.to_string())?;
-        let (folder, helm) = (folder.display().to_string(), ns.cluster().programs().helm.display().to_string());
+        let chart_home = format!("{}/..", Belay::chart()?);
+        let kustomization = json!({"helmGlobals": {"chartHome": chart_home}, "helmCharts": [chart]});
+        std::fs::write(dir.join("kustomization.yaml"), kustomization.to_string())?;
+        let (dir_arg, helm) = (dir.display().to_string(), ns.cluster().programs().helm.display().to_string());
         let args =
-            ["kustomize", &folder, "--enable-helm", "--helm-command", &helm, "--load-restrictor=LoadRestrictionsNone"];
+            ["kustomize", &dir_arg, "--enable-helm", "--helm-command", &helm, "--load-restrictor=LoadRestrictionsNone"];
         let manifest = ns.cluster().kubectl(args).ok().await?;
         apply(ns, &manifest).await?;
         job_succeeds(ns, "cleanup").await?;
         belay_works(ns).await?;
 
         // Argo CD annotates the objects that it applies, and creates a `pre-delete` hook's Job only on deletion.
-        let mark = "argocd.argoproj.io/tracking-id=belay:apps/Deployment:belay-system/belay-controller";
-        kubectl(ns, &["annotate", "deployment/belay-controller", mark]).ok().await?;
-        let of_cleanup = "--selector=app.kubernetes.io/component=cleanup";
-        kubectl(ns, &["delete", "jobs", of_cleanup]).ok().await?;
-        kubectl(ns, &["apply", "--server-side", of_cleanup, "--filename=-"]).stdin(&manifest).ok().await?;
+        let tracking_annotation = "argocd.argoproj.io/tracking-id=belay:apps/Deployment:belay-system/belay-controller";
+        kubectl(ns, &["annotate", "deployment/belay-controller", tracking_annotation]).ok().await?;
+        let cleanup_selector = "--selector=app.kubernetes.io/component=cleanup";
+        kubectl(ns, &["delete", "jobs", cleanup_selector]).ok().await?;
+        kubectl(ns, &["apply", "--server-side", cleanup_selector, "--filename=-"]).stdin(&manifest).ok().await?;
         belay_is_stopped(ns).await
     });
 }

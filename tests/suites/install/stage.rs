@@ -34,8 +34,8 @@ pub(crate) async fn belay_works(ns: &Namespace) -> anyhow::Result<()> {
 pub(crate) async fn belay_is_stopped(ns: &Namespace) -> anyhow::Result<()> {
     ns.eventually("Belay is stopped", PATIENCE, async || {
         let kinds = "validatingwebhookconfigurations,mutatingwebhookconfigurations";
-        let left = kubectl(ns, &["get", kinds, "--output=name"]).ok().await?;
-        ensure!(left.trim().is_empty(), "webhook configurations remain: {left}");
+        let remaining = kubectl(ns, &["get", kinds, "--output=name"]).ok().await?;
+        ensure!(remaining.trim().is_empty(), "webhook configurations remain: {remaining}");
         ensure!(Belay::in_cluster(ns.cluster()).controller_pods().await?.is_empty(), "a controller pod still exists");
         Ok(())
     })

@@ -9,7 +9,7 @@ use crate::busy_support::{self, WORKING, wait_for_hints, worker};
 use crate::install::stage::{PATIENCE, SYSTEM, belay_is_stopped, belay_works, kubectl};
 use crate::support::{SOON, evict};
 
-const REFUSAL: &str = "every change needs a ticket";
+const DENIAL_MESSAGE: &str = "every change needs a ticket";
 
 /// Creates a policy that denies updates of a resource, and waits until it denies `dry_run`.
 async fn deny_updates(
@@ -18,9 +18,9 @@ async fn deny_updates(
     dry_run: impl Fn() -> Tool,
 ) -> anyhow::Result<()> {
     let rule = json!({"apiGroups": [group], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": [resource]});
-    let of_controllers = "request.userInfo.username.startsWith('system:serviceaccount:kube-system:')";
+    let only_kube_system = "request.userInfo.username.startsWith('system:serviceaccount:kube-system:')";
     let policy = json!({"matchConstraints": {"resourceRules": [rule]},
-        "validations": [{"expression": of_controllers, "message": REFUSAL}]});
+        "validations": [{"expression": only_kube_system, "message": DENIAL_MESSAGE}]});
     let binding = json!({"policyName": "tickets", "validationActions": ["Deny"]});
     for (kind, spec) in [("ValidatingAdmissionPolicy", policy), ("ValidatingAdmissionPolicyBinding", binding)] {
         let version = "admissionregistration.k8s.io/v1";
@@ -31,25 +31,25 @@ async fn deny_updates(
     }
     ns.eventually("the policy is in force", SOON, async || {
         let exit = dry_run().output().await?;
-        ensure!(exit.text().contains(REFUSAL), "{exit}");
+        ensure!(exit.text().contains(DENIAL_MESSAGE), "{exit}");
         Ok(())
     })
     .await
 }
 
-async fn ensure_uninstall_fails(ns: &Namespace, words: &str) -> anyhow::Result<()> {
+async fn ensure_uninstall_fails(ns: &Namespace, expected_log: &str) -> anyhow::Result<()> {
     let exit = ns.cluster().helm(["uninstall", "belay", SYSTEM]).start().await?.exit(PATIENCE).await?;
     // Read the logs directly. Helm would have to fetch the Job's log from a kubelet.
     let logs = Belay::in_cluster(ns.cluster()).logs();
-    ensure!(!exit.success() && logs.contains(REFUSAL) && logs.contains(words), "{exit}\n{logs}");
+    ensure!(!exit.success() && logs.contains(DENIAL_MESSAGE) && logs.contains(expected_log), "{exit}\n{logs}");
     Ok(())
 }
 
 #[test]
 fn failed_pod_cleanup_stops_belay_and_rollback_restores_it() {
     test_alone("uncleaned", async |ns: &Namespace| {
-        for definitions in busy_support::PRESET_CRDS {
-            ns.cluster().install_crds(definitions).await?;
+        for crds in busy_support::PRESET_CRDS {
+            ns.cluster().install_crds(crds).await?;
         }
         let belay = ns.cluster().install_belay(busy_support::values()?).await?;
         belay.upgrade(busy_support::values()?).await?;

@@ -45,18 +45,18 @@ fn belay_costs_let_karpenter_remove_only_truly_empty_nodes() {
     test_on(&cluster, "belay", async |ns: &Namespace| {
         let karpenter = Karpenter::start(&cluster, &[]).await?;
         let plain = cluster.namespace("plain").await?;
-        let (with, without) = tokio::try_join!(Scene::create(ns, NODES), Scene::create(&plain, NODES))?;
+        let (with_belay, without_belay) = tokio::try_join!(Scene::create(ns, NODES), Scene::create(&plain, NODES))?;
         cluster.install_belay(costs_enabled(ns, NEVER)).await?;
         let order = ns
             .eventually("the pods of one pool have Belay's deletion costs", PATIENCE, async || {
-                ensure!(with.pods().await?.iter().all(has_belay_cost), "some pods lack Belay's deletion cost");
-                ensure_ranked_except(&with.pods().await?, &[])
+                ensure!(with_belay.pods().await?.iter().all(has_belay_cost), "some pods lack Belay's deletion cost");
+                ensure_ranked_except(&with_belay.pods().await?, &[])
             })
             .await?;
 
         // Start with the underutilized policy. Only its metrics show that Karpenter evaluates all nodes.
         for policy in [Consolidation::WhenEmptyOrUnderutilized, Consolidation::WhenEmpty] {
-            for scene in [&with, &without] {
+            for scene in [&with_belay, &without_belay] {
                 scene.pool.consolidate(policy, IMMEDIATELY).await?;
             }
             wait_for_two_evaluations(ns, &karpenter, policy).await?;
@@ -64,27 +64,35 @@ fn belay_costs_let_karpenter_remove_only_truly_empty_nodes() {
             ensure!(decisions.is_empty(), "Karpenter disrupted full nodes with {policy}: {decisions:?}");
         }
 
-        let by = pods_per_workload(&with, &order[0]).await?;
-        for scene in [&with, &without] {
+        let first_node_pods = pods_per_workload(&with_belay, &order[0]).await?;
+        for scene in [&with_belay, &without_belay] {
             scene.pool.consolidate(Consolidation::WhenEmptyOrUnderutilized, IMMEDIATELY).await?;
-            scene.scale_down(by).await?;
+            scene.scale_down(first_node_pods).await?;
         }
-        for scene in [&with, &without] {
+        for scene in [&with_belay, &without_belay] {
             scene.filled(NODES - 1).await?;
         }
         let decisions = karpenter.decisions()?;
-        let evicted = Evicted::read(&with, &without)?;
+        let evicted = Evicted::read(&with_belay, &without_belay)?;
         println!("pods that Karpenter evicted to remove one of {NODES} nodes after a scale-down:");
-        println!("without Belay: {} pods; with Belay: {}", evicted.without, evicted.with);
+        println!("without Belay: {} pods; with Belay: {}", evicted.without_belay, evicted.with_belay);
         let empty =
             |nodes: &[String]| Decision { reason: "Empty".into(), pods: 0, replacements: 0, nodes: nodes.into() };
-        let (ours, others): (Vec<_>, Vec<_>) =
+        let (belay_pool_decisions, control_decisions): (Vec<_>, Vec<_>) =
             decisions.into_iter().partition(|decision| decision.nodes.iter().any(|node| order.contains(node)));
-        ensure!(ours == [empty(&order[..1])], "with Belay: {ours:?}");
-        ensure!(evicted.with == 0, "Karpenter evicted {} pods in the pool with Belay's costs", evicted.with);
+        ensure!(belay_pool_decisions == [empty(&order[..1])], "with Belay: {belay_pool_decisions:?}");
+        ensure!(
+            evicted.with_belay == 0,
+            "Karpenter evicted {} pods in the pool with Belay's costs",
+            evicted.with_belay
+        );
         // Control: without Belay, Karpenter must evict pods to remove a node.
-        let taken: usize = others.iter().map(|decision| decision.nodes.len()).sum();
-        ensure!(taken == 1 && evicted.without > 0, "without Belay: {others:?}, {} pods", evicted.without);
+        let removed_nodes: usize = control_decisions.iter().map(|decision| decision.nodes.len()).sum();
+        ensure!(
+            removed_nodes == 1 && evicted.without_belay > 0,
+            "without Belay: {control_decisions:?}, {} pods",
+            evicted.without_belay
+        );
         Ok(())
     });
 }
@@ -95,8 +103,8 @@ async fn wait_for_two_evaluations(ns: &Namespace, karpenter: &Karpenter, policy:
         Consolidation::WhenEmpty => "reason=\"empty\"",
         Consolidation::WhenEmptyOrUnderutilized => "consolidation_type=\"single\"",
     };
-    let looks = "karpenter_voluntary_disruption_decision_evaluation_duration_seconds_count";
-    let before = karpenter.metric_sum(looks, reason).await?;
+    let count_metric = "karpenter_voluntary_disruption_decision_evaluation_duration_seconds_count";
+    let before = karpenter.metric_sum(count_metric, reason).await?;
     if policy == Consolidation::WhenEmptyOrUnderutilized {
         ns.eventually("Karpenter reports all nodes as eligible", PATIENCE, async || {
             let eligible = "karpenter_voluntary_disruption_eligible_nodes";
@@ -107,8 +115,8 @@ async fn wait_for_two_evaluations(ns: &Namespace, karpenter: &Karpenter, policy:
         .await?;
     }
     ns.eventually("Karpenter completes two evaluations", PATIENCE, async || {
-        let made = karpenter.metric_sum(looks, reason).await? - before;
-        ensure!(made >= 2.0, "{made} evaluations so far");
+        let evaluated = karpenter.metric_sum(count_metric, reason).await? - before;
+        ensure!(evaluated >= 2.0, "{evaluated} evaluations so far");
         Ok(())
     })
     .await
@@ -125,17 +133,17 @@ async fn pods_per_workload(scene: &Scene<'_>, node: &str) -> anyhow::Result<[usi
 
 /// The number of pods that Karpenter evicted with and without Belay.
 struct Evicted {
-    with: usize,
-    without: usize,
+    with_belay: usize,
+    without_belay: usize,
 }
 
 impl Evicted {
-    fn read(with: &Scene<'_>, without: &Scene<'_>) -> anyhow::Result<Self> {
-        let writes = Karpenter::pod_writes(with.ns.cluster())?;
+    fn read(with_belay: &Scene<'_>, without_belay: &Scene<'_>) -> anyhow::Result<Self> {
+        let writes = Karpenter::pod_writes(with_belay.ns.cluster())?;
         let evicted = |scene: &Scene<'_>| {
             let evictions = writes.iter().filter(|write| write.resource == "pods/eviction" && write.code == 201);
             evictions.filter(|write| write.namespace == scene.ns.name()).count()
         };
-        Ok(Self { with: evicted(with), without: evicted(without) })
+        Ok(Self { with_belay: evicted(with_belay), without_belay: evicted(without_belay) })
     }
 }

@@ -21,7 +21,7 @@ const NODES: usize = 4;
 const READER: &str = "reader";
 
 /// The resources that a plan reads, by API group.
-const READ: [(&str, &[&str]); 9] = [
+const PLAN_INPUTS: [(&str, &[&str]); 9] = [
     ("", &["pods/proxy", "configmaps"]),
     ("", &["nodes", "pods", "namespaces", "persistentvolumeclaims", "persistentvolumes", "events", "limitranges"]),
     ("apps", &["daemonsets"]),
@@ -39,35 +39,35 @@ const READ: [(&str, &[&str]); 9] = [
 /// The binary, installed as a kubectl plugin.
 struct Plugin<'a> {
     cluster: &'a Cluster,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl<'a> Plugin<'a> {
     async fn install(cluster: &'a Cluster) -> anyhow::Result<Self> {
-        let folder = cluster.control_plane().work_dir().join("plugin");
-        std::fs::create_dir_all(&folder)?;
-        std::os::unix::fs::symlink(cluster.belay_binary().await?, folder.join("kubectl-belay"))?;
-        Ok(Self { cluster, folder })
+        let dir = cluster.control_plane().work_dir().join("plugin");
+        std::fs::create_dir_all(&dir)?;
+        std::os::unix::fs::symlink(cluster.belay_binary().await?, dir.join("kubectl-belay"))?;
+        Ok(Self { cluster, dir })
     }
 
     async fn run(&self, args: &[&str]) -> anyhow::Result<Exit> {
         let path = std::env::var_os("PATH").unwrap_or_default();
-        let path = std::env::join_paths([self.folder.clone()].into_iter().chain(std::env::split_paths(&path)))?;
+        let path = std::env::join_paths([self.dir.clone()].into_iter().chain(std::env::split_paths(&path)))?;
         let exit = self.cluster.kubectl([&["belay"], args].concat()).env("PATH", path).output().await?;
         ensure!(exit.success(), "{exit}");
         Ok(exit)
     }
 
     /// Returns the `status` of a plan for the given time.
-    async fn plan(&self, at: Timestamp, more: &[&str]) -> anyhow::Result<Value> {
+    async fn plan(&self, at: Timestamp, extra_args: &[&str]) -> anyhow::Result<Value> {
         let at = at.to_string();
-        let exit = self.run(&[&["plan", "--output", "json", "--at", &at], more].concat()).await?;
+        let exit = self.run(&[&["plan", "--output", "json", "--at", &at], extra_args].concat()).await?;
         let mut plan: Value = serde_json::from_str(&exit.stdout()).with_context(|| format!("not JSON: {exit}"))?;
         Ok(plan["status"].take())
     }
 
     fn file(&self, name: &str) -> String {
-        self.folder.join(name).display().to_string()
+        self.dir.join(name).display().to_string()
     }
 }
 
@@ -76,7 +76,7 @@ fn string_set(list: &Value) -> BTreeSet<String> {
 }
 
 /// Grants [`READER`] permission to get and list exactly these resources, replacing any earlier grant.
-async fn allow(cluster: &Cluster, groups: &[(&str, &[&str])]) -> anyhow::Result<()> {
+async fn grant_read(cluster: &Cluster, groups: &[(&str, &[&str])]) -> anyhow::Result<()> {
     let rules = groups
         .iter()
         .map(|(group, resources)| json!({ "apiGroups": [group], "resources": resources, "verbs": ["get", "list"] }));
@@ -93,17 +93,17 @@ async fn allow(cluster: &Cluster, groups: &[(&str, &[&str])]) -> anyhow::Result<
     cluster.kubectl(["apply", "-f", "-"]).stdin(&objects).ok().await.map(drop)
 }
 
-async fn claims(ns: &Namespace) -> anyhow::Result<BTreeSet<String>> {
+async fn node_claim_names(ns: &Namespace) -> anyhow::Result<BTreeSet<String>> {
     let claims: Api<DynamicObject> = Api::all_with(ns.client(), &node_claims());
     Ok(claims.list(&ListParams::default()).await?.items.iter().map(kube::ResourceExt::name_any).collect())
 }
 
-fn unread(plan: &Value) -> Vec<&str> {
+fn unread_kinds(plan: &Value) -> Vec<&str> {
     plan["unread"].as_array().into_iter().flatten().filter_map(|one| one["kind"].as_str()).collect()
 }
 
 /// Checks that kubectl's dump formats produce the same command as `plan`, and that missing NodePools are reported.
-async fn same_from_dumps(plugin: &Plugin<'_>, at: Timestamp, plan: &Value) -> anyhow::Result<()> {
+async fn ensure_dumps_match(plugin: &Plugin<'_>, at: Timestamp, plan: &Value) -> anyhow::Result<()> {
     let table: [(&[&str], bool); 4] = [
         (&["cluster-info", "dump", "-A"], true),
         (&["get", "nodes,pods,nodepools,nodeclaims", "-A", "-o", "json"], false),
@@ -113,9 +113,9 @@ async fn same_from_dumps(plugin: &Plugin<'_>, at: Timestamp, plan: &Value) -> an
     let file = plugin.file("dump");
     for (args, lacks_pools) in table {
         std::fs::write(&file, plugin.cluster.kubectl(args.to_vec()).output().await?.stdout())?;
-        let same = plugin.plan(at, &["--from", &file]).await?;
-        ensure!(same["command"] == plan["command"], "from {args:?}: {same:#}\nfrom the cluster: {plan:#}");
-        ensure!(unread(&same).contains(&"NodePool") == lacks_pools, "from {args:?}: {same:#}");
+        let dump_plan = plugin.plan(at, &["--from", &file]).await?;
+        ensure!(dump_plan["command"] == plan["command"], "from {args:?}: {dump_plan:#}\nfrom the cluster: {plan:#}");
+        ensure!(unread_kinds(&dump_plan).contains(&"NodePool") == lacks_pools, "from {args:?}: {dump_plan:#}");
     }
     Ok(())
 }
@@ -130,10 +130,10 @@ fn deleting_planned_nodes_reschedules_pods_without_new_nodes() {
         // Keep Karpenter from consolidating: the NodePool disruption budget allows disruptions only on future days. The
         // test requests a plan for one of those days.
         scene.pool.block_disruption_temporarily().await?;
-        let half = NODES * PODS_PER_NODE / 4;
-        scene.scale_down([half, half]).await?;
+        let pods_to_remove = NODES * PODS_PER_NODE / 4;
+        scene.scale_down([pods_to_remove, pods_to_remove]).await?;
         let plugin = Plugin::install(&cluster).await?;
-        allow(&cluster, &READ).await?;
+        grant_read(&cluster, &PLAN_INPUTS).await?;
         let as_reader = ["--as", READER];
 
         let now = clock::now();
@@ -154,45 +154,49 @@ fn deleting_planned_nodes_reschedules_pods_without_new_nodes() {
         ensure!(plan["command"]["savingsPerHour"] == json!(savings), "each node costs {price}: {plan:#}");
 
         // A snapshot gives the same plan, even if it is anonymized.
-        let (file, other) = (plugin.file("cluster.json.gz"), plugin.file("anonymous.json"));
-        plugin.run(&["snapshot", "--file", &file, "--as", READER]).await?;
-        let same = plugin.plan(later, &["--from", &file]).await?;
-        ensure!(same == plan, "from the snapshot: {same:#}\nfrom the cluster: {plan:#}");
-        plugin.run(&["snapshot", "--anonymise", "--file", &other, "--as", READER]).await?;
-        let text = std::fs::read_to_string(&other)?;
+        let (snapshot_file, anonymous_file) = (plugin.file("cluster.json.gz"), plugin.file("anonymous.json"));
+        plugin.run(&["snapshot", "--file", &snapshot_file, "--as", READER]).await?;
+        let snapshot_plan = plugin.plan(later, &["--from", &snapshot_file]).await?;
+        ensure!(snapshot_plan == plan, "from the snapshot: {snapshot_plan:#}\nfrom the cluster: {plan:#}");
+        plugin.run(&["snapshot", "--anonymise", "--file", &anonymous_file, "--as", READER]).await?;
+        let text = std::fs::read_to_string(&anonymous_file)?;
         let node = plan["command"]["nodes"][0].as_str().unwrap_or_default();
-        ensure!(!text.contains(node) && !text.contains(ns.name()), "node or namespace names remain in {other}");
+        ensure!(
+            !text.contains(node) && !text.contains(ns.name()),
+            "node or namespace names remain in {anonymous_file}"
+        );
         ensure!(
             text.contains(r#""karpenterMetrics":{"failures":{"timeouts":0"#),
-            "Karpenter's metrics are not in {other}"
+            "Karpenter's metrics are not in {anonymous_file}"
         );
-        let anonymous = plugin.plan(later, &["--from", &other]).await?;
+        let anonymous = plugin.plan(later, &["--from", &anonymous_file]).await?;
         for key in ["decision", "savingsPerHour"] {
             ensure!(anonymous["command"][key] == plan["command"][key], "{anonymous:#}");
         }
         ensure!(string_set(&anonymous["command"]["nodes"]).len() == NODES / 2, "{anonymous:#}");
 
-        same_from_dumps(&plugin, later, &plan).await?;
+        ensure_dumps_match(&plugin, later, &plan).await?;
 
-        allow(&cluster, &READ[1..]).await?;
+        grant_read(&cluster, &PLAN_INPUTS[1..]).await?;
         ns.eventually("the plan reports the unreadable kinds", PATIENCE, async || {
-            let less = plugin.plan(later, &as_reader).await?;
+            let partial_plan = plugin.plan(later, &as_reader).await?;
             ensure!(
-                unread(&less) == ["KarpenterMetrics", "ConfigMap"] && less["command"] == plan["command"],
-                "{less:#}"
+                unread_kinds(&partial_plan) == ["KarpenterMetrics", "ConfigMap"]
+                    && partial_plan["command"] == plan["command"],
+                "{partial_plan:#}"
             );
             Ok(())
         })
         .await?;
 
         let planned = string_set(&plan["command"]["nodes"]);
-        let before = claims(ns).await?;
+        let claims_before = node_claim_names(ns).await?;
         let names: Vec<&str> = planned.iter().map(String::as_str).collect();
         cluster.kubectl([&["delete", "node", "--wait=false"], &*names].concat()).ok().await?;
-        let left: BTreeSet<String> = scene.filled(NODES / 2).await?.into_iter().collect();
-        ensure!(left.is_disjoint(&planned), "{left:?} remain, but the plan removes {planned:?}");
-        let new: Vec<String> = claims(ns).await?.difference(&before).cloned().collect();
-        ensure!(new.is_empty(), "unexpected NodeClaims: {new:?}");
+        let remaining: BTreeSet<String> = scene.filled(NODES / 2).await?.into_iter().collect();
+        ensure!(remaining.is_disjoint(&planned), "{remaining:?} remain, but the plan removes {planned:?}");
+        let new_claims: Vec<String> = node_claim_names(ns).await?.difference(&claims_before).cloned().collect();
+        ensure!(new_claims.is_empty(), "unexpected NodeClaims: {new_claims:?}");
         let decisions = karpenter.decisions()?;
         ensure!(decisions.is_empty(), "Karpenter decided on {decisions:?}");
         Ok(())
@@ -204,14 +208,17 @@ fn plan_reports_unreadable_kinds_and_uses_the_rest() {
     let cluster = cluster();
     test_on(&cluster, "rights", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        allow(&cluster, &[("", &["nodes", "pods"])]).await?;
+        grant_read(&cluster, &[("", &["nodes", "pods"])]).await?;
         let plugin = Plugin::install(&cluster).await?;
         let plan = plugin.plan(clock::now(), &["--as", READER]).await?;
-        ensure!(unread(&plan).contains(&"PodDisruptionBudget") && !unread(&plan).contains(&"Pod"), "{plan:#}");
+        ensure!(
+            unread_kinds(&plan).contains(&"PodDisruptionBudget") && !unread_kinds(&plan).contains(&"Pod"),
+            "{plan:#}"
+        );
         // These must fail, so that a script cannot mistake them for a cluster with no removable nodes.
-        for (flag, words) in [("--as=nobody", "nodes is forbidden"), ("--node-pool=typo", "pool typo not found")] {
-            let refusal = plugin.run(&["plan", flag]).await.err().with_context(|| format!("{flag} gave a plan"))?;
-            ensure!(refusal.to_string().contains(words), "{refusal}");
+        for (flag, expected) in [("--as=nobody", "nodes is forbidden"), ("--node-pool=typo", "pool typo not found")] {
+            let error = plugin.run(&["plan", flag]).await.err().with_context(|| format!("{flag} gave a plan"))?;
+            ensure!(error.to_string().contains(expected), "{error}");
         }
         Ok(())
     });

@@ -78,15 +78,15 @@ impl<'a> Scene<'a> {
             let replicas = workload.deployment().await?.spec.replicas.unwrap_or(1);
             workload.scale(replicas + PODS_PER_NODE as i32 / 2).await?;
         }
-        let now = self.filled(before.len() + 1).await?;
-        now.into_iter().find(|node| !before.contains(node)).context("no node is new")
+        let all_nodes = self.filled(before.len() + 1).await?;
+        all_nodes.into_iter().find(|node| !before.contains(node)).context("no node is new")
     }
 
     /// Scales each Deployment down by the given number of pods.
-    pub(crate) async fn scale_down(&self, by: [usize; 2]) -> anyhow::Result<()> {
-        for (workload, by) in self.workloads.iter().zip(by) {
+    pub(crate) async fn scale_down(&self, counts: [usize; 2]) -> anyhow::Result<()> {
+        for (workload, count) in self.workloads.iter().zip(counts) {
             let replicas = workload.deployment().await?.spec.replicas.unwrap_or(1);
-            workload.scale(replicas - by as i32).await?;
+            workload.scale(replicas - count as i32).await?;
         }
         Ok(())
     }
@@ -111,14 +111,14 @@ impl<'a> Scene<'a> {
 }
 
 /// Returns chart values that enable deletion costs only for the namespace's NodePool, with the given pause period.
-pub(crate) fn costs_enabled(ns: &Namespace, stand_down: Duration) -> Value {
+pub(crate) fn costs_enabled(ns: &Namespace, pause_period: Duration) -> Value {
     json!({
         "writesPerSecond": 200,
         "deletionCost": {
             "enabled": true,
             "nodePools": [ns.name()],
             "settlePeriod": "1s",
-            "standDownPeriod": format!("{}s", stand_down.as_secs()),
+            "standDownPeriod": format!("{}s", pause_period.as_secs()),
             "writesPerSecond": 100,
         },
     })

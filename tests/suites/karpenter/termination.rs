@@ -36,13 +36,13 @@ fn karpenter_node_termination_causes_no_downtime() {
         ns.kubectl(["delete", "nodeclaim", claim, "--wait=false"]).ok().await?;
         ns.eventually("Karpenter's node is gone", PATIENCE, async || {
             let nodes = pool.nodes().await?;
-            ensure!(nodes.iter().all(|left| left.metadata.name.as_deref() != Some(&*node)), "the node still exists");
+            ensure!(nodes.iter().all(|other| other.metadata.name.as_deref() != Some(&*node)), "the node still exists");
             Ok(())
         })
         .await?;
 
-        let now = scene.at_rest().await?;
-        scene.ensure_moved(&now, &[&node])?;
+        let final_pods = scene.at_rest().await?;
+        scene.ensure_moved(&final_pods, &[&node])?;
         let asked = evictions::attempts(ns)?;
         println!("{}", Table(&asked));
         for victim in &scene.pods {

@@ -33,13 +33,13 @@ pub(crate) fn has_belay_cost(pod: &PodInfo) -> bool {
 
 /// Returns the deletion cost of each node's pods. Fails if the pods on a node have different costs.
 pub(crate) fn by_node(pods: &[PodInfo]) -> anyhow::Result<BTreeMap<String, Option<i32>>> {
-    let mut values = BTreeMap::new();
+    let mut node_costs = BTreeMap::new();
     for pod in pods {
         let value = cost(pod);
-        let first = *values.entry(pod.node.clone()).or_insert(value);
+        let first = *node_costs.entry(pod.node.clone()).or_insert(value);
         ensure!(first == value, "on {}, {} has cost {value:?} but other pods have {first:?}", pod.node, pod.name);
     }
-    Ok(values)
+    Ok(node_costs)
 }
 
 /// Checks that the `protected` nodes have no cost and that each other node has a distinct one. Returns the other nodes,

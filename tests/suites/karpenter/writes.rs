@@ -21,7 +21,7 @@ const BELAY: &str = "Belay";
 const KARPENTER: &str = "Karpenter";
 
 /// The ranks of the nodes that the test protects, with labels for the table.
-const PLACES: [(usize, &str); 3] =
+const POSITIONS: [(usize, &str); 3] =
     [(0, "first becomes protected"), (NODES / 2, "middle becomes protected"), (NODES - 1, "last becomes protected")];
 
 /// `standDownPeriod`. It is longer than the test needs to check the pause.
@@ -34,25 +34,25 @@ fn belay_writes_only_changed_node_and_pauses_for_karpenter() {
         let karpenter = Karpenter::start(&cluster, &[]).await?;
         let scene = Scene::create(ns, NODES).await?;
         let belay = cluster.install_belay(costs_enabled(ns, STAND_DOWN)).await?;
-        let mut rows = belay_and_protected_nodes(&scene, &belay).await?;
+        let mut rows = measure_belay_on_protection(&scene, &belay).await?;
         karpenter.stop().await;
         give_way::belay_pauses_for_karpenter(&scene, &belay, STAND_DOWN).await?;
         belay.upgrade(costs_disabled()).await?;
-        rows.extend(karpenter_and_protected_nodes(&scene).await?);
-        for (row, (index, _)) in rows.iter().zip(PLACES.iter().chain(&PLACES)) {
+        rows.extend(measure_karpenter_on_protection(&scene).await?);
+        for (row, (index, _)) in rows.iter().zip(POSITIONS.iter().chain(&POSITIONS)) {
             // Karpenter numbers nodes from the last rank, so every node before the protected one is renumbered.
-            let others = if row.who == KARPENTER { index * PODS_PER_NODE } else { 0 };
+            let expected_other_writes = if row.writer == KARPENTER { index * PODS_PER_NODE } else { 0 };
             ensure!(
-                row.of_the_node == PODS_PER_NODE && row.of_others == others,
-                "{row:?}, expected {others} writes to pods on other nodes"
+                row.node_writes == PODS_PER_NODE && row.other_writes == expected_other_writes,
+                "{row:?}, expected {expected_other_writes} writes to pods on other nodes"
             );
         }
-        rows.push(karpenter_and_a_new_node(&scene).await?);
+        rows.push(measure_karpenter_on_new_node(&scene).await?);
         scene.clear().await?;
         let belay = cluster.install_belay(costs_enabled(ns, STAND_DOWN)).await?;
-        let new = belay_and_a_new_node(&scene, &belay).await?;
-        ensure!(new.of_others == 0, "{new:?}");
-        rows.push(new);
+        let new_node_row = measure_belay_on_new_node(&scene, &belay).await?;
+        ensure!(new_node_row.other_writes == 0, "{new_node_row:?}");
+        rows.push(new_node_row);
         print(&rows);
         Ok(())
     });
@@ -61,36 +61,36 @@ fn belay_writes_only_changed_node_and_pauses_for_karpenter() {
 /// The number of pod writes that a change to one node caused.
 #[derive(Debug)]
 struct Row {
-    who: &'static str,
+    writer: &'static str,
     change: &'static str,
     nodes: usize,
-    of_the_node: usize,
-    of_others: usize,
+    node_writes: usize,
+    other_writes: usize,
 }
 
 fn print(rows: &[Row]) {
     println!("pod writes after a change to one node in the ranking ({PODS_PER_NODE} pods per node)");
     println!("{:<28} {:<10} {:>5} {:>11} {:>10} {:>5}", "", "", "nodes", "this node", "others", "total");
-    for Row { who, change, nodes, of_the_node, of_others } in rows {
+    for Row { writer: who, change, nodes, node_writes: of_the_node, other_writes: of_others } in rows {
         println!("{change:<28} {who:<10} {nodes:>5} {of_the_node:>11} {of_others:>10} {:>5}", of_the_node + of_others);
     }
 }
 
-async fn belay_and_protected_nodes(scene: &Scene<'_>, belay: &Belay) -> anyhow::Result<Vec<Row>> {
+async fn measure_belay_on_protection(scene: &Scene<'_>, belay: &Belay) -> anyhow::Result<Vec<Row>> {
     let mut rows = Vec::new();
-    for (index, change) in PLACES {
+    for (index, change) in POSITIONS {
         let node = belay_ranks(scene, belay, &[]).await?.swap_remove(index);
         let before = scene.ns.pod_writes()?.len();
-        let guard = protect(scene, &node).await?;
+        let protected_pod = protect(scene, &node).await?;
         belay_ranks(scene, belay, &[&node]).await?;
         let writes = scene.ns.pod_writes()?.split_off(before);
         rows.push(row(scene, BELAY, change, &node, &writes).await?);
-        unprotect(scene, &guard).await?;
+        unprotect(scene, &protected_pod).await?;
     }
     Ok(rows)
 }
 
-async fn belay_and_a_new_node(scene: &Scene<'_>, belay: &Belay) -> anyhow::Result<Row> {
+async fn measure_belay_on_new_node(scene: &Scene<'_>, belay: &Belay) -> anyhow::Result<Row> {
     let karpenter = Karpenter::start(scene.ns.cluster(), &[]).await?;
     belay_ranks(scene, belay, &[]).await?;
     let before = scene.ns.pod_writes()?.len();
@@ -119,34 +119,34 @@ async fn belay_ranks(scene: &Scene<'_>, belay: &Belay, protected: &[&String]) ->
 /// Waits until Belay has completed `count` more ranking passes.
 pub(crate) async fn wait_for_passes(scene: &Scene<'_>, belay: &Belay, count: u64) -> anyhow::Result<()> {
     let before = counted(belay, "belay_deletion_cost_passes_total", "").await?;
-    let what = format!("Belay completes {count} ranking passes");
+    let label = format!("Belay completes {count} ranking passes");
     scene
         .ns
-        .eventually(&what, PATIENCE, async || {
-            let made = counted(belay, "belay_deletion_cost_passes_total", "").await?.saturating_sub(before);
-            ensure!(made >= count, "only {made} passes so far");
+        .eventually(&label, PATIENCE, async || {
+            let completed = counted(belay, "belay_deletion_cost_passes_total", "").await?.saturating_sub(before);
+            ensure!(completed >= count, "only {completed} passes so far");
             Ok(())
         })
         .await
 }
 
-async fn karpenter_and_protected_nodes(scene: &Scene<'_>) -> anyhow::Result<Vec<Row>> {
+async fn measure_karpenter_on_protection(scene: &Scene<'_>) -> anyhow::Result<Vec<Row>> {
     let order = karpenter_ranks(scene, &[]).await?;
     let mut rows = Vec::new();
-    for (index, change) in PLACES {
+    for (index, change) in POSITIONS {
         let node = &order[index];
         let before = Karpenter::pod_writes(scene.ns.cluster())?.len();
-        let guard = protect(scene, node).await?;
+        let protected_pod = protect(scene, node).await?;
         karpenter_ranks(scene, &[node]).await?;
         let writes = Karpenter::pod_writes(scene.ns.cluster())?.split_off(before);
         rows.push(row(scene, KARPENTER, change, node, &writes).await?);
-        unprotect(scene, &guard).await?;
+        unprotect(scene, &protected_pod).await?;
         karpenter_ranks(scene, &[]).await?;
     }
     Ok(rows)
 }
 
-async fn karpenter_and_a_new_node(scene: &Scene<'_>) -> anyhow::Result<Row> {
+async fn measure_karpenter_on_new_node(scene: &Scene<'_>) -> anyhow::Result<Row> {
     let before = Karpenter::pod_writes(scene.ns.cluster())?.len();
     let karpenter = Karpenter::start(scene.ns.cluster(), &[GATE]).await?;
     let node = scene.one_more_node().await?;
@@ -185,14 +185,14 @@ async fn unprotect(scene: &Scene<'_>, pod: &str) -> anyhow::Result<()> {
 
 async fn row(
     scene: &Scene<'_>,
-    who: &'static str,
+    controller: &'static str,
     change: &'static str,
     node: &str,
     writes: &[Write],
 ) -> anyhow::Result<Row> {
     ensure!(writes.iter().all(|write| write.resource == "pods" && write.code == 200), "other writes: {writes:?}");
     let pods = scene.pods_on(node).await?;
-    let of_the_node = writes.iter().filter(|write| pods.iter().any(|pod| pod.name == write.name)).count();
+    let node_writes = writes.iter().filter(|write| pods.iter().any(|pod| pod.name == write.name)).count();
     let nodes = scene.pool.nodes().await?.len();
-    Ok(Row { who, change, nodes, of_the_node, of_others: writes.len() - of_the_node })
+    Ok(Row { writer: controller, change, nodes, node_writes, other_writes: writes.len() - node_writes })
 }

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
 
 /// A shell command that connects stdin and stdout to file descriptors 3 and 4, which Chromium uses for the protocol.
-const BY_PIPES: &str = r#"exec "$0" "$@" 3<&0 4>&1 </dev/null >/dev/null"#;
+const EXEC_WITH_PIPES: &str = r#"exec "$0" "$@" 3<&0 4>&1 </dev/null >/dev/null"#;
 
 /// Flags that disable the window, the network, background work and prompts.
 const FLAGS: [&str; 14] = [
@@ -67,7 +67,7 @@ impl Browser {
         })?;
         let instance = Instance::claim()?;
         let mut command = guarded(Path::new("/bin/sh"));
-        command.args(["-c", BY_PIPES]).arg(program).args(FLAGS);
+        command.args(["-c", EXEC_WITH_PIPES]).arg(program).args(FLAGS);
         command.arg(format!("--user-data-dir={}", instance.work_dir().join("profile").display()));
         // Keep its other files in the instance directory too, so that they are deleted with it.
         command.env("HOME", instance.work_dir()).env("TMPDIR", instance.work_dir());
@@ -110,12 +110,12 @@ impl Browser {
     pub(crate) fn show(&mut self, page: &Path) -> anyhow::Result<()> {
         self.events.clear();
         let page = page.canonicalize().with_context(|| format!("cannot find {}", page.display()))?;
-        let answer = self.send_command("Page.navigate", &json!({ "url": format!("file://{}", page.display()) }))?;
-        ensure!(answer["errorText"].is_null(), "Chromium cannot load {}: {}", page.display(), answer["errorText"]);
+        let response = self.send_command("Page.navigate", &json!({ "url": format!("file://{}", page.display()) }))?;
+        ensure!(response["errorText"].is_null(), "Chromium cannot load {}: {}", page.display(), response["errorText"]);
         let is_loaded =
-            |event: &Value| event["params"]["name"] == "load" && event["params"]["loaderId"] == answer["loaderId"];
+            |event: &Value| event["params"]["name"] == "load" && event["params"]["loaderId"] == response["loaderId"];
         while !self.events.iter().any(is_loaded) {
-            let next = self.next()?;
+            let next = self.next_message()?;
             self.events.push(next);
         }
         Ok(())
@@ -123,25 +123,25 @@ impl Browser {
 
     /// Evaluates an expression in the page. A promise is awaited.
     pub(crate) fn evaluate(&mut self, expression: &str) -> anyhow::Result<Value> {
-        let ask = json!({ "expression": expression, "returnByValue": true, "awaitPromise": true });
-        let mut answer = self.send_command("Runtime.evaluate", &ask)?;
-        ensure!(answer["exceptionDetails"].is_null(), "{expression}\nthrew {}", answer["exceptionDetails"]);
-        Ok(answer["result"]["value"].take())
+        let params = json!({ "expression": expression, "returnByValue": true, "awaitPromise": true });
+        let mut response = self.send_command("Runtime.evaluate", &params)?;
+        ensure!(response["exceptionDetails"].is_null(), "{expression}\nthrew {}", response["exceptionDetails"]);
+        Ok(response["result"]["value"].take())
     }
 
     /// Presses and releases a key.
     pub(crate) fn press(&mut self, key: &str, code: u32) -> anyhow::Result<()> {
         for event in ["rawKeyDown", "keyUp"] {
-            let ask = json!({ "type": event, "key": key, "code": key, "windowsVirtualKeyCode": code });
-            self.send_command("Input.dispatchKeyEvent", &ask)?;
+            let params = json!({ "type": event, "key": key, "code": key, "windowsVirtualKeyCode": code });
+            self.send_command("Input.dispatchKeyEvent", &params)?;
         }
         Ok(())
     }
 
     /// Sets the viewport width.
     pub(crate) fn resize(&mut self, width: u32) -> anyhow::Result<()> {
-        let ask = json!({ "width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false });
-        self.send_command("Emulation.setDeviceMetricsOverride", &ask).map(drop)
+        let params = json!({ "width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false });
+        self.send_command("Emulation.setDeviceMetricsOverride", &params).map(drop)
     }
 
     /// Emulates a media type (`screen` or `print`) and a color scheme (`light` or `dark`).
@@ -167,18 +167,18 @@ impl Browser {
         bytes.push(0);
         self.input.write_all(&bytes).with_context(|| format!("{method}: Chromium has exited"))?;
         loop {
-            let mut answer = self.next().with_context(|| method.to_owned())?;
-            if answer["id"] != self.last_command_id {
-                self.events.push(answer);
-            } else if answer["error"].is_null() {
-                return Ok(answer["result"].take());
+            let mut incoming = self.next_message().with_context(|| method.to_owned())?;
+            if incoming["id"] != self.last_command_id {
+                self.events.push(incoming);
+            } else if incoming["error"].is_null() {
+                return Ok(incoming["result"].take());
             } else {
-                bail!("{method}: {}", answer["error"]);
+                bail!("{method}: {}", incoming["error"]);
             }
         }
     }
 
-    fn next(&mut self) -> anyhow::Result<Value> {
+    fn next_message(&mut self) -> anyhow::Result<Value> {
         self.messages.recv_timeout(RESPONSE_TIMEOUT).map_err(|error| anyhow!("no response from Chromium: {error}"))
     }
 
@@ -193,8 +193,8 @@ impl Drop for Browser {
         self.session = None;
         let _ = self.send_command("Browser.close", &json!({}));
         // The pipe closes when Chromium exits.
-        let began = Instant::now();
-        while began.elapsed() < EXIT_TIMEOUT && self.messages.recv_timeout(EXIT_TIMEOUT).is_ok() {}
+        let started_at = Instant::now();
+        while started_at.elapsed() < EXIT_TIMEOUT && self.messages.recv_timeout(EXIT_TIMEOUT).is_ok() {}
         // Kill any helper processes that remain in its process group.
         if let Some(group) = i32::try_from(self.process.id()).ok().and_then(Pid::from_raw) {
             let _ = kill_process_group(group, Signal::KILL);

@@ -42,17 +42,20 @@ pub(crate) async fn published(ns: &Namespace) -> anyhow::Result<Value> {
 pub(crate) async fn wait_for_matching_plan(
     ns: &Namespace,
     belay: &Belay,
-    is_it: impl Fn(&Value) -> bool,
+    predicate: impl Fn(&Value) -> bool,
 ) -> anyhow::Result<Value> {
     ns.eventually("the ConsolidationPlan matches `belay plan`", SOON, async || {
         let plan = published(ns).await?;
-        ensure!(is_it(&plan) && plan["exhausted"] == true, "{plan}");
+        ensure!(predicate(&plan) && plan["exhausted"] == true, "{plan}");
         let asked: Value = serde_json::from_str(&belay.run(["plan", "--output=json"]).await?.ok().await?)?;
-        let (mut asked, mut standing) = (asked["status"].clone(), plan.clone());
-        for status in [&mut asked, &mut standing].into_iter().filter_map(Value::as_object_mut) {
+        let (mut asked, mut published_status) = (asked["status"].clone(), plan.clone());
+        for status in [&mut asked, &mut published_status].into_iter().filter_map(Value::as_object_mut) {
             status.retain(|key, _| !["plannedFor", "total", "keptBy"].contains(&&**key));
         }
-        ensure!(asked == standing, "`belay plan` returned {asked}, but the ConsolidationPlan has {standing}");
+        ensure!(
+            asked == published_status,
+            "`belay plan` returned {asked}, but the ConsolidationPlan has {published_status}"
+        );
         Ok(plan)
     })
     .await
@@ -60,21 +63,25 @@ pub(crate) async fn wait_for_matching_plan(
 
 /// Counts Belay's writes of the plan and its Events in the audit log.
 pub(crate) fn writes(ns: &Namespace) -> anyhow::Result<usize> {
-    let all = ns.cluster().writes_by(BELAY_USER_PREFIX)?;
-    Ok(all.iter().filter(|it| it.resource.contains("consolidationplans") || it.name.starts_with("cluster.")).count())
+    let belay_writes = ns.cluster().writes_by(BELAY_USER_PREFIX)?;
+    Ok(belay_writes
+        .iter()
+        .filter(|write| write.resource.contains("consolidationplans") || write.name.starts_with("cluster."))
+        .count())
 }
 
 /// Transfers the Lease to the other replica, and waits until it has published its plan. Killing the leader would change
 /// a pod, and therefore the plan's input.
 pub(crate) async fn transfer_leadership(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
-    let old = belay.leader().await?;
-    let new = belay.controller_pods().await?.into_iter().find(|pod| pod.uid != old.uid).context("no other replica")?;
-    let patch = format!("--patch={}", json!({"spec": {"holderIdentity": new.name}}));
-    let give = ["patch", "lease/belay-controller", "--namespace=belay-system", "--type=merge", &patch];
-    ns.cluster().kubectl(give).ok().await?;
+    let old_leader = belay.leader().await?;
+    let new_leader =
+        belay.controller_pods().await?.into_iter().find(|pod| pod.uid != old_leader.uid).context("no other replica")?;
+    let patch = format!("--patch={}", json!({"spec": {"holderIdentity": new_leader.name}}));
+    let patch_lease = ["patch", "lease/belay-controller", "--namespace=belay-system", "--type=merge", &patch];
+    ns.cluster().kubectl(patch_lease).ok().await?;
     ns.eventually("only the new leader exports plan metrics", SOON, async || {
         let has_plan = async |pod| anyhow::Ok(belay.metrics(pod).await?.contains("belay_plan_lanes{"));
-        ensure!(has_plan(&new).await? && !has_plan(&old).await?);
+        ensure!(has_plan(&new_leader).await? && !has_plan(&old_leader).await?);
         Ok(())
     })
     .await

@@ -17,14 +17,14 @@ fn is_done(eviction: &Value) -> bool {
 
 #[test]
 fn unprotected_pod_has_no_responder_and_is_evicted() {
-    requested("unprotected", async |ns: &Namespace, player: &EvictionRequestSimulator| {
+    requested("unprotected", async |ns: &Namespace, simulator: &EvictionRequestSimulator| {
         ns.nodes(1).await?;
         let web = ns.web("web").grace(1).create().await?;
         web.available(SOON).await?;
         let pod = web.only_pod().await?;
         ensure!(responders(&pod).is_empty(), "unexpected responders: {:?}", responders(&pod));
-        player.request(&pod, REQUESTER).await?;
-        let last = eviction(ns, player, &pod, "has succeeded", is_done).await?;
+        simulator.request(&pod, REQUESTER).await?;
+        let last = eviction(ns, simulator, &pod, "has succeeded", is_done).await?;
         ensure!(report(&last, RESPONDER).is_err() && report(&last, IMPERATIVE)?.0 == "Completed", "{last}");
         ensure!(holds(ns).await?.is_empty() && eviction_status_codes(ns)? == [201]);
         Ok(())
@@ -33,13 +33,13 @@ fn unprotected_pod_has_no_responder_and_is_evicted() {
 
 #[test]
 fn unsupported_pod_is_passed_on_with_reason() {
-    requested("paused", async |ns: &Namespace, player: &EvictionRequestSimulator| {
+    requested("paused", async |ns: &Namespace, simulator: &EvictionRequestSimulator| {
         ns.nodes(1).await?;
         let (web, pod) = protected_before(ns.web("web").grace(1), "").await?;
         web.patch(json!({ "spec": { "paused": true } })).await?;
         crate::support::condition(ns, "web", "TargetSupported", "False", "Paused").await?;
-        player.request(&pod, REQUESTER).await?;
-        let last = eviction(ns, player, &pod, "has succeeded", is_done).await?;
+        simulator.request(&pod, REQUESTER).await?;
+        let last = eviction(ns, simulator, &pod, "has succeeded", is_done).await?;
         let (state, reported) = report(&last, RESPONDER)?;
         let message = reported["message"].as_str().unwrap_or_default();
         ensure!(state == "Completed" && message.starts_with("Paused: not protected"), "{state}: {reported}");
@@ -50,7 +50,7 @@ fn unsupported_pod_is_passed_on_with_reason() {
 
 #[test]
 fn expired_handover_is_passed_on_at_deadline() {
-    requested("deadline", async |ns: &Namespace, player: &EvictionRequestSimulator| {
+    requested("deadline", async |ns: &Namespace, simulator: &EvictionRequestSimulator| {
         ns.nodes(2).await?;
         // The template annotation keeps every replacement pod from becoming ready.
         let web = ns.web("web").grace(1);
@@ -58,8 +58,8 @@ fn expired_handover_is_passed_on_at_deadline() {
         web.patch(json!({ "spec": { "template": { "metadata": { "annotations": {
             belay_e2e::node_agent::READY_AFTER: "never" } } } } }))
             .await?;
-        player.request(&victim, REQUESTER).await?;
-        let last = eviction(ns, player, &victim, "has succeeded", is_done).await?;
+        simulator.request(&victim, REQUESTER).await?;
+        let last = eviction(ns, simulator, &victim, "has succeeded", is_done).await?;
         let (state, reported) = report(&last, RESPONDER)?;
         let message = reported["message"].as_str().unwrap_or_default();
         ensure!(state == "Completed" && message.starts_with("Expired: "), "{state}: {reported}");
@@ -72,14 +72,14 @@ fn expired_handover_is_passed_on_at_deadline() {
 
 #[test]
 fn pod_older_than_policy_is_held_by_webhook() {
-    requested("before", async |ns: &Namespace, player: &EvictionRequestSimulator| {
+    requested("before", async |ns: &Namespace, simulator: &EvictionRequestSimulator| {
         ns.nodes(2).await?;
         let (_, victim) = crate::support::protected_web(ns.web("web").grace(1), "").await?;
         ensure!(responders(&victim).is_empty(), "unexpected responders: {:?}", responders(&victim));
-        player.request(&victim, REQUESTER).await?;
-        eviction(ns, player, &victim, "has succeeded", is_done).await?;
-        let answered = eviction_status_codes(ns)?;
-        ensure!(answered.first() == Some(&429), "the eviction API returned {answered:?}");
+        simulator.request(&victim, REQUESTER).await?;
+        eviction(ns, simulator, &victim, "has succeeded", is_done).await?;
+        let status_codes = eviction_status_codes(ns)?;
+        ensure!(status_codes.first() == Some(&429), "the eviction API returned {status_codes:?}");
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["spec"]["trigger"] == "Eviction" && hold["status"]["outcome"] == "HandedOver", "{hold}");
         Ok(())

@@ -31,12 +31,12 @@ pub(crate) fn requested(
     body: impl AsyncFnOnce(&Namespace, &EvictionRequestSimulator) -> anyhow::Result<()>,
 ) {
     test_on(&cluster(), name, async |ns: &Namespace| {
-        for definitions in busy_support::PRESET_CRDS {
-            ns.cluster().install_crds(definitions).await?;
+        for crds in busy_support::PRESET_CRDS {
+            ns.cluster().install_crds(crds).await?;
         }
         ns.cluster().belay_with(busy_support::values()?).await?;
-        let player = EvictionRequestSimulator::start(ns);
-        body(ns, &player).await
+        let simulator = EvictionRequestSimulator::start(ns);
+        body(ns, &simulator).await
     });
 }
 
@@ -57,32 +57,32 @@ pub(crate) async fn protected_before(web: Web<'_>, spec: &str) -> anyhow::Result
 /// Returns the names of a pod's responders.
 pub(crate) fn responders(pod: &PodInfo) -> Vec<&str> {
     let spec = pod.pod.spec.as_ref();
-    let named = spec.and_then(|spec| spec.eviction_responders.as_deref()).unwrap_or_default();
-    named.iter().map(|one| one.name.as_str()).collect()
+    let entries = spec.and_then(|spec| spec.eviction_responders.as_deref()).unwrap_or_default();
+    entries.iter().map(|one| one.name.as_str()).collect()
 }
 
 /// Returns a responder's state and report from an Eviction's status.
 pub(crate) fn report<'a>(eviction: &'a Value, name: &str) -> anyhow::Result<(&'a str, &'a Value)> {
-    let of = |list: &'a Value| list.as_array().into_iter().flatten().find(|one| one["name"] == *name);
+    let find_entry = |list: &'a Value| list.as_array().into_iter().flatten().find(|one| one["name"] == *name);
     let status = &eviction["status"];
-    let state = of(&status["targetResponders"]).and_then(|one| one["state"].as_str());
+    let state = find_entry(&status["targetResponders"]).and_then(|one| one["state"].as_str());
     Ok((
         state.with_context(|| format!("{name} is not a responder: {status}"))?,
-        of(&status["responders"]).unwrap_or(&Value::Null),
+        find_entry(&status["responders"]).unwrap_or(&Value::Null),
     ))
 }
 
 /// Waits until a pod's Eviction satisfies the predicate, and returns it.
 pub(crate) async fn eviction(
     ns: &Namespace,
-    player: &EvictionRequestSimulator,
+    simulator: &EvictionRequestSimulator,
     pod: &PodInfo,
-    what: &str,
-    is_so: impl Fn(&Value) -> bool,
+    expectation: &str,
+    predicate: impl Fn(&Value) -> bool,
 ) -> anyhow::Result<Value> {
-    ns.eventually(&format!("the Eviction of {} {what}", pod.name), SOON, async || {
-        let eviction = player.eviction(pod).await?;
-        ensure!(is_so(&eviction), "the Eviction's status is {}", eviction["status"]);
+    ns.eventually(&format!("the Eviction of {} {expectation}", pod.name), SOON, async || {
+        let eviction = simulator.eviction(pod).await?;
+        ensure!(predicate(&eviction), "the Eviction's status is {}", eviction["status"]);
         Ok(eviction)
     })
     .await
@@ -100,6 +100,6 @@ pub(crate) fn has_condition(eviction: &Value, kind: &str, reason: &str) -> bool 
 /// Returns the status codes of the namespace's eviction API calls, oldest first.
 pub(crate) fn eviction_status_codes(ns: &Namespace) -> anyhow::Result<Vec<u16>> {
     let all = ns.cluster().writes_by("")?;
-    let here = all.into_iter().filter(|write| write.namespace == ns.name() && write.resource == "pods/eviction");
-    Ok(here.map(|write| write.code).collect())
+    let evictions = all.into_iter().filter(|write| write.namespace == ns.name() && write.resource == "pods/eviction");
+    Ok(evictions.map(|write| write.code).collect())
 }

@@ -10,8 +10,8 @@ use crate::support::{SOON, hold_in_phase, policy, protected};
 #[test]
 fn holds_work_without_eviction_request_api() {
     test_on(&Cluster::shared("requests-unserved"), "unserved", async |ns: &Namespace| {
-        for definitions in busy_support::PRESET_CRDS {
-            ns.cluster().install_crds(definitions).await?;
+        for crds in busy_support::PRESET_CRDS {
+            ns.cluster().install_crds(crds).await?;
         }
         let belay = ns.cluster().belay_with(busy_support::values()?).await?;
         ns.nodes(2).await?;
@@ -35,13 +35,13 @@ fn holds_work_without_eviction_request_api() {
         for pods in [belay.webhook_pods().await?, belay.controller_pods().await?] {
             for pod in pods {
                 let metrics = belay.metrics(&pod).await?;
-                let failing = r#"belay_watch_failing{kind="Eviction.lifecycle.k8s.io"} 0"#;
-                ensure!(metrics.contains(failing), "{} fails to watch:\n{metrics}", pod.name);
+                let healthy_series = r#"belay_watch_failing{kind="Eviction.lifecycle.k8s.io"} 0"#;
+                ensure!(metrics.contains(healthy_series), "{} fails to watch:\n{metrics}", pod.name);
             }
         }
         let logs = belay.logs();
-        let told = logs.lines().find(|line| line.contains("lifecycle.k8s.io"));
-        ensure!(told.is_none(), "Belay logged about the unserved API: {told:?}");
+        let mention = logs.lines().find(|line| line.contains("lifecycle.k8s.io"));
+        ensure!(mention.is_none(), "Belay logged about the unserved API: {mention:?}");
         Ok(())
     });
 }

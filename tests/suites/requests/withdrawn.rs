@@ -17,28 +17,29 @@ fn has_heartbeat(eviction: &Value) -> bool {
     report(eviction, RESPONDER).is_ok_and(|(_, report)| report["heartbeatTime"].is_string())
 }
 
-fn is_cancelled(eviction: &Value) -> bool {
+fn is_canceled(eviction: &Value) -> bool {
     has_condition(eviction, "Failed", "CanceledDueToNoRequesters")
 }
 
 #[test]
 fn early_withdrawal_deletes_hold_and_next_request_is_held() {
-    requested("withdrawn", async |ns: &Namespace, player: &EvictionRequestSimulator| {
+    requested("withdrawn", async |ns: &Namespace, simulator: &EvictionRequestSimulator| {
         ns.nodes(2).await?;
         let (web, victim) = protected_before(ns.web("web").grace(1), "").await?;
         // Start a rollout that never completes. The handover waits for it and changes nothing.
         let annotations = json!({ READY_AFTER: "never" });
         web.patch(json!({ "spec": { "template": { "metadata": { "annotations": annotations } } } })).await?;
-        let both = [player.request(&victim, REQUESTER).await?, player.request(&victim, "acme.io/descheduler").await?];
-        eviction(ns, player, &victim, "has a heartbeat", has_heartbeat).await?;
+        let requests =
+            [simulator.request(&victim, REQUESTER).await?, simulator.request(&victim, "acme.io/descheduler").await?];
+        eviction(ns, simulator, &victim, "has a heartbeat", has_heartbeat).await?;
         hold_in_phase(ns, &victim, "Active").await?;
-        player.withdraw(&both[0]).await?;
-        let one_left = |eviction: &Value| eviction["status"].to_string().contains("Withdrawn");
-        eviction(ns, player, &victim, "has one requester left", one_left).await?;
+        simulator.withdraw(&requests[0]).await?;
+        let has_withdrawal = |eviction: &Value| eviction["status"].to_string().contains("Withdrawn");
+        eviction(ns, simulator, &victim, "has one requester left", has_withdrawal).await?;
         ensure!(hold_of(ns, &victim).await?["status"]["phase"] == "Active");
         // Deleting a request withdraws it as well.
-        player.delete(&both[1]).await?;
-        let last = eviction(ns, player, &victim, "is canceled", is_cancelled).await?;
+        simulator.delete(&requests[1]).await?;
+        let last = eviction(ns, simulator, &victim, "is canceled", is_canceled).await?;
         ensure!(report(&last, RESPONDER)?.0 == "Canceled", "{last}");
         ns.eventually("the hold is deleted", SOON, async || {
             let holds = holds(ns).await?;
@@ -54,9 +55,9 @@ fn early_withdrawal_deletes_hold_and_next_request_is_held() {
         .await?;
         ensure!(web.pods().await?.iter().any(|pod| pod.uid == victim.uid && !pod.terminating), "the pod was evicted");
 
-        player.request(&victim, REQUESTER).await?;
-        eviction(ns, player, &victim, "is active again", |eviction| {
-            has_heartbeat(eviction) && !is_cancelled(eviction)
+        simulator.request(&victim, REQUESTER).await?;
+        eviction(ns, simulator, &victim, "is active again", |eviction| {
+            has_heartbeat(eviction) && !is_canceled(eviction)
         })
         .await?;
         hold_in_phase(ns, &victim, "Active").await?;
@@ -67,25 +68,25 @@ fn early_withdrawal_deletes_hold_and_next_request_is_held() {
 
 #[test]
 fn started_handover_continues_after_withdrawal() {
-    requested("begun", async |ns: &Namespace, player: &EvictionRequestSimulator| {
+    requested("begun", async |ns: &Namespace, simulator: &EvictionRequestSimulator| {
         ns.nodes(2).await?;
         let slow = ns.web("web").ready_after(Duration::from_secs(10)).pre_stop(3);
         let (web, victim) = protected_before(slow, "").await?;
         let load = ns.load("web", 50).await?;
         load.wait_for_successes(20, SOON).await?;
-        let request = player.request(&victim, REQUESTER).await?;
+        let request = simulator.request(&victim, REQUESTER).await?;
         ns.eventually("the Deployment is restarted", SOON, async || {
             ensure!(restarts(ns, "web").await? == 1, "no restart is recorded yet");
             Ok(())
         })
         .await?;
-        player.withdraw(&request).await?;
-        eviction(ns, player, &victim, "is canceled", is_cancelled).await?;
+        simulator.withdraw(&request).await?;
+        eviction(ns, simulator, &victim, "is canceled", is_canceled).await?;
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         ensure!(web.only_pod().await?.uid != victim.uid && restarts(ns, "web").await? == 1);
-        let served = load.stop().await;
-        ensure!(served.failed() == 0, "{served}");
+        let load_results = load.stop().await;
+        ensure!(load_results.failed() == 0, "{load_results}");
         Ok(())
     });
 }

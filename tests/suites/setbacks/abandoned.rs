@@ -12,7 +12,7 @@ use crate::setbacks::stage::{
 use crate::support::{SOON, condition, hold_in_phase, hold_of, policy, protected, protected_web};
 
 /// Watches the namespace's only hold until it is `Completed`.
-async fn drain_is_over(ns: &Namespace) -> anyhow::Result<()> {
+async fn wait_until_hold_completes(ns: &Namespace) -> anyhow::Result<()> {
     let args = ["wait", "evictionholds", "--all", "--for=jsonpath={.status.phase}=Completed", "--timeout=-1s"];
     let exit = ns.kubectl(args).start().await?.exit(ABANDONED_WITHIN).await?;
     ensure!(exit.success(), "{exit}");
@@ -20,7 +20,7 @@ async fn drain_is_over(ns: &Namespace) -> anyhow::Result<()> {
 }
 
 /// Checks that the next eviction starts a new hold, and that a single request is enough to complete the handover.
-async fn held_again(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
+async fn ensure_held_again(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
     held_with(ns, victim, "belay: holding").await?;
     hold_in_phase(ns, victim, "Active").await?;
     handed_over_to_new_node(ns, victim).await
@@ -34,9 +34,9 @@ fn expired_and_drained_again(name: &str, spec: &str) {
         condition(ns, "web", "Protected", "False", "Released").await?;
         dry_run_reports(ns, &victim, "is allowed because its handover failed (Expired").await?;
         ns.apply(&policy("web", spec)).await?;
-        drain_is_over(ns).await?;
+        wait_until_hold_completes(ns).await?;
         protected(ns, "web").await?;
-        held_again(ns, &victim).await?;
+        ensure_held_again(ns, &victim).await?;
         at_rest(ns, &web, 1).await
     });
 }
@@ -61,15 +61,15 @@ fn unschedulable_restart_is_rolled_back_when_abandoned() {
     setback("given-up", async |ns: &Namespace| {
         let (web, victim) = without_capacity(ns.web("web"), "").await?;
         held_with(ns, &victim, "is unschedulable").await?;
-        drain_is_over(ns).await?;
+        wait_until_hold_completes(ns).await?;
         ensure!(ends_as(ns, &victim, "Abandoned").await?.contains("rolling back the restart"));
         at_rest(ns, &web, 1).await?;
-        held_again(ns, &victim).await
+        ensure_held_again(ns, &victim).await
     });
 }
 
 /// Binds the replacement pod to a node that never starts it, like a kubelet that is waiting for a volume or an image.
-async fn node_that_starts_nothing(ns: &Namespace) -> anyhow::Result<()> {
+async fn bind_to_stalled_node(ns: &Namespace) -> anyhow::Result<()> {
     let node = format!("{}-idle", ns.name());
     ns.apply(
         &json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": node, "labels": {SIMULATED: "false"}},
@@ -104,10 +104,10 @@ fn restart_blocked_by_volume_is_reported_and_rolled_back() {
         let (web, victim) = without_capacity(web, "").await?;
         condition(ns, "web", "ZeroDowntimeUpdateStrategy", "False", "ReadWriteOnceVolume").await?;
         held_with(ns, &victim, "is unschedulable").await?;
-        node_that_starts_nothing(ns).await?;
+        bind_to_stalled_node(ns).await?;
         held_with(ns, &victim, "waiting for ReadWriteOnce PersistentVolumeClaim data").await?;
         policy_status_contains(ns, &format!("the handover of {} is blocked", victim.name)).await?;
-        drain_is_over(ns).await?;
+        wait_until_hold_completes(ns).await?;
         at_rest(ns, &web, 1).await?;
         ensure!(web.only_pod().await?.uid == victim.uid);
         Ok(())
@@ -119,8 +119,8 @@ fn slow_replacement_is_not_rolled_back() {
     setback("slow", async |ns: &Namespace| {
         let (web, victim) = without_capacity(ns.web("web"), "readinessDeadlineSeconds: 120").await?;
         held_with(ns, &victim, "is unschedulable").await?;
-        node_that_starts_nothing(ns).await?;
-        drain_is_over(ns).await?;
+        bind_to_stalled_node(ns).await?;
+        wait_until_hold_completes(ns).await?;
         let message = ends_as(ns, &victim, "Expired").await?;
         ensure!(!message.contains("rolling back the restart") && web.complete().await.is_err(), "{message}");
         Ok(())

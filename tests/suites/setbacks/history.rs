@@ -65,15 +65,15 @@ fn old_replica_set_is_kept_for_pdb_while_pod_terminates() {
         ns.kubectl(["create", "poddisruptionbudget", "web", "--selector=app=web", "--max-unavailable=1"]).ok().await?;
         held_with(ns, &victim, "belay: holding").await?;
         ends_as(ns, &victim, "HandedOver").await?;
-        let has_sets = async |count: usize| {
+        let ensure_replica_set_count = async |count: usize| {
             let sets = web.replica_sets().await?.len();
             ensure!(sets == count, "the Deployment has {sets} ReplicaSets");
             Ok(())
         };
-        ns.throughout("the old ReplicaSet is kept", A_WHILE, async || has_sets(2).await).await?;
+        ns.throughout("the old ReplicaSet is kept", A_WHILE, async || ensure_replica_set_count(2).await).await?;
         ns.kubectl(["wait", "pdb/web", "--for=condition=DisruptionAllowed", "--timeout=60s"]).ok().await?;
         ns.kubectl(["delete", "pod", &victim.name, "--grace-period=0", "--force"]).ok().await?;
-        ns.eventually("the old ReplicaSet is deleted", SOON, async || has_sets(1).await).await
+        ns.eventually("the old ReplicaSet is deleted", SOON, async || ensure_replica_set_count(1).await).await
     });
 }
 

@@ -9,11 +9,11 @@ use crate::setbacks::stage::{
 use crate::support::{events_with, evict_until_allowed, hold_in_phase};
 
 /// Runs an action while the replacement is unschedulable. The pod must stay held until a node is added.
-fn hold_survives(name: &str, deed: impl AsyncFnOnce(&Namespace, &Workload, &PodInfo) -> anyhow::Result<()>) {
+fn hold_survives(name: &str, interfere: impl AsyncFnOnce(&Namespace, &Workload, &PodInfo) -> anyhow::Result<()>) {
     setback(name, async |ns: &Namespace| {
         let (web, victim) = without_capacity(ns.web("web"), "").await?;
         held_with(ns, &victim, "is unschedulable").await?;
-        deed(ns, &web, &victim).await?;
+        interfere(ns, &web, &victim).await?;
         stays_held(ns, &victim).await?;
         handed_over_to_new_node(ns, &victim).await
     });
@@ -65,9 +65,9 @@ fn a_pod_that_is_opted_out_and_in_again_is_held_again() {
 fn second_undo_ends_handover() {
     setback("undone-twice", async |ns: &Namespace| {
         let (web, victim) = without_capacity(ns.web("web"), "").await?;
-        for told in ["HandoverStarted", "RestartRenewed"] {
+        for reason in ["HandoverStarted", "RestartRenewed"] {
             held_with(ns, &victim, "belay: holding").await?;
-            events_with(ns, "web", &[told]).await?;
+            events_with(ns, "web", &[reason]).await?;
             held_with(ns, &victim, "is unschedulable").await?;
             rollout(ns, "undo").await?;
         }

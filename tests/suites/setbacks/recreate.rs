@@ -11,8 +11,10 @@ async fn running_and_not_ready(ns: &Namespace) -> anyhow::Result<(Workload, PodI
     let web = ns.web("web").recreate().never_ready().pre_stop(3).create().await?;
     ns.apply(&policy("web", "")).await?;
     protected(ns, "web").await?;
-    let runs = |pod: &PodInfo| pod.pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Running"));
-    let pod = ns.eventually("a pod runs", SOON, async || web.pods().await?.into_iter().find(runs).context("no pod"));
+    let is_running =
+        |pod: &PodInfo| pod.pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Running"));
+    let pod =
+        ns.eventually("a pod runs", SOON, async || web.pods().await?.into_iter().find(is_running).context("no pod"));
     let pod = pod.await?;
     Ok((web, pod))
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::setbacks::stage::{explained, held_with, policy_status_contains, setback, without_capacity};
 use crate::support::{SOON, hold_in_phase};
 
-async fn preemption(ns: &Namespace, node: &str, message: &str) -> anyhow::Result<()> {
+async fn set_preemption_condition(ns: &Namespace, node: &str, message: &str) -> anyhow::Result<()> {
     let status =
         json!({"status": {"conditions": [{"type": "PreemptionScheduled", "status": "True", "message": message}]}});
     ns.kubectl(["patch", "node", node, "--subresource=status", "-p", &status.to_string()]).ok().await.map(drop)
@@ -20,17 +20,22 @@ async fn preemption(ns: &Namespace, node: &str, message: &str) -> anyhow::Result
 fn aks_preemption_shortens_hold_but_advisory_does_not() {
     setback("aks", async |ns: &Namespace| {
         let (_, victim) = without_capacity(ns.web("web"), "").await?;
-        preemption(ns, &victim.node, "SpotRebalanceRecommendation Advisory: . For more information").await?;
+        set_preemption_condition(ns, &victim.node, "SpotRebalanceRecommendation Advisory: . For more information")
+            .await?;
         held_with(ns, &victim, "is unschedulable").await?;
         let hold = hold_in_phase(ns, &victim, "Active").await?;
         let time = |field: &str| serde_json::from_value::<Timestamp>(hold["spec"][field].clone());
         ensure!(time("deadline")?.duration_since(time("requestedAt")?).as_secs() == 600, "{hold}");
 
-        let ends = time("requestedAt")? + SignedDuration::from_mins(5);
-        let message = ends.strftime("Preempt Scheduled: %a, %d %b %Y %H:%M:%S GMT. For more information");
-        preemption(ns, &victim.node, &message.to_string()).await?;
-        held_with(ns, &victim, &(ends - SignedDuration::from_secs(10)).strftime("released by %H:%M:%SZ").to_string())
-            .await
+        let preempted_at = time("requestedAt")? + SignedDuration::from_mins(5);
+        let message = preempted_at.strftime("Preempt Scheduled: %a, %d %b %Y %H:%M:%S GMT. For more information");
+        set_preemption_condition(ns, &victim.node, &message.to_string()).await?;
+        held_with(
+            ns,
+            &victim,
+            &(preempted_at - SignedDuration::from_secs(10)).strftime("released by %H:%M:%SZ").to_string(),
+        )
+        .await
     });
 }
 
@@ -58,8 +63,15 @@ fn client_that_retries_immediately_gets_retry_after() {
 fn toleration_of_karpenter_taint_is_reported() {
     setback("tolerant", async |ns: &Namespace| {
         let web = ns.web("web").edit(|deployment| {
-            let all = Toleration { operator: Some("Exists".into()), ..Toleration::default() };
-            deployment.spec.template.spec.get_or_insert_default().tolerations.get_or_insert_default().push(all);
+            let tolerate_all = Toleration { operator: Some("Exists".into()), ..Toleration::default() };
+            deployment
+                .spec
+                .template
+                .spec
+                .get_or_insert_default()
+                .tolerations
+                .get_or_insert_default()
+                .push(tolerate_all);
         });
         let (_, pod) = without_capacity(web, "").await?;
         policy_status_contains(ns, "Karpenter removes their nodes without evicting them first").await?;

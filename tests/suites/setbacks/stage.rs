@@ -33,11 +33,11 @@ pub(crate) async fn without_capacity(web: Web<'_>, spec: &str) -> anyhow::Result
 }
 
 /// Requests the eviction until the denial contains `expected`. Fails if the eviction is allowed.
-pub(crate) async fn held_with(ns: &Namespace, victim: &PodInfo, words: &str) -> anyhow::Result<()> {
-    let what = format!("the denial contains {words:?}");
-    let refusal = ns.eventually(&what, SOON, async || {
+pub(crate) async fn held_with(ns: &Namespace, victim: &PodInfo, expected: &str) -> anyhow::Result<()> {
+    let label = format!("the denial contains {expected:?}");
+    let refusal = ns.eventually(&label, SOON, async || {
         let refusal = evict(ns, &victim.name).await?;
-        ensure!(refusal.as_ref().is_none_or(|refusal| refusal.contains(words)), "{refusal:?}");
+        ensure!(refusal.as_ref().is_none_or(|refusal| refusal.contains(expected)), "{refusal:?}");
         Ok(refusal)
     });
     refusal.await?.map(drop).with_context(|| format!("the eviction of {} was allowed", victim.name))
@@ -81,25 +81,25 @@ pub(crate) async fn at_rest(ns: &Namespace, web: &Workload, replicas: i32) -> an
 }
 
 /// Waits until the policy's status contains `expected`.
-pub(crate) async fn policy_status_contains(ns: &Namespace, words: &str) -> anyhow::Result<()> {
-    ns.eventually(&format!("the policy's status contains {words:?}"), SOON, async || {
+pub(crate) async fn policy_status_contains(ns: &Namespace, expected: &str) -> anyhow::Result<()> {
+    ns.eventually(&format!("the policy's status contains {expected:?}"), SOON, async || {
         let status = ns.get("handoverpolicy", "web").await?["status"].to_string();
-        ensure!(status.contains(words), "{status}");
+        ensure!(status.contains(expected), "{status}");
         Ok(())
     })
     .await
 }
 
 /// Waits until the output of a dry-run drain contains `expected`, and checks that `belay explain pod` does too.
-pub(crate) async fn dry_run_reports(ns: &Namespace, pod: &PodInfo, words: &str) -> anyhow::Result<()> {
-    ns.eventually(&format!("the dry run reports {words:?}"), SOON, async || {
+pub(crate) async fn dry_run_reports(ns: &Namespace, pod: &PodInfo, expected: &str) -> anyhow::Result<()> {
+    ns.eventually(&format!("the dry run reports {expected:?}"), SOON, async || {
         let exit = ns.drain(&pod.node, &["--dry-run=server"]).await?.exit(SOON).await?;
-        ensure!(exit.text().contains(words), "{exit}");
+        ensure!(exit.text().contains(expected), "{exit}");
         Ok(())
     })
     .await?;
     let explained = explained(ns, pod).await?["eviction"].to_string();
-    ensure!(explained.contains(words), "{explained}");
+    ensure!(explained.contains(expected), "{explained}");
     Ok(())
 }
 

@@ -23,8 +23,8 @@ fn disabling_holds_or_scale_ends_surge_and_restart_still_works() {
         belay.upgrade(json!({"evictionHold": {"scale": {"enabled": false}}})).await?;
         condition(ns, "web", "Protected", "False", "ScaleDisabled").await?;
         at_rest(ns, &web, 1).await?;
-        let marks = ns.pod_info(&victim.name).await?.pod.metadata.annotations.unwrap_or_default();
-        ensure!(!marks.contains_key("belay.dev/managed"), "{marks:?}");
+        let pod_annotations = ns.pod_info(&victim.name).await?.pod.metadata.annotations.unwrap_or_default();
+        ensure!(!pod_annotations.contains_key("belay.dev/managed"), "{pod_annotations:?}");
         for resource in ["pods", "horizontalpodautoscalers"] {
             let user = format!("--as={BELAY_USER_PREFIX}belay-controller");
             let answer = ns.kubectl(["auth", "can-i", "patch", resource, &user]).output().await?;

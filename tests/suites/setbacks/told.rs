@@ -9,11 +9,11 @@ use crate::setbacks::stage::{
 };
 use crate::support::{SOON, events_with, evict_until_allowed, protected_web};
 
-async fn reported_everywhere(ns: &Namespace, victim: &PodInfo, event: &str, words: &str) -> anyhow::Result<()> {
-    held_with(ns, victim, words).await?;
+async fn reported_everywhere(ns: &Namespace, victim: &PodInfo, event: &str, expected: &str) -> anyhow::Result<()> {
+    held_with(ns, victim, expected).await?;
     let events = events_with(ns, "web", &[event]).await?;
-    ensure!(events.iter().any(|told| told.starts_with(event) && told.contains(words)), "{events:#?}");
-    policy_status_contains(ns, words).await
+    ensure!(events.iter().any(|emitted| emitted.starts_with(event) && emitted.contains(expected)), "{events:#?}");
+    policy_status_contains(ns, expected).await
 }
 
 #[test]
@@ -60,13 +60,12 @@ fn ineffective_handover_annotation_is_reported() {
     setback("mistyped", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = ns.web("web").annotation("belay.dev/handover", "true").create().await?;
-        let pod = web.available(SOON).await?.spec.template.spec;
+        let pod_spec = web.available(SOON).await?.spec.template.spec;
         dry_run_reports(ns, &web.only_pod().await?, "must be Restart, Scale or Off").await?;
         events_with(ns, "web", &["HandoverAnnotationIgnored"]).await?;
 
         let labels = json!({"app": "db"});
-        let spec =
-            json!({"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}});
+        let spec = json!({"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod_spec}});
         let metadata = json!({"name": "db", "annotations": {"belay.dev/handover": "Restart"}});
         ns.apply(
             &json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec}).to_string(),

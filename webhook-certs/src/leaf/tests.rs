@@ -38,14 +38,14 @@ fn leaf_is_valid_only_for_requested_names_and_ips() {
 #[test]
 fn leaf_never_outlives_ca_and_expired_ca_cannot_sign() {
     let ca = Ca::generate("belay", day_one()).unwrap();
-    let end = ca.certificate().validity.not_after;
-    let near = end.checked_sub(SignedDuration::from_hours(24)).unwrap();
-    let leaf = Leaf::sign(&ca, &request(), near).unwrap();
-    assert_eq!(leaf.validity().not_after, end);
-    assert!(leaf.renew_at() > near && leaf.renew_at() < end);
+    let ca_expiry = ca.certificate().validity.not_after;
+    let before_expiry = ca_expiry.checked_sub(SignedDuration::from_hours(24)).unwrap();
+    let leaf = Leaf::sign(&ca, &request(), before_expiry).unwrap();
+    assert_eq!(leaf.validity().not_after, ca_expiry);
+    assert!(leaf.renew_at() > before_expiry && leaf.renew_at() < ca_expiry);
 
-    let past = end.checked_add(SignedDuration::from_secs(1)).unwrap();
-    let error = Leaf::sign(&ca, &request(), past).unwrap_err();
+    let after_expiry = ca_expiry.checked_add(SignedDuration::from_secs(1)).unwrap();
+    let error = Leaf::sign(&ca, &request(), after_expiry).unwrap_err();
     assert!(matches!(error, LeafError::SignerNotValid { .. }), "{error}");
 }
 
@@ -54,31 +54,31 @@ fn jitter_is_deterministic_and_advances_renewal_under_a_tenth() {
     let ca = Ca::generate("belay", day_one()).unwrap();
     let plain = Leaf::sign(&ca, &request(), day_one()).unwrap();
     let tenth = plain.validity().not_after.duration_since(plain.validity().not_before) / 10;
-    let mut places = std::collections::BTreeSet::new();
+    let mut offsets = std::collections::BTreeSet::new();
     for pod in 0..50 {
         let jitter = Jitter::from_name(&format!("belay-webhook-7d9f8b6c5-{pod:05x}"));
         assert_eq!(jitter, Jitter::from_name(&format!("belay-webhook-7d9f8b6c5-{pod:05x}")));
         let leaf = Leaf::sign(&ca, &LeafRequest { jitter, ..request() }, day_one()).unwrap();
         let early = plain.renew_at().duration_since(leaf.renew_at());
         assert!(early >= SignedDuration::ZERO && early < tenth, "{early}");
-        places.insert(jitter.0);
+        offsets.insert(jitter.0);
     }
-    assert!(places.len() > 25, "50 pods have only {} distinct renewal offsets", places.len());
+    assert!(offsets.len() > 25, "50 pods have only {} distinct renewal offsets", offsets.len());
 }
 
 #[test]
 fn invalid_dns_names_are_rejected() {
     let ca = Ca::generate("belay", day_one()).unwrap();
-    let with = |dns_names: &[&str]| LeafRequest {
+    let request_for = |dns_names: &[&str]| LeafRequest {
         dns_names: dns_names.iter().map(ToString::to_string).collect(),
         ips: vec![],
         jitter: Jitter::NONE,
     };
     for bad in ["", "w ns svc", "http://w.ns.svc", "w.ns.svc:443"] {
-        let error = Leaf::sign(&ca, &with(&["w.ns.svc", bad]), day_one()).unwrap_err();
+        let error = Leaf::sign(&ca, &request_for(&["w.ns.svc", bad]), day_one()).unwrap_err();
         assert!(error.to_string().starts_with(&format!("{bad:?} is not a DNS name")), "{error}");
     }
-    let error = Leaf::sign(&ca, &with(&[]), day_one()).unwrap_err();
+    let error = Leaf::sign(&ca, &request_for(&[]), day_one()).unwrap_err();
     assert!(matches!(error, LeafError::NoNames), "{error}");
 }
 

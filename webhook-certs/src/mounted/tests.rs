@@ -15,11 +15,11 @@ fn replica() -> MountedReplica {
 
 /// Builds one webhook entry for each list of trusted CAs.
 fn live(entries: &[&[&Ca]]) -> Vec<LiveCaBundle> {
-    let entry = |place: usize, authorities: &[&Ca]| LiveCaBundle {
-        entry: Entry { kind: ConfigKind::Mutating, config: "belay".into(), webhook: format!("w{place}.belay.dev") },
-        ca_bundle: authorities.iter().map(|ca| ca.certificate().to_pem()).collect::<String>().into_bytes(),
+    let entry = |index: usize, cas: &[&Ca]| LiveCaBundle {
+        entry: Entry { kind: ConfigKind::Mutating, config: "belay".into(), webhook: format!("w{index}.belay.dev") },
+        ca_bundle: cas.iter().map(|ca| ca.certificate().to_pem()).collect::<String>().into_bytes(),
     };
-    entries.iter().enumerate().map(|(place, authorities)| entry(place, authorities)).collect()
+    entries.iter().enumerate().map(|(index, cas)| entry(index, cas)).collect()
 }
 
 fn after(seconds: i64) -> Timestamp {

@@ -69,7 +69,7 @@ fn parse(files: &TlsFiles, now: Timestamp) -> Result<Pair, PairError> {
 #[test]
 fn openssl_default_mistakes_suggest_the_missing_option() {
     use rcgen::KeyUsagePurpose::{DigitalSignature, KeyCertSign};
-    for (usages, leaf_is, expected) in [
+    for (usages, leaf_is_ca, expected) in [
         (vec![], IsCa::NoCa, None),
         (vec![DigitalSignature, KeyCertSign], IsCa::NoCa, None),
         (vec![DigitalSignature], IsCa::NoCa, Some("keyUsage=critical,keyCertSign")),
@@ -79,7 +79,7 @@ fn openssl_default_mistakes_suggest_the_missing_option() {
         let mut ca = CertificateParams::default();
         (ca.is_ca, ca.key_usages) = (IsCa::Ca(BasicConstraints::Unconstrained), usages);
         let mut leaf = CertificateParams::new(vec![NAME.to_owned()]).unwrap();
-        leaf.is_ca = leaf_is;
+        leaf.is_ca = leaf_is_ca;
         let files = TlsFiles {
             authorities: ca.self_signed(&ca_key).unwrap().pem().into_bytes(),
             certificate: leaf.signed_by(&key, &rcgen::Issuer::new(ca, ca_key)).unwrap().pem().into_bytes(),
@@ -112,18 +112,18 @@ fn self_signed_pair_is_its_own_ca() {
 
 #[test]
 fn leaf_chains_to_ca_through_intermediates() {
-    let (root, intermediate) = (rcgen_authority("root", 100, None), KeyPair::generate().unwrap());
-    let between = rcgen_authority("between", 100, Some((&root, intermediate)));
+    let (root, intermediate_key) = (rcgen_ca("root", 100, None), KeyPair::generate().unwrap());
+    let intermediate_ca = rcgen_ca("between", 100, Some((&root, intermediate_key)));
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(vec![NAME.to_owned()]).unwrap();
     set_validity(&mut params, Validity { not_before: day_one(), not_after: day_one() + 10 * DAY });
-    let leaf = params.signed_by(&key, &between.1).unwrap().pem();
+    let leaf = params.signed_by(&key, &intermediate_ca.1).unwrap().pem();
     let files = |certificate: String| TlsFiles {
         certificate: certificate.into_bytes(),
         key: key.serialize_pem().into_bytes(),
         authorities: root.0.clone().into_bytes(),
     };
-    assert_eq!(parse(&files(format!("{leaf}{}", between.0)), day_one()).unwrap().chain().len(), 2);
+    assert_eq!(parse(&files(format!("{leaf}{}", intermediate_ca.0)), day_one()).unwrap().chain().len(), 2);
     let error = parse(&files(leaf), day_one()).unwrap_err();
     assert!(matches!(error, PairError::Untrusted(_)), "{error}");
 }
@@ -131,12 +131,12 @@ fn leaf_chains_to_ca_through_intermediates() {
 type Authority = (String, rcgen::Issuer<'static, KeyPair>);
 
 /// Returns a CA that is valid for `days`. It is self-signed unless `issuer_and_key` gives its issuer and private key.
-fn rcgen_authority(name: &str, days: i32, by: Option<(&Authority, KeyPair)>) -> Authority {
+fn rcgen_ca(name: &str, days: i32, issuer_and_key: Option<(&Authority, KeyPair)>) -> Authority {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(rcgen::DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     set_validity(&mut params, Validity { not_before: day_one(), not_after: day_one() + days * DAY });
-    match by {
+    match issuer_and_key {
         None => {
             let key = KeyPair::generate().unwrap();
             (params.self_signed(&key).unwrap().pem(), rcgen::Issuer::new(params, key))
@@ -147,29 +147,34 @@ fn rcgen_authority(name: &str, days: i32, by: Option<(&Authority, KeyPair)>) -> 
 
 #[test]
 fn chain_error_message_is_stable_over_time() {
-    let root = rcgen_authority("root", 100, None);
-    let between = rcgen_authority("between", 5, Some((&root, KeyPair::generate().unwrap())));
+    let root = rcgen_ca("root", 100, None);
+    let intermediate_ca = rcgen_ca("between", 5, Some((&root, KeyPair::generate().unwrap())));
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(vec![NAME.to_owned()]).unwrap();
     set_validity(&mut params, Validity { not_before: day_one(), not_after: day_one() + 10 * DAY });
-    let leaf = params.signed_by(&key, &between.1).unwrap().pem();
+    let leaf = params.signed_by(&key, &intermediate_ca.1).unwrap().pem();
     let files = TlsFiles {
-        certificate: format!("{leaf}{}", between.0).into_bytes(),
+        certificate: format!("{leaf}{}", intermediate_ca.0).into_bytes(),
         key: key.serialize_pem().into_bytes(),
         authorities: root.0.into_bytes(),
     };
     parse(&files, day_one()).unwrap();
-    let over = |seconds| parse(&files, day_one() + 6 * DAY + SignedDuration::from_secs(seconds)).unwrap_err();
-    assert_eq!(over(0), over(10));
-    assert!(over(0).to_string().contains("in the chain expired at 2026-03-06T10:00:00Z"), "{}", over(0));
+    let error_after_expiry =
+        |seconds| parse(&files, day_one() + 6 * DAY + SignedDuration::from_secs(seconds)).unwrap_err();
+    assert_eq!(error_after_expiry(0), error_after_expiry(10));
+    assert!(
+        error_after_expiry(0).to_string().contains("in the chain expired at 2026-03-06T10:00:00Z"),
+        "{}",
+        error_after_expiry(0)
+    );
 }
 
 #[test]
 fn every_error_includes_file_and_fix() {
     let (ours, other) = (authority(), authority());
     let good = files(&ours, NAME);
-    let cut = |bytes: &[u8]| bytes[..bytes.len() / 2].to_vec();
-    let with = |change: &dyn Fn(&mut TlsFiles)| {
+    let truncate = |bytes: &[u8]| bytes[..bytes.len() / 2].to_vec();
+    let modified = |change: &dyn Fn(&mut TlsFiles)| {
         let mut files = good.clone();
         change(&mut files);
         files
@@ -177,27 +182,37 @@ fn every_error_includes_file_and_fix() {
     let foreign = files(&other, NAME);
     let ca_pem = |ca: &Ca| ca.certificate().to_pem().into_bytes();
     let table: Vec<(&str, TlsFiles, Timestamp, &str)> = vec![
-        ("tls.crt is empty", with(&|it| it.certificate.clear()), day_one(), "no CERTIFICATE block found"),
+        ("tls.crt is empty", modified(&|it| it.certificate.clear()), day_one(), "no CERTIFICATE block found"),
         (
             "tls.crt is truncated",
-            with(&|it| it.certificate = cut(&it.certificate)),
+            modified(&|it| it.certificate = truncate(&it.certificate)),
             day_one(),
             "tls.crt does not contain valid PEM",
         ),
-        ("tls.key is empty", with(&|it| it.key.clear()), day_one(), "tls.key does not contain a valid PEM private key"),
+        (
+            "tls.key is empty",
+            modified(&|it| it.key.clear()),
+            day_one(),
+            "tls.key does not contain a valid PEM private key",
+        ),
         (
             "tls.key is truncated",
-            with(&|it| it.key = cut(&it.key)),
+            modified(&|it| it.key = truncate(&it.key)),
             day_one(),
             "tls.key does not contain a valid PEM private key",
         ),
         (
             "tls.key contains a certificate",
-            with(&|it| it.key = it.certificate.clone()),
+            modified(&|it| it.key = it.certificate.clone()),
             day_one(),
             "tls.key does not contain",
         ),
-        ("wrong tls.key", with(&|it| it.key = foreign.key.clone()), day_one(), "tls.key does not match certificate"),
+        (
+            "wrong tls.key",
+            modified(&|it| it.key = foreign.key.clone()),
+            day_one(),
+            "tls.key does not match certificate",
+        ),
         ("wrong SAN", files(&ours, "x.ns.svc"), day_one(), "not valid for w.ns.svc; reissue it with that DNS name"),
         (
             "the certificate is not valid yet",
@@ -208,14 +223,14 @@ fn every_error_includes_file_and_fix() {
         ("the certificate has expired", good.clone(), day_one() + 11 * DAY, "to 2026-03-11T10:00:00Z); renew it"),
         (
             "ca.crt contains another CA",
-            with(&|it| it.authorities = ca_pem(&other)),
+            modified(&|it| it.authorities = ca_pem(&other)),
             day_one(),
             "does not chain to a CA in ca.crt",
         ),
-        ("ca.crt is empty", with(&|it| it.authorities.clear()), day_one(), "ca.crt is missing or empty"),
+        ("ca.crt is empty", modified(&|it| it.authorities.clear()), day_one(), "ca.crt is missing or empty"),
         (
             "ca.crt is not PEM",
-            with(&|it| it.authorities = b"garbage".to_vec()),
+            modified(&|it| it.authorities = b"garbage".to_vec()),
             day_one(),
             "does not chain to a CA in ca.crt",
         ),

@@ -30,7 +30,7 @@ fn live_with(bundle: impl Fn(usize) -> Vec<u8>) -> Vec<LiveCaBundle> {
     ]
     .into_iter()
     .enumerate()
-    .map(|(place, entry)| LiveCaBundle { entry, ca_bundle: bundle(place) })
+    .map(|(index, entry)| LiveCaBundle { entry, ca_bundle: bundle(index) })
     .collect()
 }
 
@@ -61,8 +61,8 @@ fn missing_secret_is_created_then_bundles_are_patched() {
     assert_eq!(plan(Some(&secret), &blank, day_one()), Step::PatchBundles { ca_bundle, targets });
 
     let until = secret.active().certificate().validity.renew_at();
-    let waits = Step::Wait { until, reason: WaitReason::Renewal };
-    assert_eq!(plan(Some(&secret), &live(&secret), day_one()), waits);
+    let wait = Step::Wait { until, reason: WaitReason::Renewal };
+    assert_eq!(plan(Some(&secret), &live(&secret), day_one()), wait);
 }
 
 #[test]
@@ -78,14 +78,14 @@ fn rotation_publishes_settles_activates_and_retires() {
     let next = published.next().unwrap().clone();
 
     // The rotation does not continue until the last entry has the new bundle.
-    let lagging = live_with(|place| if place == 2 { secret.bundle_pem() } else { published.bundle_pem() });
+    let lagging = live_with(|index| if index == 2 { secret.bundle_pem() } else { published.bundle_pem() });
     let targets = vec![lagging[2].entry.clone()];
     let ca_bundle = published.bundle_pem();
     assert_eq!(plan(Some(&published), &lagging, due), Step::PatchBundles { ca_bundle, targets });
 
-    let seen = saturating_add(due, minutes(5));
-    let observed = expect_and_apply(&published, &Step::Record(BundleStatus::InSync), seen);
-    let settled = saturating_add(seen, SETTLE);
+    let in_sync_at = saturating_add(due, minutes(5));
+    let observed = expect_and_apply(&published, &Step::Record(BundleStatus::InSync), in_sync_at);
+    let settled = saturating_add(in_sync_at, SETTLE);
     let wait = Step::Wait { until: settled, reason: WaitReason::Settled };
     let just_before = settled.checked_sub(SignedDuration::from_secs(1)).unwrap();
     assert_eq!(plan(Some(&observed), &live(&observed), just_before), wait);
@@ -112,31 +112,31 @@ fn any_external_bundle_edit_is_reverted() {
     let other = created(day_one());
     let mut spaced = secret.bundle_pem();
     spaced.push(b'\n');
-    for (what, edit) in [
+    for (case, edit) in [
         ("the bundle is empty", vec![]),
         ("the bundle is not PEM", b"not a bundle".to_vec()),
         ("the CA is replaced", other.bundle_pem()),
         ("another CA is appended", [secret.bundle_pem(), other.bundle_pem()].concat()),
         ("a newline is appended", spaced),
     ] {
-        let edited = live_with(|place| if place == 1 { edit.clone() } else { secret.bundle_pem() });
+        let edited = live_with(|index| if index == 1 { edit.clone() } else { secret.bundle_pem() });
         let expected = Step::PatchBundles { ca_bundle: secret.bundle_pem(), targets: vec![edited[1].entry.clone()] };
-        assert_eq!(plan(Some(&secret), &edited, day_one()), expected, "{what}");
+        assert_eq!(plan(Some(&secret), &edited, day_one()), expected, "{case}");
     }
 }
 
 #[test]
 fn foreign_ca_is_adopted_for_one_leaf_lifetime() {
     let (secret, other) = (created(day_one()), created(day_one()));
-    let elsewhere = live_with(|place| if place == 1 { vec![] } else { other.bundle_pem() });
+    let foreign_bundles = live_with(|index| if index == 1 { vec![] } else { other.bundle_pem() });
     let keep = other.bundle.clone();
-    let step = plan(Some(&secret), &elsewhere, day_one());
+    let step = plan(Some(&secret), &foreign_bundles, day_one());
     assert_eq!(step, Step::Adopt { keep });
 
     let adopted = step.apply(Some(&secret), "belay", day_one()).unwrap().unwrap();
     assert_eq!(adopted.active(), secret.active());
     let both = [secret.bundle_pem(), other.bundle_pem()].concat();
-    let patch = plan(Some(&adopted), &elsewhere, day_one());
+    let patch = plan(Some(&adopted), &foreign_bundles, day_one());
     assert!(matches!(&patch, Step::PatchBundles { ca_bundle, .. } if *ca_bundle == both), "{patch:?}");
     let observed = expect_and_apply(&adopted, &Step::Record(BundleStatus::InSync), day_one());
     let retired = expect_and_apply(&observed, &Step::Retire, saturating_add(day_one(), LEAF_LIFETIME));
@@ -150,14 +150,14 @@ fn unusable_or_excess_cas_are_not_adopted() {
     let mut full = secret.clone();
     full.bundle.extend((0..MAX_ADOPTED_CAS).map(|_| created(day_one()).active().certificate().clone()));
     let other = created(day_one()).bundle_pem();
-    for (what, secret, bundle) in [
+    for (case, secret, bundle) in [
         ("the bundle is empty", &secret, vec![]),
         ("the bundle is not PEM", &secret, b"not a bundle".to_vec()),
         ("the foreign CA has expired", &secret, expired.bundle_pem()),
         ("the Secret already has MAX_ADOPTED_CAS retiring CAs", &full, other),
     ] {
         let step = plan(Some(secret), &live_with(|_| bundle.clone()), day_one());
-        assert!(matches!(step, Step::PatchBundles { .. }), "{what}: {step:?}");
+        assert!(matches!(step, Step::PatchBundles { .. }), "{case}: {step:?}");
     }
 }
 
@@ -167,7 +167,7 @@ fn external_edit_restarts_settle_time() {
     let due = secret.active().certificate().validity.renew_at();
     let observed =
         expect_and_apply(&expect_and_apply(&secret, &Step::Publish, due), &Step::Record(BundleStatus::InSync), due);
-    let edited = live_with(|place| if place == 0 { vec![] } else { observed.bundle_pem() });
+    let edited = live_with(|index| if index == 0 { vec![] } else { observed.bundle_pem() });
 
     let soon = saturating_add(due, minutes(1));
     let step = plan(Some(&observed), &edited, soon);
@@ -176,10 +176,10 @@ fn external_edit_restarts_settle_time() {
     assert!(matches!(plan(Some(&recorded), &edited, soon), Step::PatchBundles { .. }));
 
     // The bundles are repaired. If the first timestamp had been kept, the next CA would be activated here.
-    let later_on = saturating_add(due, SETTLE);
-    let again = expect_and_apply(&recorded, &Step::Record(BundleStatus::InSync), later_on);
-    let wait = Step::Wait { until: saturating_add(later_on, SETTLE), reason: WaitReason::Settled };
-    assert_eq!(plan(Some(&again), &live(&again), later_on), wait);
+    let repaired_at = saturating_add(due, SETTLE);
+    let in_sync_again = expect_and_apply(&recorded, &Step::Record(BundleStatus::InSync), repaired_at);
+    let wait = Step::Wait { until: saturating_add(repaired_at, SETTLE), reason: WaitReason::Settled };
+    assert_eq!(plan(Some(&in_sync_again), &live(&in_sync_again), repaired_at), wait);
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn deleted_secret_is_recreated_and_keeps_trusted_cas() {
     let lost = created(day_one());
     let now = saturating_add(day_one(), days(3));
     let expired = created(day_one().checked_sub(days(400)).unwrap());
-    let live = live_with(|place| match place {
+    let live = live_with(|index| match index {
         0 => lost.bundle_pem(),
         1 => [lost.bundle_pem(), expired.bundle_pem()].concat(),
         _ => b"garbage".to_vec(),
@@ -220,20 +220,20 @@ fn bundle_without_new_ca_delays_retirement() {
     let settled = saturating_add(due, SETTLE);
     let activated = expect_and_apply(&observed, &Step::Activate, settled);
     // One entry is reverted to the old bundle for ten days, so replicas keep using the old CA.
-    let edited = live_with(|place| if place == 0 { secret.bundle_pem() } else { activated.bundle_pem() });
+    let edited = live_with(|index| if index == 0 { secret.bundle_pem() } else { activated.bundle_pem() });
     let late = saturating_add(settled, days(10));
     let step = plan(Some(&activated), &edited, late);
     assert_eq!(step, Step::Record(BundleStatus::OutOfSync));
     let recorded = step.apply(Some(&activated), "belay", late).unwrap().unwrap();
     assert!(matches!(plan(Some(&recorded), &edited, late), Step::PatchBundles { .. }));
-    let again = expect_and_apply(&recorded, &Step::Record(BundleStatus::InSync), late);
-    expect_and_apply(&again, &Step::Retire, saturating_add(late, LEAF_LIFETIME));
+    let in_sync_again = expect_and_apply(&recorded, &Step::Record(BundleStatus::InSync), late);
+    expect_and_apply(&in_sync_again, &Step::Retire, saturating_add(late, LEAF_LIFETIME));
 }
 
 #[test]
 fn large_foreign_bundle_does_not_fill_secret() {
-    let crowd: Vec<u8> = (0..MAX_ADOPTED_CAS + 3).flat_map(|_| created(day_one()).bundle_pem()).collect();
-    let Step::Create { keep } = plan(None, &live_with(|_| crowd.clone()), day_one()) else {
+    let foreign_cas: Vec<u8> = (0..MAX_ADOPTED_CAS + 3).flat_map(|_| created(day_one()).bundle_pem()).collect();
+    let Step::Create { keep } = plan(None, &live_with(|_| foreign_cas.clone()), day_one()) else {
         panic!("expected Step::Create");
     };
     assert_eq!(keep.len(), MAX_ADOPTED_CAS);
@@ -242,8 +242,8 @@ fn large_foreign_bundle_does_not_fill_secret() {
 #[test]
 fn large_foreign_bundle_does_not_hide_active_ca() {
     let secret = created(day_one());
-    let crowd: Vec<u8> = (0..MAX_ADOPTED_CAS + 3).flat_map(|_| created(day_one()).bundle_pem()).collect();
-    let both = [crowd, secret.bundle_pem()].concat();
+    let foreign_cas: Vec<u8> = (0..MAX_ADOPTED_CAS + 3).flat_map(|_| created(day_one()).bundle_pem()).collect();
+    let both = [foreign_cas, secret.bundle_pem()].concat();
     let step = plan(Some(&secret), &live_with(|_| both.clone()), day_one());
     assert!(matches!(&step, Step::PatchBundles { ca_bundle, .. } if *ca_bundle == secret.bundle_pem()), "{step:?}");
 }
@@ -252,14 +252,14 @@ fn large_foreign_bundle_does_not_hide_active_ca() {
 fn invalid_ca_is_replaced_without_settle_time() {
     let secret = created(day_one());
     let validity = secret.active().certificate().validity;
-    for (what, now) in [
+    for (case, now) in [
         ("the CA expired while no controller ran", saturating_add(validity.not_after, days(30))),
         ("the CA was generated with a fast clock", validity.not_before.checked_sub(days(30)).unwrap()),
     ] {
         let published = expect_and_apply(&secret, &Step::Publish, now);
         // The new CA is activated as soon as it is trusted, but not before.
         let step = plan(Some(&published), &live(&secret), now);
-        assert!(matches!(step, Step::PatchBundles { .. }), "{what}: {step:?}");
+        assert!(matches!(step, Step::PatchBundles { .. }), "{case}: {step:?}");
         expect_and_apply(&published, &Step::Activate, now);
     }
 }
@@ -274,10 +274,10 @@ fn stale_next_ca_is_replaced() {
         unused.certificate().validity.renew_at(),
         unused.certificate().validity.not_before.checked_sub(minutes(1)).unwrap(),
     ] {
-        let again = expect_and_apply(&published, &Step::Publish, now);
-        assert_ne!(again.next(), Some(&unused));
-        assert!(!again.bundle.contains(unused.certificate()), "the unused CA should be removed from the bundle");
-        assert!(again.bundle.contains(secret.active().certificate()));
+        let republished = expect_and_apply(&published, &Step::Publish, now);
+        assert_ne!(republished.next(), Some(&unused));
+        assert!(!republished.bundle.contains(unused.certificate()), "the unused CA should be removed from the bundle");
+        assert!(republished.bundle.contains(secret.active().certificate()));
     }
 }
 
@@ -295,9 +295,9 @@ fn missing_or_future_timestamp_is_reset_to_now() {
 
     let mut data = activated.to_data();
     data.remove("observed-at");
-    let lost = CaSecret::parse(&data).unwrap();
-    let found = expect_and_apply(&lost, &Step::Record(BundleStatus::InSync), due);
-    assert_eq!(found, activated);
+    let without_timestamp = CaSecret::parse(&data).unwrap();
+    let restored = expect_and_apply(&without_timestamp, &Step::Record(BundleStatus::InSync), due);
+    assert_eq!(restored, activated);
 }
 
 #[test]

@@ -17,7 +17,7 @@ fn after(seconds: i64) -> Timestamp {
 
 const DAY: i64 = 24 * 3600;
 
-fn secret(keep: &CaSecret) -> CaSecret {
+fn secret_trusting(keep: &CaSecret) -> CaSecret {
     let step = Step::Create { keep: keep.bundle.clone() };
     step.apply(None, "belay", day_one()).unwrap().unwrap()
 }
@@ -33,11 +33,11 @@ fn replica() -> Replica {
 
 fn live(bundles: &[Vec<u8>]) -> Vec<LiveCaBundle> {
     let entry =
-        |place| Entry { kind: ConfigKind::Validating, config: "belay".into(), webhook: format!("w{place}.belay.dev") };
+        |index| Entry { kind: ConfigKind::Validating, config: "belay".into(), webhook: format!("w{index}.belay.dev") };
     bundles
         .iter()
         .enumerate()
-        .map(|(place, ca_bundle)| LiveCaBundle { entry: entry(place), ca_bundle: ca_bundle.clone() })
+        .map(|(index, ca_bundle)| LiveCaBundle { entry: entry(index), ca_bundle: ca_bundle.clone() })
         .collect()
 }
 
@@ -50,7 +50,7 @@ fn serving() -> (Replica, CaSecret, CaSecret) {
     let first = first_secret();
     let mut replica = replica();
     assert!(switched(&replica.tick(Some(&first), &live(&[first.bundle_pem()]), day_one())));
-    let second = secret(&first);
+    let second = secret_trusting(&first);
     (replica, first, second)
 }
 

@@ -17,18 +17,18 @@ fn full() -> CaSecret {
     secret.bundle.push(next.certificate().clone());
     secret.next = Some(next);
     secret.observed_at = Some(day_one());
-    secret.other.insert("note".into(), b"ours".to_vec());
+    secret.unknown_entries.insert("note".into(), b"ours".to_vec());
     secret
 }
 
 #[test]
 fn secret_round_trips_and_preserves_unknown_keys() {
     let data = full().to_data();
-    let read = CaSecret::parse(&data).unwrap();
-    assert_eq!(read, round_trip(&read));
-    assert_eq!(read.to_data(), data);
+    let parsed = CaSecret::parse(&data).unwrap();
+    assert_eq!(parsed, round_trip(&parsed));
+    assert_eq!(parsed.to_data(), data);
     assert_eq!(data["note"], b"ours");
-    assert_eq!(read.retiring().count(), 1);
+    assert_eq!(parsed.retiring().count(), 1);
 }
 
 /// Serializes and parses `secret`.
@@ -38,18 +38,18 @@ fn round_trip(secret: &CaSecret) -> CaSecret {
 
 #[test]
 fn parsed_ca_can_sign() {
-    let read = CaSecret::parse(&full().to_data()).unwrap();
+    let parsed = CaSecret::parse(&full().to_data()).unwrap();
     let request = LeafRequest { dns_names: vec!["w.ns.svc".into()], ips: vec![], jitter: Jitter::NONE };
-    let leaf = Leaf::sign(read.active(), &request, day_one()).unwrap();
-    crate::verify::verify(leaf.chain(), &read.bundle_pem(), "w.ns.svc", day_one()).unwrap();
+    let leaf = Leaf::sign(parsed.active(), &request, day_one()).unwrap();
+    crate::verify::verify(leaf.chain(), &parsed.bundle_pem(), "w.ns.svc", day_one()).unwrap();
 }
 
 #[test]
 fn directly_trusted_serving_certificate_retires_like_a_ca() {
-    let itself = Certificate::from_der(self_signed("w.ns.svc", day_one()).der().clone()).unwrap();
-    let secret = CaSecret::new(ca(), vec![itself.clone()]);
-    let read = CaSecret::parse(&secret.to_data()).unwrap();
-    assert!(read.retiring().eq([&itself]));
+    let serving_certificate = Certificate::from_der(self_signed("w.ns.svc", day_one()).der().clone()).unwrap();
+    let secret = CaSecret::new(ca(), vec![serving_certificate.clone()]);
+    let parsed = CaSecret::parse(&secret.to_data()).unwrap();
+    assert!(parsed.retiring().eq([&serving_certificate]));
 }
 
 #[test]
@@ -65,14 +65,14 @@ fn bundle_with_crlf_and_comments_is_accepted() {
 #[test]
 fn invalid_secret_error_includes_key_problem_and_fix() {
     type Damage = Box<dyn Fn(&mut SecretData)>;
-    let set = |key: &'static str, value: Vec<u8>| -> Damage {
+    let set = |entry: &'static str, value: Vec<u8>| -> Damage {
         Box::new(move |data| {
-            data.insert(key.into(), value.clone());
+            data.insert(entry.into(), value.clone());
         })
     };
-    let remove = |key: &'static str| -> Damage {
+    let remove = |entry: &'static str| -> Damage {
         Box::new(move |data| {
-            data.remove(key);
+            data.remove(entry);
         })
     };
     let copy = |from: &'static str, to: &'static str| -> Damage {
@@ -84,10 +84,10 @@ fn invalid_secret_error_includes_key_problem_and_fix() {
     let request = LeafRequest { dns_names: vec!["w.ns.svc".into()], ips: vec![], jitter: Jitter::NONE };
     let leaf = Leaf::sign(&ca(), &request, day_one()).unwrap();
     let leaf = Certificate::from_der(leaf.chain()[0].clone()).unwrap().to_pem().into_bytes();
-    let cut = |key: &'static str| -> Damage {
+    let truncate = |entry: &'static str| -> Damage {
         Box::new(move |data| {
-            let value = data[key].clone();
-            data.insert(key.into(), value[..value.len() / 2].to_vec());
+            let value = data[entry].clone();
+            data.insert(entry.into(), value[..value.len() / 2].to_vec());
         })
     };
 
@@ -95,7 +95,7 @@ fn invalid_secret_error_includes_key_problem_and_fix() {
         ("ca.crt is missing", remove("ca.crt"), "the key ca.crt is missing"),
         ("ca.crt is empty", set("ca.crt", vec![]), "the key ca.crt is missing"),
         ("ca.crt is not PEM", set("ca.crt", b"hello".to_vec()), "no CERTIFICATE block found"),
-        ("ca.crt is truncated", cut("ca.crt"), "the key ca.crt does not contain valid PEM certificates"),
+        ("ca.crt is truncated", truncate("ca.crt"), "the key ca.crt does not contain valid PEM certificates"),
         (
             "ca.crt contains a client certificate",
             set("ca.crt", client_certificate().to_pem().into_bytes()),
@@ -114,7 +114,7 @@ fn invalid_secret_error_includes_key_problem_and_fix() {
         ("tls.crt contains the whole bundle", copy("ca.crt", "tls.crt"), "the key tls.crt contains 3 certificates"),
         ("tls.key is a copy of next.key", copy("next.key", "tls.key"), "the private key in tls.key does not match"),
         ("tls.key contains a certificate", copy("tls.crt", "tls.key"), "the key tls.key does not contain a valid PEM"),
-        ("next.key is truncated", cut("next.key"), "the key next.key does not contain a valid PEM private key"),
+        ("next.key is truncated", truncate("next.key"), "the key next.key does not contain a valid PEM private key"),
         ("tls.key is not UTF-8", set("tls.key", vec![0xff]), "the key tls.key does not contain a valid PEM"),
         (
             "the next CA is the same as the active CA",
@@ -146,8 +146,8 @@ fn invalid_secret_error_includes_key_problem_and_fix() {
 #[test]
 fn secret_without_ca_reports_missing_key() {
     let mut data = full().to_data();
-    for key in ["tls.crt", "tls.key", "next.crt", "next.key"] {
-        data.remove(key);
+    for entry in ["tls.crt", "tls.key", "next.crt", "next.key"] {
+        data.remove(entry);
     }
     assert_eq!(CaSecret::parse(&data), Err(SecretError::Missing { key: "tls.crt" }));
 }

@@ -50,30 +50,30 @@ fn leaf_verifies_against_any_bundle_with_its_ca() {
 #[test]
 fn version_1_certificate_is_accepted_as_ca() {
     let certificates = Certificate::all_from_pem(include_bytes!("../../tests/version-1.pem")).unwrap();
-    let [leaf, authority] = certificates.as_slice() else { panic!("{certificates:?}") };
-    assert!(!authority.is_ca);
-    verify(&[leaf.der().clone()], authority.to_pem().as_bytes(), NAME, leaf.validity.not_before).unwrap();
+    let [leaf, root] = certificates.as_slice() else { panic!("{certificates:?}") };
+    assert!(!root.is_ca);
+    verify(&[leaf.der().clone()], root.to_pem().as_bytes(), NAME, leaf.validity.not_before).unwrap();
 }
 
 #[test]
 fn invalid_chain_is_rejected_with_reason() {
     let (ours, other) = (ca(day_one()), ca(day_one()));
     let leaf = leaf(&ours, day_one());
-    let refused = |bundle: &str, name: &str, now| verify(leaf.chain(), bundle.as_bytes(), name, now).unwrap_err();
+    let rejection = |bundle: &str, name: &str, now| verify(leaf.chain(), bundle.as_bytes(), name, now).unwrap_err();
     let (ours, other) = (ours.certificate().to_pem(), other.certificate().to_pem());
     let after = |by: SignedDuration| day_one().checked_add(by).unwrap();
     let second = SignedDuration::from_secs(1);
 
-    assert_eq!(refused("", NAME, day_one()), VerifyError::NoCertificate);
-    assert_eq!(refused("Cg==", NAME, day_one()), VerifyError::NoCertificate);
+    assert_eq!(rejection("", NAME, day_one()), VerifyError::NoCertificate);
+    assert_eq!(rejection("Cg==", NAME, day_one()), VerifyError::NoCertificate);
     let another_leaf = Certificate::from_der(self_signed(|_| {})).unwrap().to_pem();
-    assert_eq!(refused(&another_leaf, NAME, day_one()), VerifyError::NoAuthority);
-    assert_eq!(refused(&ours, NAME, after(CA_LIFETIME + second)), VerifyError::NoAuthority);
+    assert_eq!(rejection(&another_leaf, NAME, day_one()), VerifyError::NoAuthority);
+    assert_eq!(rejection(&ours, NAME, after(CA_LIFETIME + second)), VerifyError::NoAuthority);
     let text = |error: VerifyError| error.to_string();
-    assert!(text(refused(&other, NAME, day_one())).contains("UnknownIssuer"));
-    assert!(text(refused(&ours, "x.ns.svc", day_one())).contains("not valid for name"));
-    assert!(text(refused(&ours, NAME, after(LEAF_LIFETIME + second))).contains("expired"));
-    assert!(matches!(refused(&ours, "a b", day_one()), VerifyError::BadName { .. }));
+    assert!(text(rejection(&other, NAME, day_one())).contains("UnknownIssuer"));
+    assert!(text(rejection(&ours, "x.ns.svc", day_one())).contains("not valid for name"));
+    assert!(text(rejection(&ours, NAME, after(LEAF_LIFETIME + second))).contains("expired"));
+    assert!(matches!(rejection(&ours, "a b", day_one()), VerifyError::BadName { .. }));
     assert_eq!(verify(&[], ours.as_bytes(), NAME, day_one()), Err(VerifyError::NoLeaf));
 }
 
@@ -84,28 +84,34 @@ fn directly_trusted_leaf_needs_no_ca_and_can_be_one() {
         self_signed(|params| params.extended_key_usages = usages)
     };
     // This is what `openssl req -x509` generates.
-    let authority = || self_signed(|params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained));
-    let (servers, clients) = (ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth);
+    let self_signed_ca = || self_signed(|params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained));
+    let (server_auth, client_auth) = (ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth);
     let (other, second) = (ca(day_one()).certificate().to_pem(), SignedDuration::from_secs(1));
-    let over = day_one() + LEAF_LIFETIME + second;
-    for (what, leaf, name, now, expected) in [
+    let after_expiry = day_one() + LEAF_LIFETIME + second;
+    for (case, leaf, name, now, expected) in [
         ("no extended key usage", usages(&[]), NAME, day_one(), Ok(())),
-        ("clientAuth and serverAuth", usages(&[clients.clone(), servers]), NAME, day_one(), Ok(())),
+        ("clientAuth and serverAuth", usages(&[client_auth.clone(), server_auth]), NAME, day_one(), Ok(())),
         ("anyExtendedKeyUsage", usages(&[ExtendedKeyUsagePurpose::Any]), NAME, day_one(), Ok(())),
-        ("the leaf is a CA", authority(), NAME, day_one(), Ok(())),
+        ("the leaf is a CA", self_signed_ca(), NAME, day_one(), Ok(())),
         ("the issuer is untrusted", leaf(&ca(day_one()), day_one()).chain()[0].clone(), NAME, day_one(), Ok(())),
-        ("only clientAuth", usages(&[clients]), NAME, day_one(), Err("does not include serverAuth")),
-        ("not valid yet", authority(), NAME, day_one() - second, Err("not yet valid (valid from 2026-03-01T10:00:00Z")),
-        ("the leaf has expired", authority(), NAME, over, Err("to 2026-03-08T10:00:00Z")),
-        ("the DNS name differs", authority(), "x.ns.svc", day_one(), Err("not valid for name")),
+        ("only clientAuth", usages(&[client_auth]), NAME, day_one(), Err("does not include serverAuth")),
+        (
+            "not valid yet",
+            self_signed_ca(),
+            NAME,
+            day_one() - second,
+            Err("not yet valid (valid from 2026-03-01T10:00:00Z"),
+        ),
+        ("the leaf has expired", self_signed_ca(), NAME, after_expiry, Err("to 2026-03-08T10:00:00Z")),
+        ("the DNS name differs", self_signed_ca(), "x.ns.svc", day_one(), Err("not valid for name")),
     ] {
-        let itself = Certificate::from_der(leaf.clone()).unwrap().to_pem();
-        for bundle in [itself.clone(), format!("{other}{itself}")] {
+        let leaf_pem = Certificate::from_der(leaf.clone()).unwrap().to_pem();
+        for bundle in [leaf_pem.clone(), format!("{other}{leaf_pem}")] {
             let found = verify(std::slice::from_ref(&leaf), bundle.as_bytes(), name, now);
             match (found, expected) {
                 (Ok(()), Ok(())) => {}
-                (Err(error), Err(words)) => assert!(error.to_string().contains(words), "{what}: {error}"),
-                (found, _) => panic!("{what}: {found:?}"),
+                (Err(error), Err(fragment)) => assert!(error.to_string().contains(fragment), "{case}: {error}"),
+                (found, _) => panic!("{case}: {found:?}"),
             }
         }
     }

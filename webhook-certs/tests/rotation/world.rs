@@ -98,9 +98,9 @@ struct ReplicaProcess {
     view: Observer,
     skew: SignedDuration,
     /// Whether the replica has ever been ready.
-    serves: bool,
+    has_been_ready: bool,
     /// Whether the replica restarts whenever its view changes, which tests startup in every state.
-    newborn: bool,
+    restarts_on_change: bool,
 }
 
 /// A planned step and the object versions that it was planned from.
@@ -117,9 +117,9 @@ pub(crate) struct World {
     replicas: Vec<ReplicaProcess>,
     api_servers: Vec<Observer>,
     leader_view: Observer,
-    leader_skew: usize,
+    leader_skew_index: usize,
     paused: Option<Planned>,
-    leader_worked: Timestamp,
+    leader_last_ran: Timestamp,
     /// Cache of successful verifications, by signer, entry and version. These determine the result for an
     /// unexpired leaf, because no leaf outlives its CA.
     verified: BTreeSet<(String, usize, usize)>,
@@ -132,20 +132,20 @@ fn secs(count: i64) -> SignedDuration {
     SignedDuration::from_secs(count)
 }
 
-fn entry(place: usize) -> Entry {
-    let kind = if place == 0 { ConfigKind::Validating } else { ConfigKind::Mutating };
-    Entry { kind, config: "belay".into(), webhook: format!("w{place}.belay.dev") }
+fn entry(index: usize) -> Entry {
+    let kind = if index == 0 { ConfigKind::Validating } else { ConfigKind::Mutating };
+    Entry { kind, config: "belay".into(), webhook: format!("w{index}.belay.dev") }
 }
 
-fn replica(place: usize) -> Replica {
-    let jitter = Jitter::from_name(&format!("belay-webhook-{place}"));
+fn replica(index: usize) -> Replica {
+    let jitter = Jitter::from_name(&format!("belay-webhook-{index}"));
     Replica::new(LeafRequest { dns_names: vec![NAME.into()], ips: vec![], jitter })
 }
 
 impl World {
     /// Creates a newly installed cluster in its steady state. If `with_restarting_twins` is set, each replica has a
     /// twin with the same view that restarts whenever that view changes.
-    pub(crate) fn started(newborns: bool) -> Self {
+    pub(crate) fn started(with_restarting_twins: bool) -> Self {
         let now: Timestamp = "2026-03-01T10:00:00Z".parse().unwrap();
         let blank = || History(vec![(now, Bundle { pem: vec![], exempt: true })]);
         let view = Observer { lag: secs(0), secret: 0, bundles: [0; ENTRIES] };
@@ -153,20 +153,20 @@ impl World {
             now,
             secret: History(vec![(now, None)]),
             bundles: std::array::from_fn(|_| blank()),
-            replicas: (0..if newborns { 2 * REPLICAS } else { REPLICAS })
-                .map(|place| ReplicaProcess {
-                    replica: replica(place),
+            replicas: (0..if with_restarting_twins { 2 * REPLICAS } else { REPLICAS })
+                .map(|index| ReplicaProcess {
+                    replica: replica(index),
                     view: view.clone(),
-                    skew: secs(SKEWS[place % REPLICAS]),
-                    serves: false,
-                    newborn: place >= REPLICAS,
+                    skew: secs(SKEWS[index % REPLICAS]),
+                    has_been_ready: false,
+                    restarts_on_change: index >= REPLICAS,
                 })
                 .collect(),
             api_servers: vec![view.clone(); REPLICAS],
             leader_view: view,
-            leader_skew: 0,
+            leader_skew_index: 0,
             paused: None,
-            leader_worked: now,
+            leader_last_ran: now,
             verified: BTreeSet::new(),
             writes: 0,
             rotations: 0,
@@ -183,16 +183,16 @@ impl World {
             Op::RunUntilDue => self.run(365, true),
             Op::LeaderlessDays(days) => {
                 // Only the last third of a CA's lifetime is available for an outage of the controller.
-                let limit = self.leader_worked + SignedDuration::from_hours(100 * 24);
+                let limit = self.leader_last_ran + SignedDuration::from_hours(100 * 24);
                 for _ in 0..*days {
                     if self.now < limit {
                         self.pass(SignedDuration::from_hours(24));
                     }
                 }
             }
-            Op::LeaderStep(dies_after) => {
+            Op::LeaderStep(crash_after) => {
                 let planned = self.plan();
-                self.execute(&planned, *dies_after);
+                self.execute(&planned, *crash_after);
             }
             Op::LeaderPauses => self.paused = Some(self.plan()),
             Op::PausedLeaderResumes => {
@@ -200,13 +200,13 @@ impl World {
                     self.execute(&planned, ENTRIES);
                 }
             }
-            Op::LeaderChanges => self.leader_skew = 1 - self.leader_skew,
-            Op::ReplicaLag(place, lag) => {
-                self.replicas.iter_mut().skip(*place).step_by(REPLICAS).for_each(|it| it.view.lag = secs(*lag));
+            Op::LeaderChanges => self.leader_skew_index = 1 - self.leader_skew_index,
+            Op::ReplicaLag(index, lag) => {
+                self.replicas.iter_mut().skip(*index).step_by(REPLICAS).for_each(|it| it.view.lag = secs(*lag));
             }
-            Op::ApiServerLag(place, lag) => self.api_servers[*place].lag = secs(*lag),
-            Op::Edit(place, tamper) => {
-                let history = &mut self.bundles[*place];
+            Op::ApiServerLag(index, lag) => self.api_servers[*index].lag = secs(*lag),
+            Op::Edit(index, tamper) => {
+                let history = &mut self.bundles[*index];
                 let pem = match tamper {
                     Tamper::Empty => vec![],
                     Tamper::Garbage => b"-----BEGIN CERTIFICATE-----\n!\n".to_vec(),
@@ -220,8 +220,8 @@ impl World {
                 // edit between the leader's last read and its activation, which cannot be prevented.
                 let signer = self.secret.latest().as_ref().map(|secret| secret.active().certificate().to_pem());
                 let trusted = signer.is_some_and(|signer| String::from_utf8_lossy(&pem).contains(&signer));
-                let unseen = self.paused.as_ref().is_some_and(|paused| paused.step == Step::Activate);
-                history.write(self.now, Bundle { pem, exempt: !trusted || unseen });
+                let races_with_activation = self.paused.as_ref().is_some_and(|paused| paused.step == Step::Activate);
+                history.write(self.now, Bundle { pem, exempt: !trusted || races_with_activation });
             }
             Op::DeleteSecret => self.secret.write(self.now, None),
         }
@@ -248,16 +248,16 @@ impl World {
     }
 
     /// Stops every process for `duration`, then restarts it.
-    pub(crate) fn simulate_outage(&mut self, time: SignedDuration) {
-        self.now += time;
-        for (place, process) in self.replicas.iter_mut().enumerate() {
-            process.replica = replica(place);
-            process.serves = false;
+    pub(crate) fn simulate_outage(&mut self, duration: SignedDuration) {
+        self.now += duration;
+        for (index, process) in self.replicas.iter_mut().enumerate() {
+            process.replica = replica(index);
+            process.has_been_ready = false;
         }
     }
 
-    fn pass(&mut self, time: SignedDuration) {
-        self.now += time;
+    fn pass(&mut self, duration: SignedDuration) {
+        self.now += duration;
         self.observe();
     }
 
@@ -284,7 +284,7 @@ impl World {
             self.leader_view.lag = secs(0);
             let planned = self.plan();
             if matches!(planned.step, Step::Wait { .. }) {
-                self.leader_worked = self.now;
+                self.leader_last_ran = self.now;
                 return;
             }
             self.execute(&planned, ENTRIES);
@@ -294,7 +294,7 @@ impl World {
     }
 
     fn leader_now(&self) -> Timestamp {
-        self.now + secs(SKEWS[self.leader_skew])
+        self.now + secs(SKEWS[self.leader_skew_index])
     }
 
     fn plan(&mut self) -> Planned {
@@ -308,12 +308,12 @@ impl World {
     }
 
     /// Executes a step with the preconditions that the API server enforces.
-    fn execute(&mut self, planned: &Planned, dies_after: usize) {
+    fn execute(&mut self, planned: &Planned, crash_after: usize) {
         if let Step::PatchBundles { ca_bundle, targets } = &planned.step {
-            for place in (0..ENTRIES).filter(|place| targets.contains(&entry(*place))).take(dies_after) {
-                if planned.bundle_versions[place] == self.bundles[place].version() {
+            for index in (0..ENTRIES).filter(|place| targets.contains(&entry(*place))).take(crash_after) {
+                if planned.bundle_versions[index] == self.bundles[index].version() {
                     let bundle = Bundle { pem: ca_bundle.clone(), exempt: false };
-                    self.bundles[place].write(self.now, bundle);
+                    self.bundles[index].write(self.now, bundle);
                     self.writes += 1;
                 }
             }
@@ -326,17 +326,17 @@ impl World {
         let secret = self.secret.latest().as_ref();
         let written = planned.step.apply(secret, "belay", self.leader_now()).unwrap();
         // Round-trip through the stored form.
-        let read = CaSecret::parse(&written.unwrap().to_data()).unwrap();
-        self.secret.write(self.now, Some(read));
+        let stored = CaSecret::parse(&written.unwrap().to_data()).unwrap();
+        self.secret.write(self.now, Some(stored));
         self.writes += 1;
         self.rotations += usize::from(planned.step == Step::Activate);
     }
 
     fn live(&self, view: &Observer) -> Vec<LiveCaBundle> {
         (0..ENTRIES)
-            .map(|place| LiveCaBundle {
-                entry: entry(place),
-                ca_bundle: self.bundles[place].0[view.bundles[place]].1.pem.clone(),
+            .map(|index| LiveCaBundle {
+                entry: entry(index),
+                ca_bundle: self.bundles[index].0[view.bundles[index]].1.pem.clone(),
             })
             .collect()
     }
@@ -345,48 +345,48 @@ impl World {
     fn observe(&mut self) {
         let (secret, bundles, now) = (&self.secret, &self.bundles, self.now);
         self.api_servers.iter_mut().for_each(|view| view.catch_up(secret, bundles, now));
-        for place in 0..self.replicas.len() {
-            let before = self.replicas[place].view.clone();
-            self.replicas[place].view.catch_up(&self.secret, &self.bundles, self.now);
-            let live = self.live(&self.replicas[place].view);
-            let process = &mut self.replicas[place];
+        for index in 0..self.replicas.len() {
+            let before = self.replicas[index].view.clone();
+            self.replicas[index].view.catch_up(&self.secret, &self.bundles, self.now);
+            let live = self.live(&self.replicas[index].view);
+            let process = &mut self.replicas[index];
             let now = self.now + process.skew;
             // A restart with an unchanged view would give the same result.
-            if process.newborn && process.view != before {
-                process.serves = false;
-                process.replica = replica(place);
+            if process.restarts_on_change && process.view != before {
+                process.has_been_ready = false;
+                process.replica = replica(index);
             }
             let secret = self.secret.0[process.view.secret].1.as_ref();
             // A CA that has expired or is not valid yet cannot sign. The tick then fails, and the current leaf is
             // still served.
             if let Ok(Tick::Switched(_)) = process.replica.tick(secret, &live, now) {
-                self.leaves += usize::from(!process.newborn);
+                self.leaves += usize::from(!process.restarts_on_change);
             }
-            process.serves = process.serves || process.replica.ready(&live, now).is_ok();
+            process.has_been_ready = process.has_been_ready || process.replica.ready(&live, now).is_ok();
         }
         self.check();
     }
 
     fn check(&mut self) {
-        for (place, process) in self.replicas.iter().enumerate().filter(|(_, it)| it.serves) {
+        for (replica_index, process) in self.replicas.iter().enumerate().filter(|(_, it)| it.has_been_ready) {
             let Some(leaf) = process.replica.served() else { continue };
             let views = std::iter::once(&process.view).chain(&self.api_servers);
-            for (seen_by, view) in views.enumerate() {
-                for (at, bundle) in self.bundles.iter().enumerate() {
-                    let version = view.bundles[at];
+            for (view_index, view) in views.enumerate() {
+                for (entry_index, bundle) in self.bundles.iter().enumerate() {
+                    let version = view.bundles[entry_index];
                     let seen = &bundle.0[version].1;
-                    let key = (leaf.signer().subject.clone(), at, version);
-                    let known = self.verified.contains(&key) && leaf.validity().contains(self.now);
-                    if seen.exempt || known {
+                    let key = (leaf.signer().subject.clone(), entry_index, version);
+                    let already_verified = self.verified.contains(&key) && leaf.validity().contains(self.now);
+                    if seen.exempt || already_verified {
                         continue;
                     }
                     if let Err(error) = verify(leaf.chain(), &seen.pem, NAME, self.now) {
                         panic!(
-                            "{}: replica {place} (restarting twin: {}) is not trusted by {} at entry {at}, \
+                            "{}: replica {replica_index} (restarting twin: {}) is not trusted by {} at entry {entry_index}, \
                              version {version}: {error}",
                             self.now,
-                            process.newborn,
-                            if seen_by == 0 { "itself".into() } else { format!("API server {seen_by}") },
+                            process.restarts_on_change,
+                            if view_index == 0 { "itself".into() } else { format!("API server {view_index}") },
                         );
                     }
                     self.verified.insert(key);
@@ -398,10 +398,10 @@ impl World {
 
 impl Observer {
     fn catch_up(&mut self, secret: &History<Option<CaSecret>>, bundles: &[History<Bundle>; ENTRIES], now: Timestamp) {
-        let seen = now - self.lag;
-        self.secret = self.secret.max(secret.version_at(seen));
+        let visible_until = now - self.lag;
+        self.secret = self.secret.max(secret.version_at(visible_until));
         for (version, history) in self.bundles.iter_mut().zip(bundles) {
-            *version = (*version).max(history.version_at(seen));
+            *version = (*version).max(history.version_at(visible_until));
         }
     }
 }

@@ -17,12 +17,12 @@ pub(crate) fn run(command: &Command) -> anyhow::Result<()> {
 }
 
 fn up(nodes: usize) -> anyhow::Result<()> {
-    let began = Instant::now();
+    let started = Instant::now();
     let record = standing::start(&["control-plane", "serve", "--nodes", &nodes.to_string()])?;
     eprintln!(
         "cluster {} is ready after {:.1} s, with {nodes} simulated nodes. To use it, run:",
         record.octet,
-        began.elapsed().as_secs_f64()
+        started.elapsed().as_secs_f64()
     );
     eprintln!("  export KUBECONFIG={}", record.kubeconfig.display());
     eprintln!("  {} get nodes", record.kubectl.display());
@@ -80,8 +80,8 @@ fn down(number: Option<u8>) -> anyhow::Result<()> {
     if let (Some(number), 0) = (number, stopped) {
         bail!("cluster {number} not found; `cargo xtask control-plane status` lists the running clusters");
     }
-    for folder in instance::remove_leftovers()? {
-        println!("removed orphaned directory {}", folder.display());
+    for directory in instance::remove_leftovers()? {
+        println!("removed orphaned directory {}", directory.display());
     }
     if stopped == 0 {
         println!("no cluster started by `up` was running");

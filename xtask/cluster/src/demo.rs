@@ -28,45 +28,48 @@ const WORKLOAD: &str = "web";
 pub(crate) fn run(args: &DemoArgs) -> anyhow::Result<()> {
     println!("Belay demo: a node is drained twice, without Belay and with it. The node runs a single-replica");
     println!("Deployment, and a client sends it 50 requests per second.\n");
-    let stage = Environment::set_up(args)?;
-    let outcome = stage.block_on(compare_drains(&stage));
+    let environment = Environment::set_up(args)?;
+    let outcome = environment.block_on(compare_drains(&environment));
     if args.keep {
-        stage.wait_for_user();
+        environment.wait_for_user();
     }
-    stage.clean_up();
+    environment.clean_up();
     outcome
 }
 
-async fn compare_drains(stage: &Environment) -> anyhow::Result<()> {
-    stage.create_workload().await?;
+async fn compare_drains(environment: &Environment) -> anyhow::Result<()> {
+    environment.create_workload().await?;
 
     println!("\n1. Without Belay\n");
-    let without = run_drain(stage).await?;
-    println!("\n   {without}\n");
+    let without_belay = run_drain(environment).await?;
+    println!("\n   {without_belay}\n");
 
-    stage.install_belay().await?;
-    stage.protect().await?;
+    environment.install_belay().await?;
+    environment.protect().await?;
 
     println!("\n2. With Belay\n");
-    let with = run_drain(stage).await?;
-    println!("\n   {with}\n");
+    let with_belay = run_drain(environment).await?;
+    println!("\n   {with_belay}\n");
 
-    ensure!(without.failed > 0, "no request failed during the drain without Belay, so there is nothing to compare");
-    ensure!(with.failed == 0, "{} requests failed although Belay held the drain", with.failed);
-    ensure!(with.held > 0, "Belay did not hold any eviction during the drain");
-    println!("The same drain: {} failed requests without Belay, 0 with it.", without.failed);
+    ensure!(
+        without_belay.failed > 0,
+        "no request failed during the drain without Belay, so there is nothing to compare"
+    );
+    ensure!(with_belay.failed == 0, "{} requests failed although Belay held the drain", with_belay.failed);
+    ensure!(with_belay.held > 0, "Belay did not hold any eviction during the drain");
+    println!("The same drain: {} failed requests without Belay, 0 with it.", without_belay.failed);
     Ok(())
 }
 
 /// Runs one drain, and prints its events as they happen.
-async fn run_drain(stage: &Environment) -> anyhow::Result<Tally> {
-    let victim = stage.ready_pod().await?;
-    let requests = stage.requests().await?;
+async fn run_drain(environment: &Environment) -> anyhow::Result<Tally> {
+    let evicted_pod = environment.ready_pod().await?;
+    let requests = environment.requests().await?;
     requests.wait_for_responses().await?;
-    let mut narrator = Narrator::start(stage, &victim).await?;
-    let drain = stage.drain(&victim.node).await?;
-    let result = tokio::time::timeout(DRAIN_TIMEOUT, watch(stage, &mut narrator, &drain)).await;
-    stage.uncordon(&victim.node).await?;
+    let mut narrator = Narrator::start(environment, &evicted_pod).await?;
+    let drain = environment.drain(&evicted_pod.node).await?;
+    let result = tokio::time::timeout(DRAIN_TIMEOUT, watch(environment, &mut narrator, &drain)).await;
+    environment.uncordon(&evicted_pod.node).await?;
     result.context("the drain timed out")??;
     let mut tally = requests.stop().await;
     tally.held = narrator.held();
@@ -74,10 +77,10 @@ async fn run_drain(stage: &Environment) -> anyhow::Result<Tally> {
 }
 
 /// Prints events until the drain has finished and the Deployment is available again.
-async fn watch(stage: &Environment, narrator: &mut Narrator, drain: &Running) -> anyhow::Result<()> {
+async fn watch(environment: &Environment, narrator: &mut Narrator, drain: &Running) -> anyhow::Result<()> {
     loop {
         narrator.report_drain_output(&drain.lines());
-        narrator.report_changes(&stage.observe().await?);
+        narrator.report_changes(&environment.observe().await?);
         if !drain.is_running() {
             break;
         }
@@ -89,9 +92,9 @@ async fn watch(stage: &Environment, narrator: &mut Narrator, drain: &Running) ->
         bail!("{exit}");
     }
     loop {
-        let seen = stage.observe().await?;
-        narrator.report_changes(&seen);
-        if seen.is_settled() {
+        let state = environment.observe().await?;
+        narrator.report_changes(&state);
+        if state.is_settled() {
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -9,17 +9,17 @@ fn last_stage_comes_from_dockerfile() {
 
 #[test]
 fn unexpected_dockerfile_is_rejected() {
-    let own = dockerfile().unwrap();
+    let original = dockerfile().unwrap();
     let copy = "COPY --from=build /rootfs /\n";
-    let others = [
-        own.replace("image/rootfs.sh", "cp"),
-        own.replace("$(image/build.sh)", "target/release/belay"),
-        own.replace(copy, "COPY --from=build /src /\n"),
-        own.replace(copy, &format!("{copy}COPY --from=busybox /bin/sh /bin/sh\n")),
+    let variants = [
+        original.replace("image/rootfs.sh", "cp"),
+        original.replace("$(image/build.sh)", "target/release/belay"),
+        original.replace(copy, "COPY --from=build /src /\n"),
+        original.replace(copy, &format!("{copy}COPY --from=busybox /bin/sh /bin/sh\n")),
         format!("FROM scratch\n{copy}"),
     ];
-    for other in others {
-        assert!(last_stage(&other).is_err(), "{other}");
+    for variant in variants {
+        assert!(last_stage(&variant).is_err(), "{variant}");
     }
 }
 
@@ -39,7 +39,7 @@ fn image_with(field: &str, value: Value) -> Value {
 #[test]
 fn unexpected_config_field_is_rejected() {
     check_config(&image_with("User", json!("65532:65532"))).unwrap();
-    let others = [
+    let cases = [
         ("User", Value::Null),
         ("User", json!("0")),
         ("User", json!("belay")),
@@ -50,7 +50,7 @@ fn unexpected_config_field_is_rejected() {
         ("Env", Value::Null),
         ("Labels", json!({})),
     ];
-    for (field, value) in others {
+    for (field, value) in cases {
         assert!(check_config(&image_with(field, value.clone())).is_err(), "{field}: {value}");
     }
 }
@@ -59,12 +59,12 @@ fn unexpected_config_field_is_rejected() {
 struct Layout(PathBuf);
 
 impl Layout {
-    fn new(name: &str, program: u64) -> Self {
+    fn new(name: &str, binary_size: u64) -> Self {
         let layout = Self(std::env::temp_dir().join(format!("belay-image-{name}-{}", std::process::id())));
         for (file, mode) in FILES {
             layout.file(file, mode);
         }
-        fs::File::options().write(true).open(layout.0.join(FILES[1].0)).unwrap().set_len(program).unwrap();
+        fs::File::options().write(true).open(layout.0.join(FILES[1].0)).unwrap().set_len(binary_size).unwrap();
         layout
     }
 
@@ -87,8 +87,8 @@ fn image_must_contain_exactly_the_expected_files() {
     let layout = Layout::new("files", 7);
     assert_eq!(check_files(&layout.0).unwrap(), 7);
     layout.file("bin/sh", 0o755);
-    let refused = check_files(&layout.0).unwrap_err().to_string();
-    assert!(refused.contains("755 bin/sh"), "{refused}");
+    let error = check_files(&layout.0).unwrap_err().to_string();
+    assert!(error.contains("755 bin/sh"), "{error}");
     fs::remove_file(layout.0.join("bin/sh")).unwrap();
     std::os::unix::fs::symlink("belay", layout.0.join("usr/local/bin/kubectl-belay")).unwrap();
     assert!(check_files(&layout.0).is_err());

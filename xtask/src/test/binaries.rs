@@ -34,11 +34,11 @@ impl Binaries {
             };
         }
         let (tests, others): (Vec<_>, Vec<_>) =
-            workspace::build(log.attach(&mut cargo)?)?.into_iter().partition(|one| one.is_test);
+            workspace::build(log.attach(&mut cargo)?)?.into_iter().partition(|executable| executable.is_test);
         let needs_belay = std::env::var_os(BELAY_BIN).is_none() && tests.iter().any(|test| !is_unit(test));
         let belay = others
             .iter()
-            .find(|one| one.target == "belay" && one.path.ends_with("belay"))
+            .find(|executable| executable.target == "belay" && executable.path.ends_with("belay"))
             .context("cargo did not build belay")?;
         Ok(Self { tests, belay: needs_belay.then(|| workspace::pin(&belay.path, "test")).transpose()? })
     }
@@ -64,10 +64,10 @@ impl Binaries {
         }
         // Without any name, libtest would run all tests of the binary.
         ensure!(tests.len() >= suite.shards, "the stage {stage} has only {} tests", tests.len());
-        let shard = |number: usize| {
+        let shard = |index: usize| {
             let mut command = self.command(binary);
             command.arg(format!("--test-threads={}", suite.threads)).arg("--exact");
-            command.args(tests.iter().skip(number).step_by(suite.shards));
+            command.args(tests.iter().skip(index).step_by(suite.shards));
             // The control plane, kubectl and Helm use less CPU if Go collects garbage less often.
             command.env("GOGC", "300");
             command

@@ -13,28 +13,28 @@ const GONE_WITHIN: Duration = Duration::from_secs(5);
 
 /// Fails if a process of this run is still running.
 pub(super) fn ensure_none_left() -> anyhow::Result<()> {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
-        let left = marked_processes(&format!("{RUN}={}", std::process::id()));
-        if left.is_empty() {
+        let leftovers = marked_processes(&format!("{RUN}={}", std::process::id()));
+        if leftovers.is_empty() {
             return Ok(());
         }
-        ensure!(began.elapsed() < GONE_WITHIN, "these processes were left running: {}", left.join(", "));
+        ensure!(started.elapsed() < GONE_WITHIN, "these processes were left running: {}", leftovers.join(", "));
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
 /// Returns the processes that have this variable in their environment, as `PID name`.
 fn marked_processes(variable: &str) -> Vec<String> {
-    let own = std::process::id().to_string();
+    let own_pid = std::process::id().to_string();
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     processes
         .map(|entry| entry.path())
-        .filter(|folder| is_marked(folder, variable))
-        .filter_map(|folder| {
-            let number = folder.file_name()?.to_string_lossy().into_owned();
-            let name = std::fs::read_to_string(folder.join("comm")).ok()?;
-            (number != own).then(|| format!("{number} {}", name.trim()))
+        .filter(|directory| is_marked(directory, variable))
+        .filter_map(|directory| {
+            let pid = directory.file_name()?.to_string_lossy().into_owned();
+            let name = std::fs::read_to_string(directory.join("comm")).ok()?;
+            (pid != own_pid).then(|| format!("{pid} {}", name.trim()))
         })
         .collect()
 }

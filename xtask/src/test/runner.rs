@@ -58,11 +58,11 @@ impl Runner {
 
     /// Runs a step, and returns its value if it passed. If it failed, prints its log.
     pub(super) fn step<T>(&self, name: &str, work: impl FnOnce(&Log) -> anyhow::Result<T>) -> Option<T> {
-        let (began, log) = (Instant::now(), Log(self.logs.join(format!("{name}.log"))));
+        let (started, log) = (Instant::now(), Log(self.logs.join(format!("{name}.log"))));
         let created = File::create(log.path()).with_context(|| format!("cannot write {}", log.path().display()));
         let work = AssertUnwindSafe(|| work(&log));
         let result = created.and_then(|_| catch_unwind(work).unwrap_or_else(|_| Err(anyhow!("the step panicked"))));
-        let seconds = began.elapsed().as_secs_f64();
+        let seconds = started.elapsed().as_secs_f64();
         let text = String::from_utf8_lossy(&std::fs::read(log.path()).unwrap_or_default()).into_owned();
         let (passed, failed) = count_tests(&text);
         let mut totals = self.totals.lock().unwrap_or_else(std::sync::PoisonError::into_inner);

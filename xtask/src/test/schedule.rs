@@ -15,17 +15,19 @@ pub(super) struct Job<'a> {
 /// Whenever a job ends, the first waiting jobs that fit into the budget start. A job that exceeds the whole budget runs
 /// alone. After a failure no further job starts, unless `keep_going` is set.
 pub(super) fn run(mut waiting: Vec<Job<'_>>, budget: usize, keep_going: bool) -> bool {
-    let (done, results) = mpsc::channel();
+    let (sender, results) = mpsc::channel();
     let (mut running, mut load, mut all_passed) = (0, 0, true);
     std::thread::scope(|scope| {
         loop {
             while (all_passed || keep_going)
                 && let Some(next) = waiting.iter().position(|job| load == 0 || load + job.load <= budget)
             {
-                let (job, done) = (waiting.remove(next), done.clone());
+                let (job, job_sender) = (waiting.remove(next), sender.clone());
                 (running, load) = (running + 1, load + job.load);
                 // A job that panics must still report back, or this loop would wait forever.
-                scope.spawn(move || done.send((job.load, catch_unwind(AssertUnwindSafe(job.run)).unwrap_or(false))));
+                scope.spawn(move || {
+                    job_sender.send((job.load, catch_unwind(AssertUnwindSafe(job.run)).unwrap_or(false)))
+                });
             }
             let Some((freed, passed)) = (running > 0).then(|| results.recv().ok()).flatten() else { break };
             (running, load) = (running - 1, load - freed);

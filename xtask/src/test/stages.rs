@@ -116,9 +116,10 @@ pub(super) fn select(tier: Tier, only: &[String], skip: &[String]) -> anyhow::Re
     if let Some(unknown) = only.iter().chain(skip).find(|name| !names.contains(&name.as_str())) {
         bail!("there is no stage {unknown:?}; the stages are {}", names.join(", "));
     }
-    let lists = |list: &[String], stage: &Stage| list.iter().any(|name| name == stage.name);
-    let wanted = STAGES.iter().filter(|stage| if only.is_empty() { stage.tier <= tier } else { lists(only, stage) });
-    let selected: Vec<&Stage> = wanted.filter(|stage| !lists(skip, stage)).collect();
+    let is_listed = |list: &[String], stage: &Stage| list.iter().any(|name| name == stage.name);
+    let wanted =
+        STAGES.iter().filter(|stage| if only.is_empty() { stage.tier <= tier } else { is_listed(only, stage) });
+    let selected: Vec<&Stage> = wanted.filter(|stage| !is_listed(skip, stage)).collect();
     ensure!(!selected.is_empty(), "--skip leaves no stage to run");
     Ok(selected)
 }

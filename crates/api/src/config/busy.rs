@@ -171,8 +171,8 @@ impl BusyHints {
         }
         let specs = self.rules.iter().map(RuleConfig::spec).collect();
         let rules = Rule::compile_all(specs).map_err(|error| (KEY, error.to_string()))?;
-        let selects = self.rules.iter().map(RuleConfig::compile_selector).collect::<Result<_, _>>();
-        Ok((rules, selects.map_err(|problem| (KEY, problem))?))
+        let selectors = self.rules.iter().map(RuleConfig::compile_selector).collect::<Result<_, _>>();
+        Ok((rules, selectors.map_err(|problem| (KEY, problem))?))
     }
 }
 
@@ -184,7 +184,7 @@ impl RuleConfig {
 
     fn spec(&self) -> RuleSpec {
         let kind = |group: &str, kind: &str| GroupKind::new(group, kind);
-        let span = |span: Duration| SignedDuration::try_from(span).unwrap_or(SignedDuration::MAX);
+        let to_signed = |span: Duration| SignedDuration::try_from(span).unwrap_or(SignedDuration::MAX);
         RuleSpec {
             name: self.name.clone(),
             owner: self.owner.as_ref().map(|owner| OwnerRule {
@@ -193,11 +193,11 @@ impl RuleConfig {
                 job_fields: owner.job_fields.clone(),
             }),
             linked_label: self.linked_pods.as_ref().map(|linked| linked.label_key.clone()),
-            states: self.states.iter().map(|one| (one.state, one.when.clone())).collect(),
+            states: self.states.iter().map(|entry| (entry.state, entry.when.clone())).collect(),
             on_unknown: self.on_unknown,
-            startup_grace: span(self.startup_grace),
-            idle_debounce: span(self.idle_debounce),
-            max_busy: span(self.max_busy),
+            startup_grace: to_signed(self.startup_grace),
+            idle_debounce: to_signed(self.idle_debounce),
+            max_busy: to_signed(self.max_busy),
             hints: self.hints,
             on_busy: self.eviction.busy,
             on_idle: self.eviction.idle,

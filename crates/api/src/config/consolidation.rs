@@ -60,9 +60,10 @@ impl Consolidation {
             return Config::parse(path, text).map(|config| config.consolidation);
         };
         keys.retain(|key, value| !value.is_null() && !CONTROLLER_ONLY_KEYS.contains(&key.as_str()));
-        let wrong = |(key, problem)| ConfigError::Value { path: path.into(), key, problem };
-        let consolidation = Self::deserialize(keys).map_err(|error| wrong(("consolidation", error.to_string())))?;
-        consolidation.check().map_err(wrong)?;
+        let value_error = |(key, problem)| ConfigError::Value { path: path.into(), key, problem };
+        let consolidation =
+            Self::deserialize(keys).map_err(|error| value_error(("consolidation", error.to_string())))?;
+        consolidation.check().map_err(value_error)?;
         Ok(consolidation)
     }
 }

@@ -55,24 +55,25 @@ impl Default for DeletionCost {
 impl DeletionCost {
     /// Validates the section. The error is the invalid key and the problem.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
-        let between = |key, is_so, bounds: &str| if is_so { Ok(()) } else { Err((key, format!("must be {bounds}"))) };
+        let require =
+            |key, is_valid, bounds: &str| if is_valid { Ok(()) } else { Err((key, format!("must be {bounds}"))) };
         let second = Duration::from_secs(1);
-        between(
+        require(
             "deletionCost.maxNodes",
             (1..=MAX_RANKED_NODES).contains(&self.max_nodes),
             &format!("from 1 to {MAX_RANKED_NODES}, because more nodes would leave no gaps between ranks"),
         )?;
-        between(
+        require(
             "deletionCost.settlePeriod",
             (second..=Duration::from_hours(1)).contains(&self.settle_period),
             "from 1s to 1h",
         )?;
-        between(
+        require(
             "deletionCost.standDownPeriod",
             (second..=Duration::from_hours(24)).contains(&self.stand_down_period),
             "from 1s to 24h",
         )?;
-        between("deletionCost.writesPerSecond", (1..=100).contains(&self.writes_per_second), "from 1 to 100")
+        require("deletionCost.writesPerSecond", (1..=100).contains(&self.writes_per_second), "from 1 to 100")
     }
 
     /// Returns the options for ranking.

@@ -41,31 +41,32 @@ impl Config {
             Ok((rules, _)) => rules,
             Err((key, problem)) => return vec![Mistake { key, problem }],
         };
-        let of_rules = self.busy_hints.rules.iter().zip(&rules).flat_map(|(written, rule)| {
+        let rule_problems = self.busy_hints.rules.iter().zip(&rules).flat_map(|(rule_config, rule)| {
             let problems =
-                [check_selection(written, &hold.excluded_namespaces), check_expressions(rule, schemas)].concat();
+                [check_selection(rule_config, &hold.excluded_namespaces), check_expressions(rule, schemas)].concat();
             let problems =
-                problems.into_iter().chain(written.owner.iter().flat_map(|owner| check_owner(owner, schemas)));
-            problems.map(|problem| format!("rule {}: {problem}", written.name))
+                problems.into_iter().chain(rule_config.owner.iter().flat_map(|owner| check_owner(owner, schemas)));
+            problems.map(|problem| format!("rule {}: {problem}", rule_config.name))
         });
-        let is_evictor = |name: &str| {
+        let is_user_pattern = |name: &str| {
             Some(name.strip_suffix('*').unwrap_or(name)).is_some_and(|name| !name.is_empty() && !name.contains('*'))
         };
-        let pool = "a pool name, a pattern such as gpu-*, or labels such as \"tier=batch,arch=arm64\"";
-        let all = [
-            ("busyHints.rules", of_rules.collect()),
-            ("deletionCost.nodePools", check_list(&self.deletion_cost.node_pools, pools::is_valid, pool)),
+        let pool_format = "a pool name, a pattern such as gpu-*, or labels such as \"tier=batch,arch=arm64\"";
+        let problems_by_key = [
+            ("busyHints.rules", rule_problems.collect()),
+            ("deletionCost.nodePools", check_list(&self.deletion_cost.node_pools, pools::is_valid, pool_format)),
             ("evictionHold.excludedNamespaces", check_list(&hold.excluded_namespaces, is_dns_label, NAMESPACE)),
             (
                 "evictionHold.ignoreEvictors",
-                check_list(&hold.ignore_evictors, is_evictor, "a user name, or a prefix followed by '*'"),
+                check_list(&hold.ignore_evictors, is_user_pattern, "a user name, or a prefix followed by '*'"),
             ),
             (
                 "evictionHold.defaultPolicy.namespaces",
                 check_list(&hold.default_policy.namespaces, |name| name == "*" || is_dns_label(name), NAMESPACE),
             ),
         ];
-        all.into_iter()
+        problems_by_key
+            .into_iter()
             .flat_map(|(key, problems)| problems.into_iter().map(move |problem| Mistake { key, problem }))
             .collect()
     }
@@ -77,10 +78,10 @@ impl Config {
     }
 }
 
-fn check_list(entries: &[String], is_valid: impl Fn(&str) -> bool, wanted: &str) -> Vec<String> {
+fn check_list(entries: &[String], is_valid: impl Fn(&str) -> bool, expected: &str) -> Vec<String> {
     let mut seen = HashSet::new();
     let problems = entries.iter().filter_map(|entry| match (is_valid(entry), seen.insert(entry)) {
-        (false, _) => Some(format!("{entry:?} is not {wanted}")),
+        (false, _) => Some(format!("{entry:?} is not {expected}")),
         (true, false) => Some(format!("{entry:?} is listed twice: remove the duplicate")),
         (true, true) => None,
     });

@@ -91,17 +91,21 @@ impl NodeRemovalConfig {
 
     fn check_conditions(&self) -> Result<(), String> {
         let mut seen = BTreeSet::new();
-        for kind in &self.conditions {
-            if kind == "Ready" {
+        for condition_type in &self.conditions {
+            if condition_type == "Ready" {
                 return Err("Ready is true on every healthy node; use a condition that is true only when a node is \
                             about to be removed"
                     .to_owned());
             }
-            if kind.is_empty() || kind.contains(|letter: char| letter.is_whitespace() || "=:".contains(letter)) {
-                return Err(format!("{kind:?} is not a valid condition type: use only the type, without its status"));
+            if condition_type.is_empty()
+                || condition_type.contains(|letter: char| letter.is_whitespace() || "=:".contains(letter))
+            {
+                return Err(format!(
+                    "{condition_type:?} is not a valid condition type: use only the type, without its status"
+                ));
             }
-            if !seen.insert(kind) {
-                return Err(format!("{kind} is listed twice"));
+            if !seen.insert(condition_type) {
+                return Err(format!("{condition_type} is listed twice"));
             }
         }
         Ok(())

@@ -35,15 +35,15 @@ impl Schemas {
     /// Adds the schema of a kind from the OpenAPI v3 document of its group and version, if the document has it.
     pub fn add(&mut self, kind: &GroupKind, mut document: Value) {
         let definitions = document.pointer_mut("/components/schemas").map(Value::take).unwrap_or_default();
-        let is_it = |schema: &Value| {
-            let of = &schema["x-kubernetes-group-version-kind"][0];
-            of["group"] == json!(kind.group) && of["kind"] == json!(kind.kind)
+        let defines_kind = |schema: &Value| {
+            let gvk = &schema["x-kubernetes-group-version-kind"][0];
+            gvk["group"] == json!(kind.group) && gvk["kind"] == json!(kind.kind)
         };
         let name = definitions
             .as_object()
             .into_iter()
             .flatten()
-            .find(|(_, schema)| is_it(schema))
+            .find(|(_, schema)| defines_kind(schema))
             .map(|(name, _)| name.clone());
         self.served.extend(name.map(|name| (kind.clone(), (definitions, name))));
     }

@@ -55,17 +55,22 @@ impl PodSelector {
         let unknown = self.unknown.keys().map(|key| {
             format!("podSelector has an unknown key {key}; valid keys are matchLabels and matchExpressions")
         });
-        let within = requirements.clone().flat_map(|requirement| requirement.unknown.keys()).map(|key| {
-            format!("podSelector.matchExpressions has an unknown key {key}; valid keys are key, operator and values")
-        });
+        let unknown_in_expressions =
+            requirements.clone().flat_map(|requirement| requirement.unknown.keys()).map(|key| {
+                format!(
+                    "podSelector.matchExpressions has an unknown key {key}; valid keys are key, operator and values"
+                )
+            });
         let keys = labels.clone().map(|(key, _)| key).chain(requirements.clone().map(|requirement| &requirement.key));
         let keys = keys.filter(|key| !is_label_key(key)).map(|key| {
             format!("podSelector: {key:?} is not a valid label key: {LABEL_SYNTAX}, with an optional domain/ prefix")
         });
-        let values = labels.map(|(_, value)| value).chain(requirements.flat_map(|one| one.values.iter().flatten()));
+        let values = labels
+            .map(|(_, value)| value)
+            .chain(requirements.flat_map(|requirement| requirement.values.iter().flatten()));
         let values = values.filter(|value| !is_label_value(value));
         let values = values.map(|value| format!("podSelector: {value:?} is not a valid label value: {LABEL_SYNTAX}"));
-        unknown.chain(within).chain(keys).chain(values).collect()
+        unknown.chain(unknown_in_expressions).chain(keys).chain(values).collect()
     }
 }
 

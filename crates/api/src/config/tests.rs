@@ -26,8 +26,8 @@ fn probe_runs_only_if_evictions_can_be_held() {
     let busy = format!("evictionHold: {{enabled: false}}\nbusyHints: {{enabled: true, rules: [{rule}]}}");
     let table =
         [("", true), ("probe: {enabled: false}", false), ("evictionHold: {enabled: false}", false), (&*busy, true)];
-    for (extra, probes) in table {
-        assert_eq!(parse(&format!("{MINIMAL}{extra}\n")).unwrap().is_probe_enabled(), probes, "{extra}");
+    for (extra, expected) in table {
+        assert_eq!(parse(&format!("{MINIMAL}{extra}\n")).unwrap().is_probe_enabled(), expected, "{extra}");
     }
 }
 

@@ -46,7 +46,7 @@ fn wrong_file_hint(key: &str, expected: &[&str]) -> &'static str {
     match key {
         _ if !expected.contains(&"webhookConfigurations") => "",
         "apiVersion" | "kind" | "data" | "metadata" => {
-            " (this looks like a ConfigMap; pass only the content under config.yaml)"
+            " (this looks like a Kubernetes manifest; pass only the content under config.yaml in Belay's ConfigMap)"
         }
         "nameOverride" | "image" | "logLevel" | "admission" | "webhook" | "controller" | "crds" | "rbac" => {
             " (this looks like Helm values; check them with helm template, which renders config.yaml from them)"

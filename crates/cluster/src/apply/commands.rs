@@ -37,28 +37,28 @@ pub async fn perform_in_order<'a, F: Future<Output = Result<(), ApplyError>>>(
     actions: &'a [Action],
     mut write: impl FnMut(&'a Action) -> F,
 ) -> Result<(), ApplyError> {
-    let mut refused = None;
+    let mut rejection = None;
     for action in actions {
-        if refused.is_some() && !action.undoes() {
+        if rejection.is_some() && !action.undoes() {
             break;
         }
         match write(action).await {
             Ok(()) => {}
             Err(error @ (ApplyError::Forbidden { .. } | ApplyError::Refused { .. })) if action.undoes() => {
-                refused = Some(error);
+                rejection = Some(error);
             }
             Err(error) => return Err(error),
         }
     }
-    refused.map_or(Ok(()), Err)
+    rejection.map_or(Ok(()), Err)
 }
 
 impl Applier {
     /// Performs one action of a command. Returns whether it changed anything.
     pub async fn perform_command_action(&self, action: &Action) -> Result<bool, ApplyError> {
         let (kind, name) = target(action);
-        let counted = if matches!(action, Action::Record { .. }) { "ConsolidationPlanStatus" } else { kind };
-        self.write(counted, format!("{kind} {name}"), perform(&self.client, action)).await
+        let metric_kind = if matches!(action, Action::Record { .. }) { "ConsolidationPlanStatus" } else { kind };
+        self.write(metric_kind, format!("{kind} {name}"), perform(&self.client, action)).await
     }
 }
 
@@ -74,8 +74,8 @@ pub async fn perform(client: &Client, action: &Action) -> kube::Result<bool> {
             plans.patch_status(&plan.name, &belay_patch_params(), &Patch::Merge(patch)).await.map(|_| true)
         }
         Action::Taint { node, provider_id } => {
-            let is_it = |node: &DynamicObject| node.data["spec"]["providerID"] == **provider_id;
-            read_and_patch(&nodes(client), node, |node| taint_patch(node, true).filter(|_| is_it(node))).await
+            let has_provider_id = |node: &DynamicObject| node.data["spec"]["providerID"] == **provider_id;
+            read_and_patch(&nodes(client), node, |node| taint_patch(node, true).filter(|_| has_provider_id(node))).await
         }
         Action::Untaint { node } => read_and_patch(&nodes(client), node, |node| taint_patch(node, false)).await,
         Action::UnlabelNode(node) => read_and_patch(&nodes(client), node, unlabel_patch).await,
@@ -116,8 +116,8 @@ async fn read_and_patch(
 
 /// Returns the patch that adds or removes Belay's taint, or `None` if no change is needed.
 fn taint_patch(node: &DynamicObject, is_wanted: bool) -> Option<Value> {
-    let all = node.data["spec"]["taints"].as_array().into_iter().flatten().cloned();
-    let (ours, mut others): (Vec<Value>, Vec<Value>) = all.partition(|taint| taint["key"] == CONSOLIDATING);
+    let taints = node.data["spec"]["taints"].as_array().into_iter().flatten().cloned();
+    let (ours, mut others): (Vec<Value>, Vec<Value>) = taints.partition(|taint| taint["key"] == CONSOLIDATING);
     others.extend(is_wanted.then(|| json!({ "key": CONSOLIDATING, "effect": "NoSchedule" })));
     (ours.is_empty() == is_wanted).then(|| json!({ "spec": { "taints": others } }))
 }

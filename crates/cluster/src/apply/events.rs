@@ -32,13 +32,13 @@ pub(super) async fn publish_all(
     metrics: Arc<Metrics>,
 ) {
     let rate = TokenBucket::new(EVENTS_PER_SECOND);
-    let common = Recorder::new(client.clone(), reporter.clone());
-    while let Some(QueuedEvent { event, is_distinct: is_news }) = queue.recv().await {
+    let shared_recorder = Recorder::new(client.clone(), reporter.clone());
+    while let Some(QueuedEvent { event, is_distinct }) = queue.recv().await {
         // A recorder merges Events that differ only in their note, but only with Events that it wrote itself.
-        let recorder = if is_news { &Recorder::new(client.clone(), reporter.clone()) } else { &common };
+        let recorder = if is_distinct { &Recorder::new(client.clone(), reporter.clone()) } else { &shared_recorder };
         rate.take().await;
-        let about = &event.regarding;
-        let object = format!("Event {} on {} {}/{}", event.reason, about.kind, event.namespace, about.name);
+        let regarding = &event.regarding;
+        let object = format!("Event {} on {} {}/{}", event.reason, regarding.kind, event.namespace, regarding.name);
         let result = with_timeout(object, publish(recorder, &event)).await;
         metrics.count_write("Event", result.as_ref().err().map_or("Ok", ApplyError::label));
         if let Err(error) = result {

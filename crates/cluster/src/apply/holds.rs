@@ -12,7 +12,7 @@ use super::{belay_patch_params, delete_params_if_unchanged};
 use crate::hold_conditions;
 use belay_api as api;
 
-fn api_of(client: &Client, namespace: &str) -> Api<api::EvictionHold> {
+fn holds_api(client: &Client, namespace: &str) -> Api<api::EvictionHold> {
     Api::namespaced(client.clone(), namespace)
 }
 
@@ -23,7 +23,7 @@ pub fn display_name(namespace: &str, name: &str) -> String {
 
 /// Creates an EvictionHold. Returns false if it already exists.
 pub async fn create(client: &Client, namespace: &str, spec: &HoldSpec) -> kube::Result<bool> {
-    match api_of(client, namespace).create(&PostParams::default(), &api::EvictionHold::from_spec(spec)).await {
+    match holds_api(client, namespace).create(&PostParams::default(), &api::EvictionHold::from_spec(spec)).await {
         Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
         result => result.map(|_| true),
     }
@@ -31,9 +31,15 @@ pub async fn create(client: &Client, namespace: &str, spec: &HoldSpec) -> kube::
 
 /// Sets `status.lastRequestedAt`. There is no resourceVersion precondition, because the request happened regardless of
 /// what the controller has written since.
-pub async fn note_request(client: &Client, namespace: &str, name: &str, uid: &str, at: Timestamp) -> kube::Result<()> {
-    let patch = json!({ "metadata": { "uid": uid }, "status": { "lastRequestedAt": Time(at) } });
-    api_of(client, namespace).patch_status(name, &belay_patch_params(), &Patch::Merge(patch)).await.map(drop)
+pub async fn note_request(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+    uid: &str,
+    requested_at: Timestamp,
+) -> kube::Result<()> {
+    let patch = json!({ "metadata": { "uid": uid }, "status": { "lastRequestedAt": Time(requested_at) } });
+    holds_api(client, namespace).patch_status(name, &belay_patch_params(), &Patch::Merge(patch)).await.map(drop)
 }
 
 /// Replaces the status of a hold if the hold is unchanged. Returns the updated metadata.
@@ -44,13 +50,13 @@ pub(super) async fn update(client: &Client, hold: &ObjectRef, status: &HoldStatu
         "metadata": { "uid": hold.uid, "resourceVersion": hold.resource_version },
         "status": hold_status(status),
     });
-    let api = api_of(client, &hold.namespace);
+    let api = holds_api(client, &hold.namespace);
     Ok(api.patch_status(&hold.name, &belay_patch_params(), &Patch::Merge(patch)).await?.metadata)
 }
 
 /// Deletes a hold if it is unchanged.
 pub async fn delete(client: &Client, hold: &ObjectRef) -> kube::Result<()> {
-    api_of(client, &hold.namespace).delete(&hold.name, &delete_params_if_unchanged(hold)).await.map(drop)
+    holds_api(client, &hold.namespace).delete(&hold.name, &delete_params_if_unchanged(hold)).await.map(drop)
 }
 
 /// Converts the status to its API form. Unset fields are written as null, so that a merge patch removes them.

@@ -33,20 +33,20 @@ pub(super) fn template_patch(
 
 /// Builds a strategic merge patch that changes only Belay's entry in the list of responders.
 pub(super) fn responder_patch(eviction: &ObjectRef, report: &Report) -> serde_json::Value {
-    let mut ours = json!({ "name": lifecycle::RESPONDER, "message": report.message });
+    let mut responder = json!({ "name": lifecycle::RESPONDER, "message": report.message });
     let times = [
         ("heartbeatTime", report.heartbeat),
         ("expectedCompletionTime", report.expected),
         ("completionTime", report.completed),
     ];
-    for (field, at) in times {
-        if let Some(at) = at {
-            ours[field] = json!(Time(at));
+    for (field, time) in times {
+        if let Some(at) = time {
+            responder[field] = json!(Time(at));
         }
     }
     json!({
         "metadata": { "uid": eviction.uid, "resourceVersion": eviction.resource_version },
-        "status": { "responders": [ours] },
+        "status": { "responders": [responder] },
     })
 }
 

@@ -41,10 +41,10 @@ pub async fn write_surge(
     api: &Api<DynamicObject>,
     scaler_kind: ScalerKind,
     object: &ObjectRef,
-    number: Option<i32>,
+    replicas: Option<i32>,
     record: Option<&surge::SurgeRecord>,
 ) -> kube::Result<ObjectMeta> {
-    patch(api, object, &surge_patch(scaler_kind, object, number, record), None).await
+    patch(api, object, &surge_patch(scaler_kind, object, replicas, record), None).await
 }
 
 pub(super) async fn patch(
@@ -61,11 +61,11 @@ pub(super) async fn patch(
 pub(super) fn surge_patch(
     scaler_kind: ScalerKind,
     object: &ObjectRef,
-    number: Option<i32>,
+    replicas: Option<i32>,
     record: Option<&surge::SurgeRecord>,
 ) -> serde_json::Value {
     let mut patch = record_patch(scaler_kind, object, record);
-    patch["spec"] = json!({ scaler_kind.field(): number });
+    patch["spec"] = json!({ scaler_kind.field(): replicas });
     patch
 }
 

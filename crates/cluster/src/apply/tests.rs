@@ -35,7 +35,7 @@ fn delete_owner(kind: &str, name: &str) -> Action {
 }
 
 /// Returns a reply in which the written object has this resourceVersion.
-fn written(version: &str) -> Reply {
+fn written_pod(version: &str) -> Reply {
     Reply::Json(json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1",
         "metadata": {"name": "w", "uid": "uid of w", "resourceVersion": version}}))
 }
@@ -55,10 +55,13 @@ struct Fixture {
     metrics: Arc<Metrics>,
 }
 
-async fn stage<const N: usize>(answers: [(&'static str, Reply); N]) -> Fixture {
-    let answers = BTreeMap::from(answers);
-    let api = ApiServer::start(move |asked: &RecordedRequest| {
-        answers.get(asked.method_and_path.as_str()).cloned().unwrap_or(Reply::Status(404, "there is no such thing"))
+async fn start_fixture<const N: usize>(replies: [(&'static str, Reply); N]) -> Fixture {
+    let replies_by_request = BTreeMap::from(replies);
+    let api = ApiServer::start(move |request: &RecordedRequest| {
+        replies_by_request
+            .get(request.method_and_path.as_str())
+            .cloned()
+            .unwrap_or(Reply::Status(404, "there is no such thing"))
     })
     .await;
     let (applier, leadership, metrics) = crate::testing::leading_applier(
@@ -82,61 +85,61 @@ impl Fixture {
 }
 
 const EVICTION: &str = "PATCH /apis/lifecycle.k8s.io/v1alpha1/namespaces/ci/evictions/e/status";
-const NOTED: &str = "PATCH /apis/belay.dev/v1alpha1/namespaces/ci/evictionholds/w/status";
+const RECORD_REQUEST: &str = "PATCH /apis/belay.dev/v1alpha1/namespaces/ci/evictionholds/w/status";
 
 #[tokio::test]
 async fn response_patches_only_own_entry_with_preconditions() {
     let written = Reply::Json(json!({"kind": "Eviction", "apiVersion": "lifecycle.k8s.io/v1alpha1",
         "metadata": {"name": "e", "uid": "uid of e", "resourceVersion": "8"}, "spec": {"target": {}}}));
-    let stage = stage([(EVICTION, written)]).await;
+    let fixture = start_fixture([(EVICTION, written)]).await;
     let second = |second: i64| Timestamp::from_second(1_796_047_200 + second).unwrap();
     let report =
         Report { heartbeat: Some(second(1)), expected: Some(second(600)), completed: None, message: "starting".into() };
     let respond = Action::Respond { eviction: object("e"), report };
-    let (superseded, result) = stage.applier.perform(&[respond]).await;
+    let (superseded, result) = fixture.applier.perform(&[respond]).await;
     result.unwrap();
     assert_eq!(superseded, [Superseded { uid: "uid of e".into(), version: "7".into() }]);
-    let asked = stage.api.take_requests();
-    assert_eq!(asked[0].content_type, "application/strategic-merge-patch+json", "entries are merged by their names");
+    let requests = fixture.api.take_requests();
+    assert_eq!(requests[0].content_type, "application/strategic-merge-patch+json", "entries are merged by their names");
     let expected = json!({
         "metadata": {"uid": "uid of e", "resourceVersion": "7"},
         "status": {"responders": [{"name": "belay.dev/hold", "message": "starting",
             "heartbeatTime": "2026-11-30T14:00:01Z", "expectedCompletionTime": "2026-11-30T14:10:00Z"}]},
     });
-    assert_eq!(asked[0].body, expected, "fields that are not reported are not patched");
-    assert!(stage.counted("EvictionStatus", "Ok"));
+    assert_eq!(requests[0].body, expected, "fields that are not reported are not patched");
+    assert!(fixture.counted("EvictionStatus", "Ok"));
 }
 
 #[tokio::test]
 async fn last_requested_at_has_no_version_precondition() {
-    let stage = stage([(NOTED, written_hold("9"))]).await;
+    let fixture = start_fixture([(RECORD_REQUEST, written_hold("9"))]).await;
     let at = Timestamp::from_second(1_796_047_200).unwrap();
-    stage.perform_one(Action::RecordRequest { hold: object("w"), at }).await.unwrap();
+    fixture.perform_one(Action::RecordRequest { hold: object("w"), at }).await.unwrap();
     let expected = json!({"metadata": {"uid": "uid of w"}, "status": {"lastRequestedAt": "2026-11-30T14:00:00Z"}});
-    assert_eq!(stage.api.take_requests()[0].body, expected);
-    assert!(stage.counted("EvictionHoldStatus", "Ok"));
+    assert_eq!(fixture.api.take_requests()[0].body, expected);
+    assert!(fixture.counted("EvictionHoldStatus", "Ok"));
 }
 
 #[test]
 fn pod_patch_has_preconditions_and_only_changed_maps() {
-    let both = json!({"uid": "uid of w", "resourceVersion": "7"});
-    let with = |more: serde_json::Value| {
-        let mut meta = both.clone();
-        meta.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    let preconditions = json!({"uid": "uid of w", "resourceVersion": "7"});
+    let expected_patch = |extra_metadata: serde_json::Value| {
+        let mut meta = preconditions.clone();
+        meta.as_object_mut().unwrap().extend(extra_metadata.as_object().unwrap().clone());
         json!({ "metadata": meta })
     };
     let table = [
-        ("no changes", changes([]), with(json!({}))),
+        ("no changes", changes([]), expected_patch(json!({}))),
         (
             "annotations alone",
             changes([(Key::annotation("a.example/x"), Some("1")), (Key::annotation("gone"), None)]),
-            with(json!({"annotations": {"a.example/x": "1", "gone": null}})),
+            expected_patch(json!({"annotations": {"a.example/x": "1", "gone": null}})),
         ),
-        ("labels alone", changes([(Key::label("l"), None)]), with(json!({"labels": {"l": null}}))),
+        ("labels alone", changes([(Key::label("l"), None)]), expected_patch(json!({"labels": {"l": null}}))),
         (
             "a label and an annotation with the same key",
             changes([(Key::label("x"), Some("label")), (Key::annotation("x"), Some("annotation"))]),
-            with(json!({"labels": {"x": "label"}, "annotations": {"x": "annotation"}})),
+            expected_patch(json!({"labels": {"x": "label"}, "annotations": {"x": "annotation"}})),
         ),
     ];
     for (name, changes, expected) in table {
@@ -146,8 +149,8 @@ fn pod_patch_has_preconditions_and_only_changed_maps() {
 
 #[tokio::test]
 async fn pod_patch_is_one_write_and_returns_superseded_version() {
-    let stage = stage([(POD, written("8"))]).await;
-    let (superseded, result) = stage.applier.perform(&[patch_pod()]).await;
+    let fixture = start_fixture([(POD, written_pod("8"))]).await;
+    let (superseded, result) = fixture.applier.perform(&[patch_pod()]).await;
     result.unwrap();
     assert_eq!(superseded, [Superseded { uid: "uid of w".into(), version: "7".into() }]);
     let expected = RecordedRequest {
@@ -156,10 +159,10 @@ async fn pod_patch_is_one_write_and_returns_superseded_version() {
         content_type: "application/merge-patch+json".into(),
         body: json!({"metadata": {"uid": "uid of w", "resourceVersion": "7", "labels": {"belay.dev/busy": "true"}}}),
     };
-    assert_eq!(stage.api.take_requests(), [expected]);
-    assert!(stage.counted("Pod", "Ok"));
+    assert_eq!(fixture.api.take_requests(), [expected]);
+    assert!(fixture.counted("Pod", "Ok"));
 
-    let unchanged = self::stage([(POD, written("7"))]).await;
+    let unchanged = self::start_fixture([(POD, written_pod("7"))]).await;
     assert_eq!(
         unchanged.applier.perform(&[patch_pod()]).await.0,
         [],
@@ -169,25 +172,30 @@ async fn pod_patch_is_one_write_and_returns_superseded_version() {
 
 #[tokio::test]
 async fn sequence_stops_at_first_failure_and_reports_earlier_writes() {
-    let stage = stage([(POD, written("8")), (HOLD, Reply::Status(500, "etcdserver: no leader"))]).await;
-    let (superseded, result) = stage.applier.perform(&[patch_pod(), update_hold(), delete_owner("Runner", "r")]).await;
+    let fixture = start_fixture([(POD, written_pod("8")), (HOLD, Reply::Status(500, "etcdserver: no leader"))]).await;
+    let (superseded, result) =
+        fixture.applier.perform(&[patch_pod(), update_hold(), delete_owner("Runner", "r")]).await;
     let error = result.unwrap_err();
     assert_eq!((error.label(), error.is_benign()), ("Unreachable", false));
     assert_eq!(error.to_string(), "the API request for EvictionHold ci/w-busy failed: etcdserver: no leader");
     assert_eq!(superseded.len(), 1, "only the pod was written");
-    let asked: Vec<_> = stage.api.take_requests().into_iter().map(|asked| asked.method_and_path).collect();
-    assert_eq!(asked, [POD, HOLD]);
-    assert!(stage.counted("Pod", "Ok") && stage.counted("EvictionHoldStatus", "Unreachable"));
+    let requests: Vec<_> = fixture.api.take_requests().into_iter().map(|asked| asked.method_and_path).collect();
+    assert_eq!(requests, [POD, HOLD]);
+    assert!(fixture.counted("Pod", "Ok") && fixture.counted("EvictionHoldStatus", "Unreachable"));
 }
 
 #[tokio::test]
 async fn owner_deletion_has_only_uid_precondition() {
-    let gone = Reply::Json(json!({"kind": "Status", "apiVersion": "v1", "status": "Success", "metadata": {}}));
-    let stage = stage([(OWNER, gone)]).await;
-    stage.perform_one(delete_owner("Runner", "r")).await.unwrap();
-    let asked = stage.api.take_requests();
-    assert_eq!((asked.len(), asked[0].method_and_path.as_str()), (1, OWNER), "one request, to the served version");
-    assert_eq!(asked[0].body["preconditions"], json!({"uid": "uid of r"}));
+    let deleted = Reply::Json(json!({"kind": "Status", "apiVersion": "v1", "status": "Success", "metadata": {}}));
+    let fixture = start_fixture([(OWNER, deleted)]).await;
+    fixture.perform_one(delete_owner("Runner", "r")).await.unwrap();
+    let requests = fixture.api.take_requests();
+    assert_eq!(
+        (requests.len(), requests[0].method_and_path.as_str()),
+        (1, OWNER),
+        "one request, to the served version"
+    );
+    assert_eq!(requests[0].body["preconditions"], json!({"uid": "uid of r"}));
 }
 
 #[tokio::test]
@@ -196,27 +204,27 @@ async fn deleting_missing_or_replaced_owner_succeeds() {
         (Reply::Status(404, "runners \"r\" not found"), "Gone"),
         (Reply::Status(409, "the UID in the precondition does not match"), "Conflict"),
     ];
-    for (answer, label) in table {
-        let stage = stage([(OWNER, answer), (HOLD, written_hold("8"))]).await;
-        let (superseded, result) = stage.applier.perform(&[delete_owner("Runner", "r"), update_hold()]).await;
+    for (reply, label) in table {
+        let fixture = start_fixture([(OWNER, reply), (HOLD, written_hold("8"))]).await;
+        let (superseded, result) = fixture.applier.perform(&[delete_owner("Runner", "r"), update_hold()]).await;
         result.unwrap();
         assert_eq!(superseded.len(), 1, "the sequence continues");
-        assert!(stage.counted("Owner", label), "the metric still reports {label}");
+        assert!(fixture.counted("Owner", label), "the metric still reports {label}");
     }
 }
 
 #[tokio::test]
 async fn owner_deletion_error_includes_name_and_reason() {
-    let stage = stage([(OWNER, Reply::Status(403, "runners \"r\" is forbidden"))]).await;
-    let error = stage.perform_one(delete_owner("Runner", "r")).await.unwrap_err();
+    let fixture = start_fixture([(OWNER, Reply::Status(403, "runners \"r\" is forbidden"))]).await;
+    let error = fixture.perform_one(delete_owner("Runner", "r")).await.unwrap_err();
     assert_eq!(error.label(), "Forbidden");
     let text =
         "missing permission for Runner.ci.example ci/r: runners \"r\" is forbidden; grant it in the chart's RBAC";
     assert_eq!(error.to_string(), text);
-    stage.api.take_requests();
+    fixture.api.take_requests();
 
     for (kind, name) in [("Job", "j"), ("Pool", "p")] {
-        let error = stage.perform_one(delete_owner(kind, name)).await.unwrap_err();
+        let error = fixture.perform_one(delete_owner(kind, name)).await.unwrap_err();
         assert_eq!((error.label(), error.is_benign()), ("Refused", false));
         let text = format!(
             "the API server rejected the request for {kind}.ci.example ci/{name}: the API server does not serve this \
@@ -224,39 +232,39 @@ async fn owner_deletion_error_includes_name_and_reason() {
         );
         assert_eq!(error.to_string(), text, "the kind is not served, or is cluster-scoped");
     }
-    assert_eq!(stage.api.take_requests(), [], "no request is sent for these kinds");
+    assert_eq!(fixture.api.take_requests(), [], "no request is sent for these kinds");
 }
 
 #[tokio::test]
 async fn follower_does_not_write() {
-    let stage = stage([(POD, written("8"))]).await;
+    let fixture = start_fixture([(POD, written_pod("8"))]).await;
     for stop in [Leadership::lose, Leadership::expire] {
-        stage.leadership.win();
-        stop(&stage.leadership);
+        fixture.leadership.win();
+        stop(&fixture.leadership);
         for action in [patch_pod(), update_hold(), delete_owner("Runner", "r")] {
-            let error = stage.perform_one(action).await.unwrap_err();
+            let error = fixture.perform_one(action).await.unwrap_err();
             assert_eq!((error.label(), error.is_benign()), ("NotLeading", true));
         }
     }
-    assert_eq!(stage.api.take_requests(), []);
+    assert_eq!(fixture.api.take_requests(), []);
 }
 
 #[tokio::test]
 async fn hold_update_and_delete_have_preconditions() {
     let delete = "DELETE /apis/belay.dev/v1alpha1/namespaces/ci/evictionholds/w-busy";
-    let gone = Reply::Json(json!({"kind": "Status", "apiVersion": "v1", "status": "Success", "metadata": {}}));
-    let stage = stage([(HOLD, written_hold("8")), (delete, gone)]).await;
-    stage.perform_one(update_hold()).await.unwrap();
-    stage.perform_one(Action::DeleteHold { hold: object("w-busy") }).await.unwrap();
-    let asked = stage.api.take_requests();
-    assert_eq!(asked[0].method_and_path, HOLD);
-    assert_eq!(asked[0].body["metadata"], json!({"uid": "uid of w-busy", "resourceVersion": "7"}));
+    let deleted = Reply::Json(json!({"kind": "Status", "apiVersion": "v1", "status": "Success", "metadata": {}}));
+    let fixture = start_fixture([(HOLD, written_hold("8")), (delete, deleted)]).await;
+    fixture.perform_one(update_hold()).await.unwrap();
+    fixture.perform_one(Action::DeleteHold { hold: object("w-busy") }).await.unwrap();
+    let requests = fixture.api.take_requests();
+    assert_eq!(requests[0].method_and_path, HOLD);
+    assert_eq!(requests[0].body["metadata"], json!({"uid": "uid of w-busy", "resourceVersion": "7"}));
     assert_eq!(
-        (&asked[0].body["status"]["phase"], &asked[0].body["status"]["releasedAt"]),
+        (&requests[0].body["status"]["phase"], &requests[0].body["status"]["releasedAt"]),
         (&json!("Active"), &json!(null))
     );
     let expected = json!({"uid": "uid of w-busy", "resourceVersion": "7"});
-    assert_eq!((asked[1].method_and_path.as_str(), &asked[1].body["preconditions"]), (delete, &expected));
+    assert_eq!((requests[1].method_and_path.as_str(), &requests[1].body["preconditions"]), (delete, &expected));
 }
 
 #[tokio::test]
@@ -270,19 +278,20 @@ async fn event_has_field_path_and_does_not_block_writes() {
         action: "Yield",
         note: "Somebody else changed it".into(),
     });
-    let posted = "POST /apis/events.k8s.io/v1/namespaces/ci/events";
-    let stage = stage([(posted, Reply::Status(403, "events is forbidden")), (POD, written("8"))]).await;
-    stage.applier.perform(&[event, patch_pod()]).await.1.unwrap();
-    let mut asked = Vec::new();
-    let both = async {
-        while asked.len() < 2 {
-            asked.append(&mut stage.api.take_requests());
+    let create_event = "POST /apis/events.k8s.io/v1/namespaces/ci/events";
+    let fixture =
+        start_fixture([(create_event, Reply::Status(403, "events is forbidden")), (POD, written_pod("8"))]).await;
+    fixture.applier.perform(&[event, patch_pod()]).await.1.unwrap();
+    let mut requests = Vec::new();
+    let wait_for_both = async {
+        while requests.len() < 2 {
+            requests.append(&mut fixture.api.take_requests());
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), both).await.expect("the Event is not written");
-    let written = asked.iter().find(|asked| asked.method_and_path == posted).expect("an Event");
-    let body = &written.body;
+    tokio::time::timeout(Duration::from_secs(20), wait_for_both).await.expect("the Event is not written");
+    let event_request = requests.iter().find(|asked| asked.method_and_path == create_event).expect("an Event");
+    let body = &event_request.body;
     assert_eq!(
         (&body["type"], &body["reason"], &body["action"]),
         (&json!("Warning"), &json!("HintConflict"), &json!("Yield"))

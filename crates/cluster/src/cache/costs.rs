@@ -38,8 +38,8 @@ impl DeletionCostCache {
     }
 
     /// Runs a closure under the read lock.
-    pub fn read<R>(&self, ask: impl FnOnce(&Cluster) -> R) -> R {
-        ask(&self.cluster.read())
+    pub fn read<R>(&self, query: impl FnOnce(&Cluster) -> R) -> R {
+        query(&self.cluster.read())
     }
 
     /// Runs a closure under the write lock, without sending a change notification.
@@ -48,27 +48,27 @@ impl DeletionCostCache {
     }
 
     /// Applies `change` to each item, and yields the lock between batches.
-    fn write_each<V>(&self, all: Vec<V>, change: impl Fn(&mut Cluster, V)) {
+    fn write_each<V>(&self, items: Vec<V>, change: impl Fn(&mut Cluster, V)) {
         let mut cluster = self.cluster.write();
-        for (at, one) in all.into_iter().enumerate() {
-            if at % LIST_BATCH_SIZE == 0 {
+        for (position, item) in items.into_iter().enumerate() {
+            if position % LIST_BATCH_SIZE == 0 {
                 RwLockWriteGuard::bump(&mut cluster);
             }
-            change(&mut cluster, one);
+            change(&mut cluster, item);
         }
     }
 
     /// Runs [`Cluster::reconcile`] in steps and yields the lock after each one, because the binding webhook reads this
     /// cache while the scheduler waits. Also returns the time taken, excluding the time spent waiting for the lock.
     pub fn reconcile(&self, now: Timestamp) -> (ReconcileOutcome, Duration) {
-        let (mut progress, mut took) = (ReconcileProgress::default(), Duration::ZERO);
+        let (mut progress, mut elapsed) = (ReconcileProgress::default(), Duration::ZERO);
         let mut cluster = self.cluster.write();
         loop {
             let started = Instant::now();
-            let look = cluster.reconcile_step(&mut progress, now);
-            took += started.elapsed();
-            if let Some(look) = look {
-                return (look, took);
+            let step_outcome = cluster.reconcile_step(&mut progress, now);
+            elapsed += started.elapsed();
+            if let Some(outcome) = step_outcome {
+                return (outcome, elapsed);
             }
             RwLockWriteGuard::bump(&mut cluster);
         }
@@ -83,10 +83,10 @@ impl DeletionCostCache {
             let now = Clock::wall();
             self.reconcile(now);
             let next = self.read(|cluster| cluster.next_reconcile(now));
-            let pause = Duration::try_from(next.duration_since(now)).unwrap_or_default();
+            let delay = Duration::try_from(next.duration_since(now)).unwrap_or_default();
             tokio::select! {
                 () = self.changed() => tokio::time::sleep(DEBOUNCE).await,
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep(delay) => {}
                 () = stop.cancelled() => return,
             }
         }
@@ -146,8 +146,8 @@ impl Sink<KnownPod> for CostSink {
         let Some(costs) = &self.0 else { return };
         let listed: HashSet<_> = pods.iter().map(|known| (&known.pod.namespace, &known.pod.name)).collect();
         let pages = (0..).map_while(|page| costs.read(|cluster| cluster.pod_names(page, LIST_BATCH_SIZE)));
-        let gone = pages.flatten().filter(|(namespace, name)| !listed.contains(&(namespace, name))).collect();
-        costs.write_each(gone, |cluster, (namespace, name): PodName| cluster.remove_pod(&namespace, &name));
+        let deleted = pages.flatten().filter(|(namespace, name)| !listed.contains(&(namespace, name))).collect();
+        costs.write_each(deleted, |cluster, (namespace, name): PodName| cluster.remove_pod(&namespace, &name));
         // If a pod is listed twice, the last entry wins, even if it equals the cached pod.
         if listed.len() == pods.len() {
             pods.retain(|known| !costs.read(|cluster| cluster.is_up_to_date(known)));
@@ -337,9 +337,9 @@ pub struct TeeSink<A, B>(pub A, pub B);
 impl<VA, VB, A: Sink<VA>, B: Sink<VB>> Sink<(Option<VA>, Option<VB>)> for TeeSink<A, B> {
     fn replace(&mut self, objects: Vec<(Option<VA>, Option<VB>)>) {
         let (mut first, mut second) = (Vec::new(), Vec::new());
-        for (one, other) in objects {
-            first.extend(one);
-            second.extend(other);
+        for (for_first, for_second) in objects {
+            first.extend(for_first);
+            second.extend(for_second);
         }
         self.0.replace(first);
         self.1.replace(second);

@@ -137,10 +137,10 @@ impl Index {
         // Exhaustive destructuring, so that a new field cannot be missed.
         let State {
             pods,
-            pods_by_set: pods_of,
-            sets_by_node: sets_on,
+            pods_by_set,
+            sets_by_node,
             replica_sets,
-            sets_by_deployment: sets_of,
+            sets_by_deployment,
             set_owner,
             deployments,
             deployment_names,
@@ -153,15 +153,15 @@ impl Index {
             ignored_namespaces: ignored,
             policies,
             holds,
-            holds_by_workload: holds_of,
+            holds_by_workload,
             busy,
             requests,
         } = &*self.state.read();
         pods.is_empty()
-            && pods_of.is_empty()
-            && sets_on.is_empty()
+            && pods_by_set.is_empty()
+            && sets_by_node.is_empty()
             && replica_sets.is_empty()
-            && sets_of.is_empty()
+            && sets_by_deployment.is_empty()
             && set_owner.is_empty()
             && deployments.is_empty()
             && deployment_names.is_empty()
@@ -174,25 +174,21 @@ impl Index {
             && ignored.is_empty()
             && policies.is_empty()
             && holds.is_empty()
-            && holds_of.is_empty()
+            && holds_by_workload.is_empty()
             && busy.is_empty()
             && requests.is_empty()
     }
 }
 
-fn get<'a, V, K: Borrow<str> + Eq + Hash>(
-    named: &'a NamespacedMap<V, K>,
-    namespace: &str,
-    name: &str,
-) -> Option<&'a V> {
-    named.get(namespace)?.get(name)
+fn get<'a, V, K: Borrow<str> + Eq + Hash>(map: &'a NamespacedMap<V, K>, namespace: &str, name: &str) -> Option<&'a V> {
+    map.get(namespace)?.get(name)
 }
 
-fn insert<V>(named: &mut NamespacedMap<V>, namespace: &str, name: &str, value: V) -> Option<V> {
-    if let Some(inside) = named.get_mut(namespace) {
-        return inside.insert(name.into(), value);
+fn insert<V>(map: &mut NamespacedMap<V>, namespace: &str, name: &str, value: V) -> Option<V> {
+    if let Some(in_namespace) = map.get_mut(namespace) {
+        return in_namespace.insert(name.into(), value);
     }
-    named.entry(namespace.into()).or_default().insert(name.into(), value)
+    map.entry(namespace.into()).or_default().insert(name.into(), value)
 }
 
 /// Removes a value from a key's set, and removes the set if it becomes empty.
@@ -211,11 +207,11 @@ where
     }
 }
 
-fn remove<V, K: Borrow<str> + Eq + Hash>(named: &mut NamespacedMap<V, K>, namespace: &str, name: &str) -> Option<V> {
-    let inside = named.get_mut(namespace)?;
-    let removed = inside.remove(name);
-    if inside.is_empty() {
-        named.remove(namespace);
+fn remove<V, K: Borrow<str> + Eq + Hash>(map: &mut NamespacedMap<V, K>, namespace: &str, name: &str) -> Option<V> {
+    let in_namespace = map.get_mut(namespace)?;
+    let removed = in_namespace.remove(name);
+    if in_namespace.is_empty() {
+        map.remove(namespace);
     }
     removed
 }

@@ -24,7 +24,7 @@ const GC_SLACK: usize = 256;
 #[derive(Clone, Debug)]
 pub struct Objects {
     kinds: Arc<Mutex<BTreeMap<Kind, BTreeSet<Entry>>>>,
-    common: Arc<Mutex<JsonPool>>,
+    shared_json: Arc<Mutex<JsonPool>>,
     /// Counts changes to the data that the planner reads.
     changes: watch::Sender<u64>,
 }
@@ -55,12 +55,12 @@ impl JsonPool {
 impl Objects {
     /// Creates an empty cache that counts its changes in `changes`.
     pub fn new(changes: watch::Sender<u64>) -> Self {
-        Self { kinds: Arc::default(), common: Arc::default(), changes }
+        Self { kinds: Arc::default(), shared_json: Arc::default(), changes }
     }
 
     /// Converts an object to its cached form.
     pub fn entry(&self, object: Object) -> Entry {
-        Entry::new(object, |text| self.common.lock().intern(text))
+        Entry::new(object, |text| self.shared_json.lock().intern(text))
     }
 
     /// Returns a sink for objects of one kind.
@@ -79,7 +79,7 @@ impl Objects {
 
     /// Returns whether the cache has any object of this kind.
     pub fn has(&self, kind: Kind) -> bool {
-        self.kinds.lock().get(&kind).is_some_and(|all| !all.is_empty())
+        self.kinds.lock().get(&kind).is_some_and(|entries| !entries.is_empty())
     }
 
     /// Returns one object. `namespace` is empty for cluster-scoped kinds.
@@ -116,17 +116,17 @@ impl KindSink {
 impl Sink<Entry> for KindSink {
     fn replace(&mut self, objects: Vec<Entry>) {
         let new: BTreeSet<Entry> = objects.into_iter().collect();
-        self.change(|all| {
-            let old = std::mem::replace(all, new);
-            old.len() != all.len() || old.iter().zip(&*all).any(|(old, new)| !old.is_equivalent(new))
+        self.change(|entries| {
+            let old = std::mem::replace(entries, new);
+            old.len() != entries.len() || old.iter().zip(&*entries).any(|(old, new)| !old.is_equivalent(new))
         });
     }
 
     fn apply(&mut self, object: Entry) {
-        self.change(|all| all.replace(object.clone()).is_none_or(|old| !old.is_equivalent(&object)));
+        self.change(|entries| entries.replace(object.clone()).is_none_or(|old| !old.is_equivalent(&object)));
     }
 
     fn delete(&mut self, object: Entry) {
-        self.change(|all| all.remove(&object));
+        self.change(|entries| entries.remove(&object));
     }
 }

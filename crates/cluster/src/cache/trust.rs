@@ -45,8 +45,8 @@ struct ObservedCerts {
 impl Trust {
     /// Starts the watches.
     pub fn watch(watches: &Watches, namespace: &str, config: &Config) -> Self {
-        let (seen, changed) = (Arc::default(), watch::Sender::new(()));
-        let sight = WatchState { observed: seen, changed };
+        let (certs, changed) = (Arc::default(), watch::Sender::new(()));
+        let watch_state = WatchState { observed: certs, changed };
         let client = &watches.client;
         let by_name = |name: &str| watcher::Config::default().fields(&format!("metadata.name={name}"));
         let names = &config.webhook_configurations;
@@ -56,7 +56,7 @@ impl Trust {
                 Api::<Secret>::namespaced(client.clone(), namespace),
                 by_name(&config.certs.secret_name),
                 |secret| Some(parse_secret(secret)),
-                SecretSink(sight.clone()),
+                SecretSink(watch_state.clone()),
             )
         });
         let configurations = [
@@ -65,36 +65,36 @@ impl Trust {
                 Api::<ValidatingWebhookConfiguration>::all(client.clone()),
                 by_name(&names.validating),
                 |config| Some(validating_bundles(config)),
-                BundleSink { state: sight.clone(), kind: ConfigKind::Validating },
+                BundleSink { state: watch_state.clone(), kind: ConfigKind::Validating },
             ),
             watches.start(
                 "MutatingWebhookConfiguration",
                 Api::<MutatingWebhookConfiguration>::all(client.clone()),
                 by_name(&names.mutating),
                 |config| Some(mutating_bundles(config)),
-                BundleSink { state: sight.clone(), kind: ConfigKind::Mutating },
+                BundleSink { state: watch_state.clone(), kind: ConfigKind::Mutating },
             ),
         ];
-        Self { state: sight, health: secret.into_iter().chain(configurations).collect() }
+        Self { state: watch_state, health: secret.into_iter().chain(configurations).collect() }
     }
 
     /// Creates a cache that contains only these CA bundles.
     #[cfg(any(test, feature = "testing"))]
-    pub fn with_bundles(live: Vec<LiveCaBundle>) -> Self {
-        let seen = Arc::new(RwLock::new(ObservedCerts { validating: live, ..ObservedCerts::default() }));
-        Self { state: WatchState { observed: seen, changed: watch::Sender::new(()) }, health: Vec::new() }
+    pub fn with_bundles(bundles: Vec<LiveCaBundle>) -> Self {
+        let certs = Arc::new(RwLock::new(ObservedCerts { validating: bundles, ..ObservedCerts::default() }));
+        Self { state: WatchState { observed: certs, changed: watch::Sender::new(()) }, health: Vec::new() }
     }
 
     /// Simulates a change of the Secret.
     #[cfg(any(test, feature = "testing"))]
     pub fn set_secret(&self, secret: Option<Result<CaSecret, String>>) {
-        self.state.change(|seen| seen.secret = secret);
+        self.state.change(|certs| certs.secret = secret);
     }
 
     /// Simulates a change of the CA bundles.
     #[cfg(any(test, feature = "testing"))]
-    pub fn set_bundles(&self, live: Vec<LiveCaBundle>) {
-        self.state.change(|seen| seen.validating = live);
+    pub fn set_bundles(&self, bundles: Vec<LiveCaBundle>) {
+        self.state.change(|certs| certs.validating = bundles);
     }
 
     /// Returns the parsed Secret or the reason why it is invalid. Returns `None` if it does not exist.
@@ -104,8 +104,8 @@ impl Trust {
 
     /// Returns the CA bundle of each entry in Belay's webhook configurations.
     pub fn live_bundles(&self) -> Vec<LiveCaBundle> {
-        let seen = self.state.observed.read();
-        seen.validating.iter().chain(&seen.mutating).cloned().collect()
+        let certs = self.state.observed.read();
+        certs.validating.iter().chain(&certs.mutating).cloned().collect()
     }
 
     /// Succeeds if every watch has completed its initial list.
@@ -137,18 +137,18 @@ pub fn parse_secret(secret: &Secret) -> Result<CaSecret, String> {
 
 /// Returns the CA bundle of each webhook in the configuration.
 pub fn validating_bundles(config: &ValidatingWebhookConfiguration) -> Vec<LiveCaBundle> {
-    let trusts = |webhook: &ValidatingWebhook| {
+    let bundle_of = |webhook: &ValidatingWebhook| {
         live_bundle(ConfigKind::Validating, &config.metadata, &webhook.name, &webhook.client_config)
     };
-    config.webhooks.iter().flatten().map(trusts).collect()
+    config.webhooks.iter().flatten().map(bundle_of).collect()
 }
 
 /// Returns the CA bundle of each webhook in the configuration.
 pub fn mutating_bundles(config: &MutatingWebhookConfiguration) -> Vec<LiveCaBundle> {
-    let trusts = |webhook: &MutatingWebhook| {
+    let bundle_of = |webhook: &MutatingWebhook| {
         live_bundle(ConfigKind::Mutating, &config.metadata, &webhook.name, &webhook.client_config)
     };
-    config.webhooks.iter().flatten().map(trusts).collect()
+    config.webhooks.iter().flatten().map(bundle_of).collect()
 }
 
 fn live_bundle(kind: ConfigKind, config: &ObjectMeta, webhook: &str, client: &WebhookClientConfig) -> LiveCaBundle {
@@ -162,15 +162,15 @@ struct SecretSink(WatchState);
 
 impl Sink<Result<CaSecret, String>> for SecretSink {
     fn replace(&mut self, mut objects: Vec<Result<CaSecret, String>>) {
-        self.0.change(|seen| seen.secret = objects.pop());
+        self.0.change(|certs| certs.secret = objects.pop());
     }
 
     fn apply(&mut self, object: Result<CaSecret, String>) {
-        self.0.change(|seen| seen.secret = Some(object));
+        self.0.change(|certs| certs.secret = Some(object));
     }
 
     fn delete(&mut self, _: Result<CaSecret, String>) {
-        self.0.change(|seen| seen.secret = None);
+        self.0.change(|certs| certs.secret = None);
     }
 }
 
@@ -181,9 +181,9 @@ struct BundleSink {
 
 impl BundleSink {
     fn set(&self, bundles: Vec<LiveCaBundle>) {
-        self.state.change(|seen| match self.kind {
-            ConfigKind::Validating => seen.validating = bundles,
-            ConfigKind::Mutating => seen.mutating = bundles,
+        self.state.change(|certs| match self.kind {
+            ConfigKind::Validating => certs.validating = bundles,
+            ConfigKind::Mutating => certs.mutating = bundles,
         });
     }
 }

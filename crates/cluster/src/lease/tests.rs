@@ -11,9 +11,9 @@ fn lease_is_acquired_only_if_free_or_expired() {
         ("another replica holds an expired Lease", "other", 15, 15, LeaseAction::Acquire),
     ];
     for (name, holder, duration, unchanged, expected) in table {
-        let seen =
+        let observed =
             ObservedLease { holder: holder.into(), duration: seconds(duration), unchanged_for: seconds(unchanged) };
-        assert_eq!(decide(&seen, "me"), expected, "{name}");
+        assert_eq!(decide(&observed, "me"), expected, "{name}");
     }
 }
 

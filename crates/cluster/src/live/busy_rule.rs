@@ -25,48 +25,63 @@ pub struct BusyRuleCheck<'a> {
 
 impl BusyRuleCheck<'_> {
     /// Evaluates the pod's busy rule. Calls `decide` a second time if it requests a live read.
-    pub async fn evaluate(&self, asked: &hold::Request<'_>, decide: impl FnMut(&Facts<'_>) -> Step) -> BusyRuleResult {
-        if self.rules.excludes(asked.namespace) {
+    pub async fn evaluate(
+        &self,
+        request: &hold::Request<'_>,
+        decide: impl FnMut(&Facts<'_>) -> Step,
+    ) -> BusyRuleResult {
+        if self.rules.excludes(request.namespace) {
             return BusyRuleResult::NoRule;
         }
         if !self.health.are_governed_pods_synced() {
             return BusyRuleResult::NotSynced;
         }
-        self.step(asked, decide).await.map_or(BusyRuleResult::NoRule, BusyRuleResult::Evaluated)
+        self.step(request, decide).await.map_or(BusyRuleResult::NoRule, BusyRuleResult::Evaluated)
     }
 
-    async fn step(&self, asked: &hold::Request<'_>, mut decide: impl FnMut(&Facts<'_>) -> Step) -> Option<Step> {
+    async fn step(&self, request: &hold::Request<'_>, mut decide: impl FnMut(&Facts<'_>) -> Step) -> Option<Step> {
         if self.index.rules().is_empty() {
             return None;
         }
-        let key = PodKey::new(asked.namespace, asked.name);
-        let (step, pod, number) = self.index.busy(&key, |BusyFacts { governed, holds, .. }| {
-            let GovernedPod { rule_index: number, rule, inputs: seen, .. } = governed?;
-            let pod = seen.pod.clone();
-            let asked_known = self.health.inputs_ready(number);
-            let read = asked_known.as_ref().err().map_or(ReadSource::Cached, |problem| ReadSource::Failed(problem));
-            let facts = facts(rule, seen, &holds, read);
-            Some((decide(&facts), pod, number))
+        let key = PodKey::new(request.namespace, request.name);
+        let (step, pod, rule_index) = self.index.busy(&key, |BusyFacts { governed, holds, .. }| {
+            let GovernedPod { rule_index, rule, inputs, .. } = governed?;
+            let pod = inputs.pod.clone();
+            let readiness = self.health.inputs_ready(rule_index);
+            let source = readiness.as_ref().err().map_or(ReadSource::Cached, |problem| ReadSource::Failed(problem));
+            let facts = facts(rule, inputs, &holds, source);
+            Some((decide(&facts), pod, rule_index))
         })?;
         let Step::ReadLive = step else { return Some(step) };
-        let rule = self.index.rules().get(number)?;
-        let read = match self.live {
+        let rule = self.index.rules().get(rule_index)?;
+        let live_result = match self.live {
             Some(live) => live.read(rule, &pod, self.now).await,
             None => Err("no connection to an API server".to_owned()),
         };
         self.index.busy(&key, |BusyFacts { governed, holds, .. }| {
-            let (seen, read) = match (&read, governed) {
+            let (state_inputs, source) = match (&live_result, governed) {
                 (Ok(live), _) => (live.state_inputs(rule), ReadSource::Live),
                 (Err(problem), Some(cached)) => (cached.inputs, ReadSource::Failed(problem)),
                 (Err(_), None) => return None,
             };
-            Some(decide(&facts(rule, seen, &holds, read)))
+            Some(decide(&facts(rule, state_inputs, &holds, source)))
         })
     }
 }
 
 /// Builds the facts for a pod. `holds` can include holds of other pods with the same name.
-pub fn facts<'a>(rule: &'a Rule, seen: StateInputs<'a>, holds: &[&'a HoldView], read: ReadSource<'a>) -> Facts<'a> {
-    let of = |reason| find_hold(holds, reason, seen.pod);
-    Facts { rule, busy: of(HoldReason::Busy), retire: of(HoldReason::Retire), state_inputs: seen, source: read }
+pub fn facts<'a>(
+    rule: &'a Rule,
+    inputs: StateInputs<'a>,
+    holds: &[&'a HoldView],
+    read_source: ReadSource<'a>,
+) -> Facts<'a> {
+    let hold_with = |reason| find_hold(holds, reason, inputs.pod);
+    Facts {
+        rule,
+        busy: hold_with(HoldReason::Busy),
+        retire: hold_with(HoldReason::Retire),
+        state_inputs: inputs,
+        source: read_source,
+    }
 }

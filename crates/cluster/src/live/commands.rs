@@ -74,8 +74,8 @@ pub async fn live_pool(client: &Client, name: &str) -> Result<Option<objects::No
 /// Lists the pods that a drain of the node would evict.
 pub async fn live_pods(client: &Client, node: &str) -> Result<Vec<ObjectMeta>, ApplyError> {
     let on_node = format!("spec.nodeName={node},status.phase!=Succeeded,status.phase!=Failed");
-    let (pods, on_node) = (Api::<Pod>::all(client.clone()), ListParams::default().fields(&on_node));
-    let pods = with_timeout(format!("the pods on node {node}"), pods.list_metadata(&on_node)).await?;
+    let (pods, params) = (Api::<Pod>::all(client.clone()), ListParams::default().fields(&on_node));
+    let pods = with_timeout(format!("the pods on node {node}"), pods.list_metadata(&params)).await?;
     let is_evicted = |meta: &ObjectMeta| {
         let mut owners = meta.owner_references.iter().flatten();
         meta.deletion_timestamp.is_none() && !owners.any(|owner| matches!(&*owner.kind, "DaemonSet" | "Node"))
@@ -84,9 +84,9 @@ pub async fn live_pods(client: &Client, node: &str) -> Result<Vec<ObjectMeta>, A
 }
 
 /// Sets `has_pods` on each replacement node.
-pub async fn check_replacement_pods(client: &Client, seen: &mut ObservedState) -> Result<(), ApplyError> {
-    for node in &mut seen.nodes {
-        if seen.claims.iter().any(|claim| claim.is_replacement && claim.provider_id == node.provider_id) {
+pub async fn check_replacement_pods(client: &Client, state: &mut ObservedState) -> Result<(), ApplyError> {
+    for node in &mut state.nodes {
+        if state.claims.iter().any(|claim| claim.is_replacement && claim.provider_id == node.provider_id) {
             node.has_pods = !live_pods(client, &node.name).await?.is_empty();
         }
     }

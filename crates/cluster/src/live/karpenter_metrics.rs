@@ -41,32 +41,33 @@ pub async fn scrape(client: &Client) -> Result<Option<KarpenterMetrics>, String>
                 .push((pod.name_any(), port.container_port));
         }
     }
-    let usual = USUAL_NAMESPACES.iter().find_map(|namespace| replicas.get_key_value(*namespace));
-    if usual.is_none() && replicas.len() > 1 {
+    let in_usual_namespace = USUAL_NAMESPACES.iter().find_map(|namespace| replicas.get_key_value(*namespace));
+    if in_usual_namespace.is_none() && replicas.len() > 1 {
         let namespaces: Vec<String> = replicas.into_keys().collect();
         return Err(format!(
             "cannot identify Karpenter: pods in multiple namespaces have the label {POD_SELECTOR}: {}",
             namespaces.join(", ")
         ));
     }
-    let Some((namespace, replicas)) = usual.or(replicas.first_key_value()) else { return Ok(None) };
+    let Some((namespace, replicas)) = in_usual_namespace.or(replicas.first_key_value()) else { return Ok(None) };
     let mut samples = Samples::default();
     for (pod, port) in replicas {
         let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{port}/proxy/metrics");
-        let answer = tokio::time::timeout(SCRAPE_TIMEOUT, read(client, &path, &mut samples)).await;
-        let answer = answer.unwrap_or_else(|_| Err(format!("scraping port {port} timed out after {SCRAPE_TIMEOUT:?}")));
-        answer.map_err(|problem| format!("pod {namespace}/{pod}: {problem}"))?;
+        let result = tokio::time::timeout(SCRAPE_TIMEOUT, read(client, &path, &mut samples)).await;
+        let scraped =
+            result.unwrap_or_else(|_| Err(format!("scraping port {port} timed out after {SCRAPE_TIMEOUT:?}")));
+        scraped.map_err(|problem| format!("pod {namespace}/{pod}: {problem}"))?;
     }
     samples.finish().map(Some).ok_or_else(|| format!("response from the pods in namespace {namespace}: {NO_METRICS}"))
 }
 
 async fn read(client: &Client, path: &str, samples: &mut Samples) -> Result<(), String> {
     let request = http::Request::get(path).body(Vec::new()).map_err(|error| error.to_string())?;
-    let answer = client.request_stream(request).await.map_err(|error| describe(&error))?;
-    let mut answer = std::pin::pin!(answer.take(MAX_RESPONSE_BYTES));
+    let response = client.request_stream(request).await.map_err(|error| describe(&error))?;
+    let mut body = std::pin::pin!(response.take(MAX_RESPONSE_BYTES));
     let mut line = Vec::new();
-    while answer.read_until(b'\n', &mut line).await.map_err(|error| format!("incomplete response: {error}"))? > 0 {
-        if answer.limit() == 0 {
+    while body.read_until(b'\n', &mut line).await.map_err(|error| format!("incomplete response: {error}"))? > 0 {
+        if body.limit() == 0 {
             return Err(format!("the response exceeds the limit of {} MiB", MAX_RESPONSE_BYTES >> 20));
         }
         samples.add_line(&line)?;

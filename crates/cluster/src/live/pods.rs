@@ -112,14 +112,14 @@ impl LiveReader {
     }
 
     async fn owner(&self, rule: &Rule, pod: &BusyPod) -> kube::Result<Option<Owner>> {
-        let Some(asked) = &rule.spec.owner else { return Ok(None) };
-        let fields = OwnerFields { read: rule.owner_fields.clone(), job_fields: asked.job_fields.clone() };
+        let Some(owner_rule) = &rule.spec.owner else { return Ok(None) };
+        let fields = OwnerFields { read: rule.owner_fields.clone(), job_fields: owner_rule.job_fields.clone() };
         let mut controller = pod.controller.clone();
-        if let Some(through) = &asked.through {
-            let step = self.get(through, pod, controller.as_ref(), &OwnerFields::default()).await?;
-            controller = step.and_then(|step| step.controller);
+        if let Some(through) = &owner_rule.through {
+            let intermediate = self.get(through, pod, controller.as_ref(), &OwnerFields::default()).await?;
+            controller = intermediate.and_then(|step| step.controller);
         }
-        self.get(&asked.kind, pod, controller.as_ref(), &fields).await
+        self.get(&owner_rule.kind, pod, controller.as_ref(), &fields).await
     }
 
     async fn get(
@@ -131,8 +131,8 @@ impl LiveReader {
     ) -> kube::Result<Option<Owner>> {
         let Some(controller) = controller.filter(|controller| controller.kind == *kind) else { return Ok(None) };
         let Some(served) = self.resources.get(kind) else { return Ok(None) };
-        let found = served.api(&self.client, &pod.namespace).get_opt(&controller.name).await?;
-        let owner = found.map(|found| project::busy::owner(&found, fields));
+        let object = served.api(&self.client, &pod.namespace).get_opt(&controller.name).await?;
+        let owner = object.map(|found| project::busy::owner(&found, fields));
         Ok(owner.filter(|owner| owner.uid == controller.uid))
     }
 
@@ -144,10 +144,10 @@ impl LiveReader {
         if pod.name.len() > 63 {
             return Ok(Vec::new());
         }
-        let wanted =
+        let params =
             ListParams::default().labels(&format!("{label}={}", pod.name)).fields(UNFINISHED).limit(MAX_LINKED_PODS);
-        let found = pods.list(&wanted).await?.items;
-        let linked = found.iter().filter_map(|one| project::busy::linked(one, label, &rule.linked_fields));
+        let items = pods.list(&params).await?.items;
+        let linked = items.iter().filter_map(|item| project::busy::linked(item, label, &rule.linked_fields));
         Ok(linked.filter(|linked| linked.applies_to(pod)).map(|linked| linked.object).collect())
     }
 }

@@ -103,12 +103,12 @@ impl Prober {
         let bytes = body.collect().await?.to_bytes();
         // A body that is not a Status comes from a proxy, or is another object.
         let status: Status = serde_json::from_slice(&bytes).unwrap_or_default();
-        let missing = status.details.and_then(|details| details.kind).unwrap_or_default();
+        let missing_kind = status.details.and_then(|details| details.kind).unwrap_or_default();
         Ok(Reply {
             code: head.status.as_u16(),
             warnings: warnings(&head.headers),
             message: status.message.unwrap_or_default(),
-            missing_resource: missing,
+            missing_resource: missing_kind,
         })
     }
 }
@@ -126,11 +126,11 @@ fn nonce() -> String {
 
 /// Extracts the eviction entry and the canary entry from a webhook configuration.
 fn entries(configuration: &ValidatingWebhookConfiguration) -> Entries {
-    let of = |name: &str| {
+    let entry_view = |name: &str| {
         let entry = configuration.webhooks.iter().flatten().find(|entry| entry.name == name)?;
         Some(view(&entry.client_config))
     };
-    Entries { eviction: of(EVICTION_ENTRY), canary: of(CANARY_ENTRY) }
+    Entries { eviction: entry_view(EVICTION_ENTRY), canary: entry_view(CANARY_ENTRY) }
 }
 
 fn view(client: &WebhookClientConfig) -> EntryView {
@@ -148,14 +148,14 @@ fn view(client: &WebhookClientConfig) -> EntryView {
 /// webhook configuration. Includes configurations without a canary entry, so that the probe can report it missing.
 pub async fn find_installations(client: &Client) -> kube::Result<Vec<(String, String)>> {
     let configurations: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
-    let all = configurations.list(&ListParams::default()).await?;
-    let found = all.items.into_iter().filter_map(|configuration| {
-        let of = |name: &str| configuration.webhooks.iter().flatten().find(|entry| entry.name == name);
-        let ours = of(CANARY_ENTRY).or_else(|| of(EVICTION_ENTRY))?;
-        let namespace = ours.client_config.service.as_ref()?.namespace.clone();
+    let list = configurations.list(&ListParams::default()).await?;
+    let installations = list.items.into_iter().filter_map(|configuration| {
+        let find_entry = |name: &str| configuration.webhooks.iter().flatten().find(|entry| entry.name == name);
+        let belay_entry = find_entry(CANARY_ENTRY).or_else(|| find_entry(EVICTION_ENTRY))?;
+        let namespace = belay_entry.client_config.service.as_ref()?.namespace.clone();
         Some((namespace, configuration.name_any()))
     });
-    Ok(found.collect())
+    Ok(installations.collect())
 }
 
 /// Returns the text of every warning. Each has the form `299 - "text"`, and a proxy can join several into one header.
@@ -168,12 +168,12 @@ fn warnings(headers: &HeaderMap) -> Vec<String> {
 /// Returns all quoted strings in a header.
 fn quoted(header: &str) -> Vec<String> {
     let mut texts = Vec::new();
-    let mut open: Option<String> = None;
+    let mut open_quote: Option<String> = None;
     let mut letters = header.chars();
     while let Some(letter) = letters.next() {
-        match (letter, &mut open) {
-            ('"', Some(_)) => texts.extend(open.take()),
-            ('"', None) => open = Some(String::new()),
+        match (letter, &mut open_quote) {
+            ('"', Some(_)) => texts.extend(open_quote.take()),
+            ('"', None) => open_quote = Some(String::new()),
             ('\\', Some(text)) => text.extend(letters.next()),
             (_, Some(text)) => text.push(letter),
             (_, None) => {}

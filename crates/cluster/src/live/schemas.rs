@@ -22,7 +22,7 @@ pub async fn read(client: &Client, kinds: BTreeSet<GroupKind>) -> (Schemas, Vec<
         if schemas.has(&kind) {
             continue;
         }
-        let why = match tokio::time::timeout_at(deadline, document(client, &kind)).await {
+        let failure = match tokio::time::timeout_at(deadline, document(client, &kind)).await {
             Ok(Ok(Some(document))) => {
                 schemas.add(&kind, document);
                 (!schemas.has(&kind)).then(|| "the cluster does not publish an OpenAPI schema for it".to_owned())
@@ -31,7 +31,7 @@ pub async fn read(client: &Client, kinds: BTreeSet<GroupKind>) -> (Schemas, Vec<
             Ok(Err(error)) => Some(describe(&error)),
             Err(_) => Some(format!("timed out after {}s", TIMEOUT.as_secs())),
         };
-        unread.extend(why.map(|why| format!("the schema of {kind}: {why}")));
+        unread.extend(failure.map(|failure| format!("the schema of {kind}: {failure}")));
     }
     (schemas, unread)
 }

@@ -27,7 +27,7 @@ const PAGE_SIZE: u32 = 500;
 pub async fn read(client: &Client, belay_namespace: &str, now: Timestamp) -> kube::Result<Cluster> {
     let mut header = Header::new(Some(now));
     header.server_version = Some(client.apiserver_version().await?.git_version);
-    let mut all = Lists::default();
+    let mut all_lists = Lists::default();
     let lists = join_all(Kind::ALL.iter().map(async |kind| (kind.name(), list(client, *kind).await))).await;
     let configuration = async {
         let maps = core_resource("ConfigMap");
@@ -39,19 +39,19 @@ pub async fn read(client: &Client, belay_namespace: &str, now: Timestamp) -> kub
         )
         .await
     };
-    let mut first = None;
+    let mut first_error = None;
     for (kind, result) in lists.into_iter().chain([("ConfigMap", configuration.await)]) {
-        match result.and_then(|list| all.add(list).map_err(invalid_response)) {
+        match result.and_then(|list| all_lists.add(list).map_err(invalid_response)) {
             Ok(()) => header.read.push(kind.to_owned()),
             Err(error) => {
                 header.unread.push(Unread { kind: kind.to_owned(), message: describe(&error) });
-                first.get_or_insert(error);
+                first_error.get_or_insert(error);
             }
         }
     }
-    match first {
+    match first_error {
         Some(error) if header.read.is_empty() => Err(error),
-        _ => Ok(all.finish(header)),
+        _ => Ok(all_lists.finish(header)),
     }
 }
 
@@ -73,11 +73,11 @@ fn core_resource(kind: &str) -> ApiResource {
 
 /// Lists all objects of a kind. Returns an empty list if the kind is not served.
 async fn list(client: &Client, kind: Kind) -> kube::Result<List> {
-    let mut wanted = ListParams::default();
+    let mut params = ListParams::default();
     if kind == Kind::Event {
-        wanted = wanted.fields(&format!("reason={NOMINATED}"));
+        params = params.fields(&format!("reason={NOMINATED}"));
     }
-    let all: Api<DynamicObject> = if kind.group().is_empty() {
+    let api: Api<DynamicObject> = if kind.group().is_empty() {
         Api::all_with(client.clone(), &core_resource(kind.name()))
     } else {
         match look_up(client, &GroupKind::new(kind.group(), kind.name())).await? {
@@ -85,23 +85,23 @@ async fn list(client: &Client, kind: Kind) -> kube::Result<List> {
             None => return Ok(List::default()),
         }
     };
-    list_paginated(client, all.resource_url(), &wanted).await
+    list_paginated(client, api.resource_url(), &params).await
 }
 
 /// Reads all pages of a list. Restarts once if the continue token expires.
-async fn list_paginated(client: &Client, path: &str, wanted: &ListParams) -> kube::Result<List> {
-    let wanted = wanted.clone().limit(PAGE_SIZE);
-    let (mut page, mut all, mut has_expired) = (wanted.clone(), List::default(), false);
+async fn list_paginated(client: &Client, path: &str, params: &ListParams) -> kube::Result<List> {
+    let first_page = params.clone().limit(PAGE_SIZE);
+    let (mut page, mut objects, mut has_expired) = (first_page.clone(), List::default(), false);
     loop {
         let request = Request::new(path).list(&page).map_err(kube::Error::BuildRequest)?;
         match client.request_text(request).await {
-            Ok(text) => match all.add_page(&text).map_err(invalid_response)? {
+            Ok(text) => match objects.add_page(&text).map_err(invalid_response)? {
                 Some(token) => page = page.continue_token(&token),
-                None => return Ok(all),
+                None => return Ok(objects),
             },
             Err(kube::Error::Api(status)) if status.code == 410 && !has_expired => {
-                (page, has_expired) = (wanted.clone(), true);
-                all = List::default();
+                (page, has_expired) = (first_page.clone(), true);
+                objects = List::default();
             }
             Err(error) => return Err(error),
         }

@@ -98,14 +98,14 @@ impl Metrics {
                 Role::Authority => "Authority",
             },
         };
-        let Certificates { not_before_times: starts, not_after_times: ends, .. } = &self.certificates;
+        let Certificates { not_before_times, not_after_times, .. } = &self.certificates;
         let Some(Validity { not_before, not_after }) = validity else {
-            starts.remove(&label);
-            ends.remove(&label);
+            not_before_times.remove(&label);
+            not_after_times.remove(&label);
             return;
         };
-        starts.get_or_create(&label).set(not_before.as_second() as f64);
-        ends.get_or_create(&label).set(not_after.as_second() as f64);
+        not_before_times.get_or_create(&label).set(not_before.as_second() as f64);
+        not_after_times.get_or_create(&label).set(not_after.as_second() as f64);
     }
 
     /// Sets the next CA rotation step. `None` removes the series.

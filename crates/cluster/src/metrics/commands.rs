@@ -31,12 +31,12 @@ pub(super) struct Commands {
 impl Commands {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let commands = Self::default();
-        let Self { started: chosen, withdrawn, deleted } = &commands;
+        let Self { started, withdrawn, deleted } = &commands;
         registry.register(
             "consolidation_commands",
             "Number of consolidation commands started in Execute mode, by NodePool and decision. A command is counted \
              once for each NodePool from which it removes nodes",
-            chosen.clone(),
+            started.clone(),
         );
         registry.register(
             "consolidation_commands_withdrawn",

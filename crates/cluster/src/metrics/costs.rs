@@ -18,7 +18,7 @@ pub(super) struct Costs {
     ranking_seconds: Histogram,
     renumberings: Counter,
     conflicts: Counter,
-    stamps: Counter,
+    set_on_binding: Counter,
     paused: Family<PausedKind, Gauge>,
 }
 
@@ -49,12 +49,12 @@ impl Costs {
             ranking_seconds: ranking_histogram(),
             renumberings: Counter::default(),
             conflicts: Counter::default(),
-            stamps: Counter::default(),
+            set_on_binding: Counter::default(),
             paused: Family::default(),
         };
-        let nodes = "Current number of nodes, by deletion cost group. Draining, Planned, Drifted and Normal nodes have \
+        let nodes_help = "Current number of nodes, by deletion cost group. Draining, Planned, Drifted and Normal nodes have \
                      a rank. Waiting nodes have no rank yet, and Protected nodes are not ranked. Reported by the leader";
-        registry.register("deletion_cost_nodes", nodes, costs.nodes.clone());
+        registry.register("deletion_cost_nodes", nodes_help, costs.nodes.clone());
         registry.register(
             "deletion_cost_writes",
             "Number of writes of the pod-deletion-cost annotation by the controller, by result as in belay_writes_total",
@@ -91,7 +91,7 @@ impl Costs {
         registry.register(
             "deletion_cost_stamps",
             "Number of pods whose deletion cost the webhook set when the pod was bound to a node",
-            costs.stamps.clone(),
+            costs.set_on_binding.clone(),
         );
         registry.register(
             "deletion_cost_stood_down",
@@ -141,12 +141,12 @@ impl Metrics {
 
     /// Counts a pod whose deletion cost was set at binding.
     pub fn cost_set_on_binding(&self) {
-        self.costs.stamps.inc();
+        self.costs.set_on_binding.inc();
     }
 
     /// Sets the number of nodes and ReplicaSets for which deletion costs are paused.
-    pub fn set_costs_paused(&self, nodes: usize, sets: usize) {
-        for (kind, count) in [("Node", nodes), ("ReplicaSet", sets)] {
+    pub fn set_costs_paused(&self, nodes: usize, replica_sets: usize) {
+        for (kind, count) in [("Node", nodes), ("ReplicaSet", replica_sets)] {
             self.costs.paused.get_or_create(&PausedKind { kind }).set(count as i64);
         }
     }

@@ -9,7 +9,7 @@ use prometheus_client::metrics::family::Family;
 use super::{Outcome, ResultLabel, Review, Write};
 
 /// The outcomes of handovers.
-const HANDOVERS: [HoldOutcome; 7] = [
+const HANDOVER_OUTCOMES: [HoldOutcome; 7] = [
     HoldOutcome::HandedOver,
     HoldOutcome::NotNeeded,
     HoldOutcome::VictimGone,
@@ -20,7 +20,7 @@ const HANDOVERS: [HoldOutcome; 7] = [
 ];
 
 /// The outcomes of Busy and Retire holds.
-const BUSY: [HoldOutcome; 5] = [
+const BUSY_OUTCOMES: [HoldOutcome; 5] = [
     HoldOutcome::JobEnded,
     HoldOutcome::Retired,
     HoldOutcome::NotNeeded,
@@ -32,16 +32,16 @@ const BUSY: [HoldOutcome; 5] = [
 const ALLOWED: [Allowed; 2] = [Allowed::NotSynced, Allowed::DeadlinePassed];
 
 /// The reason for holding a pod whose state cannot be determined.
-const UNKNOWN: &str = "PodStateUnknown";
+const POD_STATE_UNKNOWN: &str = "PodStateUnknown";
 
 /// Write results that retries do not resolve.
 const REFUSED: [&str; 2] = ["Forbidden", "Refused"];
 
 /// The result of a write that was dropped because its queue was full.
-const FULL: &str = "QueueFull";
+const QUEUE_FULL: &str = "QueueFull";
 
 /// The `kind` values of `belay_writes_total` whose series start at 0, in addition to `Event`.
-const KINDS: [&str; 10] = [
+const KINDS: [&str; 16] = [
     "EvictionHoldStatus",
     "EvictionHold",
     "EvictionStatus",
@@ -52,6 +52,12 @@ const KINDS: [&str; 10] = [
     "Certificates",
     "Node",
     "NodeClaim",
+    "ReplicaSet",
+    "HorizontalPodAutoscaler",
+    "ScaledObject",
+    "Rollout",
+    "ConsolidationPlan",
+    "ConsolidationPlanStatus",
 ];
 
 /// Creates the series with the value 0.
@@ -62,7 +68,7 @@ pub(super) fn initialize(
     handovers: &Family<Outcome, Counter>,
     busy_holds: &Family<Outcome, Counter>,
 ) {
-    for (ended, outcomes) in [(handovers, &HANDOVERS[..]), (busy_holds, &BUSY)] {
+    for (ended, outcomes) in [(handovers, &HANDOVER_OUTCOMES[..]), (busy_holds, &BUSY_OUTCOMES)] {
         for outcome in outcomes {
             ended.get_or_create(&Outcome { outcome: outcome.as_str() }).inc_by(0);
         }
@@ -70,8 +76,8 @@ pub(super) fn initialize(
     for allowed in &ALLOWED {
         evictions.get_or_create(&Review { decision: "Allow", reason: allowed.reason() }).inc_by(0);
     }
-    evictions.get_or_create(&Review { decision: "Hold", reason: UNKNOWN }).inc_by(0);
-    for result in REFUSED.into_iter().chain([FULL]) {
+    evictions.get_or_create(&Review { decision: "Hold", reason: POD_STATE_UNKNOWN }).inc_by(0);
+    for result in REFUSED.into_iter().chain([QUEUE_FULL]) {
         records.get_or_create(&ResultLabel { result }).inc_by(0);
     }
     for kind in KINDS {
@@ -79,7 +85,7 @@ pub(super) fn initialize(
             writes.get_or_create(&Write { kind, result }).inc_by(0);
         }
     }
-    for result in REFUSED.into_iter().chain([FULL]) {
+    for result in REFUSED.into_iter().chain([QUEUE_FULL]) {
         writes.get_or_create(&Write { kind: "Event", result }).inc_by(0);
     }
 }

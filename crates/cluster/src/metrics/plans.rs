@@ -61,54 +61,54 @@ pub(super) struct Plans {
 
 impl Plans {
     pub(super) fn register(registry: &mut Registry) -> Self {
-        let it = Self::default();
+        let metrics = Self::default();
         registry.register(
             "plans",
             "Number of consolidation plans computed, including plans that are identical to the previous one",
-            it.computed.clone(),
+            metrics.computed.clone(),
         );
         registry.register(
             "plan_timestamp_seconds",
             "Unix time for which the most recent consolidation plan was computed. Reported by the leader",
-            it.timestamp.clone(),
+            metrics.timestamp.clone(),
         );
         registry.register(
             "plan_duration_seconds",
             "Time taken by the search for the most recent consolidation plan. Reported by the leader",
-            it.duration.clone(),
+            metrics.duration.clone(),
         );
         registry.register(
             "plan_nodes",
             "Number of nodes in the current consolidation plan, by pool and by the obstacle to their removal: None \
              (the node can be removed), NoBudget, a reason from the plan, or Other (the node receives moved pods, or \
              the search found no reason). Pools after the first 100 are reported as (others). Reported by the leader",
-            it.nodes.clone(),
+            metrics.nodes.clone(),
         );
         registry.register(
             "plan_cost_per_hour",
             "Hourly cost of the nodes in the current consolidation plan, by pool and obstacle as in belay_plan_nodes. \
              Excludes nodes whose price is unknown. Reported by the leader",
-            it.cost.clone(),
+            metrics.cost.clone(),
         );
         registry.register(
             "plan_savings_per_hour",
             "Hourly savings if all commands in the current consolidation plan were executed, by pool. The savings of \
              a command that spans pools are split by node price. Reported by the leader",
-            it.savings.clone(),
+            metrics.savings.clone(),
         );
         registry.register(
             "plan_lanes",
             "Number of lanes (groups of nodes that are searched separately) in the current consolidation plan, by \
              search progress: Searched (completed), Cut (stopped at the deadline) or NotReached (not started before \
              the deadline). Reported by the leader",
-            it.lanes.clone(),
+            metrics.lanes.clone(),
         );
         registry.register(
             "plan_pools_chosen",
             "Number of times the consolidation plan's best command changed to one that removes nodes from this pool",
-            it.chosen.clone(),
+            metrics.chosen.clone(),
         );
-        it
+        metrics
     }
 
     fn label(&self, pool: &str) -> String {
@@ -139,13 +139,13 @@ impl Plans {
     }
 
     fn set_lanes(&self, lanes: &[LaneReport]) {
-        let how_far = |lane: &LaneReport| match (lane.searched_to_end, lane.sets) {
+        let progress = |lane: &LaneReport| match (lane.searched_to_end, lane.sets) {
             (true, _) => "Searched",
             (false, 0) => "NotReached",
             (false, _) => "Cut",
         };
         for search in ["Searched", "Cut", "NotReached"] {
-            let count = lanes.iter().filter(|lane| how_far(lane) == search).count();
+            let count = lanes.iter().filter(|lane| progress(lane) == search).count();
             self.lanes.get_or_create(&Search { search }).set(count as i64);
         }
     }
@@ -161,10 +161,10 @@ impl Plans {
 
 impl Metrics {
     /// Records that a plan was computed: the time that it is for, and how long the search took.
-    pub fn planned(&self, at: Timestamp, took: Duration) {
+    pub fn planned(&self, planned_for: Timestamp, elapsed: Duration) {
         self.plans.computed.inc();
-        self.plans.timestamp.get_or_create(&Unlabelled {}).set(at.as_millisecond() as f64 / 1000.0);
-        self.plans.duration.get_or_create(&Unlabelled {}).set(took.as_secs_f64());
+        self.plans.timestamp.get_or_create(&Unlabelled {}).set(planned_for.as_millisecond() as f64 / 1000.0);
+        self.plans.duration.get_or_create(&Unlabelled {}).set(elapsed.as_secs_f64());
     }
 
     /// Sets the gauges from the published plan.

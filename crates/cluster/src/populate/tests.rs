@@ -45,12 +45,12 @@ fn list(items: &[Value]) -> Reply {
 }
 
 /// Responds to list requests by label selector. Watches receive no events.
-fn answer(asked: &RecordedRequest) -> Reply {
-    let query = |key: &str| asked.query.get(key).map(String::as_str);
+fn respond(request: &RecordedRequest) -> Reply {
+    let query = |key: &str| request.query.get(key).map(String::as_str);
     if query("watch").is_some() {
         return Reply::Hang;
     }
-    match (asked.method_and_path.as_str(), query("labelSelector").unwrap_or_default()) {
+    match (request.method_and_path.as_str(), query("labelSelector").unwrap_or_default()) {
         ("GET /api/v1/pods", "app=runner,tier notin (test)") => list(&[
             pod("ci", "one", &json!({"app": "runner"})),
             pod("other", "one", &json!({"app": "runner"})),
@@ -67,9 +67,9 @@ fn answer(asked: &RecordedRequest) -> Reply {
 
 #[tokio::test]
 async fn rule_inputs_are_watched_and_denial_affects_only_that_rule() {
-    let api = ApiServer::start(answer).await;
-    let (rules, selects) = testing::rules(RULES);
-    let (index, selects, stop) = (Index::new(rules), Arc::new(selects), CancellationToken::new());
+    let api = ApiServer::start(respond).await;
+    let (rules, selectors) = testing::rules(RULES);
+    let (index, selectors, stop) = (Index::new(rules), Arc::new(selectors), CancellationToken::new());
     let watches = Watches {
         client: api.client.clone(),
         tasks: Tasks::new(stop.clone()),
@@ -78,8 +78,8 @@ async fn rule_inputs_are_watched_and_denial_affects_only_that_rule() {
     };
     let resources = Resources::default();
     let rules = Rules { excluded_namespaces: vec!["kube-system".to_owned(), "shut".to_owned()], ..Rules::default() };
-    let health = watch_busy_inputs(&watches, &index, &resources, &selects, &rules);
-    let known = async {
+    let health = watch_busy_inputs(&watches, &index, &resources, &selectors, &rules);
+    let wait_for_sync = async {
         while !health.are_governed_pods_synced()
             || health.inputs_ready(0).is_err()
             || health.inputs[1].iter().any(|one| one.settled().is_err())
@@ -87,7 +87,7 @@ async fn rule_inputs_are_watched_and_denial_affects_only_that_rule() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), known).await.expect("the caches did not sync");
+    tokio::time::timeout(Duration::from_secs(20), wait_for_sync).await.expect("the caches did not sync");
 
     let governed = |namespace: &str| {
         index.busy(&PodKey::new(namespace, "one"), |BusyFacts { governed, .. }| {
@@ -105,8 +105,8 @@ async fn rule_inputs_are_watched_and_denial_affects_only_that_rule() {
     assert_eq!(governed("shut"), None, "an excluded namespace");
 
     assert_eq!((health.pods.len(), health.inputs.iter().map(Vec::len).collect::<Vec<_>>()), (3, vec![2, 2, 0]));
-    let trouble = health.inputs_ready(1).unwrap_err();
-    assert!(trouble.contains("Pool.ci.example") && trouble.contains("pools is forbidden"), "{trouble}");
+    let error = health.inputs_ready(1).unwrap_err();
+    assert!(error.contains("Pool.ci.example") && error.contains("pools is forbidden"), "{error}");
     assert_eq!(health.inputs_ready(2), Ok(()), "the rule has no other inputs");
     let served = |group: &str, kind: &str| resources.get(&GroupKind::new(group, kind)).is_some();
     assert!(served("ci.example", "Runner") && served("ci.example", "Pool"));
@@ -115,12 +115,12 @@ async fn rule_inputs_are_watched_and_denial_affects_only_that_rule() {
         "a kind that is not served is treated as synced"
     );
 
-    let asked = api.take_requests();
-    assert!(asked.iter().all(|asked| asked.method_and_path.starts_with("GET ")), "nothing is written");
-    let lists_all = |asked: &&RecordedRequest| {
-        asked.method_and_path == "GET /api/v1/pods" && !asked.query.contains_key("labelSelector")
+    let requests = api.take_requests();
+    assert!(requests.iter().all(|request| request.method_and_path.starts_with("GET ")), "nothing is written");
+    let lists_all = |request: &&RecordedRequest| {
+        request.method_and_path == "GET /api/v1/pods" && !request.query.contains_key("labelSelector")
     };
-    assert_eq!(asked.iter().filter(lists_all).count(), 0, "no rule lists pods without a selector");
+    assert_eq!(requests.iter().filter(lists_all).count(), 0, "no rule lists pods without a selector");
     stop.cancel();
 }
 
@@ -157,7 +157,7 @@ fn unparsable_policy_is_invalid_and_unparsable_hold_is_skipped() {
 }
 
 /// The kinds that Karpenter and KEDA add to a cluster.
-const OTHERS: &[Kind] = &[
+const ADDON_KINDS: &[Kind] = &[
     Kind::cluster_scoped(["karpenter.sh", "v1", "NodeClaim", "nodeclaims"]),
     Kind::cluster_scoped(["karpenter.sh", "v1", "NodePool", "nodepools"]),
     Kind::namespaced(["keda.sh", "v1alpha1", "ScaledObject", "scaledobjects"]),
@@ -167,12 +167,12 @@ const OTHERS: &[Kind] = &[
 const SURGE: &str = r#"{"workload": "d", "base": 1, "floor": 1, "surge": 1, "since": "2026-11-30T12:00:00Z"}"#;
 
 /// Serves a cluster with one Karpenter node and one pod of a KEDA-scaled workload. Watches receive no events.
-fn one_of_each(asked: &RecordedRequest) -> Reply {
-    if asked.query.contains_key("watch") {
+fn one_of_each(request: &RecordedRequest) -> Reply {
+    if request.query.contains_key("watch") {
         return Reply::Hang;
     }
     let owner = json!([{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "s", "controller": true}]);
-    let objects = match asked.method_and_path.as_str() {
+    let objects = match request.method_and_path.as_str() {
         "GET /api/v1/pods" => {
             json!({"metadata": {"namespace": "ci", "name": "web-1", "uid": "p", "labels": {"app": "web"},
             "ownerReferences": owner}, "spec": {"nodeName": "n1"}, "status": {"phase": "Running"}})
@@ -229,9 +229,9 @@ async fn each_needed_kind_is_listed_exactly_once() {
         ([true, true, true], ALL, ALL),
     ];
     for ([hold, busy, cost], expected, needed) in table {
-        for has_others in [true, false] {
-            let label = format!("hold {hold}, busy {busy}, cost {cost}, others {has_others}");
-            let api = ApiServer::serving(if has_others { OTHERS } else { &[] }, one_of_each).await;
+        for has_addons in [true, false] {
+            let label = format!("hold {hold}, busy {busy}, cost {cost}, others {has_addons}");
+            let api = ApiServer::serving(if has_addons { ADDON_KINDS } else { &[] }, one_of_each).await;
             let rules = "[{name: plain, podSelector: {matchLabels: {app: x}}, states: [{state: Busy, when: 'true'}]}]";
             let config = testing::config(&format!(
                 "evictionHold: {{enabled: {hold}}}\nbusyHints: {{enabled: {busy}, rules: {rules}}}\n\
@@ -246,41 +246,43 @@ async fn each_needed_kind_is_listed_exactly_once() {
             };
             let options = &config.deletion_cost;
             let costs = cost.then(|| DeletionCostCache::new(Cluster::new(options.options(), options.initial_pause())));
-            let left_out = CostExclusions::new(config.rules("belay-system"), &[], &[]);
-            let purpose = WatchNeeds::from_config(&config, costs.clone(), left_out);
+            let exclusions = CostExclusions::new(config.rules("belay-system"), &[], &[]);
+            let needs = WatchNeeds::from_config(&config, costs.clone(), exclusions);
             let index = Index::new(Vec::new());
             let resources = Resources::default();
-            let WatchHealth { holds, costs: of_costs } = start_watches(&watches, &index, &resources, &purpose);
+            let WatchHealth { holds, costs: cost_health } = start_watches(&watches, &index, &resources, &needs);
             let names = |health: &[Health]| health.iter().map(|one| one.what.to_lowercase()).collect::<Vec<_>>();
             let hands_over = expected.len() == ALL.len();
-            let scaled = [SCALED.0, "rollout.argoproj.io"].into_iter().chain(OBSTACLES).filter(|_| hands_over);
+            let handover_only = [SCALED.0, "rollout.argoproj.io"].into_iter().chain(OBSTACLES).filter(|_| hands_over);
             let with_namespaces =
                 |name: &&'static str| [*name].into_iter().chain((*name == "evictionholds").then_some("namespaces"));
             assert_eq!(
                 names(&holds),
-                needed.iter().flat_map(with_namespaces).chain(scaled).collect::<Vec<_>>(),
+                needed.iter().flat_map(with_namespaces).chain(handover_only).collect::<Vec<_>>(),
                 "{label}"
             );
-            assert_eq!(names(&of_costs), if cost { RANKED } else { &[] }, "{label}");
-            let mut health = [holds, of_costs].concat();
+            assert_eq!(names(&cost_health), if cost { RANKED } else { &[] }, "{label}");
+            let mut health = [holds, cost_health].concat();
             if let Some(costs) = &costs {
                 health.extend(watch_cost_inputs(&watches, &resources, costs));
             }
-            let filled = crate::watch::synced(&health, &stop);
-            assert!(tokio::time::timeout(Duration::from_secs(20), filled).await.expect("the caches did not sync"));
+            let wait_for_sync = crate::watch::synced(&health, &stop);
+            assert!(
+                tokio::time::timeout(Duration::from_secs(20), wait_for_sync).await.expect("the caches did not sync")
+            );
 
             let mut expected: Vec<_> = expected.iter().flat_map(with_namespaces).collect();
             expected.extend(OBSTACLES.into_iter().filter(|_| hands_over));
-            expected.extend((hands_over && has_others).then_some(SCALED.1));
+            expected.extend((hands_over && has_addons).then_some(SCALED.1));
             expected.extend(cost.then_some("replicationcontrollers"));
             expected.extend((cost && !hands_over).then_some("deployments"));
-            match (cost, has_others) {
+            match (cost, has_addons) {
                 (true, true) => expected.extend(COSTS),
                 (true, false) => expected.push(COSTS[0]),
                 (false, _) => {}
             }
             let listed = lists(&api, expected.len()).await;
-            let mut listed: Vec<_> = listed.iter().map(|what| what.rsplit('/').next().unwrap()).collect();
+            let mut listed: Vec<_> = listed.iter().map(|path| path.rsplit('/').next().unwrap()).collect();
             listed.sort_unstable();
             expected.sort_unstable();
             assert_eq!(listed, expected, "{label}");
@@ -288,7 +290,7 @@ async fn each_needed_kind_is_listed_exactly_once() {
                 index.with_workload(&WorkloadKey::new("ci", "web"), &DefaultPolicy::default(), |workload, _, _| {
                     Some(workload?.autoscaler?.object.name.clone())
                 });
-            let expected = if has_others { "scaled" } else { "horizontal" };
+            let expected = if has_addons { "scaled" } else { "horizontal" };
             assert_eq!(governing, hands_over.then(|| Some(expected.to_owned())), "{label}");
 
             let Some(costs) = costs else { continue };
@@ -296,7 +298,7 @@ async fn each_needed_kind_is_listed_exactly_once() {
                 assert_eq!(cluster.known_set_of("ci", "web-1"), Some(Some("s")), "{label}");
                 assert!(cluster.set("s").is_some(), "{label}");
                 let node = cluster.node("n1").expect("node n1 is cached");
-                assert_eq!((node.drifted, node.keep.is_some()), (has_others, has_others), "{label}");
+                assert_eq!((node.drifted, node.keep.is_some()), (has_addons, has_addons), "{label}");
             });
             stop.cancel();
         }
@@ -305,12 +307,12 @@ async fn each_needed_kind_is_listed_exactly_once() {
 
 /// Waits for `count` list requests and returns them. Syncing is not enough, because it does not wait for every kind.
 async fn lists(api: &ApiServer, count: usize) -> Vec<String> {
-    let (began, mut listed) = (std::time::Instant::now(), Vec::new());
-    while listed.len() < count && began.elapsed() < Duration::from_secs(20) {
+    let (started, mut listed) = (std::time::Instant::now(), Vec::new());
+    while listed.len() < count && started.elapsed() < Duration::from_secs(20) {
         listed.extend(
             api.take_requests()
                 .into_iter()
-                .filter(|asked| !asked.query.contains_key("watch"))
+                .filter(|request| !request.query.contains_key("watch"))
                 .map(|asked| asked.method_and_path),
         );
         tokio::task::yield_now().await;

@@ -92,13 +92,13 @@ fn target_name(target: &ScaleTarget) -> Option<String> {
 pub fn scaled_object(object: &DynamicObject) -> Autoscaler {
     let (meta, spec) = (&object.metadata, &object.data["spec"]);
     let target = &spec["scaleTargetRef"];
-    let word = |key: &str, default: &str| {
-        let said = target[key].as_str().filter(|said| !said.is_empty());
-        Some(said.unwrap_or(default).to_owned())
+    let target_field = |key: &str, default: &str| {
+        let value = target[key].as_str().filter(|said| !said.is_empty());
+        Some(value.unwrap_or(default).to_owned())
     };
     let target = ScaleTarget {
-        api_version: word("apiVersion", "apps/v1"),
-        kind: word("kind", "Deployment"),
+        api_version: target_field("apiVersion", "apps/v1"),
+        kind: target_field("kind", "Deployment"),
         name: target["name"].as_str().unwrap_or_default().to_owned(),
     };
     let number = |key: &str| spec[key].as_i64().and_then(|number| i32::try_from(number).ok());

@@ -94,10 +94,15 @@ fn phase(meta: &ObjectMeta, status: &Value) -> PodPhase {
     let Some(deletion) = meta.deletion_timestamp.as_ref().filter(|_| has_ended) else { return phase };
     // `deletionTimestamp` is the end of the grace period.
     let grace = SignedDuration::from_secs(meta.deletion_grace_period_seconds.unwrap_or_default());
-    let asked_for = deletion.0.saturating_sub(grace).unwrap_or(deletion.0);
-    let ended = status["containerStatuses"].as_array().into_iter().flatten();
-    let ended = ended.filter_map(|container| container["state"]["terminated"]["finishedAt"].as_str()?.parse().ok());
-    if ended.max().is_some_and(|at: Timestamp| at > asked_for) { PodPhase::Running } else { phase }
+    let deleted_at = deletion.0.saturating_sub(grace).unwrap_or(deletion.0);
+    let statuses = status["containerStatuses"].as_array().into_iter().flatten();
+    let finish_times =
+        statuses.filter_map(|container| container["state"]["terminated"]["finishedAt"].as_str()?.parse().ok());
+    if finish_times.max().is_some_and(|finished_at: Timestamp| finished_at > deleted_at) {
+        PodPhase::Running
+    } else {
+        phase
+    }
 }
 
 /// Projects a pod that a rule governs. `now` is used as the creation time of a pod that is still being created.
@@ -144,10 +149,10 @@ pub fn linked(object: &DynamicObject, label: &str, fields: &Fields) -> Option<Li
 /// Projects an owner or an intermediate owner.
 pub fn owner(object: &DynamicObject, fields: &OwnerFields) -> Owner {
     let meta = &object.metadata;
-    let ledger = meta.managed_fields.as_deref().unwrap_or_default();
+    let entries = meta.managed_fields.as_deref().unwrap_or_default();
     let written =
-        fields.job_fields.iter().filter_map(|field| Some((field.as_str().into(), last_written(ledger, field)?)));
-    let whole = expression_input(object);
+        fields.job_fields.iter().filter_map(|field| Some((field.as_str().into(), last_written(entries, field)?)));
+    let input = expression_input(object);
     Owner {
         namespace: text(meta.namespace.as_ref()),
         name: text(meta.name.as_ref()),
@@ -155,7 +160,7 @@ pub fn owner(object: &DynamicObject, fields: &OwnerFields) -> Owner {
         terminating: meta.deletion_timestamp.is_some(),
         controller: controller(meta),
         written: written.collect(),
-        object: fields.read.project(&whole),
+        object: fields.read.project(&input),
     }
 }
 
@@ -164,11 +169,11 @@ pub fn owner(object: &DynamicObject, fields: &OwnerFields) -> Owner {
 fn last_written(managed_fields: &[ManagedFieldsEntry], path: &str) -> Option<Timestamp> {
     let owns = |entry: &&ManagedFieldsEntry| {
         let Some(fields) = &entry.fields_v1 else { return false };
-        let mut place = Some(&fields.0);
+        let mut node = Some(&fields.0);
         for key in path.split('.') {
-            place = place.and_then(|place| place.get(format!("f:{key}")));
+            node = node.and_then(|place| place.get(format!("f:{key}")));
         }
-        place.is_some()
+        node.is_some()
     };
     managed_fields.iter().filter(owns).filter_map(|entry| entry.time.as_ref().map(|time| time.0)).max()
 }

@@ -45,9 +45,9 @@ pub struct CostExclusions {
 
 impl CostExclusions {
     /// Pairs each busy rule's selector with whether the rule writes costs. The first matching rule governs a pod.
-    pub fn new(rules: Rules, selects: &[RuleSelector], busy: &[Rule]) -> Self {
+    pub fn new(rules: Rules, selectors: &[RuleSelector], busy: &[Rule]) -> Self {
         let writes_cost = busy.iter().map(|rule| rule.spec.hints.deletion_cost);
-        Self { rules, busy: Arc::new(selects.iter().cloned().zip(writes_cost).collect()) }
+        Self { rules, busy: Arc::new(selectors.iter().cloned().zip(writes_cost).collect()) }
     }
 
     fn writes_cost(&self, namespace: &str, meta: &ObjectMeta) -> bool {
@@ -56,7 +56,7 @@ impl CostExclusions {
             return false;
         }
         let labels = meta.labels.clone().unwrap_or_default();
-        let governing = self.busy.iter().find(|(selects, _)| selects.matches(namespace, &labels));
+        let governing = self.busy.iter().find(|(selector, _)| selector.matches(namespace, &labels));
         governing.is_some_and(|(_, writes_cost)| *writes_cost)
     }
 }
@@ -66,7 +66,7 @@ fn created(meta: &ObjectMeta, now: Timestamp) -> Timestamp {
 }
 
 /// Projects a Pod.
-pub fn pod(pod: &PodSubset, left_out: &CostExclusions, now: Timestamp) -> KnownPod {
+pub fn pod(pod: &PodSubset, exclusions: &CostExclusions, now: Timestamp) -> KnownPod {
     let meta = &pod.metadata;
     let namespace: Arc<str> = text(meta.namespace.as_ref());
     let present = annotation(meta, COST_ANNOTATION);
@@ -74,20 +74,20 @@ pub fn pod(pod: &PodSubset, left_out: &CostExclusions, now: Timestamp) -> KnownP
     let cost_owner = CostOwner::read(present, &managed.map(|record| Record::parse(Some(record))).unwrap_or_default());
     // A cost that a busy rule writes is treated like a user's: ranking does not change it.
     let cost_owner = match cost_owner {
-        cost_owner if !left_out.writes_cost(&namespace, meta) => cost_owner,
+        cost_owner if !exclusions.writes_cost(&namespace, meta) => cost_owner,
         CostOwner::Theirs { value, .. } => CostOwner::Theirs { value, replaced: false },
-        mine => CostOwner::Handover(mine.effective()),
+        other_owner => CostOwner::Handover(other_owner.effective()),
     };
     let ready = condition(&pod.status.conditions, "Ready");
     // Until the kubelet sets the Ready condition, use the time at which the pod was scheduled.
     let scheduled = condition(&pod.status.conditions, "PodScheduled").filter(|scheduled| scheduled.status == "True");
-    let ready_since = ready.or(scheduled).and_then(|told| told.last_transition_time.as_ref()).map(|time| time.0);
+    let ready_since = ready.or(scheduled).and_then(|source| source.last_transition_time.as_ref()).map(|time| time.0);
     let facts = project::removers::pod(pod, now);
     let movable = !facts.is_mirror && controller_uid::<Box<str>>(meta, "DaemonSet").is_none();
     let created = created(meta, now);
     let (hold, hold_until) = must_stay(&facts, now).map_or((None, None), |stay| (Some(stay.hold), stay.until));
     let set = controller_uid(meta, "ReplicaSet").or_else(|| controller_uid(meta, "ReplicationController"));
-    let set = set.filter(|_| !left_out.rules.excludes(&namespace));
+    let set = set.filter(|_| !exclusions.rules.excludes(&namespace));
     KnownPod {
         pod: CostPod {
             name: text(meta.name.as_ref()),
@@ -119,15 +119,15 @@ pub fn pod(pod: &PodSubset, left_out: &CostExclusions, now: Timestamp) -> KnownP
 }
 
 /// Projects a Pod from a live read.
-pub fn live_pod(pod: &PodSubset, left_out: &CostExclusions, now: Timestamp) -> LivePod {
-    let KnownPod { pod, resource_version, present, managed, .. } = self::pod(pod, left_out, now);
+pub fn live_pod(pod: &PodSubset, exclusions: &CostExclusions, now: Timestamp) -> LivePod {
+    let KnownPod { pod, resource_version, present, managed, .. } = self::pod(pod, exclusions, now);
     LivePod { pod, value: present, record: Record::parse(managed.as_deref()), resource_version }
 }
 
 fn sidecar_restarts(pod: &PodSubset) -> i32 {
     let is_sidecar = |name: &str| {
-        let named = pod.spec.init_containers.iter().find(|container| container.name == name);
-        named.is_some_and(|container| container.restart_policy.as_deref() == Some("Always"))
+        let init_container = pod.spec.init_containers.iter().find(|container| container.name == name);
+        init_container.is_some_and(|container| container.restart_policy.as_deref() == Some("Always"))
     };
     let sidecars = pod.status.init_container_statuses.iter().filter(|status| is_sidecar(&status.name));
     sidecars.map(|status| status.restart_count).max().unwrap_or(0)
@@ -179,11 +179,11 @@ pub fn deployment(deployment: &DeploymentSubset) -> KnownDeployment {
 
 fn known_set(kind: SetKind, meta: &ObjectMeta, spec: &ReplicaSetSpec) -> KnownSet {
     let template = &spec.template;
-    let own = |constraint: &&TopologySpreadConstraint| {
+    let selects_own_pods = |constraint: &&TopologySpreadConstraint| {
         let selector = constraint.label_selector.clone().and_then(|selector| Selector::try_from(selector).ok());
         selector.is_some_and(|selector| selector.matches(&template.metadata.labels))
     };
-    let constraints = template.spec.topology_spread_constraints.iter().filter(own);
+    let constraints = template.spec.topology_spread_constraints.iter().filter(selects_own_pods);
     let constraints = constraints.map(|constraint| Constraint {
         key: constraint.topology_key.as_str().into(),
         max_skew: constraint.max_skew.max(1),
@@ -209,20 +209,20 @@ pub fn budget(budget: &PodDisruptionBudget, now: Timestamp) -> Budget {
     let meta = &budget.metadata;
     let spec = budget.spec.clone().unwrap_or_default();
     let status = budget.status.clone().unwrap_or_default();
-    let written = serde_json::to_string(&spec.selector).unwrap_or_default();
+    let selector_json = serde_json::to_string(&spec.selector).unwrap_or_default();
     let selector = spec.selector.and_then(|selector| Selector::try_from(selector).ok());
     let created = created(meta, now);
     let denied =
         status.conditions.iter().flatten().find(|one| one.type_ == "DisruptionAllowed" && one.status != "True");
     let since = denied.map_or(created, |denied| denied.last_transition_time.0);
     // An unready pod can be evicted while enough other pods are healthy (`pkg/registry/core/pod/storage/eviction.go`).
-    let (current, wanted) = (status.current_healthy.unwrap_or(0), status.desired_healthy.unwrap_or(0));
-    let healthy = current >= wanted && wanted > 0;
+    let (current, desired) = (status.current_healthy.unwrap_or(0), status.desired_healthy.unwrap_or(0));
+    let healthy = current >= desired && desired > 0;
     Budget {
         namespace: text(meta.namespace.as_ref()),
         name: text(meta.name.as_ref()),
         created,
-        selector: written.into(),
+        selector: selector_json.into(),
         selects: Arc::new(move |labels| selector.as_ref().is_some_and(|selector| selector.matches(labels))),
         exhausted_since: (status.disruptions_allowed.unwrap_or(0) <= 0).then_some(since),
         lets_unready_go: spec.unhealthy_pod_eviction_policy.as_deref() == Some("AlwaysAllow") || healthy,
@@ -248,8 +248,8 @@ pub struct PlannedNodes(pub Vec<Arc<str>>);
 /// Projects a ConsolidationPlan. Returns `None` unless it has the name under which Belay publishes its plan.
 pub fn plan(plan: &DynamicObject) -> Option<PlannedNodes> {
     let nodes = plan.data["status"]["command"]["nodes"].as_array().into_iter().flatten();
-    let is_the_one = plan.metadata.name.as_deref() == Some(belay_api::consolidation_plan::NAME);
-    is_the_one.then(|| PlannedNodes(nodes.filter_map(|node| Some(node.as_str()?.into())).collect()))
+    let is_belays_plan = plan.metadata.name.as_deref() == Some(belay_api::consolidation_plan::NAME);
+    is_belays_plan.then(|| PlannedNodes(nodes.filter_map(|node| Some(node.as_str()?.into())).collect()))
 }
 
 /// A Karpenter NodePool.
@@ -264,6 +264,6 @@ pub struct Pool {
 pub fn pool(pool: &DynamicObject) -> Pool {
     let spec = &pool.data["spec"];
     // Karpenter does not consolidate static pools either (`pkg/controllers/disruption/consolidation.go`).
-    let is_still = spec["disruption"]["consolidateAfter"] == "Never" || !spec["replicas"].is_null();
-    Pool { name: text(pool.metadata.name.as_ref()), never_consolidates: is_still }
+    let never_consolidates = spec["disruption"]["consolidateAfter"] == "Never" || !spec["replicas"].is_null();
+    Pool { name: text(pool.metadata.name.as_ref()), never_consolidates }
 }

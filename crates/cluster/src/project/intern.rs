@@ -18,14 +18,14 @@ pub struct InternSet<T: ?Sized>(Mutex<Inner<T>>);
 
 #[derive(Debug)]
 struct Inner<T: ?Sized> {
-    all: HashSet<Arc<T>>,
+    values: HashSet<Arc<T>>,
     /// The size at which unused entries are next purged.
     purge_at: usize,
 }
 
 impl<T: ?Sized> Default for InternSet<T> {
     fn default() -> Self {
-        Self(Mutex::new(Inner { all: HashSet::new(), purge_at: MIN_PURGE_SIZE }))
+        Self(Mutex::new(Inner { values: HashSet::new(), purge_at: MIN_PURGE_SIZE }))
     }
 }
 
@@ -33,15 +33,15 @@ impl<T: Eq + Hash + ?Sized> InternSet<T> {
     /// Returns the pooled value that equals `value`, and adds it to the pool if there is none.
     pub fn intern(&self, value: &Arc<T>) -> Arc<T> {
         let mut inner = self.0.lock();
-        if let Some(shared) = inner.all.get(value) {
+        if let Some(shared) = inner.values.get(value) {
             return Arc::clone(shared);
         }
-        if inner.all.len() >= inner.purge_at {
-            inner.all.retain(|kept| Arc::strong_count(kept) > 1);
+        if inner.values.len() >= inner.purge_at {
+            inner.values.retain(|kept| Arc::strong_count(kept) > 1);
             // Wait until the pool doubles before the next purge, which amortizes its cost.
-            inner.purge_at = MIN_PURGE_SIZE.max(inner.all.len() * 2);
+            inner.purge_at = MIN_PURGE_SIZE.max(inner.values.len() * 2);
         }
-        inner.all.insert(Arc::clone(value));
+        inner.values.insert(Arc::clone(value));
         Arc::clone(value)
     }
 
@@ -64,26 +64,26 @@ pub struct Interner {
 impl Interner {
     /// Interns a pod's values in one or both of its cached views.
     pub fn pod(&self, view: Option<&mut PodView>, known: Option<&mut KnownPod>) {
-        let once = |text: &mut Arc<str>| self.texts.intern_in_place(text);
+        let share = |text: &mut Arc<str>| self.texts.intern_in_place(text);
         let known = known.map(|known| {
             self.labels.intern_in_place(&mut known.labels);
             &mut known.pod
         });
         match (view, known) {
             (Some(view), known) => {
-                once(&mut view.namespace);
-                [&mut view.node, &mut view.replica_set, &mut view.template_hash].into_iter().flatten().for_each(once);
+                share(&mut view.namespace);
+                [&mut view.node, &mut view.replica_set, &mut view.template_hash].into_iter().flatten().for_each(share);
                 let Some(pod) = known else { return };
                 pod.namespace = Arc::clone(&view.namespace);
                 pod.name = Arc::clone(&view.name);
                 pod.uid = Arc::clone(&view.uid);
                 pod.node.clone_from(&view.node);
                 // The deletion cost view can omit the owner, so do not copy it from the other view.
-                pod.set.iter_mut().for_each(once);
+                pod.set.iter_mut().for_each(share);
             }
             (None, Some(pod)) => {
-                once(&mut pod.namespace);
-                [&mut pod.node, &mut pod.set].into_iter().flatten().for_each(once);
+                share(&mut pod.namespace);
+                [&mut pod.node, &mut pod.set].into_iter().flatten().for_each(share);
             }
             (None, None) => {}
         }

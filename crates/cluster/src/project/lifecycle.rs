@@ -12,8 +12,8 @@ const INTENT: &str = "Eviction";
 
 /// Projects an Eviction. If it cannot be parsed, Belay is not treated as one of its responders.
 pub fn eviction(object: &DynamicObject) -> EvictionView {
-    let spec: Option<EvictionSpec> = part(object, "spec");
-    let status: EvictionStatus = part(object, "status").unwrap_or_default();
+    let spec: Option<EvictionSpec> = parse_field(object, "spec");
+    let status: EvictionStatus = parse_field(object, "status").unwrap_or_default();
     let pod = spec.and_then(|spec| spec.target.pod).unwrap_or_default();
     let mut requesters: Vec<_> = status.requesters.into_iter().flatten().collect();
     requesters.retain(|requester| requester.intent == INTENT);
@@ -21,13 +21,13 @@ pub fn eviction(object: &DynamicObject) -> EvictionView {
     names.sort_unstable();
     let targets = status.target_responders.into_iter().flatten();
     let state = targets.filter(|target| target.name == RESPONDER).map(|target| State::parse(&target.state)).next();
-    let ours = status.responders.into_iter().flatten().find(|responder| responder.name == RESPONDER);
-    let reported = ours.map_or_else(ResponderStatus::default, |ours| ResponderStatus {
-        started: ours.start_time.map(|time| time.0),
-        heartbeat: ours.heartbeat_time.map(|time| time.0),
-        expected: ours.expected_completion_time.map(|time| time.0),
-        completed: ours.completion_time.map(|time| time.0),
-        message: ours.message.unwrap_or_default(),
+    let belay_status = status.responders.into_iter().flatten().find(|responder| responder.name == RESPONDER);
+    let reported = belay_status.map_or_else(ResponderStatus::default, |responder_status| ResponderStatus {
+        started: responder_status.start_time.map(|time| time.0),
+        heartbeat: responder_status.heartbeat_time.map(|time| time.0),
+        expected: responder_status.expected_completion_time.map(|time| time.0),
+        completed: responder_status.completion_time.map(|time| time.0),
+        message: responder_status.message.unwrap_or_default(),
     });
     let conditions = status.conditions.unwrap_or_default();
     let is_true = |kind: &str| conditions.iter().any(|one| one.type_ == kind && one.status == "True");
@@ -43,7 +43,7 @@ pub fn eviction(object: &DynamicObject) -> EvictionView {
     }
 }
 
-fn part<T: DeserializeOwned>(object: &DynamicObject, name: &str) -> Option<T> {
+fn parse_field<T: DeserializeOwned>(object: &DynamicObject, name: &str) -> Option<T> {
     serde_json::from_value(object.data.get(name)?.clone()).ok()
 }
 

@@ -10,16 +10,16 @@ fn read<T: serde::de::DeserializeOwned>(value: Value) -> T {
 
 #[test]
 fn template_fingerprint_ignores_only_restarts() {
-    let release = |metadata: Value, image: &str| {
+    let fingerprint = |metadata: Value, image: &str| {
         let template = json!({"metadata": metadata, "spec": {"containers": [{"image": image}]}});
         replica_set(&read(json!({"metadata": {}, "spec": {"template": template}}))).template_fingerprint
     };
-    let first = release(json!({"labels": {"pod-template-hash": "1"}}), "good");
+    let first = fingerprint(json!({"labels": {"pod-template-hash": "1"}}), "good");
     let restarted = json!({"labels": {"pod-template-hash": "2"}, "annotations": {"belay.dev/restart": "a"}});
-    assert_eq!(release(restarted.clone(), "good"), first);
-    assert_ne!(release(restarted, "bad"), first);
-    assert_ne!(release(json!({"annotations": {"checksum/config": "7"}}), "good"), first);
-    assert_ne!(release(json!({"labels": {"version": "7"}}), "good"), first);
+    assert_eq!(fingerprint(restarted.clone(), "good"), first);
+    assert_ne!(fingerprint(restarted, "bad"), first);
+    assert_ne!(fingerprint(json!({"annotations": {"checksum/config": "7"}}), "good"), first);
+    assert_ne!(fingerprint(json!({"labels": {"version": "7"}}), "good"), first);
 }
 
 #[test]
@@ -44,11 +44,11 @@ fn surge_is_read_from_label_if_rollback_changed_record() {
     ] {
         let record = record.as_ref().map(surge::render).unwrap_or_default();
         let annotations = json!({surge::SURGE_ANNOTATION: record, REVISION_ANNOTATION: "5"});
-        let (own, _) = surges(
+        let (workload_surge, _) = surges(
             &read(json!({"annotations": annotations, "labels": {SURGE_LABEL: label}})),
             Timestamp::from_second(172_840).unwrap(),
         );
-        assert_eq!(own.map(|own| (own.since.as_second(), own.surge)), expected, "{name}");
+        assert_eq!(workload_surge.map(|parsed| (parsed.since.as_second(), parsed.surge)), expected, "{name}");
     }
 }
 
@@ -77,14 +77,14 @@ fn karpenter_taint_toleration_matches_kubernetes() {
 
 #[test]
 fn claim_is_exclusive_unless_an_access_mode_is_shared() {
-    for (asked, bound, expected) in [
+    for (requested, bound, expected) in [
         ("ReadWriteOnce", "ReadWriteOnce", true),
         ("ReadWriteOncePod", "ReadWriteOncePod", true),
         ("ReadWriteOnce", "ReadWriteMany", false),
         ("ReadOnlyMany", "ReadOnlyMany", false),
     ] {
-        let object = json!({"metadata": {}, "spec": {"accessModes": [asked]}, "status": {"accessModes": [bound]}});
-        assert_eq!(claim(&read(object)).is_exclusive, expected, "{asked}, {bound}");
+        let object = json!({"metadata": {}, "spec": {"accessModes": [requested]}, "status": {"accessModes": [bound]}});
+        assert_eq!(claim(&read(object)).is_exclusive, expected, "{requested}, {bound}");
     }
 }
 

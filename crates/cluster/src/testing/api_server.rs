@@ -80,24 +80,24 @@ impl Drop for ApiServer {
 impl ApiServer {
     /// Starts a server that responds with `respond`. The server handles discovery itself, and serves `Runner` and the
     /// cluster-scoped `Pool` in `ci.example`, and `Set` in `apps`.
-    pub async fn start(answer: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static) -> Self {
-        Self::serving(&[], answer).await
+    pub async fn start(respond: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static) -> Self {
+        Self::serving(&[], respond).await
     }
 
     /// Starts a server that also serves these kinds.
     pub async fn serving(
-        more: &'static [Kind],
-        answer: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static,
+        extra_kinds: &'static [Kind],
+        respond: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static,
     ) -> Self {
-        let asked: Arc<Mutex<Vec<RecordedRequest>>> = Arc::default();
-        let (log, answer) = (Arc::clone(&asked), Arc::new(answer));
+        let requests: Arc<Mutex<Vec<RecordedRequest>>> = Arc::default();
+        let (log, responder) = (Arc::clone(&requests), Arc::new(respond));
         let router = Router::new().fallback(async move |request: Request| {
             let request = read(request).await;
-            if let Some(known) = discovery(&request.method_and_path, more) {
-                return encode(StatusCode::OK, &known);
+            if let Some(document) = discovery(&request.method_and_path, extra_kinds) {
+                return encode(StatusCode::OK, &document);
             }
             log.lock().push(request.clone());
-            match answer(&request) {
+            match responder(&request) {
                 Reply::Json(value) => encode(StatusCode::OK, &value),
                 Reply::Status(code, message) => {
                     let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "metadata": {},
@@ -123,7 +123,7 @@ impl ApiServer {
         config.root_cert = Some(Vec::new());
         // Match Belay's own client.
         config.default_retry = false;
-        Self { client: Client::try_from(config).unwrap(), requests: asked, task }
+        Self { client: Client::try_from(config).unwrap(), requests, task }
     }
 
     /// Returns the requests received since the last call, except for discovery.
@@ -187,7 +187,7 @@ fn reason(code: u16) -> &'static str {
 }
 
 /// Returns the response to a discovery request, or `None` for any other request.
-fn discovery(what: &str, more: &[Kind]) -> Option<Value> {
+fn discovery(method_and_path: &str, extra_kinds: &[Kind]) -> Option<Value> {
     let version =
         |group: &str, version: &str| json!({"groupVersion": format!("{group}/{version}"), "version": version});
     let resource = |kind: &str, plural: &str, namespaced: bool| {
@@ -195,27 +195,29 @@ fn discovery(what: &str, more: &[Kind]) -> Option<Value> {
             "verbs": ["get", "list", "watch", "delete"]})
     };
     let list = |group_version: &str, resources: Vec<Value>| json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": group_version, "resources": resources});
-    let of_one = |[group, v, ..]: &[&str; 4]| {
-        let others = more.iter().filter(|kind| kind.names[0] == *group && kind.names[1] != *v);
+    let api_group = |[group, v, ..]: &[&str; 4]| {
+        let others = extra_kinds.iter().filter(|kind| kind.names[0] == *group && kind.names[1] != *v);
         let versions: Vec<_> =
             [*v].into_iter().chain(others.map(|kind| kind.names[1])).map(|v| version(group, v)).collect();
         json!({"name": group, "versions": versions, "preferredVersion": version(group, v)})
     };
-    let of_group =
-        |kind: &&Kind| what.strip_prefix("GET /apis/") == Some(&format!("{}/{}", kind.names[0], kind.names[1]));
-    if let Some(Kind { names: [group, v, ..], .. }) = more.iter().find(of_group) {
-        let kinds = more.iter().filter(of_group);
+    let is_requested = |kind: &&Kind| {
+        method_and_path.strip_prefix("GET /apis/") == Some(&format!("{}/{}", kind.names[0], kind.names[1]))
+    };
+    if let Some(Kind { names: [group, v, ..], .. }) = extra_kinds.iter().find(is_requested) {
+        let kinds = extra_kinds.iter().filter(is_requested);
         let kinds = kinds.map(|Kind { names: [_, _, kind, plural], namespaced }| resource(kind, plural, *namespaced));
         return Some(list(&format!("{group}/{v}"), kinds.collect()));
     }
-    Some(match what {
+    Some(match method_and_path {
         "GET /apis" => {
             let known = [
                 json!({"name": "ci.example", "versions": [version("ci.example", "v2"), version("ci.example", "v1")],
                     "preferredVersion": version("ci.example", "v2")}),
-                of_one(&["apps", "v1", "", ""]),
+                api_group(&["apps", "v1", "", ""]),
             ];
-            let groups: Vec<_> = known.into_iter().chain(more.iter().map(|kind| of_one(&kind.names))).collect();
+            let groups: Vec<_> =
+                known.into_iter().chain(extra_kinds.iter().map(|kind| api_group(&kind.names))).collect();
             json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
         }
         "GET /apis/ci.example/v2" => {

@@ -97,10 +97,10 @@ impl Resources {
 
     /// Records how the kind is served, or that it is not.
     pub fn set(&self, kind: &GroupKind, served: Option<ServedKind>) {
-        let mut all = self.0.write();
+        let mut kinds = self.0.write();
         match served {
-            Some(served) => all.insert(kind.clone(), served),
-            None => all.remove(kind),
+            Some(served) => kinds.insert(kind.clone(), served),
+            None => kinds.remove(kind),
         };
     }
 }
@@ -170,15 +170,15 @@ struct KindDiscovery {
 }
 
 impl KindDiscovery {
-    fn new(watches: &Watches, resources: Resources, followed: WatchedKind) -> Self {
-        let purpose = followed.purpose.map(|purpose| format!(" for {purpose}")).unwrap_or_default();
-        let what: Arc<str> = format!("{}{purpose}", followed.kind).into();
+    fn new(watches: &Watches, resources: Resources, watched: WatchedKind) -> Self {
+        let purpose = watched.purpose.map(|purpose| format!(" for {purpose}")).unwrap_or_default();
+        let what: Arc<str> = format!("{}{purpose}", watched.kind).into();
         Self {
             client: watches.client.clone(),
             resources,
-            kind: followed.kind,
-            version: followed.version,
-            config: followed.config,
+            kind: watched.kind,
+            version: watched.version,
+            config: watched.config,
             health: Health::new(Arc::clone(&what), watches.metrics.watch_failing(what)),
             stop: watches.stop.clone(),
         }
@@ -217,10 +217,10 @@ impl KindDiscovery {
         let mut pauses = watch::backoff();
         while !self.stop.is_cancelled() {
             let pause = match self.look_up().await {
-                Ok(Some(now)) if served.as_ref() != Some(&now) => {
-                    tracing::info!(kind = %self.kind, version = %now.resource.version, "watching discovered kind");
-                    self.resources.set(&self.kind, Some(now.clone()));
-                    served = Some(now);
+                Ok(Some(discovered)) if served.as_ref() != Some(&discovered) => {
+                    tracing::info!(kind = %self.kind, version = %discovered.resource.version, "watching discovered kind");
+                    self.resources.set(&self.kind, Some(discovered.clone()));
+                    served = Some(discovered);
                     Duration::ZERO
                 }
                 Ok(Some(_)) => SERVED_KIND_INTERVAL,
@@ -242,7 +242,7 @@ impl KindDiscovery {
                     pauses.next().unwrap_or(MISSING_KIND_INTERVAL)
                 }
             };
-            let Some(now) = &served else {
+            let Some(current) = &served else {
                 tokio::select! {
                     () = tokio::time::sleep(pause) => {}
                     () = self.stop.cancelled() => return,
@@ -251,7 +251,7 @@ impl KindDiscovery {
             };
             pauses = watch::backoff();
             let stop = self.stop.child_token();
-            let api: Api<DynamicObject> = Api::all_with(self.client.clone(), &now.resource);
+            let api: Api<DynamicObject> = Api::all_with(self.client.clone(), &current.resource);
             let project = project.clone();
             let project = move |object: &DynamicObject| Some(project(object));
             let config = self.config.clone();
@@ -259,7 +259,7 @@ impl KindDiscovery {
             tokio::select! {
                 () = watching => {}
                 // Discovery continues alongside the watch, which restarts only if the result changes.
-                () = self.changed(now) => {}
+                () = self.changed(current) => {}
             }
             stop.cancel();
         }
@@ -277,7 +277,7 @@ impl KindDiscovery {
             }
             waited = Duration::ZERO;
             match self.look_up().await {
-                Ok(Some(now)) if now == *served => {}
+                Ok(Some(discovered)) if discovered == *served => {}
                 Ok(Some(_)) => return,
                 // Confirm with a second lookup. An API server that is starting or upgrading can briefly omit the
                 // kind, and the state of every pod whose rule reads it would become unknown.
@@ -329,7 +329,9 @@ async fn look_up_in(client: &Client, kind: &GroupKind, only: Option<&str>) -> ku
             Err(kube::Error::Api(status)) if status.code == 404 => continue,
             Err(error) => return Err(error),
         };
-        let found = resources.into_iter().find(|one| *one.kind == *kind.kind && !one.name.contains('/'));
+        let found = resources
+            .into_iter()
+            .find(|resource_info| *resource_info.kind == *kind.kind && !resource_info.name.contains('/'));
         if let Some(found) = found {
             let resource = ApiResource::from_gvk_with_plural(&gvk, &found.name);
             return Ok(Some(ServedKind { resource, namespaced: found.namespaced }));

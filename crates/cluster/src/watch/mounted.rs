@@ -31,40 +31,40 @@ pub enum ReadError {
 
 /// Reads a consistent set of `tls.crt`, `tls.key` and `ca.crt`. A missing `ca.crt` is read as empty, and the validation
 /// of the key pair decides whether that is acceptable.
-pub fn read_files(folder: &Path) -> Result<TlsFiles, ReadError> {
-    let once = || {
-        let authorities = match read(folder, "ca.crt") {
+pub fn read_files(directory: &Path) -> Result<TlsFiles, ReadError> {
+    let read_once = || {
+        let authorities = match read(directory, "ca.crt") {
             Err(ReadError::Unreadable { source, .. }) if source.kind() == ErrorKind::NotFound => Vec::new(),
             found => found?,
         };
-        Ok(TlsFiles { certificate: read(folder, "tls.crt")?, key: read(folder, "tls.key")?, authorities })
+        Ok(TlsFiles { certificate: read(directory, "tls.crt")?, key: read(directory, "tls.key")?, authorities })
     };
-    read_until_stable(folder, once)
+    read_until_stable(directory, read_once)
 }
 
 /// Reads `ca.crt`.
-pub fn read_ca_bundle(folder: &Path) -> Result<Vec<u8>, ReadError> {
-    read(folder, "ca.crt")
+pub fn read_ca_bundle(directory: &Path) -> Result<Vec<u8>, ReadError> {
+    read(directory, "ca.crt")
 }
 
 /// Calls `read_once` until two consecutive results are equal.
 fn read_until_stable<T: PartialEq>(
-    folder: &Path,
-    mut once: impl FnMut() -> Result<T, ReadError>,
+    directory: &Path,
+    mut read_once: impl FnMut() -> Result<T, ReadError>,
 ) -> Result<T, ReadError> {
-    let mut last = once()?;
+    let mut last = read_once()?;
     for _ in 0..MAX_REREADS {
-        let next = once()?;
+        let next = read_once()?;
         if next == last {
             return Ok(next);
         }
         last = next;
     }
-    Err(ReadError::Changing { folder: folder.into() })
+    Err(ReadError::Changing { folder: directory.into() })
 }
 
-fn read(folder: &Path, name: &str) -> Result<Vec<u8>, ReadError> {
-    let path = folder.join(name);
+fn read(directory: &Path, name: &str) -> Result<Vec<u8>, ReadError> {
+    let path = directory.join(name);
     std::fs::read(&path).map_err(|source| ReadError::Unreadable { path, source })
 }
 

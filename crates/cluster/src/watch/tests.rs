@@ -22,8 +22,8 @@ impl Sink<()> for ListCounter {
 #[tokio::test]
 async fn silent_watch_recovers_after_one_failure() {
     let watches = AtomicUsize::new(0);
-    let api = ApiServer::start(move |asked: &RecordedRequest| {
-        let is_watch = asked.query.contains_key("watch");
+    let api = ApiServer::start(move |request: &RecordedRequest| {
+        let is_watch = request.query.contains_key("watch");
         match (is_watch, if is_watch { watches.fetch_add(1, Ordering::SeqCst) } else { 0 }) {
             (false, _) => Reply::Json(json!({"kind": "ConfigMapList", "apiVersion": "v1",
                 "metadata": {"resourceVersion": "1"}, "items": []})),

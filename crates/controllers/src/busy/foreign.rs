@@ -35,12 +35,12 @@ struct Count {
 impl Controller {
     /// Records the hints on `pod` that Belay does not own. `rule` is `None` if no rule governs the pod.
     pub(super) fn count_foreign(&self, pod: &PodKey, rule: Option<usize>, keys: &[Key]) {
-        let now: Vec<Hint> = keys.iter().filter_map(|key| Some((rule?, key.clone()))).collect();
+        let current: Vec<Hint> = keys.iter().filter_map(|key| Some((rule?, key.clone()))).collect();
         let mut tally = self.state.foreign.lock();
-        let before = tally.by_pod.remove(pod).unwrap_or_default();
-        let gone = before.iter().filter(|hint| !now.contains(hint)).map(|hint| (hint, -1));
-        let come = now.iter().filter(|hint| !before.contains(hint)).map(|hint| (hint, 1));
-        for (hint, change) in gone.chain(come) {
+        let previous = tally.by_pod.remove(pod).unwrap_or_default();
+        let removed = previous.iter().filter(|hint| !current.contains(hint)).map(|hint| (hint, -1));
+        let added = current.iter().filter(|hint| !previous.contains(hint)).map(|hint| (hint, 1));
+        for (hint, change) in removed.chain(added) {
             let Some(rule) = self.shared.index.rules().get(hint.0) else { continue };
             let count = tally.counts.entry(hint.clone()).or_default();
             count.pods += change;
@@ -50,13 +50,13 @@ impl Controller {
                 self.report_foreign_hint(&rule.spec.name, hint.1.name(), pod);
             }
         }
-        if !now.is_empty() {
-            tally.by_pod.insert(pod.clone(), now);
+        if !current.is_empty() {
+            tally.by_pod.insert(pod.clone(), current);
         }
     }
 
     fn report_foreign_hint(&self, rule: &str, hint: &str, pod: &PodKey) {
-        tracing::warn!(rule, hint, %pod, "cannot manage a hint that was set outside Belay on several pods");
+        tracing::warn!(rule, hint, %pod, "cannot manage an eviction annotation or label that another client sets; remove it from the pod template");
         let note = format!(
             "Busy rule {rule} cannot manage {hint} on {REPORT_THRESHOLD} or more pods, such as {pod}, because it was set outside \
              Belay. Its value does not change when the pods become busy or idle. Remove it from the pod template, or \

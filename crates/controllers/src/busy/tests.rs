@@ -52,24 +52,24 @@ impl Stored {
         pod.clone()
     }
 
-    fn answer(&self, asked: &RecordedRequest) -> Reply {
-        match asked.method_and_path.as_str() {
+    fn respond(&self, request: &RecordedRequest) -> Reply {
+        match request.method_and_path.as_str() {
             GET | PATCH if self.get().is_null() => Reply::Status(404, "pods \"w\" not found"),
             GET => Reply::Json(self.get()),
             PATCH => {
-                let (pod, wanted) = (self.get(), &asked.body["metadata"]);
-                if ["uid", "resourceVersion"].iter().any(|field| pod["metadata"][field] != wanted[field]) {
+                let (pod, preconditions) = (self.get(), &request.body["metadata"]);
+                if ["uid", "resourceVersion"].iter().any(|field| pod["metadata"][field] != preconditions[field]) {
                     return Reply::Status(409, "the object has been modified");
                 }
-                Reply::Json(self.write(&asked.body))
+                Reply::Json(self.write(&request.body))
             }
             DELETE_OWNER => {
                 Reply::Json(json!({"kind": "Status", "apiVersion": "v1", "status": "Success", "metadata": {}}))
             }
-            what if what.ends_with("-retire/status") => {
+            method_and_path if method_and_path.ends_with("-retire/status") => {
                 let mut hold = json!(null);
                 json_patch::merge(&mut hold, &serde_json::to_value(retire_hold()).unwrap());
-                json_patch::merge(&mut hold, &asked.body);
+                json_patch::merge(&mut hold, &request.body);
                 hold["metadata"]["resourceVersion"] = json!("2");
                 Reply::Json(hold)
             }
@@ -107,11 +107,11 @@ fn idle() -> Value {
 }
 
 fn retire_hold() -> belay_api::EvictionHold {
-    let soon = Clock::wall().saturating_add(SignedDuration::from_hours(1)).unwrap();
+    let in_one_hour = Clock::wall().saturating_add(SignedDuration::from_hours(1)).unwrap();
     let hold = json!({
         "apiVersion": "belay.dev/v1alpha1", "kind": "EvictionHold",
         "metadata": {"namespace": "ci", "name": hold_name(HoldReason::Retire, "w", "p"), "uid": "e", "resourceVersion": "1"},
-        "spec": {"victim": {"name": "w", "uid": "p"}, "reason": "Retire", "requestedAt": Clock::wall(), "deadline": soon,
+        "spec": {"victim": {"name": "w", "uid": "p"}, "reason": "Retire", "requestedAt": Clock::wall(), "deadline": in_one_hour,
             "workload": {"group": "ci.example", "kind": "Runner", "name": "r", "uid": "r-1"}},
     });
     serde_json::from_value(hold).unwrap()
@@ -121,12 +121,12 @@ async fn fixture(pod: Value) -> Fixture {
     fixture_with(pod, "", RuleHealth::default()).await
 }
 
-async fn fixture_with(pod: Value, more: &str, rule_health: RuleHealth) -> Fixture {
+async fn fixture_with(pod: Value, extra_config: &str, rule_health: RuleHealth) -> Fixture {
     let stored = Stored(Arc::new(Mutex::new(pod)));
-    let answering = stored.clone();
-    let api = ApiServer::start(move |asked| answering.answer(asked)).await;
+    let server_pod = stored.clone();
+    let api = ApiServer::start(move |request| server_pod.respond(request)).await;
     let rules = RULES.replace('\n', "\n    ");
-    let config = testing::config(&format!("{more}\nbusyHints:\n  enabled: true\n  rules:\n    {rules}"));
+    let config = testing::config(&format!("{extra_config}\nbusyHints:\n  enabled: true\n  rules:\n    {rules}"));
     let (rules, selects) = config.busy_hints.compile().unwrap();
     let (index, dirty) = Index::with_dirty_tracking(rules);
     let (applier, leadership, metrics) =
@@ -142,7 +142,7 @@ async fn fixture_with(pod: Value, more: &str, rule_health: RuleHealth) -> Fixtur
         health: Vec::new(),
     };
     let selects = Arc::new(selects);
-    let work = Controller {
+    let controller = Controller {
         shared,
         selects,
         rule_health,
@@ -150,7 +150,7 @@ async fn fixture_with(pod: Value, more: &str, rule_health: RuleHealth) -> Fixtur
         pending_writes: PendingWrites::default(),
         state: ControllerState::default(),
     };
-    Fixture { api, stored, controller: work }
+    Fixture { api, stored, controller }
 }
 
 impl Fixture {
@@ -185,9 +185,9 @@ impl Fixture {
     /// Reconciles once. Returns the API requests and the requeue delay in seconds.
     async fn reconcile(&self) -> (Vec<String>, Option<i64>) {
         let before = Clock::wall();
-        let wake = self.controller.reconcile(&key()).await;
-        let asked = self.api.take_requests().into_iter().map(|asked| asked.method_and_path).collect();
-        (asked, wake.map(|at| at.duration_since(before).as_secs_f64().round() as i64))
+        let requeue_at = self.controller.reconcile(&key()).await;
+        let requests = self.api.take_requests().into_iter().map(|asked| asked.method_and_path).collect();
+        (requests, requeue_at.map(|at| at.duration_since(before).as_secs_f64().round() as i64))
     }
 
     fn metric(&self, name: &str) -> Option<String> {
@@ -195,7 +195,7 @@ impl Fixture {
         text.lines().find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()))
     }
 
-    fn counted(&self, rule: &str, state: &str) -> Option<String> {
+    fn busy_pods_gauge(&self, rule: &str, state: &str) -> Option<String> {
         self.metric(&format!("belay_busy_pods{{rule=\"{rule}\",state=\"{state}\"}}"))
     }
 }
@@ -210,7 +210,7 @@ async fn each_state_change_updates_hints_with_one_patch() {
     stage.sync_pod();
     assert_eq!(stage.reconcile().await, (vec![PATCH.into()], None), "a pod that was there before the rule");
     assert_eq!(stage.stored.get()["metadata"]["annotations"], idle());
-    assert_eq!(stage.counted("plain", "Idle").as_deref(), Some("1"));
+    assert_eq!(stage.busy_pods_gauge("plain", "Idle").as_deref(), Some("1"));
     stage.sync_pod();
     assert_eq!(stage.reconcile().await, (no_requests(), None));
 
@@ -220,15 +220,15 @@ async fn each_state_change_updates_hints_with_one_patch() {
     let meta = stage.stored.get()["metadata"].clone();
     assert_eq!((&meta["annotations"][SAFE], &meta["labels"]["belay.dev/busy"]), (&json!("false"), &json!("true")));
     assert_eq!(
-        (stage.counted("plain", "Busy").as_deref(), stage.counted("plain", "Idle").as_deref()),
+        (stage.busy_pods_gauge("plain", "Busy").as_deref(), stage.busy_pods_gauge("plain", "Idle").as_deref()),
         (Some("1"), Some("0"))
     );
     stage.sync_pod();
-    let (asked, wake) = stage.reconcile().await;
+    let (requests, requeue_seconds) = stage.reconcile().await;
     let six_hours = 6 * 3600;
     assert!(
-        asked.is_empty() && wake.is_some_and(|seconds| (six_hours - 60..=six_hours).contains(&seconds)),
-        "{wake:?}"
+        requests.is_empty() && requeue_seconds.is_some_and(|seconds| (six_hours - 60..=six_hours).contains(&seconds)),
+        "{requeue_seconds:?}"
     );
 
     stage.stored.write(&json!({"metadata": {"annotations": {"work": null}}}));
@@ -278,17 +278,17 @@ async fn changed_hint_is_yielded_and_counted_after_patch() {
 
 #[tokio::test]
 async fn unsynced_rule_is_skipped_and_other_rules_continue() {
-    let blind = Health::new("Runner.ci.example", Gauge::default());
-    let health = RuleHealth { pods: Vec::new(), inputs: vec![Vec::new(), vec![blind.clone()]] };
+    let unsynced_watch = Health::new("Runner.ci.example", Gauge::default());
+    let health = RuleHealth { pods: Vec::new(), inputs: vec![Vec::new(), vec![unsynced_watch.clone()]] };
     let stage = fixture_with(pod("runner", &idle()), "", health).await;
     stage.sync_pod();
     assert_eq!(stage.reconcile().await, (no_requests(), Some(30)), "the owner is not known to be missing");
-    blind.mark_absent();
+    unsynced_watch.mark_absent();
     stage.sync_owner(true);
     assert_eq!(stage.reconcile().await.0, [PATCH]);
 
-    let blind = Health::new("Runner.ci.example", Gauge::default());
-    let health = RuleHealth { pods: Vec::new(), inputs: vec![Vec::new(), vec![blind]] };
+    let unsynced_watch = Health::new("Runner.ci.example", Gauge::default());
+    let health = RuleHealth { pods: Vec::new(), inputs: vec![Vec::new(), vec![unsynced_watch]] };
     let plain = fixture_with(pod("plain", &json!({})), "", health).await;
     plain.sync_pod();
     assert_eq!(plain.reconcile().await.0, [PATCH]);
@@ -296,13 +296,13 @@ async fn unsynced_rule_is_skipped_and_other_rules_continue() {
 
 #[tokio::test]
 async fn hints_are_removed_from_ungoverned_pod() {
-    let mut left = pod(
+    let mut ungoverned_pod = pod(
         "none",
         &json!({SAFE: "true", "karpenter.sh/do-not-disrupt": "true",
         MANAGED: format!("{{\"{SAFE}\":\"true\",\"label:belay.dev/busy\":\"true\"}}")}),
     );
-    left["metadata"]["labels"]["belay.dev/busy"] = json!("true");
-    let stage = fixture(left).await;
+    ungoverned_pod["metadata"]["labels"]["belay.dev/busy"] = json!("true");
+    let stage = fixture(ungoverned_pod).await;
     stage.sync_pod();
     assert_eq!(stage.reconcile().await, (vec![GET.into(), PATCH.into()], None));
     let meta = stage.stored.get()["metadata"].clone();
@@ -328,10 +328,10 @@ async fn selected_pod_keeps_hints_when_rule_watch_lags() {
     excluded.stored.write(&json!({"metadata": {"labels": {"app": "plain"}}}));
     assert_eq!(excluded.reconcile().await, (vec![GET.into(), PATCH.into()], None), "its namespace is excluded");
 
-    let gone = self::fixture(pod("none", &idle())).await;
-    gone.sync_pod();
-    *gone.stored.0.lock() = Value::Null;
-    assert_eq!(gone.reconcile().await, (vec![GET.into()], None));
+    let deleted = self::fixture(pod("none", &idle())).await;
+    deleted.sync_pod();
+    *deleted.stored.0.lock() = Value::Null;
+    assert_eq!(deleted.reconcile().await, (vec![GET.into()], None));
 }
 
 #[tokio::test]
@@ -340,14 +340,14 @@ async fn retire_hold_deletes_idle_pod_owner_once() {
     stage.sync_pod();
     stage.sync_owner(false);
     IndexSink(stage.index()).apply(project::hold(&retire_hold()));
-    let (asked, _) = stage.reconcile().await;
-    assert_eq!(asked[0], DELETE_OWNER);
-    assert!(asked[1].starts_with("PATCH /apis/belay.dev/v1alpha1/namespaces/ci/evictionholds/"), "{asked:?}");
+    let (requests, _) = stage.reconcile().await;
+    assert_eq!(requests[0], DELETE_OWNER);
+    assert!(requests[1].starts_with("PATCH /apis/belay.dev/v1alpha1/namespaces/ci/evictionholds/"), "{requests:?}");
     assert_eq!(stage.reconcile().await.0, no_requests(), "waits for the cache to reflect the hold update");
-    let mut taken_up = retire_hold();
-    taken_up.metadata.resource_version = Some("2".into());
-    taken_up.status = Some(serde_json::from_value(json!({"phase": "Active", "reason": "OwnerRetiring"})).unwrap());
-    IndexSink(stage.index()).apply(project::hold(&taken_up));
+    let mut active_hold = retire_hold();
+    active_hold.metadata.resource_version = Some("2".into());
+    active_hold.status = Some(serde_json::from_value(json!({"phase": "Active", "reason": "OwnerRetiring"})).unwrap());
+    IndexSink(stage.index()).apply(project::hold(&active_hold));
     assert_eq!(stage.reconcile().await.0, no_requests());
 }
 
@@ -356,15 +356,15 @@ async fn losing_leadership_clears_metrics_and_state() {
     let stage = fixture(pod("plain", &json!({"work": ""}))).await;
     stage.sync_pod();
     stage.reconcile().await;
-    assert_eq!(stage.counted("plain", "Busy").as_deref(), Some("1"));
+    assert_eq!(stage.busy_pods_gauge("plain", "Busy").as_deref(), Some("1"));
     assert!(!stage.controller.state.memories.lock().is_empty());
     stage.controller.observe(false);
-    assert_eq!(stage.counted("plain", "Busy"), None);
+    assert_eq!(stage.busy_pods_gauge("plain", "Busy"), None);
     assert!(stage.controller.state.memories.lock().is_empty());
     stage.controller.observe(true);
     stage.sync_pod();
     stage.reconcile().await;
-    assert_eq!(stage.counted("plain", "Busy").as_deref(), Some("1"), "the new leader must count the pod again");
+    assert_eq!(stage.busy_pods_gauge("plain", "Busy").as_deref(), Some("1"), "the new leader must count the pod again");
 }
 
 #[tokio::test]
@@ -378,7 +378,7 @@ async fn deleted_pod_leaves_no_state() {
     BusyPodSink { index: index.clone(), rule: PLAIN }.delete(busy);
     IndexSink(index).delete(project::pod(&serde_json::from_value::<PodSubset>(pod).unwrap(), false));
     assert_eq!(stage.reconcile().await, (no_requests(), None));
-    assert_eq!(stage.counted("plain", "Busy").as_deref(), Some("0"));
+    assert_eq!(stage.busy_pods_gauge("plain", "Busy").as_deref(), Some("0"));
     assert!(stage.controller.state.memories.lock().is_empty() && stage.controller.state.states.lock().is_empty());
     assert!(!stage.controller.pending_writes.is_cache_stale(&key(), [("p".to_owned(), "1".to_owned())].into_iter()));
 }

@@ -14,7 +14,7 @@ const ENTRY: &str = "eviction.hold.belay.dev";
 /// A controller and a mock API server with one webhook entry, whose `caBundle` is `bundle`.
 struct Fixture {
     bundle: Arc<Mutex<Vec<u8>>>,
-    refuses: Arc<Mutex<bool>>,
+    rejects_requests: Arc<Mutex<bool>>,
     controller: Controller,
     leadership: Arc<Leadership>,
     metrics: Arc<Metrics>,
@@ -24,15 +24,15 @@ struct Fixture {
 
 impl Fixture {
     async fn new(source: CaSource) -> Self {
-        let (bundle, refuses) = (Arc::<Mutex<Vec<u8>>>::default(), Arc::<Mutex<bool>>::default());
-        let (stored, refusing) = (Arc::clone(&bundle), Arc::clone(&refuses));
-        let api = ApiServer::start(move |asked| {
-            if *refusing.lock() { Reply::Status(403, "forbidden") } else { answer(asked, &mut stored.lock()) }
+        let (bundle, rejects_requests) = (Arc::<Mutex<Vec<u8>>>::default(), Arc::<Mutex<bool>>::default());
+        let (stored, is_rejecting) = (Arc::clone(&bundle), Arc::clone(&rejects_requests));
+        let api = ApiServer::start(move |request| {
+            if *is_rejecting.lock() { Reply::Status(403, "forbidden") } else { respond(request, &mut stored.lock()) }
         })
         .await;
         let (applier, leadership, metrics) = testing::leading_applier(&api, Resources::default(), None);
         let names = |name: &str| name.to_owned();
-        let work = Controller {
+        let controller = Controller {
             client: api.client.clone(),
             trust: Trust::with_bundles(live(&[])),
             namespace: "belay-system".to_owned(),
@@ -43,7 +43,7 @@ impl Fixture {
             applier,
             metrics: Arc::clone(&metrics),
         };
-        Self { bundle, refuses, controller: work, leadership, metrics, last_error: None, _api: api }
+        Self { bundle, rejects_requests, controller, leadership, metrics, last_error: None, _api: api }
     }
 
     /// Syncs the cache and reconciles once. Returns the entry's `caBundle`.
@@ -76,16 +76,16 @@ fn live(ca_bundle: &[u8]) -> Vec<LiveCaBundle> {
     vec![LiveCaBundle { entry, ca_bundle: ca_bundle.to_vec() }]
 }
 
-fn answer(asked: &RecordedRequest, bundle: &mut Vec<u8>) -> Reply {
+fn respond(request: &RecordedRequest, bundle: &mut Vec<u8>) -> Reply {
     let configuration = |bundle: &[u8]| {
         json!({ "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
             "metadata": { "name": "belay", "resourceVersion": "1" },
             "webhooks": [{ "name": ENTRY, "sideEffects": "None", "admissionReviewVersions": ["v1"],
                 "clientConfig": { "caBundle": ByteString(bundle.to_vec()) } }] })
     };
-    match asked.method_and_path.split_once("/validatingwebhookconfigurations/") {
+    match request.method_and_path.split_once("/validatingwebhookconfigurations/") {
         Some(("PATCH /apis/admissionregistration.k8s.io/v1", _)) => {
-            let written: Value = asked.body["webhooks"][0]["clientConfig"]["caBundle"].clone();
+            let written: Value = request.body["webhooks"][0]["clientConfig"]["caBundle"].clone();
             *bundle = serde_json::from_value::<ByteString>(written).unwrap().0;
             Reply::Json(json!({ "apiVersion": "meta.k8s.io/v1", "kind": "PartialObjectMetadata",
                 "metadata": { "name": "belay" } }))
@@ -105,8 +105,8 @@ fn new_ca_pem() -> String {
 }
 
 /// Returns whether the bundle consists of exactly these CAs, in order.
-fn bundle_equals(bundle: &[u8], authorities: &[&str]) -> bool {
-    bundle == authorities.concat().as_bytes()
+fn bundle_equals(bundle: &[u8], cas: &[&str]) -> bool {
+    bundle == cas.concat().as_bytes()
 }
 
 #[tokio::test]
@@ -144,33 +144,33 @@ async fn damaged_secret_is_counted_and_replaces_step_label() {
 #[tokio::test]
 async fn forbidden_error_is_counted_and_keeps_step_label() {
     let mut stage = Fixture::new(CaSource::Generated("belay-ca".to_owned())).await;
-    *stage.refuses.lock() = true;
+    *stage.rejects_requests.lock() = true;
     stage.reconcile().await;
     assert_eq!((stage.failures("Forbidden").as_deref(), stage.step("Create").as_deref()), (Some("1"), Some("1")));
 }
 
 #[tokio::test]
 async fn unusable_ca_files_are_counted_by_reason() {
-    let folder = TempDir::new();
-    let mut stage = Fixture::new(CaSource::files(folder.path().to_owned())).await;
+    let directory = TempDir::new();
+    let mut stage = Fixture::new(CaSource::files(directory.path().to_owned())).await;
     stage.reconcile().await;
     assert_eq!(stage.failures("Unreadable").as_deref(), Some("1"));
-    folder.write("ca.crt", &new_ca_pem());
+    directory.write("ca.crt", &new_ca_pem());
     stage.reconcile().await;
     assert!(stage.has_ca_metric());
-    folder.write("ca.crt", "nothing");
+    directory.write("ca.crt", "nothing");
     stage.reconcile().await;
     assert_eq!((stage.failures("Unusable").as_deref(), stage.has_ca_metric()), (Some("1"), false));
 }
 
 #[tokio::test]
 async fn losing_leadership_clears_ca_history() {
-    let folder = TempDir::new();
+    let directory = TempDir::new();
     let (old, new, foreign) = (new_ca_pem(), new_ca_pem(), new_ca_pem());
-    folder.write("ca.crt", &old);
-    let mut stage = Fixture::new(CaSource::files(folder.path().to_owned())).await;
+    directory.write("ca.crt", &old);
+    let mut stage = Fixture::new(CaSource::files(directory.path().to_owned())).await;
     assert!(bundle_equals(&stage.reconcile().await, &[&old]));
-    folder.write("ca.crt", &new);
+    directory.write("ca.crt", &new);
     assert!(bundle_equals(&stage.reconcile().await, &[&new, &old]), "the old CA came from ca.crt");
     *stage.bundle.lock() = foreign.clone().into_bytes();
     assert!(bundle_equals(&stage.reconcile().await, &[&new, &old]), "the foreign CA did not come from ca.crt");

@@ -30,12 +30,12 @@ struct Denial {
     /// The first error message. Later ones differ only in the pod's name.
     message: String,
     /// The time of the last denial.
-    at: Instant,
-    pause: Duration,
+    denied_at: Instant,
+    backoff: Duration,
     /// The end of the backoff, or `None` after a successful write.
     until: Option<Instant>,
     /// Whether an attempt is in progress.
-    trying: bool,
+    is_attempt_running: bool,
 }
 
 impl Denials {
@@ -47,7 +47,7 @@ impl Denials {
         if now < until {
             return Some(until.duration_since(now));
         }
-        denial.trying = true;
+        denial.is_attempt_running = true;
         denial.until = Some(now + ATTEMPT_TIMEOUT);
         None
     }
@@ -58,19 +58,25 @@ impl Denials {
             return None;
         }
         let (mut denial, now) = (self.0.lock(), Instant::now());
-        let before = denial.take_if(|denial| denial.until.is_some() || now < denial.at + RESET_AFTER);
-        let next = match before {
+        let previous = denial.take_if(|denial| denial.until.is_some() || now < denial.denied_at + RESET_AFTER);
+        let next = match previous {
             // Concurrent writes count as one attempt.
-            Some(before) if !before.trying && before.until.is_some_and(|until| now < until) => {
-                Denial { at: now, ..before }
+            Some(previous) if !previous.is_attempt_running && previous.until.is_some_and(|until| now < until) => {
+                Denial { denied_at: now, ..previous }
             }
-            Some(before) => {
-                let pause = (before.pause * 2).min(MAX_BACKOFF);
-                Denial { at: now, pause, until: Some(now + pause), trying: false, ..before }
+            Some(previous) => {
+                let pause = (previous.backoff * 2).min(MAX_BACKOFF);
+                Denial {
+                    denied_at: now,
+                    backoff: pause,
+                    until: Some(now + pause),
+                    is_attempt_running: false,
+                    ..previous
+                }
             }
             None => {
-                let (trouble, pause) = (error.to_string(), INITIAL_BACKOFF);
-                Denial { message: trouble, at: now, pause, until: Some(now + pause), trying: false }
+                let (message, pause) = (error.to_string(), INITIAL_BACKOFF);
+                Denial { message, denied_at: now, backoff: pause, until: Some(now + pause), is_attempt_running: false }
             }
         };
         let pause = next.until.map(|until| until.saturating_duration_since(now));
@@ -82,14 +88,14 @@ impl Denials {
     pub(super) fn record_success(&self) {
         if let Some(denial) = self.0.lock().as_mut() {
             denial.until = None;
-            denial.trying = false;
+            denial.is_attempt_running = false;
         }
     }
 
     /// Returns the first denial's message while the permission is treated as missing.
     pub(super) fn error_message(&self) -> Option<String> {
         let mut denial = self.0.lock();
-        denial.take_if(|denial| denial.until.is_none() && denial.at.elapsed() >= RESET_AFTER);
+        denial.take_if(|denial| denial.until.is_none() && denial.denied_at.elapsed() >= RESET_AFTER);
         denial.as_ref().map(|denial| denial.message.clone())
     }
 

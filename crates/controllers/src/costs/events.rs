@@ -27,20 +27,20 @@ const ORDER_EVENT_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 impl Controller {
     /// Publishes an Event if the node order changed, at most once per [`ORDER_EVENT_INTERVAL`].
     pub(super) fn report_order(&self, now: Timestamp) {
-        let mut told = self.state.last_reported.lock();
-        if told.at.is_some_and(|at| now.duration_since(at) < ORDER_EVENT_INTERVAL) {
+        let mut last_reported = self.state.last_reported.lock();
+        if last_reported.order_reported_at.is_some_and(|at| now.duration_since(at) < ORDER_EVENT_INTERVAL) {
             return;
         }
         let note = self.costs.read(|cluster| {
             let ranking = cluster.ranking();
-            if ranking.order().eq(told.order.iter().map(|name| &**name)) {
+            if ranking.order().eq(last_reported.order.iter().map(|name| &**name)) {
                 return None;
             }
-            told.order = ranking.order().map(Into::into).collect();
+            last_reported.order = ranking.order().map(Into::into).collect();
             Some(describe_order(cluster))
         });
         let Some(note) = note else { return };
-        told.at = Some(now);
+        last_reported.order_reported_at = Some(now);
         tracing::info!(order = %note, "ranked nodes for scale-down");
         self.shared.applier.publish_distinct_event(&self.own_pod.event(false, "RankingCompleted", "Rank", note));
     }
@@ -72,8 +72,8 @@ impl Controller {
         });
     }
 
-    pub(super) fn report_pause(&self, stand_down: &PauseChange) {
-        let object = self.costs.read(|cluster| match &stand_down.scope {
+    pub(super) fn report_pause(&self, pause_change: &PauseChange) {
+        let object = self.costs.read(|cluster| match &pause_change.scope {
             Scope::Node(node) => Some((String::new(), Reference::node(node))),
             Scope::Set(uid) => {
                 let set = cluster.set(uid)?;
@@ -82,7 +82,7 @@ impl Controller {
         });
         let Some((namespace, regarding)) = object else { return };
         let name = format!("{} {}", regarding.kind, regarding.name);
-        let (reason, note) = match stand_down.until {
+        let (reason, note) = match pause_change.until {
             Some(until) => {
                 tracing::warn!(
                     object = %name, until = %format!("{until:.0}"),
@@ -100,7 +100,7 @@ impl Controller {
                 ("DeletionCostResumed", note)
             }
         };
-        let warning = stand_down.until.is_some();
+        let warning = pause_change.until.is_some();
         let event = Event { namespace, regarding, related: None, warning, reason, action: "Yield", note };
         self.shared.applier.publish_distinct_event(&event);
     }
@@ -122,12 +122,12 @@ pub(super) fn count_nodes_by_group(cluster: &Cluster) -> [(&'static str, i64); 6
     let [draining, planned, drifted, normal] = RANKED.map(|group| (group.as_str(), 0));
     let mut counts = [draining, planned, drifted, normal, ("Waiting", 0), ("Protected", 0)];
     for (_, verdict) in cluster.ranking().verdicts() {
-        let at = match verdict {
+        let index = match verdict {
             Verdict::Ranked(ranked) => ranked.group as usize,
             Verdict::Waiting { .. } => RANKED.len(),
             Verdict::Protected(_) => RANKED.len() + 1,
         };
-        counts[at].1 += 1;
+        counts[index].1 += 1;
     }
     counts
 }

@@ -51,26 +51,26 @@ impl Stored {
         pod.clone()
     }
 
-    fn answer(&mut self, asked: &RecordedRequest) -> Reply {
-        if asked.method_and_path.contains("/apis/events.k8s.io/v1/namespaces/") {
-            let mut event = asked.body.clone();
-            event["metadata"]["namespace"] = json!(asked.method_and_path.split('/').nth(5).unwrap());
+    fn respond(&mut self, request: &RecordedRequest) -> Reply {
+        if request.method_and_path.contains("/apis/events.k8s.io/v1/namespaces/") {
+            let mut event = request.body.clone();
+            event["metadata"]["namespace"] = json!(request.method_and_path.split('/').nth(5).unwrap());
             self.events.push(event.clone());
             return Reply::Json(event);
         }
-        let Some((_, name)) = asked.method_and_path.split_once(PODS).filter(|(method, _)| *method == "PATCH ") else {
+        let Some((_, name)) = request.method_and_path.split_once(PODS).filter(|(method, _)| *method == "PATCH ") else {
             return Reply::Status(403, "unexpected request");
         };
-        self.patches.push(asked.clone());
-        if let Some(trouble) = &self.patch_error {
-            return trouble.clone();
+        self.patches.push(request.clone());
+        if let Some(error_reply) = &self.patch_error {
+            return error_reply.clone();
         }
         let Some(pod) = self.pods.get(name) else { return Reply::Status(404, "there is no such pod") };
-        let wanted = &asked.body["metadata"];
-        if ["uid", "resourceVersion"].iter().any(|field| pod["metadata"][field] != wanted[field]) {
+        let preconditions = &request.body["metadata"];
+        if ["uid", "resourceVersion"].iter().any(|field| pod["metadata"][field] != preconditions[field]) {
             return Reply::Status(409, "the object has been modified");
         }
-        Reply::Json(self.write(name, &asked.body))
+        Reply::Json(self.write(name, &request.body))
     }
 }
 
@@ -83,9 +83,9 @@ struct Fixture {
     _api: ApiServer,
 }
 
-fn node(name: &str, more: &Value) -> Value {
+fn node(name: &str, overrides: &Value) -> Value {
     let mut node = json!({"metadata": {"name": name, "creationTimestamp": "2026-01-01T00:00:00Z"}});
-    json_patch::merge(&mut node, more);
+    json_patch::merge(&mut node, overrides);
     node
 }
 
@@ -123,8 +123,8 @@ async fn fixture() -> Fixture {
 
 async fn fixture_with(health: Vec<Health>, writes_per_second: u32) -> Fixture {
     let stored: Arc<Mutex<Stored>> = Arc::default();
-    let answering = Arc::clone(&stored);
-    let api = ApiServer::start(move |asked| answering.lock().answer(asked)).await;
+    let server_state = Arc::clone(&stored);
+    let api = ApiServer::start(move |request| server_state.lock().respond(request)).await;
     let (index, dirty) = Index::with_dirty_tracking(Vec::new());
     let (applier, leadership, metrics) =
         testing::leading_applier(&api, Resources::default(), Some("belay-controller-0"));
@@ -140,9 +140,9 @@ async fn fixture_with(health: Vec<Health>, writes_per_second: u32) -> Fixture {
         health: Vec::new(),
     };
     let costs = DeletionCostCache::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)));
-    let own = OwnPod { namespace: "belay-system".into(), name: "belay-controller-0".into(), uid: "own".into() };
-    let work = Controller::new(shared, costs, health, own, writes_per_second);
-    let stage = Fixture { stored, leadership, controller: work, _api: api };
+    let own_pod = OwnPod { namespace: "belay-system".into(), name: "belay-controller-0".into(), uid: "own".into() };
+    let controller = Controller::new(shared, costs, health, own_pod, writes_per_second);
+    let stage = Fixture { stored, leadership, controller, _api: api };
     for name in ["n1", "n2", "n3"] {
         stage.sync_node(name, &json!({}));
     }
@@ -150,15 +150,15 @@ async fn fixture_with(health: Vec<Health>, writes_per_second: u32) -> Fixture {
         stage.sync_replica_set(name, replicas);
     }
     let pods = [("web", "1223"), ("api", "123"), ("single", "3")];
-    let mut all: Vec<_> = pods
+    let mut all_pods: Vec<_> = pods
         .iter()
         .flat_map(|(set, nodes)| {
             let numbered = nodes.chars().enumerate();
-            numbered.map(move |(at, node)| pod(set, &format!("{set}-{}", at + 1), &format!("n{node}")))
+            numbered.map(move |(index, node)| pod(set, &format!("{set}-{}", index + 1), &format!("n{node}")))
         })
         .collect();
-    all.push(pod("web", "web-5", "n3"));
-    for pod in all {
+    all_pods.push(pod("web", "web-5", "n3"));
+    for pod in all_pods {
         let name = pod["metadata"]["name"].as_str().unwrap().to_owned();
         stage.stored.lock().pods.insert(name.clone(), pod);
         stage.sync_pod(&name);
@@ -178,8 +178,8 @@ impl Fixture {
         ));
     }
 
-    fn sync_node(&self, name: &str, more: &Value) {
-        let node = serde_json::from_value(node(name, more)).unwrap();
+    fn sync_node(&self, name: &str, overrides: &Value) {
+        let node = serde_json::from_value(node(name, overrides)).unwrap();
         CostSink(Some(self.controller.costs.clone())).apply(project::cost::node(&node, Clock::wall()));
     }
 
@@ -213,22 +213,22 @@ impl Fixture {
     /// Reconciles one pod. Returns the number of patches and the requeue delay in seconds.
     async fn reconcile(&self, name: &str) -> (usize, Option<i64>) {
         let before = (Clock::wall(), self.stored.lock().patches.len());
-        let wake = self.controller.reconcile(&key(name)).await;
+        let requeue_at = self.controller.reconcile(&key(name)).await;
         let patches = self.stored.lock().patches.len() - before.1;
-        (patches, wake.map(|at| at.duration_since(before.0).as_secs_f64().round() as i64))
+        (patches, requeue_at.map(|at| at.duration_since(before.0).as_secs_f64().round() as i64))
     }
 
     /// Ranks the nodes, reconciles the resulting pods and syncs the cache. Returns the patched pods.
     async fn rank_and_reconcile(&self) -> BTreeSet<PodKey> {
-        let taken = self.controller.rank_if_synced();
-        self.reconcile_all(&taken).await
+        let enqueued = self.controller.rank_if_synced();
+        self.reconcile_all(&enqueued).await
     }
 
-    async fn reconcile_all(&self, taken: &BTreeSet<PodKey>) -> BTreeSet<PodKey> {
+    async fn reconcile_all(&self, enqueued: &BTreeSet<PodKey>) -> BTreeSet<PodKey> {
         let mut patched = BTreeSet::new();
-        for key in taken {
-            let (count, wake) = self.reconcile(&key.name).await;
-            assert_eq!(wake, None, "{key}");
+        for key in enqueued {
+            let (count, requeue_seconds) = self.reconcile(&key.name).await;
+            assert_eq!(requeue_seconds, None, "{key}");
             if count > 0 {
                 patched.insert(key.clone());
             }
@@ -263,19 +263,19 @@ impl Fixture {
         applier.publish_event(&mark);
         let take = || {
             let mut stored = self.stored.lock();
-            let at = stored.events.iter().position(|event| event["reason"] == "Mark")?;
-            let told = stored.events.drain(..=at);
-            Some(told.filter(|event| event["reason"] != "Mark").collect())
+            let marker_index = stored.events.iter().position(|event| event["reason"] == "Mark")?;
+            let events = stored.events.drain(..=marker_index);
+            Some(events.filter(|event| event["reason"] != "Mark").collect())
         };
-        let told = async {
+        let wait_for_marker = async {
             loop {
-                if let Some(told) = take() {
-                    return told;
+                if let Some(events) = take() {
+                    return events;
                 }
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(TIMEOUT, told).await.expect("timed out waiting for Events")
+        tokio::time::timeout(TIMEOUT, wait_for_marker).await.expect("timed out waiting for Events")
     }
 
     fn metric(&self, name: &str) -> Option<String> {

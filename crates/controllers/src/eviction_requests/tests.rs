@@ -35,25 +35,25 @@ struct Stored {
     eviction: Arc<Mutex<Value>>,
     pod: Arc<Mutex<Value>>,
     /// Whether requests to create a hold are denied.
-    refuses: Arc<AtomicBool>,
+    rejects_holds: Arc<AtomicBool>,
 }
 
 impl Stored {
-    fn answer(&self, asked: &RecordedRequest) -> Reply {
-        match asked.method_and_path.as_str() {
-            CREATE if self.refuses.load(Ordering::Relaxed) => Reply::Status(403, "exceeded quota"),
-            CREATE => Reply::Json(asked.body.clone()),
+    fn respond(&self, request: &RecordedRequest) -> Reply {
+        match request.method_and_path.as_str() {
+            CREATE if self.rejects_holds.load(Ordering::Relaxed) => Reply::Status(403, "exceeded quota"),
+            CREATE => Reply::Json(request.body.clone()),
             DELETE => Reply::Json(json!({"kind": "Status", "apiVersion": "v1", "status": "Success", "metadata": {}})),
             NOTE => Reply::Json(hold("2", &json!({}))),
             GET_POD => Reply::Json(self.pod.lock().clone()),
             RESPOND => {
                 let mut eviction = self.eviction.lock();
-                if eviction["metadata"]["resourceVersion"] != asked.body["metadata"]["resourceVersion"] {
+                if eviction["metadata"]["resourceVersion"] != request.body["metadata"]["resourceVersion"] {
                     return Reply::Status(409, "the object has been modified");
                 }
                 // Mimic a strategic merge patch, which merges entries by name.
-                let ours = asked.body["status"]["responders"][0].clone();
-                json_patch::merge(&mut eviction["status"]["responders"][1], &ours);
+                let belay_status = request.body["status"]["responders"][0].clone();
+                json_patch::merge(&mut eviction["status"]["responders"][1], &belay_status);
                 let version: u64 = eviction["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
                 eviction["metadata"]["resourceVersion"] = json!((version + 1).to_string());
                 Reply::Json(eviction.clone())
@@ -122,9 +122,9 @@ fn hold(version: &str, status: &Value) -> Value {
 /// Creates a fixture with synced caches and a protected Deployment.
 async fn fixture(pod: Value) -> Fixture {
     let (eviction, pod) = (Arc::new(Mutex::new(eviction())), Arc::new(Mutex::new(pod)));
-    let stored = Stored { eviction, pod, refuses: Arc::default() };
-    let answering = stored.clone();
-    let api = ApiServer::start(move |asked| answering.answer(asked)).await;
+    let stored = Stored { eviction, pod, rejects_holds: Arc::default() };
+    let server_state = stored.clone();
+    let api = ApiServer::start(move |request| server_state.respond(request)).await;
     let config = testing::config_with_rules(RULES);
     let (rules, _) = config.busy_hints.compile().unwrap();
     let (index, dirty) = Index::with_dirty_tracking(rules);
@@ -143,15 +143,15 @@ async fn fixture(pod: Value) -> Fixture {
         metrics,
         health: Vec::new(),
     };
-    let work = Controller {
+    let controller = Controller {
         shared,
         evictions: Health::new("Evictions", Gauge::default()),
         rule_health: RuleHealth::default(),
         live: LiveReader::new(api.client.clone(), resources).with_long_timeout(),
         pending_writes: PendingWrites::default(),
     };
-    work.evictions.mark_absent();
-    let stage = Fixture { api, stored, controller: work };
+    controller.evictions.mark_absent();
+    let stage = Fixture { api, stored, controller };
     stage.sync_workload();
     stage.sync_eviction();
     stage
@@ -215,12 +215,12 @@ impl Fixture {
     /// Reconciles once. Returns the API requests and the requeue delay in seconds.
     async fn reconcile(&self) -> (Vec<String>, Option<i64>) {
         let before = Clock::wall();
-        let wake = self.controller.reconcile(&key()).await;
-        let asked = self.api.take_requests().into_iter().map(|asked| asked.method_and_path).collect();
-        (asked, wake.map(|at| at.duration_since(before).as_secs_f64().round() as i64))
+        let requeue_at = self.controller.reconcile(&key()).await;
+        let requests = self.api.take_requests().into_iter().map(|asked| asked.method_and_path).collect();
+        (requests, requeue_at.map(|at| at.duration_since(before).as_secs_f64().round() as i64))
     }
 
-    fn counted(&self, result: &str) -> bool {
+    fn was_counted_once(&self, result: &str) -> bool {
         let text = self.controller.shared.metrics.encode().unwrap();
         text.lines().any(|line| line == format!("belay_eviction_requests_total{{result=\"{result}\"}} 1"))
     }
@@ -239,30 +239,37 @@ async fn responder_creates_hold_reports_and_completes() {
     stage.sync_hold(&json!({}));
     assert_eq!(stage.controller.take(), BTreeSet::from([key()]), "a new hold enqueues the pod");
     assert_eq!(stage.reconcile().await, (vec![RESPOND.into()], Some(120)));
-    assert!(stage.reported()["heartbeatTime"].is_string() && stage.counted("Held"), "{}", stage.reported());
+    assert!(stage.reported()["heartbeatTime"].is_string() && stage.was_counted_once("Held"), "{}", stage.reported());
     assert_eq!(stage.reconcile().await, (no_requests(), Some(2)), "waits for the cache to reflect the write");
     stage.sync_eviction();
-    let (asked, wake) = stage.reconcile().await;
-    assert_eq!(asked, no_requests());
+    let (requests, requeue_seconds) = stage.reconcile().await;
+    assert_eq!(requests, no_requests());
     // Measured from the report's timestamp, which has whole seconds.
-    assert!(wake.is_some_and(|wake| (100..=120).contains(&wake)), "{wake:?}");
+    assert!(
+        requeue_seconds.is_some_and(|requeue_seconds| (100..=120).contains(&requeue_seconds)),
+        "{requeue_seconds:?}"
+    );
 
     stage.sync_hold(&json!({"phase": "Active", "message": "replacement web-2 is starting"}));
-    let (asked, wake) = stage.reconcile().await;
-    assert_eq!(asked, no_requests(), "reports are rate limited");
-    assert!(wake.is_some_and(|wake| (1..=20).contains(&wake)), "{wake:?}");
+    let (requests, requeue_seconds) = stage.reconcile().await;
+    assert_eq!(requests, no_requests(), "reports are rate limited");
+    assert!(requeue_seconds.is_some_and(|requeue_seconds| (1..=20).contains(&requeue_seconds)), "{requeue_seconds:?}");
     let status = json!({"phase": "Released", "outcome": "HandedOver", "message": "replacement web-2 is available",
         "fromRevision": 1, "releasedAt": Clock::wall()});
     stage.sync_hold(&status);
     assert_eq!(stage.reconcile().await.0, [NOTE, RESPOND], "completes immediately; the eviction is still requested");
     assert_eq!(stage.reported()["message"], "HandedOver: replacement web-2 is available");
-    assert!(stage.reported()["completionTime"].is_string() && stage.counted("Completed"), "{}", stage.reported());
+    assert!(
+        stage.reported()["completionTime"].is_string() && stage.was_counted_once("Completed"),
+        "{}",
+        stage.reported()
+    );
     stage.stored.eviction.lock()["status"]["targetResponders"][1]["state"] = json!("Completed");
     stage.sync_eviction();
-    let mut noted = hold("2", &json!({"phase": "Released", "outcome": "HandedOver", "fromRevision": 1}));
-    noted["status"]["lastRequestedAt"] = json!(Clock::wall());
-    let noted: belay_api::EvictionHold = serde_json::from_value(noted).unwrap();
-    stage.sink().apply(project::hold(&noted));
+    let mut updated_hold = hold("2", &json!({"phase": "Released", "outcome": "HandedOver", "fromRevision": 1}));
+    updated_hold["status"]["lastRequestedAt"] = json!(Clock::wall());
+    let updated_hold: belay_api::EvictionHold = serde_json::from_value(updated_hold).unwrap();
+    stage.sink().apply(project::hold(&updated_hold));
     assert_eq!(stage.reconcile().await.0, no_requests());
 }
 
@@ -272,29 +279,33 @@ async fn eviction_conflict_is_retried_soon() {
     stage.sync_hold(&json!({}));
     stage.stored.eviction.lock()["metadata"]["resourceVersion"] = json!("9");
     assert_eq!(stage.reconcile().await, (vec![RESPOND.into()], Some(2)));
-    assert!(!stage.counted("Held"), "a failed status patch must not be counted");
+    assert!(!stage.was_counted_once("Held"), "a failed status patch must not be counted");
     stage.sync_eviction();
     assert_eq!(stage.reconcile().await.0, [RESPOND]);
-    assert!(stage.counted("Held"));
+    assert!(stage.was_counted_once("Held"));
 }
 
 #[tokio::test]
 async fn denied_hold_is_retried_then_passed_to_next_responder() {
     let stage = fixture(pod("web")).await;
-    stage.stored.refuses.store(true, Ordering::Relaxed);
-    let began = |seconds| {
+    stage.stored.rejects_holds.store(true, Ordering::Relaxed);
+    let set_started_seconds_ago = |seconds| {
         stage.stored.eviction.lock()["status"]["responders"][1]["startTime"] = json!(ago(seconds));
         stage.sync_eviction();
     };
-    began(10);
+    set_started_seconds_ago(10);
     assert_eq!(stage.reconcile().await, (vec![CREATE.into()], Some(15)), "a 403 must use the slow retry delay");
     assert!(stage.reported()["completionTime"].is_null());
-    began(31);
+    set_started_seconds_ago(31);
     assert_eq!(stage.reconcile().await, (vec![CREATE.into(), RESPOND.into()], Some(15)));
     let message =
         "NotRecorded: failed to create an EvictionHold; Belay's admission webhook will decide when the pod is evicted";
     assert_eq!(stage.reported()["message"], message);
-    assert!(stage.reported()["completionTime"].is_string() && stage.counted("Completed"), "{}", stage.reported());
+    assert!(
+        stage.reported()["completionTime"].is_string() && stage.was_counted_once("Completed"),
+        "{}",
+        stage.reported()
+    );
 }
 
 #[tokio::test]
@@ -345,22 +356,22 @@ async fn busy_pod_is_held_and_idle_state_is_confirmed_live() {
 
 #[tokio::test]
 async fn withdrawal_deletes_hold_unless_unsynced_or_started() {
-    let gone = async |began: Value, known: bool| {
+    let withdraw = async |hold_status: Value, is_watch_synced: bool| {
         let mut stage = fixture(pod("web")).await;
-        stage.sync_hold(&began);
+        stage.sync_hold(&hold_status);
         let eviction = stage.stored.eviction.lock().clone();
-        if !known {
+        if !is_watch_synced {
             stage.controller.evictions = Health::new("Evictions", Gauge::default());
         }
         stage.controller.take();
         stage.sink().delete(project::lifecycle::eviction(&serde_json::from_value(eviction).unwrap()));
         assert_eq!(stage.controller.take(), BTreeSet::from([key()]), "a deleted Eviction enqueues the pod");
-        let asked = stage.reconcile().await.0;
-        (asked, stage.counted("Withdrawn"))
+        let requests = stage.reconcile().await.0;
+        (requests, stage.was_counted_once("Withdrawn"))
     };
-    assert_eq!(gone(json!({"phase": "Active", "message": "waiting"}), true).await, (vec![DELETE.into()], true));
-    assert_eq!(gone(json!({"phase": "Active", "message": "waiting"}), false).await, (no_requests(), false));
-    assert_eq!(gone(json!({"phase": "Active", "fromRevision": 1}), true).await, (no_requests(), false));
+    assert_eq!(withdraw(json!({"phase": "Active", "message": "waiting"}), true).await, (vec![DELETE.into()], true));
+    assert_eq!(withdraw(json!({"phase": "Active", "message": "waiting"}), false).await, (no_requests(), false));
+    assert_eq!(withdraw(json!({"phase": "Active", "fromRevision": 1}), true).await, (no_requests(), false));
 }
 
 #[tokio::test]

@@ -21,28 +21,29 @@ pub(super) async fn observe(
     planner: &Planner,
     plan: &ConsolidationPlan,
 ) -> Result<ObservedState, ApplyError> {
-    let mut seen = recorded_state(Some(plan));
-    match seen.execution.clone() {
-        Some(execution) => observe_command(client, planner, &execution, &mut seen).await?,
-        None => observe_leftovers(client, planner, &mut seen).await?,
+    let mut observed = recorded_state(Some(plan));
+    match observed.execution.clone() {
+        Some(execution) => observe_command(client, planner, &execution, &mut observed).await?,
+        None => observe_leftovers(client, planner, &mut observed).await?,
     }
     // Only needed to finish or clean up a command.
-    if seen.execution.as_ref().is_none_or(|execution| matches!(execution.step, Step::Deleting | Step::Withdrawing)) {
-        check_replacement_pods(client, &mut seen).await?;
+    if observed.execution.as_ref().is_none_or(|execution| matches!(execution.step, Step::Deleting | Step::Withdrawing))
+    {
+        check_replacement_pods(client, &mut observed).await?;
     }
-    Ok(seen)
+    Ok(observed)
 }
 
 async fn observe_command(
     client: &Client,
     planner: &Planner,
     command: &Execution,
-    seen: &mut ObservedState,
+    observed: &mut ObservedState,
 ) -> Result<(), ApplyError> {
     let may_be_deleted = matches!(command.step, Step::Deleting | Step::Withdrawing);
     for source in &command.sources {
-        seen.nodes.extend(planner.object(Kind::Node, &source.node).as_ref().and_then(node));
-        seen.claims.extend(match planner.object(Kind::NodeClaim, &source.node_claim).as_ref().and_then(claim) {
+        observed.nodes.extend(planner.object(Kind::Node, &source.node).as_ref().and_then(node));
+        observed.claims.extend(match planner.object(Kind::NodeClaim, &source.node_claim).as_ref().and_then(claim) {
             Some(cached) if may_be_deleted && !cached.is_deleting => {
                 live_claim(client, &source.node_claim).await?.map(|(claim, _)| claim)
             }
@@ -50,37 +51,37 @@ async fn observe_command(
         });
     }
     // A starting API server may report that it does not serve NodeClaims. Do not mistake that for removed nodes.
-    if command.step == Step::Deleting && seen.claims.is_empty() {
+    if command.step == Step::Deleting && observed.claims.is_empty() {
         for source in &command.sources {
-            seen.claims.extend(live_claim(client, &source.node_claim).await?.map(|(claim, _)| claim));
+            observed.claims.extend(live_claim(client, &source.node_claim).await?.map(|(claim, _)| claim));
         }
     }
     let Some(replacement) = command.replacement.as_ref().filter(|_| command.step != Step::Tainting) else {
         return Ok(());
     };
-    add_replacement(client, &replacement.node_claim, seen).await
+    add_replacement(client, &replacement.node_claim, observed).await
 }
 
-async fn observe_leftovers(client: &Client, planner: &Planner, seen: &mut ObservedState) -> Result<(), ApplyError> {
+async fn observe_leftovers(client: &Client, planner: &Planner, observed: &mut ObservedState) -> Result<(), ApplyError> {
     let (mut nodes, claims) = all_nodes_and_claims(planner).await;
     nodes.retain(|node| node.is_tainted || node.is_replacement);
-    seen.nodes = nodes;
+    observed.nodes = nodes;
     for claim in claims {
         if claim.is_replacement {
-            add_replacement(client, &claim.object.name, seen).await?;
-        } else if seen.nodes.iter().any(|node| node.provider_id == claim.provider_id) {
-            seen.claims.push(claim);
+            add_replacement(client, &claim.object.name, observed).await?;
+        } else if observed.nodes.iter().any(|node| node.provider_id == claim.provider_id) {
+            observed.claims.push(claim);
         }
     }
     Ok(())
 }
 
-async fn add_replacement(client: &Client, name: &str, seen: &mut ObservedState) -> Result<(), ApplyError> {
+async fn add_replacement(client: &Client, name: &str, observed: &mut ObservedState) -> Result<(), ApplyError> {
     let Some((claim, node)) = live_claim(client, name).await? else { return Ok(()) };
-    seen.claims.push(claim);
+    observed.claims.push(claim);
     if !node.is_empty() {
-        seen.nodes.retain(|other| other.name != node);
-        seen.nodes.extend(live_node(client, &node).await?);
+        observed.nodes.retain(|other| other.name != node);
+        observed.nodes.extend(live_node(client, &node).await?);
     }
     Ok(())
 }
@@ -104,7 +105,7 @@ pub(super) async fn unplanned_node_claims(planner: &Planner, command: &Execution
             command.step == Step::Deleting
                 && meta.creation_timestamp >= Some(command.since)
                 && command.node_pools.iter().any(|pool| meta.label(KARPENTER) == Some(pool))
-                && command.replacement.as_ref().is_none_or(|new| new.node_claim != meta.name)
+                && command.replacement.as_ref().is_none_or(|replacement| replacement.node_claim != meta.name)
         };
         let claims = planner.objects(Kind::NodeClaim);
         claims.iter().map(Object::metadata).filter(is_unplanned).map(|meta| meta.name.clone()).collect()

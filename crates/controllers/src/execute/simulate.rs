@@ -33,24 +33,27 @@ impl Controller {
 
     /// Returns the rejected NodePools and the next command for the remaining ones, or `None` if the planner is not ready.
     pub(super) async fn choose(&self) -> Option<(Vec<RefusedNodePool>, Option<CommandReport>)> {
-        let (options, turns, deadline) = (self.options()?, self.turns.clone(), self.deadline);
-        let waiting = turns.claims_in_backoff(Clock::wall());
-        let except_nodes = waiting.iter().filter_map(|claim| node_of(&self.planner, claim)).collect();
+        let (options, pool_rotation, deadline) = (self.options()?, self.pool_rotation.clone(), self.deadline);
+        let claims_in_backoff = pool_rotation.claims_in_backoff(Clock::wall());
+        let except_nodes = claims_in_backoff.iter().filter_map(|claim| node_of(&self.planner, claim)).collect();
         let job = move |cluster: &Cluster, has_time: &mut dyn FnMut() -> bool| {
             let now = Clock::wall();
             let options = PlanOptions { except_nodes, ..options() };
             let refused = refused(cluster, &options.execute_node_pools);
             let mut pools = options.execute_node_pools.clone();
             pools.retain(|pool| refused.iter().all(|refused| refused.node_pool != *pool));
-            let failed = turns.replacements_in_backoff(now);
+            let pools_in_backoff = pool_rotation.replacements_in_backoff(now);
             let is_wanted = |command: &CommandReport| {
-                command.replacement.as_ref().is_none_or(|new| !failed.contains(&new.node_pool))
+                command
+                    .replacement
+                    .as_ref()
+                    .is_none_or(|replacement| !pools_in_backoff.contains(&replacement.node_pool))
             };
-            let order = turns.order(&pools);
+            let order = pool_rotation.order(&pools);
             let command = order.iter().find_map(|pools| {
                 // Give each group of NodePools its own share of the deadline, so that it cannot starve later groups.
-                let (begun, share) = (Instant::now(), deadline / order.len() as u32);
-                let mut is_in_time = |is_last| has_time() && begun.elapsed() < if is_last { share } else { share / 2 };
+                let (start, share) = (Instant::now(), deadline / order.len() as u32);
+                let mut is_in_time = |is_last| has_time() && start.elapsed() < if is_last { share } else { share / 2 };
                 choose_command(cluster, &options, pools, &is_wanted, &mut is_in_time)
             });
             (refused, command)
@@ -59,31 +62,32 @@ impl Controller {
     }
 
     /// Validates a command. Returns `None` if there is no result yet because the cache lags behind the cluster.
-    pub(super) async fn validate(&self, question: &ValidationRequest) -> Result<Option<ValidationResult>, ApplyError> {
+    pub(super) async fn validate(&self, request: &ValidationRequest) -> Result<Option<ValidationResult>, ApplyError> {
         let Some(options) =
-            self.options().filter(|_| question.started.as_ref().is_none_or(|name| self.is_initialized(name)))
+            self.options().filter(|_| request.started.as_ref().is_none_or(|name| self.is_initialized(name)))
         else {
             return Ok(None);
         };
-        let (asked, nodes, basis) =
-            (question.clone(), question.nodes.clone(), Arc::<Mutex<ValidationInputs>>::default());
-        let launch = question.launch.as_ref();
-        let replaced = launch
-            .map_or(ExpectedReplacement::ExistingNodes, |new| ExpectedReplacement::NewNodeIn(new.node_pool.clone()));
-        let noted = Arc::clone(&basis);
+        let (request_copy, nodes, inputs) =
+            (request.clone(), request.nodes.clone(), Arc::<Mutex<ValidationInputs>>::default());
+        let launch = request.launch.as_ref();
+        let expected_replacement = launch.map_or(ExpectedReplacement::ExistingNodes, |replacement| {
+            ExpectedReplacement::NewNodeIn(replacement.node_pool.clone())
+        });
+        let recorded_inputs = Arc::clone(&inputs);
         let edit = move |object: &mut Object| {
-            noted.lock().record(&asked, object);
-            disregard_taint(object, &asked.nodes);
+            recorded_inputs.lock().record(&request_copy, object);
+            disregard_taint(object, &request_copy.nodes);
             true
         };
         let job = move |cluster: &Cluster, _: &mut dyn FnMut() -> bool| match unread_for_commands(cluster) {
             // A starting API server briefly denies all requests. If the denials persist, the step times out.
             Some(_) => None,
-            None => Some(validate(cluster, &options(), &nodes, &replaced).map_err(withdrawal)),
+            None => Some(validate(cluster, &options(), &nodes, &expected_replacement).map_err(withdrawal)),
         };
         let Some(verdict) = self.planner.on_cluster(edit, job).await.flatten() else { return Ok(None) };
-        let basis = std::mem::take(&mut *basis.lock());
-        if !basis.is_current(question, &self.shared.client).await? {
+        let inputs = std::mem::take(&mut *inputs.lock());
+        if !inputs.is_current(request, &self.shared.client).await? {
             return Ok(None);
         }
         let needs = match verdict {
@@ -103,14 +107,18 @@ impl Controller {
     }
 
     /// Builds the replacement NodeClaim from the live NodePool, because the cache keeps only the fields that plans need.
-    async fn node_claim(&self, new: &Replacement, needs: NodeClaimNeeds) -> Result<ValidationResult, ApplyError> {
-        let (pools, name) = (node_pools(&self.shared.client), &new.node_pool);
+    async fn node_claim(
+        &self,
+        replacement: &Replacement,
+        needs: NodeClaimNeeds,
+    ) -> Result<ValidationResult, ApplyError> {
+        let (pools, name) = (node_pools(&self.shared.client), &replacement.node_pool);
         let Some(pool) = with_timeout(format!("NodePool {name}"), pools.get_opt(name)).await? else {
             return Ok(Err(Reason::ReplacementChanged.because(format!("NodePool {name} no longer exists"))));
         };
         let NodeClaimNeeds { requirements, requests, labels } = needs;
         let needs = NodeClaimRequirements { requirements: json!(requirements), requests, labels };
-        Ok(node_claim(&json!(pool), &new.node_claim, &needs).map(Some))
+        Ok(node_claim(&json!(pool), &replacement.node_claim, &needs).map(Some))
     }
 }
 

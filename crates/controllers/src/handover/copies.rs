@@ -22,16 +22,18 @@ pub(super) struct SurgeCopies(Mutex<HashMap<WorkloadKey, (Option<String>, u8)>>)
 impl SurgeCopies {
     /// Returns whether these actions write a copy that has been removed too often.
     pub(super) fn exceeds_write_limit(&self, key: &WorkloadKey, sequence: &[Action]) -> bool {
-        let all = self.0.lock();
-        all.get(key).is_some_and(|(label, writes)| *writes >= MAX_WRITES && label_of(sequence).as_ref() == Some(label))
+        let copies = self.0.lock();
+        copies
+            .get(key)
+            .is_some_and(|(label, writes)| *writes >= MAX_WRITES && label_of(sequence).as_ref() == Some(label))
     }
 
     /// Records that these actions succeeded.
     pub(super) fn record_success(&self, key: &WorkloadKey, sequence: &[Action]) {
         let Some(label) = label_of(sequence) else { return };
-        let mut all = self.0.lock();
-        let before = all.get(key).filter(|(known, _)| *known == label).map_or(0, |(_, writes)| *writes);
-        all.insert(key.clone(), (label, before.saturating_add(1)));
+        let mut copies = self.0.lock();
+        let previous_writes = copies.get(key).filter(|(known, _)| *known == label).map_or(0, |(_, writes)| *writes);
+        copies.insert(key.clone(), (label, previous_writes.saturating_add(1)));
     }
 
     /// Drops the state of a workload whose handover has ended.

@@ -39,16 +39,16 @@ impl Refusals {
 
     /// Records that one of these actions failed. Returns the error if it is a new rejection of a restart or surge.
     pub(super) fn record_failure(&self, key: &WorkloadKey, sequence: &[Action], error: &ApplyError) -> Option<String> {
-        let refused = match error {
+        let rejected_object = match error {
             ApplyError::Forbidden { object, .. } | ApplyError::Refused { object, .. } => object,
             // A webhook that fails closed, or that denies with a status code that maps to `Unreachable`.
             ApplyError::Unreachable { object, message } if message.contains("webhook") => object,
             _ => return None,
         };
-        sequence.iter().filter_map(changed_object).find(|object| object == refused)?;
+        sequence.iter().filter_map(changed_object).find(|object| object == rejected_object)?;
         // Keep the first message. It may differ on each attempt, and each change would cause a write and another attempt.
-        let mut all = self.0.lock();
-        let Entry::Vacant(entry) = all.entry(key.clone()) else { return None };
+        let mut errors = self.0.lock();
+        let Entry::Vacant(entry) = errors.entry(key.clone()) else { return None };
         Some(entry.insert(truncate_message(&error.to_string())).clone())
     }
 }

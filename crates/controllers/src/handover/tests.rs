@@ -40,8 +40,8 @@ struct Fixture {
 }
 
 /// Creates a fixture whose cache has a Deployment with one ReplicaSet.
-async fn fixture(answer: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static) -> Fixture {
-    let api = ApiServer::start(answer).await;
+async fn fixture(respond: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static) -> Fixture {
+    let api = ApiServer::start(respond).await;
     let (index, dirty) = Index::with_dirty_tracking(Vec::new());
     let (applier, leadership, metrics) = testing::leading_applier(&api, api.resources(&[]).await, None);
     let shared = Shared {
@@ -81,7 +81,7 @@ impl Fixture {
 
 #[tokio::test]
 async fn live_read_returns_only_the_workloads_pods() {
-    let stage = fixture(|asked| match asked.method_and_path.as_str() {
+    let stage = fixture(|request| match request.method_and_path.as_str() {
         PODS => Reply::Json(json!({"kind": "PodList", "apiVersion": "v1", "metadata": {"resourceVersion": "9"},
             "items": [pod("web-1-a", "s"), pod("of-another", "t"), pod("web-1-b", "s")]})),
         _ => Reply::Status(404, "there is no such thing"),
@@ -93,9 +93,9 @@ async fn live_read_returns_only_the_workloads_pods() {
     let first = &live[0];
     assert_eq!((first.value.as_deref(), &*first.resource_version), (Some("-9"), "7"));
     assert_eq!(first.record.render().as_deref(), Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-9"}"#));
-    let asked = stage.api.take_requests();
-    assert_eq!(asked.iter().map(|asked| asked.method_and_path.as_str()).collect::<Vec<_>>(), [PODS]);
-    assert_eq!(asked[0].query["labelSelector"], "app=web,tier=front,track in (beta,stable),!old");
+    let requests = stage.api.take_requests();
+    assert_eq!(requests.iter().map(|request| request.method_and_path.as_str()).collect::<Vec<_>>(), [PODS]);
+    assert_eq!(requests[0].query["labelSelector"], "app=web,tier=front,track in (beta,stable),!old");
 }
 
 #[tokio::test]
@@ -107,7 +107,7 @@ async fn live_read_error_names_the_workload() {
 
 #[tokio::test]
 async fn workload_is_skipped_until_cache_reflects_restore() {
-    let stage = fixture(|asked| match asked.method_and_path.as_str() {
+    let stage = fixture(|request| match request.method_and_path.as_str() {
         DEPLOYMENT => Reply::Json(json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1",
             "metadata": {"namespace": "shop", "name": "web", "uid": "d", "resourceVersion": "2"}})),
         _ => Reply::Status(404, "there is no such thing"),
@@ -115,62 +115,62 @@ async fn workload_is_skipped_until_cache_reflects_restore() {
     .await;
     let object =
         ObjectRef { namespace: "shop".into(), name: "web".into(), uid: "d".into(), resource_version: "1".into() };
-    let back = Action::Surge {
+    let restore = Action::Surge {
         scaler_kind: ScalerKind::Deployment,
         object,
         number: Some(3),
         record: None,
         field_manager: Some("flux".into()),
     };
-    let plan = Plan { sequences: vec![vec![back]], ..Plan::default() };
+    let plan = Plan { sequences: vec![vec![restore]], ..Plan::default() };
     let now = Clock::wall();
     assert_eq!(stage.controller.perform(&key(), &plan, now).await, None);
-    let asked = stage.api.take_requests();
-    assert_eq!(asked.len(), 1);
+    let requests = stage.api.take_requests();
+    assert_eq!(requests.len(), 1);
     let expected = json!({"spec": {"replicas": 3},
         "metadata": {"uid": "d", "resourceVersion": "1", "annotations": {SURGE_ANNOTATION: null},
             "labels": {"belay.dev/surge": null}}});
-    assert_eq!(asked[0].body, expected);
-    assert_eq!(asked[0].query["fieldManager"], "flux");
-    let wake = stage.controller.reconcile(&key()).await.expect("the workload was not requeued");
-    assert!(wake > now, "the requeue must wait for the cache to reflect the write");
+    assert_eq!(requests[0].body, expected);
+    assert_eq!(requests[0].query["fieldManager"], "flux");
+    let requeue_at = stage.controller.reconcile(&key()).await.expect("the workload was not requeued");
+    assert!(requeue_at > now, "the requeue must wait for the cache to reflect the write");
     assert!(stage.api.take_requests().is_empty(), "a stale cache must not cause requests");
 }
 
 #[tokio::test]
 async fn min_replicas_is_restored_after_deployment_is_deleted() {
     const AUTOSCALER: &str = "PATCH /apis/autoscaling/v2/namespaces/shop/horizontalpodautoscalers/web";
-    let stage = fixture(|asked| match asked.method_and_path.as_str() {
+    let stage = fixture(|request| match request.method_and_path.as_str() {
         AUTOSCALER => Reply::Json(json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1",
             "metadata": {"namespace": "shop", "name": "web", "uid": "h", "resourceVersion": "8"}})),
         _ => Reply::Status(404, "there is no such thing"),
     })
     .await;
     let index = stage.controller.shared.index.clone();
-    let raised = json!({
+    let autoscaler = json!({
         "metadata": {"namespace": "shop", "name": "web", "uid": "h", "resourceVersion": "7",
             "annotations": {SURGE_ANNOTATION: render(&testing::surge(Some(3)))}},
         "spec": {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"},
             "minReplicas": 4, "maxReplicas": 9},
     });
-    let raised = project::autoscaler::horizontal(&serde_json::from_value(raised).unwrap());
-    AutoscalerSink { index: index.clone(), scaler_kind: ScalerKind::HorizontalPodAutoscaler }.apply(raised);
+    let autoscaler = project::autoscaler::horizontal(&serde_json::from_value(autoscaler).unwrap());
+    AutoscalerSink { index: index.clone(), scaler_kind: ScalerKind::HorizontalPodAutoscaler }.apply(autoscaler);
     let web = json!({"metadata": {"namespace": "shop", "name": "web", "uid": "d"}});
     IndexSink(index).delete(project::deployment(&serde_json::from_value::<DeploymentSubset>(web).unwrap()));
     stage.controller.reconcile(&key()).await;
-    let asked = stage
+    let requests = stage
         .api
         .take_requests()
         .into_iter()
-        .filter(|asked| !asked.method_and_path.contains("events"))
+        .filter(|request| !request.method_and_path.contains("events"))
         .collect::<Vec<_>>();
-    assert_eq!(asked.iter().map(|asked| asked.method_and_path.as_str()).collect::<Vec<_>>(), [AUTOSCALER]);
+    assert_eq!(requests.iter().map(|request| request.method_and_path.as_str()).collect::<Vec<_>>(), [AUTOSCALER]);
     let expected = json!({"spec": {"minReplicas": 3},
         "metadata": {"uid": "h", "resourceVersion": "7", "annotations": {SURGE_ANNOTATION: null}}});
-    assert_eq!(asked[0].body, expected);
+    assert_eq!(requests[0].body, expected);
     assert!(stage.controller.reconcile(&key()).await.is_some(), "waits for the cache to reflect the write");
     assert!(
-        stage.api.take_requests().iter().all(|asked| asked.method_and_path.contains("events")),
+        stage.api.take_requests().iter().all(|request| request.method_and_path.contains("events")),
         "the autoscaler must not be patched again"
     );
 }

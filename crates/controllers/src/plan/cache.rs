@@ -57,26 +57,37 @@ pub(super) struct ClusterInfo {
 
 impl Cache {
     /// Starts the watches. `types_config_map` names the instance types ConfigMap in `namespace`, or is empty.
-    pub(super) fn start(watches: &Watches, namespace: &str, types: &str, changes: watch::Sender<u64>) -> Self {
+    pub(super) fn start(
+        watches: &Watches,
+        namespace: &str,
+        types_config_map: &str,
+        changes: watch::Sender<u64>,
+    ) -> Self {
         let objects = Objects::new(changes);
         let kinds = Kind::ALL.iter().map(|&kind| {
             let fields = (kind == Kind::Event).then_some("reason=Nominated");
-            let followed = WatchedKind::from(GroupKind::new(kind.group(), kind.name()))
+            let watched_kind = WatchedKind::from(GroupKind::new(kind.group(), kind.name()))
                 .with_list_options("plans", fields, PAGE_SIZE);
             let cache = objects.clone();
             let project = move |object: &DynamicObject| entry(&cache, kind, object);
-            (kind, follow(watches, Resources::default(), followed, project, objects.sink(kind)))
+            (kind, follow(watches, Resources::default(), watched_kind, project, objects.sink(kind)))
         });
         let kinds = kinds.collect();
-        let types = (!types.is_empty()).then(|| {
-            let name = format!("ConfigMap {namespace}/{types}");
-            let sink = TypesSink { objects: objects.clone(), name: name.clone(), found: Arc::default() };
+        let types_config_map = (!types_config_map.is_empty()).then(|| {
+            let name = format!("ConfigMap {namespace}/{types_config_map}");
+            let sink = TypesSink { objects: objects.clone(), name: name.clone(), parsed: Arc::default() };
             let api: Api<ConfigMap> = Api::namespaced(watches.client.clone(), namespace);
-            let config = watcher::Config::default().fields(&format!("metadata.name={types}"));
+            let config = watcher::Config::default().fields(&format!("metadata.name={types_config_map}"));
             let project = move |map: &ConfigMap| Some(parse_instance_types(&name, map));
             (sink.clone(), watches.start("instance types", api, config, project, sink))
         });
-        Self { objects, client: watches.client.clone(), kinds, types, polled: tokio::sync::Mutex::default() }
+        Self {
+            objects,
+            client: watches.client.clone(),
+            kinds,
+            types: types_config_map,
+            polled: tokio::sync::Mutex::default(),
+        }
     }
 
     /// Returns the health of each watch.
@@ -110,11 +121,13 @@ impl Cache {
         let mut header = Header::new(None);
         (header.server_version, header.unread) = (Some(server_version), self.denied_kinds()?);
         let read = Kind::ALL.iter().map(|kind| kind.name());
-        header.read = read.filter(|kind| header.unread.iter().all(|one| one.kind != *kind)).map(String::from).collect();
-        let mut unread = |kind: &str, message| header.unread.push(Unread { kind: kind.to_owned(), message });
+        header.read =
+            read.filter(|kind| header.unread.iter().all(|unread| unread.kind != *kind)).map(String::from).collect();
+        let mut add_unread = |kind: &str, message| header.unread.push(Unread { kind: kind.to_owned(), message });
         let types = self.types.as_ref().map(|(sink, _)| sink.types());
-        let types = types.and_then(|types| types.map_err(|why| unread(INSTANCE_TYPES, why)).ok());
-        let metrics = karpenter.and_then(|metrics| metrics.map_err(|why| unread(karpenter_metrics::KIND, why)).ok());
+        let types = types.and_then(|types| types.map_err(|why| add_unread(INSTANCE_TYPES, why)).ok());
+        let metrics =
+            karpenter.and_then(|metrics| metrics.map_err(|why| add_unread(karpenter_metrics::KIND, why)).ok());
         header.karpenter_metrics = metrics.flatten();
         Ok(ClusterInfo {
             about: InputInfo { header: Some(header), ..InputInfo::default() },
@@ -126,30 +139,32 @@ impl Cache {
     async fn poll_inputs(&self) -> Result<PolledInputs, String> {
         let mut last = self.polled.lock().await;
         let needs_metrics = self.types.is_none() && self.objects.has(Kind::NodePool);
-        if let Some((at, asked)) = &*last
-            && at.elapsed() < REFRESH_INTERVAL
-            && asked.karpenter.is_some() == needs_metrics
+        if let Some((polled_at, inputs)) = &*last
+            && polled_at.elapsed() < REFRESH_INTERVAL
+            && inputs.karpenter.is_some() == needs_metrics
         {
-            return Ok(asked.clone());
+            return Ok(inputs.clone());
         }
         let version = with_timeout(String::new(), self.client.apiserver_version()).await;
         let version = version.map_err(|_| "failed to get the API server's version".to_owned())?;
-        let before = last.take().map(|(_, asked)| asked);
-        let known = before.as_ref().and_then(|asked| asked.karpenter.clone()?.ok()?);
+        let previous = last.take().map(|(_, inputs)| inputs);
+        let previous_metrics = previous.as_ref().and_then(|inputs| inputs.karpenter.clone()?.ok()?);
         // Keep the previous prices if the scrape fails, such as while Karpenter restarts.
-        let karpenter = match (needs_metrics, known) {
+        let karpenter = match (needs_metrics, previous_metrics) {
             (false, _) => None,
             (true, None) => Some(belay_cluster::live::karpenter_metrics::scrape(&self.client).await),
-            (true, known) => {
-                Some(Ok(belay_cluster::live::karpenter_metrics::scrape(&self.client).await.ok().flatten().or(known)))
-            }
+            (true, previous_metrics) => Some(Ok(belay_cluster::live::karpenter_metrics::scrape(&self.client)
+                .await
+                .ok()
+                .flatten()
+                .or(previous_metrics))),
         };
-        let asked = PolledInputs { server_version: version.git_version, karpenter };
-        if before.is_some_and(|before| before != asked) {
+        let inputs = PolledInputs { server_version: version.git_version, karpenter };
+        if previous.is_some_and(|previous| previous != inputs) {
             self.objects.mark_changed();
         }
-        *last = Some((Instant::now(), asked.clone()));
-        Ok(asked)
+        *last = Some((Instant::now(), inputs.clone()));
+        Ok(inputs)
     }
 }
 
@@ -185,19 +200,19 @@ fn parse_instance_types(name: &str, map: &ConfigMap) -> InstanceTypesResult {
 struct TypesSink {
     objects: Objects,
     name: String,
-    found: Arc<Mutex<Option<InstanceTypesResult>>>,
+    parsed: Arc<Mutex<Option<InstanceTypesResult>>>,
 }
 
 impl TypesSink {
     fn types(&self) -> InstanceTypesResult {
         let missing = || Err(format!("{} does not exist; create it or change consolidation.instanceTypes", self.name));
-        self.found.lock().clone().unwrap_or_else(missing)
+        self.parsed.lock().clone().unwrap_or_else(missing)
     }
 
     fn set(&self, types: Option<InstanceTypesResult>) {
-        let mut found = self.found.lock();
-        if *found != types {
-            *found = types;
+        let mut parsed = self.parsed.lock();
+        if *parsed != types {
+            *parsed = types;
             self.objects.mark_changed();
         }
     }

@@ -75,24 +75,24 @@ impl Planner {
         edit: impl FnMut(&mut Object) -> bool + Send + 'static,
         job: impl FnOnce(&Cluster, &InputInfo, &mut dyn FnMut() -> bool) -> T + Send + 'static,
     ) -> Result<JobResult<T>, String> {
-        let turn = Arc::clone(&self.0.job_lock).lock_owned().await;
-        let kept = self.0.cache.load_full().ok_or("this replica is not the leader")?;
-        let (cache, cancelled) = (&kept.0, kept.1.child_token());
+        let job_guard = Arc::clone(&self.0.job_lock).lock_owned().await;
+        let cache_and_token = self.0.cache.load_full().ok_or("this replica is not the leader")?;
+        let (cache, cancelled) = (&cache_and_token.0, cache_and_token.1.child_token());
         let ClusterInfo { about, types } = cache.cluster_info().await?;
         let changes = *self.0.changes.borrow();
         let (entries, config) = (cache.objects.all(), self.0.config.clone());
         let (done, result) = oneshot::channel();
         let _cancel_when_dropped = cancelled.clone().drop_guard();
         let work = move || {
-            let _turn = turn;
+            let _job_guard = job_guard;
             lower_thread_priority(NICENESS);
             let mut builder = Builder::default();
             builder.instance_types(types);
             let result = add_objects(&mut builder, entries, &about, edit).and_then(|()| {
                 let (options, deadline) =
                     (config.simulation_options(about.configure_builder(&mut builder)), config.deadline);
-                let (cluster, begun) = (builder.finish(Clock::wall(), options), Instant::now());
-                let result = job(&cluster, &about, &mut || !cancelled.is_cancelled() && begun.elapsed() < deadline);
+                let (cluster, start) = (builder.finish(Clock::wall(), options), Instant::now());
+                let result = job(&cluster, &about, &mut || !cancelled.is_cancelled() && start.elapsed() < deadline);
                 if cancelled.is_cancelled() { Err("the simulation was cancelled".to_owned()) } else { Ok(result) }
             });
             // The receiver is gone if the caller was cancelled.
@@ -118,13 +118,13 @@ impl Planner {
 
     /// Returns all cached objects of a kind, sorted by name.
     pub fn objects(&self, kind: Kind) -> Vec<Object> {
-        let entries = self.0.cache.load().as_ref().map(|kept| kept.0.objects.of_kind(kind));
+        let entries = self.0.cache.load().as_ref().map(|cache| cache.0.objects.of_kind(kind));
         entries.iter().flatten().filter_map(|entry| entry.object().ok()).collect()
     }
 
     /// Returns whether the cache exists and is synced. Until then, an object that is not found may still exist.
     pub fn is_synced(&self) -> bool {
-        self.0.cache.load().as_ref().is_some_and(|kept| kept.0.denied_kinds().is_ok())
+        self.0.cache.load().as_ref().is_some_and(|cache| cache.0.denied_kinds().is_ok())
     }
 
     /// Returns a counter of changes to the planner's inputs. It also notifies when the cache's sync state changes.
@@ -145,30 +145,34 @@ impl Planner {
     /// Maintains the cache while this replica is the leader, until `stop` is cancelled or a watch ends unexpectedly.
     pub async fn maintain_cache(
         self,
-        like: Watches,
+        base_watches: Watches,
         namespace: String,
-        lead: Arc<Leadership>,
+        leadership: Arc<Leadership>,
         stop: CancellationToken,
     ) {
-        let mut leads = lead.changes();
-        while matches!(stop.run_until_cancelled(async { leads.wait_for(|it| *it).await.is_ok() }).await, Some(true)) {
-            let ended = stop.child_token();
-            let (client, metrics) = (like.client.clone(), Arc::clone(&like.metrics));
-            let watches = Watches { client, metrics, tasks: Tasks::new(ended.clone()), stop: ended.clone() };
+        let mut leadership_changes = leadership.changes();
+        while matches!(
+            stop.run_until_cancelled(async { leadership_changes.wait_for(|it| *it).await.is_ok() }).await,
+            Some(true)
+        ) {
+            let stop_watches = stop.child_token();
+            let (client, metrics) = (base_watches.client.clone(), Arc::clone(&base_watches.metrics));
+            let watches =
+                Watches { client, metrics, tasks: Tasks::new(stop_watches.clone()), stop: stop_watches.clone() };
             let cache = Cache::start(&watches, &namespace, &self.0.config.instance_types, self.0.changes.clone());
-            let kept = Arc::new((cache, ended.clone()));
-            self.0.cache.store(Some(Arc::clone(&kept)));
-            let failed = tokio::select! {
+            let cache_and_token = Arc::new((cache, stop_watches.clone()));
+            self.0.cache.store(Some(Arc::clone(&cache_and_token)));
+            let failed_task = tokio::select! {
                 () = stop.cancelled() => None,
-                _ = leads.wait_for(|leads| !*leads) => None,
-                () = poll_unwatched_changes(&kept.0) => None,
+                _ = leadership_changes.wait_for(|is_leader| !*is_leader) => None,
+                () = poll_unwatched_changes(&cache_and_token.0) => None,
                 task = watches.tasks.failed() => Some(task),
             };
-            ended.cancel();
+            stop_watches.cancel();
             self.0.cache.store(None);
             // Do not report stopped watches as failing.
-            kept.0.health().for_each(Health::mark_absent);
-            if let Some(task) = failed {
+            cache_and_token.0.health().for_each(Health::mark_absent);
+            if let Some(task) = failed_task {
                 return tracing::error!(task, "a watch of the consolidation planner ended unexpectedly");
             }
         }
@@ -177,15 +181,15 @@ impl Planner {
 
 /// Wakes the controllers on changes that no watch reports: the cache's sync state, denied kinds and new prices.
 async fn poll_unwatched_changes(cache: &Cache) {
-    let (mut before, mut asked) = (None, Instant::now());
+    let (mut previous, mut last_poll) = (None, Instant::now());
     loop {
-        let now = cache.denied_kinds().ok();
-        if now != before {
+        let denied_kinds = cache.denied_kinds().ok();
+        if denied_kinds != previous {
             cache.objects.wake();
-            before = now;
+            previous = denied_kinds;
         }
-        if asked.elapsed() > super::cache::REFRESH_INTERVAL {
-            asked = Instant::now();
+        if last_poll.elapsed() > super::cache::REFRESH_INTERVAL {
+            last_poll = Instant::now();
             // The plan controller reports any error.
             drop(cache.cluster_info().await);
         }
@@ -196,13 +200,13 @@ async fn poll_unwatched_changes(cache: &Cache) {
 fn add_objects(
     builder: &mut Builder,
     entries: Vec<Entry>,
-    about: &InputInfo,
+    input_info: &InputInfo,
     mut edit: impl FnMut(&mut Object) -> bool,
 ) -> Result<(), String> {
     // Skip kinds that Belay can no longer read, because their cached objects are stale.
-    for entry in entries.into_iter().filter(|entry| about.why_unread(entry.kind().name()).is_none()) {
-        let wrong = |error| format!("cannot parse {} {}: {error}", entry.kind().name(), entry.name());
-        let mut object = entry.object().map_err(wrong)?;
+    for entry in entries.into_iter().filter(|entry| input_info.why_unread(entry.kind().name()).is_none()) {
+        let parse_error = |error| format!("cannot parse {} {}: {error}", entry.kind().name(), entry.name());
+        let mut object = entry.object().map_err(parse_error)?;
         if edit(&mut object) {
             builder.add_object(object);
         }

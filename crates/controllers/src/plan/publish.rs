@@ -47,22 +47,22 @@ impl Publisher {
     pub(super) async fn publish(&self, plan: &Published) -> Result<bool, ApplyError> {
         let api: Api<ConsolidationPlan> = Api::all(self.client.clone());
         let owner = self.owner().await?;
-        let standing = ensure(&self.client, &self.applier).await?;
-        let (uid, params) = (standing.metadata.uid.unwrap_or_default(), belay_patch_params());
-        if let Some(owner) = owner.filter(|it| !standing.metadata.owner_references.iter().flatten().any(|o| o == it)) {
+        let stored = ensure(&self.client, &self.applier).await?;
+        let (uid, params) = (stored.metadata.uid.unwrap_or_default(), belay_patch_params());
+        if let Some(owner) = owner.filter(|it| !stored.metadata.owner_references.iter().flatten().any(|o| o == it)) {
             let patch = Patch::Merge(json!({"metadata": {"uid": uid, "ownerReferences": [owner]}}));
             self.applier.write("ConsolidationPlan", OBJECT.to_owned(), api.patch(NAME, &params, &patch)).await?;
         }
-        let Some(status) = status::patch(&standing.status.plan, plan) else { return Ok(false) };
+        let Some(status) = status::patch(&stored.status.plan, plan) else { return Ok(false) };
         // No resource version is needed, because other writers set different fields.
         let patch = Patch::Merge(json!({"metadata": {"uid": uid}, "status": status}));
         let write = api.patch_status(NAME, &params, &patch);
         self.applier.write("ConsolidationPlanStatus", OBJECT.to_owned(), write).await?;
-        let mut told = self.reported_blockers.lock();
-        told.retain(|_, at| at.elapsed() < EVENT_TTL);
-        for kept in status::new_blockers(&standing.status.plan, plan) {
-            told.entry((kept.node_pool.clone(), kept.by.clone())).or_insert_with(|| {
-                self.applier.publish_distinct_event(&event(&uid, kept));
+        let mut reported = self.reported_blockers.lock();
+        reported.retain(|_, at| at.elapsed() < EVENT_TTL);
+        for blocker in status::new_blockers(&stored.status.plan, plan) {
+            reported.entry((blocker.node_pool.clone(), blocker.by.clone())).or_insert_with(|| {
+                self.applier.publish_distinct_event(&event(&uid, blocker));
                 Instant::now()
             });
         }

@@ -33,18 +33,20 @@ enum List {
 pub(super) fn published(plan: &Plan, kept_by: Vec<KeptBy>) -> Published {
     let (savings, nodes) = totals(plan);
     let savings_per_hour = savings.map(|savings| format!("{:.4}", savings.abs()));
-    let (total, pools) = (Total { nodes, savings_per_hour }, kept_by.len());
-    let mut cut = Published { plan: plan.clone(), total, kept_by, left_out: None };
-    let mut is_cut = false;
-    while size(&cut) > MAX_PLAN_BYTES {
-        let lists = List::ALL.into_iter().map(|list| (list.bytes(&cut), list));
+    let (total, blocker_count) = (Total { nodes, savings_per_hour }, kept_by.len());
+    let mut truncated = Published { plan: plan.clone(), total, kept_by, left_out: None };
+    let mut is_truncated = false;
+    while size(&truncated) > MAX_PLAN_BYTES {
+        let lists = List::ALL.into_iter().map(|list| (list.bytes(&truncated), list));
         let Some((1.., list)) = lists.max_by_key(|(bytes, _)| *bytes) else { break };
-        list.halve(&mut cut);
-        is_cut = true;
+        list.halve(&mut truncated);
+        is_truncated = true;
     }
-    cut.left_out =
-        is_cut.then(|| OmittedCounts { kept_by: pools - cut.kept_by.len(), ..count_omitted(plan, &cut.plan) });
-    cut
+    truncated.left_out = is_truncated.then(|| OmittedCounts {
+        kept_by: blocker_count - truncated.kept_by.len(),
+        ..count_omitted(plan, &truncated.plan)
+    });
+    truncated
 }
 
 /// Returns the total savings of all commands, if known, and the number of nodes that they remove.
@@ -57,11 +59,11 @@ fn totals(plan: &Plan) -> (Option<f64>, usize) {
 ///
 /// Searches that time out start from a different lane each time, so their results would otherwise keep changing.
 pub(super) fn is_no_better(old: &Plan, new: &Plan) -> bool {
-    let known = |plan: &Plan| {
+    let score = |plan: &Plan| {
         let savings = commands(plan).filter_map(|command| command.savings_per_hour.as_ref()?.parse::<f64>().ok());
         (savings.sum::<f64>(), totals(plan).1)
     };
-    new.next_lane.is_some() && known(new) <= known(old)
+    new.next_lane.is_some() && score(new) <= score(old)
 }
 
 impl List {
@@ -80,13 +82,14 @@ impl List {
     /// Returns the size of the list's entries, excluding nested lists that are truncated separately. It is 0 only if
     /// the list is empty.
     fn bytes(self, Published { plan, kept_by, .. }: &Published) -> usize {
-        let of_command = |one: &CommandReport| sizes(&one.moves) + sizes(&one.nodes) + sizes(types(one));
+        let nested_size =
+            |command: &CommandReport| sizes(&command.moves) + sizes(&command.nodes) + sizes(types(command));
         match self {
             Self::Excluded => sizes(&plan.excluded),
             Self::Obstacles => plan.lanes.iter().map(|lane| sizes(&lane.obstacles)).sum(),
             Self::Moves => commands(plan).map(|command| sizes(&command.moves)).sum(),
             Self::InstanceTypes => commands(plan).map(|command| sizes(types(command))).sum(),
-            Self::Further => plan.further.iter().map(|command| size(command) - of_command(command)).sum(),
+            Self::Further => plan.further.iter().map(|command| size(command) - nested_size(command)).sum(),
             Self::Lanes => plan.lanes.iter().map(|lane| size(lane) - sizes(&lane.obstacles)).sum(),
             Self::Nodes => commands(plan).map(|command| sizes(&command.nodes)).sum(),
             Self::Diagnosis => sizes(&plan.diagnosis),
@@ -99,10 +102,10 @@ impl List {
         match self {
             Self::Excluded => halve([excluded]),
             Self::Obstacles => {
-                let before: Vec<usize> = lanes.iter().map(|lane| lane.obstacles.len()).collect();
+                let previous_lengths: Vec<usize> = lanes.iter().map(|lane| lane.obstacles.len()).collect();
                 halve(lanes.iter_mut().map(|lane| &mut lane.obstacles));
-                for (lane, before) in lanes.iter_mut().zip(before) {
-                    lane.obstacles_left_out += before - lane.obstacles.len();
+                for (lane, previous_length) in lanes.iter_mut().zip(previous_lengths) {
+                    lane.obstacles_left_out += previous_length - lane.obstacles.len();
                 }
             }
             Self::Moves => halve(command.iter_mut().chain(further).map(|one| &mut one.moves)),
@@ -112,7 +115,7 @@ impl List {
             }
             Self::Further => halve([further]),
             Self::Lanes => halve([lanes]),
-            Self::Nodes => halve(command.iter_mut().chain(further).map(|one| &mut one.nodes)),
+            Self::Nodes => halve(command.iter_mut().chain(further).map(|command| &mut command.nodes)),
             Self::Diagnosis => halve([diagnosis]),
             Self::KeptBy => halve([kept_by]),
         }
@@ -128,19 +131,19 @@ fn halve<'a, T: 'a>(lists: impl IntoIterator<Item = &'a mut Vec<T>>) {
     }
 }
 
-fn count_omitted(whole: &Plan, cut: &Plan) -> OmittedCounts {
-    let of_commands = |length: fn(&CommandReport) -> usize| {
-        commands(whole).zip(commands(cut)).map(|(whole, cut)| length(whole) - length(cut)).sum()
+fn count_omitted(full: &Plan, truncated: &Plan) -> OmittedCounts {
+    let omitted_from_commands = |length: fn(&CommandReport) -> usize| {
+        commands(full).zip(commands(truncated)).map(|(full, truncated)| length(full) - length(truncated)).sum()
     };
     OmittedCounts {
-        further: whole.further.len() - cut.further.len(),
-        lanes: whole.lanes.len() - cut.lanes.len(),
-        excluded: whole.excluded.len() - cut.excluded.len(),
-        diagnosis: whole.diagnosis.len() - cut.diagnosis.len(),
+        further: full.further.len() - truncated.further.len(),
+        lanes: full.lanes.len() - truncated.lanes.len(),
+        excluded: full.excluded.len() - truncated.excluded.len(),
+        diagnosis: full.diagnosis.len() - truncated.diagnosis.len(),
         kept_by: 0,
-        moves: of_commands(|command| command.moves.len()),
-        nodes: of_commands(|command| command.nodes.len()),
-        instance_types: of_commands(|command| types(command).len()),
+        moves: omitted_from_commands(|command| command.moves.len()),
+        nodes: omitted_from_commands(|command| command.nodes.len()),
+        instance_types: omitted_from_commands(|command| types(command).len()),
     }
 }
 
@@ -162,10 +165,10 @@ fn sizes<T: Serialize>(entries: &[T]) -> usize {
 
 /// Returns the merge patch from the stored status to `new`, or `None` if they differ only in the timestamp and in how
 /// many node sets were searched. The patch includes only fields that appear in one of the two plans.
-pub(super) fn patch(standing: &Map<String, Value>, new: &Published) -> Option<Map<String, Value>> {
+pub(super) fn patch(stored: &Map<String, Value>, new: &Published) -> Option<Map<String, Value>> {
     let Ok(Value::Object(new)) = serde_json::to_value(new) else { return None };
-    (without_volatile_fields(standing.clone()) != without_volatile_fields(new.clone()))
-        .then(|| replacement_patch(standing, new))
+    (without_volatile_fields(stored.clone()) != without_volatile_fields(new.clone()))
+        .then(|| replacement_patch(stored, new))
 }
 
 fn without_volatile_fields(mut plan: Map<String, Value>) -> Map<String, Value> {
@@ -191,8 +194,10 @@ fn replacement_patch(old: &Map<String, Value>, mut new: Map<String, Value>) -> M
 }
 
 /// Returns the pool blockers that the stored plan does not list, so that each is reported once across leaders.
-pub(super) fn new_blockers<'a>(standing: &Map<String, Value>, new: &'a Published) -> Vec<&'a KeptBy> {
-    let told = standing.get("keptBy").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
-    let is_told = |one: &KeptBy| told.iter().any(|told| told["nodePool"] == one.node_pool && told["by"] == one.by);
-    new.kept_by.iter().filter(|one| !is_told(one)).collect()
+pub(super) fn new_blockers<'a>(stored: &Map<String, Value>, new: &'a Published) -> Vec<&'a KeptBy> {
+    let stored_blockers = stored.get("keptBy").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+    let is_stored = |blocker: &KeptBy| {
+        stored_blockers.iter().any(|entry| entry["nodePool"] == blocker.node_pool && entry["by"] == blocker.by)
+    };
+    new.kept_by.iter().filter(|blocker| !is_stored(blocker)).collect()
 }

@@ -27,12 +27,12 @@ struct Stored {
 }
 
 impl Stored {
-    fn answer(&mut self, asked: &RecordedRequest) -> Reply {
-        if asked.method_and_path.starts_with("POST /apis/events.k8s.io/") {
-            self.events.push(asked.body.clone());
-            return Reply::Json(asked.body.clone());
+    fn respond(&mut self, request: &RecordedRequest) -> Reply {
+        if request.method_and_path.starts_with("POST /apis/events.k8s.io/") {
+            self.events.push(request.body.clone());
+            return Reply::Json(request.body.clone());
         }
-        if asked.method_and_path.starts_with("GET /apis/admissionregistration.k8s.io/") {
+        if request.method_and_path.starts_with("GET /apis/admissionregistration.k8s.io/") {
             let entry = |name: &str, path: &str| {
                 let service = json!({ "namespace": "belay-system", "name": "belay-webhook", "path": path });
                 json!({ "name": name, "sideEffects": "None", "admissionReviewVersions": ["v1"],
@@ -44,7 +44,7 @@ impl Stored {
                 "webhooks": [entry(EVICTION_ENTRY, "/validate/eviction"), entry(CANARY_ENTRY, "/validate/canary")],
             }));
         }
-        let nonce = asked.body["metadata"]["annotations"][ANNOTATION].as_str().expect("the eviction has no nonce");
+        let nonce = request.body["metadata"]["annotations"][ANNOTATION].as_str().expect("the eviction has no nonce");
         match self.connectivity {
             Connectivity::Open => Reply::NoSuchPod(vec![echo(nonce, "belay-webhook-1").unwrap()]),
             Connectivity::Blocked => Reply::NoSuchPod(Vec::new()),
@@ -61,14 +61,14 @@ struct Fixture {
 
 async fn fixture() -> Fixture {
     let stored = Arc::new(Mutex::new(Stored { connectivity: Connectivity::Open, events: Vec::new() }));
-    let answering = Arc::clone(&stored);
-    let api = ApiServer::start(move |asked| answering.lock().answer(asked)).await;
+    let server_state = Arc::clone(&stored);
+    let api = ApiServer::start(move |request| server_state.lock().respond(request)).await;
     let (applier, leadership, metrics) =
         testing::leading_applier(&api, Resources::default(), Some("belay-controller-0"));
     let own_pod = OwnPod { namespace: "belay-system".into(), name: "belay-controller-0".into(), uid: "own".into() };
     let prober = Prober::new(api.client.clone(), "belay-system".into(), "belay".into());
     let memory = ProbeHistory::default();
-    let work = Controller {
+    let controller = Controller {
         prober,
         interval: INTERVAL,
         own_pod,
@@ -78,12 +78,12 @@ async fn fixture() -> Fixture {
         memory,
         last_config_error: None,
     };
-    Fixture { stored, controller: work, _api: api }
+    Fixture { stored, controller, _api: api }
 }
 
 impl Fixture {
-    async fn probe(&mut self, way: Connectivity) -> Duration {
-        self.stored.lock().connectivity = way;
+    async fn probe(&mut self, connectivity: Connectivity) -> Duration {
+        self.stored.lock().connectivity = connectivity;
         self.controller.probe().await
     }
 
@@ -123,8 +123,8 @@ async fn outage_and_recovery_each_publish_one_event() {
     assert_eq!(lost["regarding"], regarding);
     assert!(lost["note"].as_str().unwrap().contains("no webhook replica answered"), "{lost}");
     assert_eq!(stage.probe(Connectivity::Open).await, INTERVAL);
-    let back = stage.event().await;
-    assert_eq!((&back["reason"], &back["type"]), (&json!("WebhookReached"), &json!("Normal")));
+    let recovered = stage.event().await;
+    assert_eq!((&recovered["reason"], &recovered["type"]), (&json!("WebhookReached"), &json!("Normal")));
     assert_eq!(stage.reached().as_deref(), Some("1"));
     assert!(stage.stored.lock().events.is_empty(), "each Event is published once");
 }
@@ -151,23 +151,23 @@ async fn follower_does_not_probe_and_clears_metrics() {
     let (leadership, metrics) = (Arc::clone(&stage.controller.leadership), Arc::clone(&stage.controller.metrics));
     stage.stored.lock().connectivity = Connectivity::Blocked;
     leadership.lose();
-    let Fixture { controller: work, stored, _api: api } = stage;
+    let Fixture { controller, stored, _api: api } = stage;
     api.take_requests();
     let stop = CancellationToken::new();
-    let running = tokio::spawn(work.run(stop.clone()));
-    let is_served = |value: &str| metrics.encode().unwrap().contains(&format!("belay_probe_reached {value}\n"));
-    let until = async |is_so: &dyn Fn() -> bool| {
+    let running = tokio::spawn(controller.run(stop.clone()));
+    let metric_equals = |value: &str| metrics.encode().unwrap().contains(&format!("belay_probe_reached {value}\n"));
+    let wait_until = async |condition: &dyn Fn() -> bool| {
         let waiting = async {
-            while !is_so() {
+            while !condition() {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
         tokio::time::timeout(TIMEOUT, waiting).await.expect("timed out waiting for the condition");
     };
-    until(&|| !is_served("1")).await;
-    assert!(api.take_requests().is_empty() && !is_served("0"));
+    wait_until(&|| !metric_equals("1")).await;
+    assert!(api.take_requests().is_empty() && !metric_equals("0"));
     leadership.win();
-    until(&|| is_served("0")).await;
+    wait_until(&|| metric_equals("0")).await;
     stop.cancel();
     running.await.unwrap();
     assert!(stored.lock().events.is_empty(), "a single failed probe must publish no Event");

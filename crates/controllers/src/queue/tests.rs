@@ -20,7 +20,7 @@ struct MockReconciler {
 struct Shared {
     dirty: Mutex<BTreeSet<u32>>,
     changed: Notify,
-    all: Mutex<BTreeSet<u32>>,
+    all_keys: Mutex<BTreeSet<u32>>,
     in_flight: Mutex<BTreeSet<u32>>,
     max_in_flight: Mutex<usize>,
 }
@@ -32,8 +32,8 @@ struct ReconcileCall {
 }
 
 impl ReconcileCall {
-    fn end(self, wake: Option<Timestamp>) {
-        self.end.send(wake).expect("the queue dropped the reconcile");
+    fn end(self, requeue_at: Option<Timestamp>) {
+        self.end.send(requeue_at).expect("the queue dropped the reconcile");
     }
 }
 
@@ -49,22 +49,22 @@ impl Reconciler for MockReconciler {
     }
 
     fn enqueue_all(&self) {
-        let all = self.shared.all.lock().clone();
+        let all = self.shared.all_keys.lock().clone();
         self.shared.dirty.lock().extend(all);
     }
 
     async fn reconcile(&self, key: &u32) -> Option<Timestamp> {
         assert!(self.shared.in_flight.lock().insert(*key), "{key} is reconciled concurrently");
-        let now = self.shared.in_flight.lock().len();
+        let in_flight_count = self.shared.in_flight.lock().len();
         {
-            let mut most = self.shared.max_in_flight.lock();
-            *most = now.max(*most);
+            let mut max = self.shared.max_in_flight.lock();
+            *max = in_flight_count.max(*max);
         }
         let (end, ended) = oneshot::channel();
         self.calls.send(ReconcileCall { key: *key, end }).expect("the test dropped the receiver");
-        let wake = ended.await.expect("the test dropped the reconcile without ending it");
+        let requeue_at = ended.await.expect("the test dropped the reconcile without ending it");
         self.shared.in_flight.lock().remove(key);
-        wake
+        requeue_at
     }
 
     fn observe(&self, leading: bool) {
@@ -90,23 +90,23 @@ struct Running {
 }
 
 /// Starts a queue for these keys, as a follower with an unsynced cache.
-fn start(all: impl IntoIterator<Item = u32>) -> Running {
-    let shared = Arc::new(Shared { all: Mutex::new(all.into_iter().collect()), ..Shared::default() });
-    let (sender, looks) = mpsc::unbounded_channel();
-    let (observing, observed) = watch::channel(None);
-    let numbers = MockReconciler { shared: Arc::clone(&shared), calls: sender, observed: observing };
+fn start(keys: impl IntoIterator<Item = u32>) -> Running {
+    let shared = Arc::new(Shared { all_keys: Mutex::new(keys.into_iter().collect()), ..Shared::default() });
+    let (sender, calls) = mpsc::unbounded_channel();
+    let (observed_sender, observed) = watch::channel(None);
+    let reconciler = MockReconciler { shared: Arc::clone(&shared), calls: sender, observed: observed_sender };
     let (leadership, stop) = (Arc::new(Leadership::default()), CancellationToken::new());
     let health = Health::new("numbers", Gauge::default());
     let task = tokio::spawn({
         let (leadership, stop, health) = (Arc::clone(&leadership), stop.clone(), health.clone());
-        async move { run(numbers, &leadership, &[health], stop).await }
+        async move { run(reconciler, &leadership, &[health], stop).await }
     });
-    Running { shared, calls: looks, observed, leadership, health, stop, task }
+    Running { shared, calls, observed, leadership, health, stop, task }
 }
 
 /// Starts a queue as the leader with a synced cache.
-fn leading(all: impl IntoIterator<Item = u32>) -> Running {
-    let running = start(all);
+fn leading(keys: impl IntoIterator<Item = u32>) -> Running {
+    let running = start(keys);
     running.health.mark_absent();
     running.leadership.win();
     running
@@ -124,19 +124,19 @@ impl Running {
     }
 
     /// Asserts that this key is reconciled next, and ends that reconcile.
-    async fn expect_reconcile(&mut self, key: u32, wake: Option<Timestamp>) {
-        let look = self.next().await;
-        assert_eq!(look.key, key);
-        look.end(wake);
+    async fn expect_reconcile(&mut self, key: u32, requeue_at: Option<Timestamp>) {
+        let call = self.next().await;
+        assert_eq!(call.key, key);
+        call.end(requeue_at);
     }
 
     /// Asserts that these keys are reconciled next, in any order, and ends each reconcile.
     async fn expect_reconciles(&mut self, keys: impl IntoIterator<Item = u32>) {
         let mut keys: BTreeSet<_> = keys.into_iter().collect();
         while !keys.is_empty() {
-            let look = self.next().await;
-            assert!(keys.remove(&look.key), "unexpected reconcile of {}", look.key);
-            look.end(None);
+            let call = self.next().await;
+            assert!(keys.remove(&call.key), "unexpected reconcile of {}", call.key);
+            call.end(None);
         }
     }
 
@@ -156,28 +156,28 @@ impl Running {
         tokio::time::timeout(TIMEOUT, taken).await.expect("the changed keys were not taken");
     }
 
-    async fn ended(self) {
+    async fn wait_until_stopped(self) {
         tokio::time::timeout(TIMEOUT, self.task).await.expect("the queue did not stop").unwrap();
     }
 }
 
-fn within(millis: i64) -> Timestamp {
+fn millis_from_now(millis: i64) -> Timestamp {
     Clock::wall().checked_add(SignedDuration::from_millis(millis)).unwrap()
 }
 
 /// Returns a time after the end of any test.
 fn never() -> Timestamp {
-    within(3_600_000)
+    millis_from_now(3_600_000)
 }
 
 #[tokio::test]
 async fn key_is_reconciled_on_change_and_on_timer() {
     let mut running = leading([]);
     running.touch([1]);
-    let wake = within(50);
-    running.expect_reconcile(1, Some(wake)).await;
+    let requeue_at = millis_from_now(50);
+    running.expect_reconcile(1, Some(requeue_at)).await;
     running.expect_reconcile(1, None).await;
-    assert!(Clock::wall() >= wake, "the key was reconciled before its timer expired");
+    assert!(Clock::wall() >= requeue_at, "the key was reconciled before its timer expired");
     // Without a timer, key 1 is reconciled only when it changes, so key 2 is next.
     running.touch([2]);
     running.expect_reconcile(2, None).await;
@@ -191,10 +191,10 @@ async fn change_reconciles_immediately_and_resets_timer() {
     running.touch([1]);
     running.expect_reconcile(1, Some(never())).await;
     running.touch([1]);
-    let wake = within(50);
-    running.expect_reconcile(1, Some(wake)).await;
+    let requeue_at = millis_from_now(50);
+    running.expect_reconcile(1, Some(requeue_at)).await;
     running.expect_reconcile(1, Some(never())).await;
-    assert!(Clock::wall() >= wake, "the key was reconciled before its new timer expired");
+    assert!(Clock::wall() >= requeue_at, "the key was reconciled before its new timer expired");
     running.touch([2]);
     running.expect_reconcile(2, None).await;
 }
@@ -216,17 +216,17 @@ async fn change_during_reconcile_waits_for_it_to_finish() {
 async fn concurrency_is_limited_and_no_key_is_lost() {
     let mut running = leading([]);
     running.touch(0..50);
-    let mut under_way = Vec::new();
+    let mut in_flight = Vec::new();
     for _ in 0..CONCURRENCY {
-        under_way.push(running.next().await);
+        in_flight.push(running.next().await);
     }
     running.touch(50..60);
-    let mut seen: BTreeSet<_> = under_way.iter().map(|look| look.key).collect();
+    let mut seen: BTreeSet<_> = in_flight.iter().map(|call| call.key).collect();
     while seen.len() < 60 {
-        under_way.pop().expect("no reconcile is in progress").end(None);
+        in_flight.pop().expect("no reconcile is in progress").end(None);
         let next = running.next().await;
         assert!(seen.insert(next.key), "{} was reconciled twice", next.key);
-        under_way.push(next);
+        in_flight.push(next);
     }
     assert_eq!(*running.shared.max_in_flight.lock(), CONCURRENCY);
 }
@@ -235,16 +235,16 @@ async fn concurrency_is_limited_and_no_key_is_lost() {
 async fn urgent_key_overtakes_due_keys() {
     let mut running = leading([]);
     running.touch(0..50);
-    let mut under_way = Vec::new();
+    let mut in_flight = Vec::new();
     for _ in 0..CONCURRENCY {
-        under_way.push(running.next().await);
+        in_flight.push(running.next().await);
     }
     running.touch([URGENT]);
-    under_way.pop().expect("no reconcile is in progress").end(None);
+    in_flight.pop().expect("no reconcile is in progress").end(None);
     let next = running.next().await;
     assert_eq!(next.key, URGENT);
-    for look in under_way.into_iter().chain([next]) {
-        look.end(None);
+    for call in in_flight.into_iter().chain([next]) {
+        call.end(None);
     }
     running.expect_reconciles(16..50).await;
 }
@@ -263,9 +263,9 @@ async fn follower_skips_work_and_new_leader_reconciles_every_key() {
 
 #[tokio::test(start_paused = true)]
 async fn existing_leader_reconciles_every_key_immediately() {
-    let begun = tokio::time::Instant::now();
+    let started_at = tokio::time::Instant::now();
     leading([1, 2]).expect_reconciles([1, 2]).await;
-    assert!(begun.elapsed() < Duration::from_secs(1), "{:?}", begun.elapsed());
+    assert!(started_at.elapsed() < Duration::from_secs(1), "{:?}", started_at.elapsed());
 }
 
 #[tokio::test]
@@ -289,11 +289,11 @@ async fn regained_leadership_reconciles_every_key_once() {
 #[tokio::test]
 async fn expired_lease_is_detected_without_notification() {
     let mut running = leading([1]);
-    let look = running.next().await;
+    let call = running.next().await;
     running.leadership.expire();
     running.touch([2]);
     running.observes(false).await;
-    look.end(None);
+    call.end(None);
     running.leadership.win();
     running.expect_reconciles([1]).await;
     running.touch([3]);
@@ -315,26 +315,26 @@ async fn queue_waits_for_cache_sync() {
 
     let running = start([1]);
     running.stop.cancel();
-    running.ended().await;
+    running.wait_until_stopped().await;
 }
 
 #[tokio::test]
 async fn stop_finishes_running_reconciles_and_starts_none() {
     let mut running = leading([]);
     running.touch([1, 2]);
-    let (one, two) = (running.next().await, running.next().await);
+    let (first, second) = (running.next().await, running.next().await);
     running.stop.cancel();
-    for look in [one, two] {
+    for call in [first, second] {
         for _ in 0..100 {
             tokio::task::yield_now().await;
         }
-        assert!(!running.task.is_finished(), "the queue stopped while key {} was being reconciled", look.key);
-        running.touch([look.key, 3]);
-        look.end(Some(within(0)));
+        assert!(!running.task.is_finished(), "the queue stopped while key {} was being reconciled", call.key);
+        running.touch([call.key, 3]);
+        call.end(Some(millis_from_now(0)));
     }
-    let mut looks = std::mem::replace(&mut running.calls, mpsc::unbounded_channel().1);
-    running.ended().await;
-    assert!(looks.recv().await.is_none(), "a reconcile started after the stop");
+    let mut calls = std::mem::replace(&mut running.calls, mpsc::unbounded_channel().1);
+    running.wait_until_stopped().await;
+    assert!(calls.recv().await.is_none(), "a reconcile started after the stop");
 }
 
 #[test]
@@ -353,16 +353,16 @@ fn due_queue_is_fifo_with_urgent_keys_first() {
 #[test]
 fn timers_fire_once_and_earliest_sets_the_sleep() {
     let at = |second| Timestamp::from_second(second).unwrap();
-    let mut wakes = RequeueTimers::default();
-    assert_eq!(wakes.sleep(at(0)), MAX_SLEEP);
-    wakes.insert("later", at(3));
-    wakes.insert("moved", at(9));
-    wakes.insert("moved", at(2));
-    assert_eq!(wakes.sleep(at(0)), Duration::from_millis(2005));
-    assert_eq!(wakes.take_due(at(2)), BTreeSet::from(["moved"]));
-    assert_eq!(wakes.take_due(at(2)), BTreeSet::new());
-    wakes.remove(&"later");
-    assert_eq!(wakes.sleep(at(0)), MAX_SLEEP);
+    let mut timers = RequeueTimers::default();
+    assert_eq!(timers.sleep(at(0)), MAX_SLEEP);
+    timers.insert("later", at(3));
+    timers.insert("moved", at(9));
+    timers.insert("moved", at(2));
+    assert_eq!(timers.sleep(at(0)), Duration::from_millis(2005));
+    assert_eq!(timers.take_due(at(2)), BTreeSet::from(["moved"]));
+    assert_eq!(timers.take_due(at(2)), BTreeSet::new());
+    timers.remove(&"later");
+    assert_eq!(timers.sleep(at(0)), MAX_SLEEP);
 }
 
 #[test]
@@ -377,8 +377,8 @@ fn failed_write_is_retried_soon_unless_rejected() {
         (ApplyError::Forbidden { object: object(), message: message() }, RETRY_REFUSED),
         (ApplyError::Refused { object: object(), message: message() }, RETRY_REFUSED),
     ];
-    for (error, pause) in table {
-        assert_eq!(retry_at(&error, now), now + pause, "{error}");
+    for (error, delay) in table {
+        assert_eq!(retry_at(&error, now), now + delay, "{error}");
     }
     assert_eq!(retry_at(&ApplyError::Gone { object: object() }, Timestamp::MAX), Timestamp::MAX);
 }
@@ -396,11 +396,11 @@ fn consecutive_pod_write_failures_back_off() {
     ];
     for (error, seconds) in table {
         let failures = Failures::default();
-        let pause = || {
+        let next_delay = || {
             handle_pod_write_error(&pod, "not written", &error, failures.add(&pod), now).duration_since(now).as_secs()
         };
-        let pauses: Vec<_> = seconds.iter().map(|_| pause()).collect();
-        assert_eq!(pauses, seconds, "{error}");
+        let delays: Vec<_> = seconds.iter().map(|_| next_delay()).collect();
+        assert_eq!(delays, seconds, "{error}");
         assert_eq!(handle_pod_write_error(&pod, "not written", &error, u32::MAX, Timestamp::MAX), Timestamp::MAX);
         failures.forget(&pod);
         assert_eq!(failures.add(&pod), 0);
@@ -410,26 +410,26 @@ fn consecutive_pod_write_failures_back_off() {
 #[test]
 fn write_is_pending_until_cache_has_new_version() {
     let old = |uid: &str, version: &str| Superseded { uid: uid.into(), version: version.into() };
-    let seen = |versions: &[(&str, &str)]| {
+    let cached = |versions: &[(&str, &str)]| {
         let owned: Vec<_> = versions.iter().map(|(uid, version)| ((*uid).to_owned(), (*version).to_owned())).collect();
         owned.into_iter()
     };
-    let written = PendingWrites::default();
-    assert!(!written.is_cache_stale(&1, seen(&[("a", "1")])), "nothing was written");
-    written.add(&1, vec![old("a", "1")]);
-    written.add(&1, vec![old("b", "5"), old("a", "2")]);
-    written.add(&2, Vec::new());
+    let pending = PendingWrites::default();
+    assert!(!pending.is_cache_stale(&1, cached(&[("a", "1")])), "nothing was written");
+    pending.add(&1, vec![old("a", "1")]);
+    pending.add(&1, vec![old("b", "5"), old("a", "2")]);
+    pending.add(&2, Vec::new());
     for versions in [[("a", "1"), ("b", "6")], [("a", "2"), ("b", "6")], [("a", "3"), ("b", "5")]] {
-        assert!(written.is_cache_stale(&1, seen(&versions)), "{versions:?}");
+        assert!(pending.is_cache_stale(&1, cached(&versions)), "{versions:?}");
     }
-    assert!(!written.is_cache_stale(&2, seen(&[("a", "1")])), "another key, or a write that changed nothing");
-    assert!(!written.is_cache_stale(&1, seen(&[("a", "3"), ("b", "6")])), "the cache has caught up");
-    assert!(!written.is_cache_stale(&1, seen(&[("a", "1")])), "the entry is cleared");
+    assert!(!pending.is_cache_stale(&2, cached(&[("a", "1")])), "another key, or a write that changed nothing");
+    assert!(!pending.is_cache_stale(&1, cached(&[("a", "3"), ("b", "6")])), "the cache has caught up");
+    assert!(!pending.is_cache_stale(&1, cached(&[("a", "1")])), "the entry is cleared");
 
-    written.add(&1, vec![old("a", "1")]);
-    assert!(!written.is_cache_stale(&1, seen(&[])), "the object is gone");
-    written.add(&1, vec![old("a", "1")]);
-    written.forget(&1);
-    assert!(!written.is_cache_stale(&1, seen(&[("a", "1")])));
-    assert!(written.0.lock().is_empty(), "no entries are leaked");
+    pending.add(&1, vec![old("a", "1")]);
+    assert!(!pending.is_cache_stale(&1, cached(&[])), "the object is gone");
+    pending.add(&1, vec![old("a", "1")]);
+    pending.forget(&1);
+    assert!(!pending.is_cache_stale(&1, cached(&[("a", "1")])));
+    assert!(pending.0.lock().is_empty(), "no entries are leaked");
 }

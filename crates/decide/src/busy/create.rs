@@ -15,12 +15,12 @@ use crate::ownership::{self, Key, Record, Removals};
 /// Returns the labels and annotations to add to a new pod, including the ownership record.
 ///
 /// Belay does not manage a key that is already set in the create request. The result is empty if all keys are set.
-pub fn first_hints(rule: &Rule, seen: &StateInputs<'_>, now: Timestamp) -> BTreeMap<Key, String> {
-    let pod = seen.pod;
+pub fn first_hints(rule: &Rule, inputs: &StateInputs<'_>, now: Timestamp) -> BTreeMap<Key, String> {
+    let pod = inputs.pod;
     if pod.mirror || pod.managed.is_some() {
         return BTreeMap::new();
     }
-    let verdict = evaluate_state(rule, seen, now);
+    let verdict = evaluate_state(rule, inputs, now);
     let hint_state = match verdict {
         // A missing field is expected while the pod is being created.
         _ if verdict.reason.is_unknown() && !matches!(verdict.reason, StateReason::OwnerMissing) => HintState::Free,

@@ -91,7 +91,7 @@ impl Step {
     /// Returns whether the rule evaluated a running pod and allows its eviction, which overrides pod-only checks.
     pub fn is_allowed_by_rule(&self) -> bool {
         match self {
-            Self::Pass(passed) => *passed != PassReason::NotStarted,
+            Self::Pass(reason) => *reason != PassReason::NotStarted,
             Self::Decided(decision) => decision.release().is_some(),
             Self::ReadLive => false,
         }
@@ -127,7 +127,9 @@ impl Decision {
     /// Returns how the pod's hold was released, or `None` if the response is not a release.
     pub fn release(&self) -> Option<&Allowed> {
         match &self.answer {
-            Answer::Allow(how @ (Allowed::Released | Allowed::DeadlinePassed | Allowed::NotRecorded)) => Some(how),
+            Answer::Allow(allowed @ (Allowed::Released | Allowed::DeadlinePassed | Allowed::NotRecorded)) => {
+                Some(allowed)
+            }
             _ => None,
         }
     }
@@ -152,8 +154,8 @@ fn decide_for_pod(
     memory: Option<&Memory>,
     now: Moment,
 ) -> Step {
-    let (rule, seen) = (facts.rule, &facts.state_inputs);
-    let pod = seen.pod;
+    let (rule, inputs) = (facts.rule, &facts.state_inputs);
+    let pod = inputs.pod;
     let allow = |reason| Step::decided(Decision { answer: Answer::Allow(reason), memory: None, record: None });
     if request.uid.is_some_and(|uid| uid != &*pod.uid) {
         return allow(Allowed::UidMismatch);
@@ -174,18 +176,18 @@ fn decide_for_pod(
         ReadSource::Failed(_) if rule.spec.on_unknown == super::OnUnknown::Busy => {
             Verdict { state: State::Busy, reason: StateReason::OwnerMissing, changes_at: None }
         }
-        _ => evaluate_state(rule, seen, now.wall),
+        _ => evaluate_state(rule, inputs, now.wall),
     };
-    let retiring = facts.retire.filter(|hold| hold.is_for(HoldReason::Retire, &pod.uid));
-    let is_retired = rule.spec.on_idle == OnIdle::DeleteOwner && has_deletable_owner(seen);
-    let owner_goes = is_retired && matches!(seen.owner, OwnerLookup::Owner(owner) if owner.terminating);
-    let is_not_picked_up = retiring.is_some_and(|hold| is_not_picked_up(hold, now.wall));
+    let retire_hold = facts.retire.filter(|hold| hold.is_for(HoldReason::Retire, &pod.uid));
+    let can_retire = rule.spec.on_idle == OnIdle::DeleteOwner && has_deletable_owner(inputs);
+    let is_owner_terminating = can_retire && matches!(inputs.owner, OwnerLookup::Owner(owner) if owner.terminating);
+    let is_not_picked_up = retire_hold.is_some_and(|hold| is_not_picked_up(hold, now.wall));
     let context = Context { request, facts, verdict: &verdict, memory, now };
     match verdict.state {
         State::Done => Step::Pass(PassReason::Idle),
         // The owner is being deleted, and its finalizer decides when the pod is removed.
-        _ if owner_goes || (is_retired && retiring.is_some() && !is_not_picked_up) => {
-            context.hold(HoldReason::Retire, retiring)
+        _ if is_owner_terminating || (can_retire && retire_hold.is_some() && !is_not_picked_up) => {
+            context.hold(HoldReason::Retire, retire_hold)
         }
         State::Busy | State::Starting if rule.spec.on_busy == OnBusy::Allow => Step::Pass(PassReason::NotHeld),
         // The pod has not started, so no work can be lost.
@@ -194,15 +196,15 @@ fn decide_for_pod(
             context.hold(HoldReason::Busy, facts.busy.filter(|hold| hold.is_for(HoldReason::Busy, &pod.uid)))
         }
         State::Idle if facts.source == ReadSource::Cached => Step::ReadLive,
-        State::Idle if is_retired && !is_not_picked_up => context.hold(HoldReason::Retire, None),
+        State::Idle if can_retire && !is_not_picked_up => context.hold(HoldReason::Retire, None),
         State::Idle => Step::Pass(PassReason::Idle),
     }
 }
 
 /// Returns whether the pod has a namespaced owner. Belay never deletes a cluster-scoped owner, because a user who can
 /// create pods in one namespace could list any cluster-scoped object as their owner.
-fn has_deletable_owner(seen: &StateInputs<'_>) -> bool {
-    matches!(seen.owner, OwnerLookup::Owner(owner) if !owner.namespace.is_empty())
+fn has_deletable_owner(inputs: &StateInputs<'_>) -> bool {
+    matches!(inputs.owner, OwnerLookup::Owner(owner) if !owner.namespace.is_empty())
 }
 
 fn is_not_picked_up(hold: &HoldView, now: Timestamp) -> bool {
@@ -221,10 +223,19 @@ impl Context<'_> {
     fn hold(&self, reason: HoldReason, recorded: Option<&HoldView>) -> Step {
         let now = self.now;
         let limit = Duration::try_from(self.facts.rule.spec.max_busy).unwrap_or(Duration::MAX);
-        let job = recorded_busy_since(&self.facts.state_inputs).filter(|_| reason == HoldReason::Busy);
-        let first = Memory { first_request: now, last_request: now.uptime, job_started: job, reason, released: false };
-        let memory =
-            Memory { last_request: now.uptime, job_started: job, ..self.remembered(reason, job).unwrap_or(first) };
+        let job_started_at = recorded_busy_since(&self.facts.state_inputs).filter(|_| reason == HoldReason::Busy);
+        let initial_memory = Memory {
+            first_request: now,
+            last_request: now.uptime,
+            job_started: job_started_at,
+            reason,
+            released: false,
+        };
+        let memory = Memory {
+            last_request: now.uptime,
+            job_started: job_started_at,
+            ..self.remembered(reason, job_started_at).unwrap_or(initial_memory)
+        };
         let release = |reason| {
             Step::decided(Decision {
                 answer: Answer::Allow(reason),
@@ -236,17 +247,18 @@ impl Context<'_> {
             return release(Allowed::Released);
         }
         let seconds = u32::try_from(limit.as_secs()).unwrap_or(u32::MAX);
-        let own = (memory.first_request.wall, deadline(memory.first_request.wall, seconds));
-        let requested_at = recorded.map_or(own.0, |hold| hold.spec.requested_at.min(own.0));
-        let of_job = job.map(|since| saturating_add(since, self.facts.rule.spec.max_busy));
-        let recorded_until = recorded.map(|hold| hold.spec.deadline);
-        let until = [Some(own.1), recorded_until, of_job].into_iter().flatten().min().unwrap_or(own.1);
+        let from_memory = (memory.first_request.wall, deadline(memory.first_request.wall, seconds));
+        let requested_at = recorded.map_or(from_memory.0, |hold| hold.spec.requested_at.min(from_memory.0));
+        let job_deadline = job_started_at.map(|since| saturating_add(since, self.facts.rule.spec.max_busy));
+        let recorded_deadline = recorded.map(|hold| hold.spec.deadline);
+        let until =
+            [Some(from_memory.1), recorded_deadline, job_deadline].into_iter().flatten().min().unwrap_or(from_memory.1);
         let held_for = now.uptime.saturating_sub(memory.first_request.uptime);
         if now.wall >= until || held_for >= limit {
             return release(Allowed::DeadlinePassed);
         }
         // The busy-since annotation on the pod bounds this job's hold as durably as an EvictionHold would.
-        if recorded.is_none() && of_job.is_none() && held_for >= UNRECORDED_GRACE {
+        if recorded.is_none() && job_deadline.is_none() && held_for >= UNRECORDED_GRACE {
             return release(Allowed::NotRecorded);
         }
         let record = recorded.is_none().then(|| self.hold_spec(reason, requested_at, until));
@@ -254,36 +266,36 @@ impl Context<'_> {
     }
 
     /// Returns the stored memory if it applies to the current job, drain or owner deletion.
-    fn remembered(&self, reason: HoldReason, job: Option<Timestamp>) -> Option<Memory> {
+    fn remembered(&self, reason: HoldReason, job_started_at: Option<Timestamp>) -> Option<Memory> {
         let memory = self.memory.filter(|memory| memory.reason == reason)?;
-        let goes_on = self.now.uptime.saturating_sub(memory.last_request) < DRAIN_ABANDONED_AFTER.unsigned_abs();
-        match (memory.job_started, job) {
+        let is_same_drain = self.now.uptime.saturating_sub(memory.last_request) < DRAIN_ABANDONED_AFTER.unsigned_abs();
+        match (memory.job_started, job_started_at) {
             // Without an EvictionHold the controller cannot see the drain, so it writes a new busy-since for each job.
-            (Some(_), Some(_)) if goes_on => Some(*memory),
+            (Some(_), Some(_)) if is_same_drain => Some(*memory),
             // The controller has now written busy-since for the job of the first request. A later time belongs to
             // another job: the drain was abandoned, or the pod was starting for a long time.
             (None, Some(since)) if since <= saturating_add(memory.first_request.wall, HINTS_WRITTEN_WITHIN) => {
                 Some(*memory)
             }
-            (then, now) if then == now => Some(*memory),
+            (previous, current) if previous == current => Some(*memory),
             _ => None,
         }
     }
 
     fn hold_spec(&self, reason: HoldReason, requested_at: Timestamp, until: Timestamp) -> HoldSpec {
         let pod = self.facts.state_inputs.pod;
-        let named = |kind: &crate::view::GroupKind, name: &str, uid: &str| WorkloadRef {
+        let workload_ref = |kind: &crate::view::GroupKind, name: &str, uid: &str| WorkloadRef {
             group: kind.group.to_string(),
             kind: kind.kind.to_string(),
             name: name.to_owned(),
             uid: uid.to_owned(),
         };
         let workload = match (self.facts.state_inputs.owner, &self.facts.rule.spec.owner) {
-            (OwnerLookup::Owner(owner), Some(rule)) => named(&rule.kind, &owner.name, &owner.uid),
+            (OwnerLookup::Owner(owner), Some(rule)) => workload_ref(&rule.kind, &owner.name, &owner.uid),
             _ => pod
                 .controller
                 .as_ref()
-                .map_or_else(WorkloadRef::default, |owner| named(&owner.kind, &owner.name, &owner.uid)),
+                .map_or_else(WorkloadRef::default, |owner| workload_ref(&owner.kind, &owner.name, &owner.uid)),
         };
         HoldSpec {
             victim_name: pod.name.to_string(),
@@ -299,9 +311,9 @@ impl Context<'_> {
         }
     }
 
-    fn held(&self, waits: HoldReason, until: Timestamp) -> Held {
+    fn held(&self, hold_reason: HoldReason, until: Timestamp) -> Held {
         let (rule, verdict, now) = (self.facts.rule, self.verdict, self.now.wall);
-        let (reason, awaited) = match (waits, self.facts.source) {
+        let (reason, awaited) = match (hold_reason, self.facts.source) {
             (HoldReason::Retire, _) => {
                 let owner = match self.facts.state_inputs.owner {
                     OwnerLookup::Owner(owner) => format!("the pod's owner {}", owner.name),
@@ -317,7 +329,7 @@ impl Context<'_> {
             _ => ("PodBusy", describe_state(rule, verdict)),
         };
         let impatient = evictor_timeout_warning(self.request.evictor, until.duration_since(now));
-        let impatient = impatient.map(|limit| format!("; note: {limit}")).unwrap_or_default();
+        let impatient = impatient.map(|warning| format!("; note: {warning}")).unwrap_or_default();
         let name = &self.facts.state_inputs.pod.name;
         let message = format!(
             "belay: holding {name}: {awaited}; released by {} at the latest{impatient}",

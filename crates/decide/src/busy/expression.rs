@@ -123,17 +123,17 @@ impl Expression {
         }
         let mut root = parse(text)?;
         let names = Names::from_expression(&root);
-        let first = |unknown: &mut dyn Iterator<Item = &String>, called| {
+        let first_unknown = |unknown: &mut dyn Iterator<Item = &String>, called| {
             // Report the error that comes first in the text.
             unknown.map(|name| (position(text, name, called), name.clone())).min()
         };
         if let Some(((line, column), name)) =
-            first(&mut names.variables.iter().filter(|name| !is_known(known, name)), false)
+            first_unknown(&mut names.variables.iter().filter(|name| !is_known(known, name)), false)
         {
             return Err(CompileError::UnknownName { line, column, name, known: known.join(", ") });
         }
         if let Some(((line, column), name)) =
-            first(&mut names.functions.iter().filter(|name| !FUNCTIONS.contains(&name.as_str())), true)
+            first_unknown(&mut names.functions.iter().filter(|name| !FUNCTIONS.contains(&name.as_str())), true)
         {
             return Err(CompileError::UnknownFunction { line, column, name });
         }
@@ -169,9 +169,9 @@ impl Expression {
 
     /// Evaluates the expression. Fails if the inputs exceed the size limits or the result is not a boolean.
     pub fn evaluate(&self, inputs: &Inputs<'_>) -> Result<bool, EvaluationError> {
-        let mut room = MAX_VALUES;
-        let mut all = inputs.linked.iter().copied().chain([inputs.pod]).chain(inputs.owner);
-        if inputs.linked.len() > MAX_ENTRIES || !all.all(|json| fits(json, &mut room)) {
+        let mut remaining_values = MAX_VALUES;
+        let mut documents = inputs.linked.iter().copied().chain([inputs.pod]).chain(inputs.owner);
+        if inputs.linked.len() > MAX_ENTRIES || !documents.all(|json| fits(json, &mut remaining_values)) {
             return Err(EvaluationError::TooLarge);
         }
         catch_unwind(AssertUnwindSafe(|| self.run(inputs))).unwrap_or(Err(EvaluationError::InterpreterPanicked))
@@ -250,13 +250,13 @@ fn shorten_parse_error(message: &str) -> String {
         );
     }
     let (brief, _) = message.split_once(" expecting {").unwrap_or((message, ""));
-    one_line(brief.trim_start_matches("Syntax error: "))
+    one_line(&brief.trim_start_matches("Syntax error: ").replace("token recognition error at:", "invalid CEL at"))
 }
 
 /// Describes an evaluation error by its kind. The interpreter's own messages include entire values, which can contain
 /// secrets and whose order is random.
 fn describe(error: ExecutionError) -> String {
-    let of_type = |value: Value| value.type_of().to_string();
+    let type_name = |value: Value| value.type_of().to_string();
     let text = match error {
         ExecutionError::NoSuchKey(key) => format!("no such key: {key}"),
         ExecutionError::UndeclaredReference(name) => format!("{name} does not support these argument types"),
@@ -267,8 +267,8 @@ fn describe(error: ExecutionError) -> String {
         ExecutionError::DivisionByZero(_) | ExecutionError::RemainderByZero(_) => "division by zero".to_owned(),
         ExecutionError::Overflow(operator, ..) => format!("overflow in {operator}"),
         ExecutionError::IndexOutOfBounds(_) => "list index out of range".to_owned(),
-        ExecutionError::UnsupportedBinaryOperator(operator, one, other) => {
-            format!("operator {operator} does not support {} and {}", of_type(one), of_type(other))
+        ExecutionError::UnsupportedBinaryOperator(operator, left, right) => {
+            format!("operator {operator} does not support {} and {}", type_name(left), type_name(right))
         }
         ExecutionError::UnexpectedType { want, .. } => format!("unexpected type, expected {want}"),
         _ => "operation not supported for these types".to_owned(),
@@ -286,10 +286,10 @@ fn one_line(text: &str) -> String {
 
 /// Wraps the range of each comprehension in a call to [`ORDERED`].
 fn order_comprehensions(expression: &mut IdedExpr) {
-    if let Expr::Comprehension(one) = &mut expression.expr {
-        let range = std::mem::take(&mut one.iter_range);
+    if let Expr::Comprehension(comprehension) = &mut expression.expr {
+        let range = std::mem::take(&mut comprehension.iter_range);
         let call = CallExpr { func_name: ORDERED.to_owned(), target: None, args: vec![range] };
-        one.iter_range = IdedExpr { id: 0, expr: Expr::Call(call) };
+        comprehension.iter_range = IdedExpr { id: 0, expr: Expr::Call(call) };
     }
     for part in shape::parts_mut(expression) {
         order_comprehensions(part);
@@ -308,12 +308,14 @@ fn ordered(args: Vec<Cow<'_, dyn Val>>) -> Result<Cow<'_, dyn Val>, ExecutionErr
 }
 
 /// Returns whether `json` is within the size limits, and subtracts its number of values from `remaining_values`.
-fn fits(json: &Json, room: &mut usize) -> bool {
-    let Some(left) = room.checked_sub(1) else { return false };
-    *room = left;
+fn fits(json: &Json, remaining_values: &mut usize) -> bool {
+    let Some(after_this) = remaining_values.checked_sub(1) else { return false };
+    *remaining_values = after_this;
     match json {
-        Json::Array(items) => items.len() <= MAX_ENTRIES && items.iter().all(|item| fits(item, room)),
-        Json::Object(entries) => entries.len() <= MAX_ENTRIES && entries.values().all(|entry| fits(entry, room)),
+        Json::Array(items) => items.len() <= MAX_ENTRIES && items.iter().all(|item| fits(item, remaining_values)),
+        Json::Object(entries) => {
+            entries.len() <= MAX_ENTRIES && entries.values().all(|entry| fits(entry, remaining_values))
+        }
         _ => true,
     }
 }
@@ -321,16 +323,17 @@ fn fits(json: &Json, room: &mut usize) -> bool {
 fn to_cel_value(json: &Json) -> Value {
     match json {
         Json::Null => Value::Null,
-        Json::Bool(one) => Value::Bool(*one),
+        Json::Bool(boolean) => Value::Bool(*boolean),
         Json::Number(number) => match (number.as_i64(), number.as_u64()) {
-            (Some(whole), _) => Value::Int(whole),
+            (Some(integer), _) => Value::Int(integer),
             (None, Some(large)) => Value::UInt(large),
             (None, None) => Value::Float(number.as_f64().unwrap_or(f64::NAN)),
         },
         Json::String(text) => Value::String(Arc::new(text.clone())),
         Json::Array(items) => Value::List(Arc::new(items.iter().map(to_cel_value).collect())),
         Json::Object(entries) => {
-            let entries = entries.iter().map(|(key, one)| (cel::objects::Key::from(key.as_str()), to_cel_value(one)));
+            let entries =
+                entries.iter().map(|(key, value)| (cel::objects::Key::from(key.as_str()), to_cel_value(value)));
             Value::Map(cel::objects::Map { map: Arc::new(entries.collect()) })
         }
     }

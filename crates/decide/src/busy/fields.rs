@@ -25,7 +25,7 @@ pub struct Selection {
     /// The selected fields of an object.
     fields: BTreeMap<String, Fields>,
     /// The selection for each element of a list. A map is retained entirely, because its keys matter.
-    each: Option<Box<Fields>>,
+    elements: Option<Box<Fields>>,
 }
 
 /// One segment of a field path.
@@ -61,32 +61,32 @@ impl Fields {
     pub(super) fn into_element(self) -> Self {
         match self {
             Self::All => Self::All,
-            Self::Some(kept) => kept.each.map(|each| *each).unwrap_or_default(),
+            Self::Some(selection) => selection.elements.map(|each| *each).unwrap_or_default(),
         }
     }
 
     fn merge(&mut self, other: &Self) {
         match (&mut *self, other) {
-            (Self::Some(mine), Self::Some(theirs)) => {
-                for (key, below) in &theirs.fields {
-                    mine.fields.entry(key.clone()).or_default().merge(below);
+            (Self::Some(target), Self::Some(source)) => {
+                for (key, child) in &source.fields {
+                    target.fields.entry(key.clone()).or_default().merge(child);
                 }
-                if let Some(each) = &theirs.each {
-                    mine.each.get_or_insert_default().merge(each);
+                if let Some(each) = &source.elements {
+                    target.elements.get_or_insert_default().merge(each);
                 }
             }
             _ => *self = Self::All,
         }
     }
 
-    fn add(&mut self, path: &[PathSegment<'_>], below: Self) {
-        let Self::Some(kept) = self else { return };
+    fn add(&mut self, path: &[PathSegment<'_>], leaf: Self) {
+        let Self::Some(selection) = self else { return };
         match path.split_first() {
             Some((PathSegment::Field(first), rest)) => {
-                kept.fields.entry((*first).to_owned()).or_default().add(rest, below);
+                selection.fields.entry((*first).to_owned()).or_default().add(rest, leaf);
             }
-            Some((PathSegment::Element, rest)) => kept.each.get_or_insert_default().add(rest, below),
-            None if below == Self::All => *self = Self::All,
+            Some((PathSegment::Element, rest)) => selection.elements.get_or_insert_default().add(rest, leaf),
+            None if leaf == Self::All => *self = Self::All,
             None => {}
         }
     }
@@ -94,13 +94,14 @@ impl Fields {
     /// Returns a copy of `json` with only the selected fields.
     pub fn project(&self, json: &Json) -> Json {
         match (self, json) {
-            (Self::Some(Selection { fields, each: None }), Json::Object(object)) => {
+            (Self::Some(Selection { fields, elements: None }), Json::Object(object)) => {
                 let kept =
-                    fields.iter().filter_map(|(key, below)| Some((key.clone(), below.project(object.get(key)?))));
+                    fields.iter().filter_map(|(key, child)| Some((key.clone(), child.project(object.get(key)?))));
                 Json::Object(kept.collect::<Map<_, _>>())
             }
-            (Self::Some(kept), Json::Array(items)) => {
-                let each = kept.each.as_deref().map(|each| items.iter().map(|item| each.project(item)).collect());
+            (Self::Some(selection), Json::Array(items)) => {
+                let each =
+                    selection.elements.as_deref().map(|each| items.iter().map(|item| each.project(item)).collect());
                 Json::Array(each.unwrap_or_default())
             }
             _ => json.clone(),
@@ -141,13 +142,13 @@ fn path_of<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fie
         Expr::Call(call) if call.func_name == ORDERED => path_of(call.args.first()?, scope, fields),
         Expr::Call(call) if call.func_name == operators::INDEX => {
             let [operand, index] = call.args.as_slice() else { return select_parts(expression, scope, fields) };
-            let step = match &index.expr {
+            let segment = match &index.expr {
                 Expr::Literal(LiteralValue::String(key)) => PathSegment::Field(key.inner()),
                 Expr::Literal(LiteralValue::Int(_)) => PathSegment::Element,
                 _ => return select_parts(expression, scope, fields),
             };
             let mut path = path_of(operand, scope, fields)?;
-            path.push(step);
+            path.push(segment);
             Some(path)
         }
         Expr::Call(call) if call.func_name == "size" => {
@@ -155,16 +156,16 @@ fn path_of<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fie
             select_elements(counted, scope, fields);
             None
         }
-        Expr::Comprehension(one) => {
-            let element = select_elements(&one.iter_range, scope, fields);
-            select_value(&one.accu_init, scope, fields);
-            let before = scope.len();
-            let names = [Some(&one.iter_var), one.iter_var2.as_ref()];
+        Expr::Comprehension(comprehension) => {
+            let element = select_elements(&comprehension.iter_range, scope, fields);
+            select_value(&comprehension.accu_init, scope, fields);
+            let outer_scope_len = scope.len();
+            let names = [Some(&comprehension.iter_var), comprehension.iter_var2.as_ref()];
             scope.extend(names.into_iter().flatten().map(|name| (name.as_str(), element.clone())));
-            for part in [&one.loop_cond, &one.loop_step, &one.result] {
+            for part in [&comprehension.loop_cond, &comprehension.loop_step, &comprehension.result] {
                 select_value(part, scope, fields);
             }
-            scope.truncate(before);
+            scope.truncate(outer_scope_len);
             None
         }
         _ => select_parts(expression, scope, fields),

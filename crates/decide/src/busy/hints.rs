@@ -79,9 +79,9 @@ pub fn record_says_busy(record: &Record) -> bool {
 
 /// Returns the hints that `switches` enables but that another client owns on this pod.
 pub fn foreign_keys(switches: &HintSwitches, record: &Record, marks: &BTreeMap<Key, String>) -> Vec<Key> {
-    let (asked_for, _) = desired(switches, HintState::Busy(Timestamp::UNIX_EPOCH), Timestamp::UNIX_EPOCH);
-    let asked_for = asked_for.into_iter().filter_map(|(key, value)| value.map(|_| key));
-    asked_for.filter(|key| holder(record, key, marks.get(key).map(String::as_str)) == Holder::Other).collect()
+    let (busy_values, _) = desired(switches, HintState::Busy(Timestamp::UNIX_EPOCH), Timestamp::UNIX_EPOCH);
+    let enabled_keys = busy_values.into_iter().filter_map(|(key, value)| value.map(|_| key));
+    enabled_keys.filter(|key| holder(record, key, marks.get(key).map(String::as_str)) == Holder::Other).collect()
 }
 
 /// Returns whether `key` is the deletion cost that a handover set on the held pod. Busy rules never modify it.
@@ -112,7 +112,7 @@ pub fn desired(
         HintState::Overdue(since) | HintState::Busy(since) => Some(since),
     };
     let busy = matches!(hint_state, HintState::Busy(_));
-    let while_busy = |on: bool, value: &str| (on && busy).then(|| value.to_owned());
+    let while_busy = |enabled: bool, value: &str| (enabled && busy).then(|| value.to_owned());
     let (safe, changes_at) = safe_to_evict(switches.cluster_autoscaler, hint_state, now);
     let values = [
         since.map(|since| since.to_string()),
@@ -124,9 +124,9 @@ pub fn desired(
         while_busy(switches.cast_ai, "true"),
         while_busy(switches.spot_ocean, "true"),
     ];
-    let leaves_cost = switches.costs_are_ranked && !switches.deletion_cost;
-    let is_ours = |(key, _): &(Key, Option<String>)| !leaves_cost || key.name() != DELETION_COST;
-    (keys().into_iter().zip(values).filter(is_ours).collect(), changes_at)
+    let ranking_manages_cost = switches.costs_are_ranked && !switches.deletion_cost;
+    let is_managed_by_rule = |(key, _): &(Key, Option<String>)| !ranking_manages_cost || key.name() != DELETION_COST;
+    (keys().into_iter().zip(values).filter(is_managed_by_rule).collect(), changes_at)
 }
 
 /// Retains `on-completion` for a job that starts within the debounce, because the pod was never marked as idle.
@@ -154,8 +154,8 @@ fn safe_to_evict(
         (_, HintState::Free | HintState::Overdue(_)) => (Some("true"), None),
         (AutoscalerHint::SafeToEvict, HintState::Busy(_)) => (Some("false"), None),
         (AutoscalerHint::OnCompletion, HintState::Busy(since)) => {
-            let at = super::state::saturating_add(since, ON_COMPLETION_AFTER);
-            if now < at { (Some("false"), Some(at)) } else { (Some("on-completion"), None) }
+            let switch_at = super::state::saturating_add(since, ON_COMPLETION_AFTER);
+            if now < switch_at { (Some("false"), Some(switch_at)) } else { (Some("on-completion"), None) }
         }
     }
 }

@@ -75,9 +75,9 @@ pub struct Memory {
 impl Memory {
     /// Returns the memory to store if the pod's patch was not applied. `previous` is the memory before this reconcile.
     /// The keys that the patch would have restored are still missing, and must not be counted as removed again.
-    pub fn after_failed_patch(self, before: Option<&Self>) -> Option<Self> {
-        let before = before.filter(|before| before.uid == self.uid);
-        let removals = before.map(|before| before.removals.clone()).unwrap_or_default();
+    pub fn after_failed_patch(self, previous: Option<&Self>) -> Option<Self> {
+        let previous = previous.filter(|before| before.uid == self.uid);
+        let removals = previous.map(|before| before.removals.clone()).unwrap_or_default();
         let memory = Self { removals, ..self };
         memory.is_worth_keeping().then_some(memory)
     }
@@ -114,25 +114,25 @@ impl Plan {
 pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
     let mut plan = Plan::default();
     let now = input.now;
-    if let Some((rule, seen)) = &input.governed {
-        let memory = memory.filter(|memory| memory.uid == seen.pod.uid).cloned();
-        let mut memory = memory.unwrap_or_else(|| Memory { uid: seen.pod.uid.clone(), ..Memory::default() });
-        let verdict = evaluate_state(rule, seen, now);
+    if let Some((rule, inputs)) = &input.governed {
+        let memory = memory.filter(|memory| memory.uid == inputs.pod.uid).cloned();
+        let mut memory = memory.unwrap_or_else(|| Memory { uid: inputs.pod.uid.clone(), ..Memory::default() });
+        let verdict = evaluate_state(rule, inputs, now);
         plan.wake(verdict.changes_at);
         plan.state = Some(verdict.state);
         // During a drain, consecutive jobs are treated as one. Otherwise a full queue would block the drain forever.
-        let is_drained = is_being_drained(input, rule, seen.pod);
-        if verdict.state == State::Busy && memory.idle_since.is_some() && !is_drained {
+        let is_draining = is_being_drained(input, rule, inputs.pod);
+        if verdict.state == State::Busy && memory.idle_since.is_some() && !is_draining {
             memory.busy_since = Some(whole_seconds(now));
         }
         memory.idle_since = (verdict.state != State::Busy).then(|| memory.idle_since.unwrap_or(now));
-        if needs_hints(seen.pod) {
-            let hint_state = hint_state(rule, seen, &verdict, &mut memory, &mut plan, now);
-            plan_hint_patch(rule, seen, (hint_state, is_drained), &mut memory, &mut plan, now);
+        if needs_hints(inputs.pod) {
+            let hint_state = hint_state(rule, inputs, &verdict, &mut memory, &mut plan, now);
+            plan_hint_patch(rule, inputs, (hint_state, is_draining), &mut memory, &mut plan, now);
         }
-        holds::reconcile(input, Some((rule, seen, &verdict, &memory)), &mut plan);
+        holds::reconcile(input, Some((rule, inputs, &verdict, &memory)), &mut plan);
         // A pod that was never busy needs no debounce.
-        let was_busy = valid_busy_since(seen, now).or(memory.busy_since).is_some() || !input.holds.is_empty();
+        let was_busy = valid_busy_since(inputs, now).or(memory.busy_since).is_some() || !input.holds.is_empty();
         memory.idle_since = memory.idle_since.filter(|_| was_busy);
         plan.memory = memory.is_worth_keeping().then_some(memory);
     } else {
@@ -162,21 +162,21 @@ const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(60);
 
 /// Returns the busy-since time that Belay wrote. It is read from the ownership record, so it survives the removal of
 /// the annotation. A time before the pod's creation is ignored, because it was restored or copied from another pod.
-pub(super) fn recorded_busy_since(seen: &StateInputs<'_>) -> Option<Timestamp> {
+pub(super) fn recorded_busy_since(inputs: &StateInputs<'_>) -> Option<Timestamp> {
     let key = Key::annotation(BUSY_SINCE);
-    let present = seen.pod.marks.get(&key).map(String::as_str);
-    let record = Record::parse(seen.pod.managed.as_deref());
-    if ownership::holder(&record, &key, present) != Holder::Belay {
+    let current_value = inputs.pod.marks.get(&key).map(String::as_str);
+    let record = Record::parse(inputs.pod.managed.as_deref());
+    if ownership::holder(&record, &key, current_value) != Holder::Belay {
         return None;
     }
     let since: Timestamp = record.written(&key)?.parse().ok()?;
-    (saturating_add(since, MAX_CLOCK_SKEW) >= seen.pod.created).then_some(since)
+    (saturating_add(since, MAX_CLOCK_SKEW) >= inputs.pod.created).then_some(since)
 }
 
 /// Returns [`recorded_busy_since`] unless it is in the future, in which case another client wrote both the annotation
 /// and the record. The webhook must not use this check: if its clock were set back, it would hold the pod again.
-fn valid_busy_since(seen: &StateInputs<'_>, now: Timestamp) -> Option<Timestamp> {
-    recorded_busy_since(seen).filter(|since| *since <= saturating_add(now, MAX_CLOCK_SKEW))
+fn valid_busy_since(inputs: &StateInputs<'_>, now: Timestamp) -> Option<Timestamp> {
+    recorded_busy_since(inputs).filter(|since| *since <= saturating_add(now, MAX_CLOCK_SKEW))
 }
 
 /// Maximum number of busy-since updates for consecutive jobs within one `maxBusy`. Without it, 500 workers with
@@ -186,15 +186,15 @@ const UPDATES_PER_MAX_BUSY: i32 = 100;
 /// Returns the state that the pod's hints must report.
 fn hint_state(
     rule: &Rule,
-    seen: &StateInputs<'_>,
+    inputs: &StateInputs<'_>,
     verdict: &Verdict,
     memory: &mut Memory,
     plan: &mut Plan,
     now: Timestamp,
 ) -> HintState {
-    let noted = valid_busy_since(seen, now);
-    let known = noted.max(memory.busy_since);
-    let hint_state = match (verdict.state, known) {
+    let recorded_since = valid_busy_since(inputs, now);
+    let latest_since = recorded_since.max(memory.busy_since);
+    let hint_state = match (verdict.state, latest_since) {
         (State::Busy, None) => HintState::Busy(whole_seconds(now)),
         (State::Busy, Some(since)) => busy_or_overdue(rule, since, plan, now),
         (_, None) | (State::Done, Some(_)) => HintState::Free,
@@ -216,31 +216,32 @@ fn hint_state(
         }
     };
     memory.busy_since = match hint_state {
-        HintState::Busy(since) | HintState::Overdue(since) if noted != Some(since) => Some(since),
+        HintState::Busy(since) | HintState::Overdue(since) if recorded_since != Some(since) => Some(since),
         _ => None,
     };
     // Rate-limit busy-since updates, unless the deletion cost hint is enabled: then each job causes a write anyway.
-    let Some(noted) = noted.filter(|_| memory.busy_since.is_some() && !rule.spec.hints.deletion_cost) else {
+    let Some(recorded_since) = recorded_since.filter(|_| memory.busy_since.is_some() && !rule.spec.hints.deletion_cost)
+    else {
         return hint_state;
     };
-    let due = saturating_add(noted, rule.spec.max_busy / UPDATES_PER_MAX_BUSY);
-    if now >= due {
+    let next_update_at = saturating_add(recorded_since, rule.spec.max_busy / UPDATES_PER_MAX_BUSY);
+    if now >= next_update_at {
         return hint_state;
     }
-    plan.wake(Some(due));
-    HintState::Busy(noted)
+    plan.wake(Some(next_update_at));
+    HintState::Busy(recorded_since)
 }
 
 /// Plans the patch that updates the pod's hints to `hint_state`.
 fn plan_hint_patch(
     rule: &Rule,
-    seen: &StateInputs<'_>,
-    (hint_state, is_drained): (HintState, bool),
+    inputs: &StateInputs<'_>,
+    (hint_state, is_draining): (HintState, bool),
     memory: &mut Memory,
     plan: &mut Plan,
     now: Timestamp,
 ) {
-    let pod = seen.pod;
+    let pod = inputs.pod;
     let (mut desired, changes_at) = hints::desired(&rule.spec.hints, hint_state, now);
     plan.wake(changes_at);
     let record = Record::parse(pod.managed.as_deref());
@@ -261,8 +262,8 @@ fn plan_hint_patch(
     if changes.is_empty() {
         return;
     }
-    let is_told = |key: &Key| key.name() != MANAGED_ANNOTATION && !outcome.restored.contains(key);
-    let overdue = matches!(hint_state, HintState::Overdue(_)) && changes.keys().any(is_told);
+    let is_new_hint_change = |key: &Key| key.name() != MANAGED_ANNOTATION && !outcome.restored.contains(key);
+    let became_overdue = matches!(hint_state, HintState::Overdue(_)) && changes.keys().any(is_new_hint_change);
     let object = ObjectRef {
         namespace: pod.namespace.to_string(),
         name: pod.name.to_string(),
@@ -276,17 +277,17 @@ fn plan_hint_patch(
              intended, check for a controller or GitOps tool that modifies it.",
             key.name()
         );
-        let about = Reference::pod_metadata_key(&pod.name, &pod.uid, key);
-        sequence.push(event(seen, true, "HintConflict", "Yield", note, Some(about)));
+        let related = Reference::pod_metadata_key(&pod.name, &pod.uid, key);
+        sequence.push(event(inputs, true, "HintConflict", "Yield", note, Some(related)));
     }
-    if overdue {
-        let jobs = if is_drained { "; consecutive jobs count as one during a drain" } else { "" };
+    if became_overdue {
+        let drain_remark = if is_draining { "; consecutive jobs count as one during a drain" } else { "" };
         let note = format!(
-            "Pod is no longer protected: it has been busy for more than {:#} (maxBusy of busy rule {}{jobs}). Check \
+            "Pod is no longer protected: it has been busy for more than {:#} (maxBusy of busy rule {}{drain_remark}). Check \
              whether the job is stuck, or increase maxBusy.",
             rule.spec.max_busy, rule.spec.name
         );
-        sequence.push(event(seen, true, "BusyTooLong", "Release", note, None));
+        sequence.push(event(inputs, true, "BusyTooLong", "Release", note, None));
     }
     plan.sequences.push(sequence);
 }
@@ -301,12 +302,12 @@ fn busy_or_overdue(rule: &Rule, since: Timestamp, plan: &mut Plan, now: Timestam
 }
 
 /// Truncates a time to whole seconds, which is precise enough for an annotation.
-pub(super) fn whole_seconds(at: Timestamp) -> Timestamp {
-    Timestamp::from_second(at.as_second()).unwrap_or(at)
+pub(super) fn whole_seconds(time: Timestamp) -> Timestamp {
+    Timestamp::from_second(time.as_second()).unwrap_or(time)
 }
 
 fn event(
-    seen: &StateInputs<'_>,
+    inputs: &StateInputs<'_>,
     warning: bool,
     reason: &'static str,
     action: &'static str,
@@ -314,8 +315,8 @@ fn event(
     related: Option<Reference>,
 ) -> Action {
     Action::Event(Event {
-        namespace: seen.pod.namespace.to_string(),
-        regarding: Reference::pod(&seen.pod.name, &seen.pod.uid),
+        namespace: inputs.pod.namespace.to_string(),
+        regarding: Reference::pod(&inputs.pod.name, &inputs.pod.uid),
         related,
         warning,
         reason,

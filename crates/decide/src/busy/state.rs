@@ -136,25 +136,29 @@ const OWNER_WATCH_GRACE: SignedDuration = SignedDuration::from_secs(30);
 const REEVALUATE_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 
 /// Evaluates a pod's state. The first true expression wins, and the pod is idle if none is true.
-pub fn evaluate_state(rule: &Rule, seen: &StateInputs<'_>, now: Timestamp) -> Verdict {
-    let pod = seen.pod;
+pub fn evaluate_state(rule: &Rule, state_inputs: &StateInputs<'_>, now: Timestamp) -> Verdict {
+    let pod = state_inputs.pod;
     if pod.is_finished() {
         return Verdict { state: State::Done, reason: StateReason::PodFinished, changes_at: None };
     }
-    let owner = match seen.owner {
+    let owner = match state_inputs.owner {
         OwnerLookup::NotConfigured => None,
         OwnerLookup::Owner(owner) => Some(without_stale_job_fields(rule, owner, pod.created)),
         OwnerLookup::Missing => {
-            let seen_by = saturating_add(pod.created, OWNER_WATCH_GRACE);
-            return if now < seen_by {
-                Verdict { state: State::Starting, reason: StateReason::OwnerNotSeenYet, changes_at: Some(seen_by) }
+            let grace_ends_at = saturating_add(pod.created, OWNER_WATCH_GRACE);
+            return if now < grace_ends_at {
+                Verdict {
+                    state: State::Starting,
+                    reason: StateReason::OwnerNotSeenYet,
+                    changes_at: Some(grace_ends_at),
+                }
             } else {
                 unknown(rule, StateReason::OwnerMissing)
             };
         }
     };
     let changes_at = rule.reads_time().then(|| saturating_add(now, REEVALUATE_INTERVAL));
-    let inputs = Inputs { pod: &pod.object, owner: owner.as_ref(), linked: &seen.linked, now };
+    let inputs = Inputs { pod: &pod.object, owner: owner.as_ref(), linked: &state_inputs.linked, now };
     for (index, (state, expression)) in rule.states.iter().enumerate() {
         match expression.evaluate(&inputs) {
             Ok(false) => {}
@@ -168,12 +172,12 @@ pub fn evaluate_state(rule: &Rule, seen: &StateInputs<'_>, now: Timestamp) -> Ve
     idle_or_starting(rule, pod, StateReason::NoneTrue, changes_at, now)
 }
 
-fn unknown(rule: &Rule, because: StateReason) -> Verdict {
+fn unknown(rule: &Rule, reason: StateReason) -> Verdict {
     let state = match rule.spec.on_unknown {
         OnUnknown::Busy => State::Busy,
         OnUnknown::Idle => State::Idle,
     };
-    Verdict { state, reason: because, changes_at: None }
+    Verdict { state, reason, changes_at: None }
 }
 
 /// Returns `Idle`, or `Starting` within the startup grace: a runner created for a job looks idle until the job appears.
@@ -183,7 +187,7 @@ fn unknown(rule: &Rule, because: StateReason) -> Verdict {
 fn idle_or_starting(
     rule: &Rule,
     pod: &BusyPod,
-    because: StateReason,
+    reason: StateReason,
     changes_at: Option<Timestamp>,
     now: Timestamp,
 ) -> Verdict {
@@ -192,7 +196,7 @@ fn idle_or_starting(
         let changes_at = Some(changes_at.map_or(until, |at| at.min(until)));
         return Verdict { state: State::Starting, reason: StateReason::StartupGrace, changes_at };
     }
-    Verdict { state: State::Idle, reason: because, changes_at }
+    Verdict { state: State::Idle, reason, changes_at }
 }
 
 /// Returns the owner's fields without the job fields that describe a previous pod.
@@ -213,15 +217,15 @@ fn without_stale_job_fields(rule: &Rule, owner: &Owner, pod_created: Timestamp) 
 
 fn remove_field(object: &mut Json, path: &str) {
     let (parents, last) = path.rsplit_once('.').map_or(("", path), |(parents, last)| (parents, last));
-    let mut place = Some(object);
+    let mut current = Some(object);
     for key in parents.split('.').filter(|key| !key.is_empty()) {
-        place = place.and_then(|place| place.get_mut(key));
+        current = current.and_then(|place| place.get_mut(key));
     }
-    if let Some(fields) = place.and_then(Json::as_object_mut) {
+    if let Some(fields) = current.and_then(Json::as_object_mut) {
         fields.remove(last);
     }
 }
 
-pub(super) fn saturating_add(at: Timestamp, by: SignedDuration) -> Timestamp {
-    at.saturating_add(by).unwrap_or(Timestamp::MAX)
+pub(super) fn saturating_add(time: Timestamp, duration: SignedDuration) -> Timestamp {
+    time.saturating_add(duration).unwrap_or(Timestamp::MAX)
 }

@@ -135,8 +135,8 @@ impl Scene {
     }
 
     /// Returns the scene after applying `modify` to it.
-    pub(crate) fn with(mut self, bend: impl FnOnce(&mut Self)) -> Self {
-        bend(&mut self);
+    pub(crate) fn with(mut self, modify: impl FnOnce(&mut Self)) -> Self {
+        modify(&mut self);
         self
     }
 
@@ -194,10 +194,10 @@ impl Scene {
                 patch(&mut self.pod, changes);
             }
             Action::UpdateHold { hold, status } => {
-                let known = self.holds.iter_mut().find(|known| known.name == hold.name);
-                known.expect("a hold of the scene").status = status.clone();
+                let stored = self.holds.iter_mut().find(|known| known.name == hold.name);
+                stored.expect("a hold of the scene").status = status.clone();
             }
-            Action::DeleteHold { hold } => self.holds.retain(|known| known.name != hold.name),
+            Action::DeleteHold { hold } => self.holds.retain(|stored| stored.name != hold.name),
             Action::DeleteOwner { .. } | Action::Event(_) => {}
             other => panic!("unexpected action for a busy rule: {other:?}"),
         }
@@ -237,8 +237,8 @@ impl Scene {
 
     /// Adds a hold that was requested `seconds` ago and expires after six hours.
     pub(crate) fn holding(mut self, reason: HoldReason, seconds: i64) -> Self {
-        let at = self.now - SignedDuration::from_secs(seconds);
-        self.holds.push(hold(reason, at));
+        let requested_at = self.now - SignedDuration::from_secs(seconds);
+        self.holds.push(hold(reason, requested_at));
         self
     }
 }
@@ -322,7 +322,7 @@ pub(crate) fn moment(wall: i64, uptime: u64) -> Moment {
 
 /// Formats a plan with one line per action, for comparison in table tests.
 pub(crate) fn format_plan(plan: &Plan) -> Vec<Vec<String>> {
-    let words = |action: &Action| match action {
+    let format_action = |action: &Action| match action {
         Action::UpdateHold { hold, status } => format!("{}: {} {}", hold.name, status.phase.as_str(), status.reason),
         Action::DeleteHold { hold } => format!("{}: delete", hold.name),
         Action::PatchPod { pod, .. } => format!("{}: patch", pod.name),
@@ -330,7 +330,7 @@ pub(crate) fn format_plan(plan: &Plan) -> Vec<Vec<String>> {
         Action::Event(event) => format!("{}: {}", if event.warning { "warning" } else { "event" }, event.reason),
         other => format!("{other:?}"),
     };
-    plan.sequences.iter().map(|sequence| sequence.iter().map(words).collect()).collect()
+    plan.sequences.iter().map(|sequence| sequence.iter().map(format_action).collect()).collect()
 }
 
 /// The preset files, by name.
@@ -379,10 +379,10 @@ struct WrittenState {
 
 /// Returns every rule of every preset.
 pub(crate) fn preset_rules() -> Vec<RuleSpec> {
-    let written = PRESETS.iter().flat_map(|(name, text)| {
+    let raw_rules = PRESETS.iter().flat_map(|(name, text)| {
         serde_saphyr::from_str::<Vec<Written>>(text).unwrap_or_else(|error| panic!("preset {name}: {error}"))
     });
-    written.map(spec).collect()
+    raw_rules.map(to_rule_spec).collect()
 }
 
 /// Returns the preset rule with this name.
@@ -390,24 +390,24 @@ pub(crate) fn preset_rule(name: &str) -> RuleSpec {
     preset_rules().into_iter().find(|rule| rule.name == name).expect("a preset has a rule of this name")
 }
 
-fn spec(written: Written) -> RuleSpec {
-    let state = |one: WrittenState| {
+fn to_rule_spec(raw: Written) -> RuleSpec {
+    let state = |entry: WrittenState| {
         let all = [State::Done, State::Busy, State::Starting, State::Idle];
-        let state = all.into_iter().find(|state| state.as_str() == one.state);
-        (state.expect("the preset has a valid state"), one.when)
+        let state = all.into_iter().find(|state| state.as_str() == entry.state);
+        (state.expect("the preset has a valid state"), entry.when)
     };
-    let owner = written.owner.map(|owner| OwnerRule {
+    let owner = raw.owner.map(|owner| OwnerRule {
         kind: GroupKind::new(&owner.group, &owner.kind),
         through: None,
         job_fields: owner.job_fields,
     });
     RuleSpec {
-        name: written.name,
+        name: raw.name,
         owner,
-        linked_label: written.linked_pods.map(|linked| linked.label_key),
-        states: written.states.into_iter().map(state).collect(),
-        startup_grace: written.startup_grace.map_or(SignedDuration::ZERO, |span| span.parse().expect("a duration")),
-        on_idle: match written.eviction.get("idle").map(String::as_str) {
+        linked_label: raw.linked_pods.map(|linked| linked.label_key),
+        states: raw.states.into_iter().map(state).collect(),
+        startup_grace: raw.startup_grace.map_or(SignedDuration::ZERO, |span| span.parse().expect("a duration")),
+        on_idle: match raw.eviction.get("idle").map(String::as_str) {
             Some("DeleteOwner") => OnIdle::DeleteOwner,
             None | Some("Allow") => OnIdle::Allow,
             Some(other) => panic!("invalid eviction.idle value {other}"),

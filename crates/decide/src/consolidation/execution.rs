@@ -181,10 +181,10 @@ impl Execution {
                  consolidation.mode: Advise"
             ),
             (Step::Withdrawing, _) => {
-                let why = self.withdrawal.as_ref().map_or("", |withdrawal| &withdrawal.message);
-                let is_of_mode = self.withdrawal.as_ref().is_some_and(|it| it.reason == Reason::ModeChanged);
-                let help = if is_of_mode { ". If Belay's taints remain, run belay cleanup" } else { "" };
-                format!("Canceling the removal of {nodes}: {why}{help}")
+                let withdrawal_message = self.withdrawal.as_ref().map_or("", |withdrawal| &withdrawal.message);
+                let mode_changed = self.withdrawal.as_ref().is_some_and(|it| it.reason == Reason::ModeChanged);
+                let help = if mode_changed { ". If Belay's taints remain, run belay cleanup" } else { "" };
+                format!("Canceling the removal of {nodes}: {withdrawal_message}{help}")
             }
         }
     }

@@ -36,28 +36,28 @@ pub fn added_do_not_disrupt(value: &str) -> bool {
 pub fn node_claim(pool: &Json, name: &str, needs: &NodeClaimRequirements) -> Result<Json, Withdrawal> {
     let (meta, template) = (&pool["metadata"], &pool["spec"]["template"]);
     let pool_name = meta["name"].as_str().unwrap_or_default();
-    let unfit = |what: &str| Reason::ReplacementChanged.because(format!("NodePool {pool_name} {what}"));
-    let mut spec = template["spec"].as_object().cloned().ok_or_else(|| unfit("has no spec.template.spec"))?;
-    let map = |of: &Json| of.as_object().cloned().unwrap_or_default();
+    let unusable_pool = |problem: &str| Reason::ReplacementChanged.because(format!("NodePool {pool_name} {problem}"));
+    let mut spec = template["spec"].as_object().cloned().ok_or_else(|| unusable_pool("has no spec.template.spec"))?;
+    let to_map = |object: &Json| object.as_object().cloned().unwrap_or_default();
 
-    let mut annotations = map(&template["metadata"]["annotations"]);
+    let mut annotations = to_map(&template["metadata"]["annotations"]);
     for key in HASHES {
         let value = meta["annotations"]
             .get(key)
-            .ok_or_else(|| unfit(&format!("has no {key} annotation yet; check that Karpenter is running")))?;
+            .ok_or_else(|| unusable_pool(&format!("has no {key} annotation yet; check that Karpenter is running")))?;
         annotations.insert(key.to_owned(), value.clone());
     }
     // Without the annotation, Karpenter would remove the node as empty before the pods are scheduled on it.
-    let is_ours = !annotations.contains_key(DO_NOT_DISRUPT);
+    let adds_annotation = !annotations.contains_key(DO_NOT_DISRUPT);
     annotations.entry(DO_NOT_DISRUPT).or_insert("true".into());
 
     let class = &template["spec"]["nodeClassRef"];
-    let text = |key: &str| class[key].as_str().unwrap_or_default();
-    let mut labels = map(&json!(needs.labels));
-    labels.extend(map(&template["metadata"]["labels"]));
+    let class_field = |key: &str| class[key].as_str().unwrap_or_default();
+    let mut labels = to_map(&json!(needs.labels));
+    labels.extend(to_map(&template["metadata"]["labels"]));
     labels.insert(node_pool::KARPENTER.to_owned(), pool_name.into());
-    labels.insert(format!("{}/{}", text("group"), text("kind").to_lowercase()), class["name"].clone());
-    labels.insert(REPLACEMENT.to_owned(), if is_ours { WITH_ANNOTATION } else { "true" }.into());
+    labels.insert(format!("{}/{}", class_field("group"), class_field("kind").to_lowercase()), class["name"].clone());
+    labels.insert(REPLACEMENT.to_owned(), if adds_annotation { WITH_ANNOTATION } else { "true" }.into());
 
     spec.insert("requirements".to_owned(), needs.requirements.clone());
     spec.insert("resources".to_owned(), json!({ "requests": needs.requests }));

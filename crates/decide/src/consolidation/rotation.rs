@@ -35,13 +35,13 @@ struct Backoffs(BTreeMap<String, (u32, Timestamp)>);
 impl Backoffs {
     fn record_failure(&mut self, name: &str, now: Timestamp) {
         self.0.retain(|_, (_, until)| now.duration_since(*until) < RESET_AFTER);
-        let (times, until) = self.0.entry(name.to_owned()).or_insert((0, now));
-        *until = now.saturating_add(FIRST_BACKOFF * (1 << (*times).min(MAX_DOUBLINGS))).unwrap_or(now);
-        *times += 1;
+        let (failures, until) = self.0.entry(name.to_owned()).or_insert((0, now));
+        *until = now.saturating_add(FIRST_BACKOFF * (1 << (*failures).min(MAX_DOUBLINGS))).unwrap_or(now);
+        *failures += 1;
     }
 
     fn failure_count(&self, name: &str) -> u32 {
-        self.0.get(name).map_or(0, |(times, _)| *times)
+        self.0.get(name).map_or(0, |(failures, _)| *failures)
     }
 
     fn active_at(&self, now: Timestamp) -> Vec<String> {
@@ -57,9 +57,9 @@ impl PoolRotation {
         self.served.extend(execution.node_pools.iter().cloned());
         // An unplanned node may host the very pods that were moved, so it inherits the sources' failure count. If this
         // repeats, the backoff grows each time.
-        let before = execution.sources.iter().map(|source| self.nodes.failure_count(&source.node_claim)).max();
+        let prior_failures = execution.sources.iter().map(|source| self.nodes.failure_count(&source.node_claim)).max();
         for claim in unplanned {
-            self.nodes.0.insert(claim.clone(), (before.unwrap_or_default(), now));
+            self.nodes.0.insert(claim.clone(), (prior_failures.unwrap_or_default(), now));
             self.nodes.record_failure(claim, now);
         }
         self.launched.retain(|(new, _)| execution.sources.iter().all(|source| source.node_claim != new.node_claim));
@@ -88,8 +88,8 @@ impl PoolRotation {
         self.launched.retain(|(_, since)| now.duration_since(*since) < RESET_AFTER);
         let undone: Vec<Replacement> =
             self.launched.extract_if(.., |(new, _)| is_undone(new)).map(|(new, _)| new).collect();
-        for new in &undone {
-            self.replacements.record_failure(&new.node_pool, now);
+        for replacement in &undone {
+            self.replacements.record_failure(&replacement.node_pool, now);
         }
         undone
     }

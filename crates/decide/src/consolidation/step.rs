@@ -92,8 +92,12 @@ pub fn begin(
         replacement.map(|pool| Replacement { node_pool: pool.to_owned(), node_claim: claim_name(pool, now) });
     let execution = Execution { step: Step::Tainting, since: now, sources, node_pools, replacement, withdrawal: None };
     let note = match &execution.replacement {
-        Some(new) => {
-            format!("Replacing {} with NodeClaim {} to consolidate nodes", execution.node_list(), new.node_claim)
+        Some(planned_node) => {
+            format!(
+                "Replacing {} with NodeClaim {} to consolidate nodes",
+                execution.node_list(),
+                planned_node.node_claim
+            )
         }
         None => format!("Removing {} to consolidate nodes", execution.node_list()),
     };
@@ -142,7 +146,7 @@ struct Command<'a> {
 }
 
 impl Command<'_> {
-    fn waited(&self) -> SignedDuration {
+    fn time_in_step(&self) -> SignedDuration {
         self.input.now.duration_since(self.execution.since)
     }
 
@@ -161,14 +165,14 @@ impl Command<'_> {
         }
         let limit =
             if execution.step == Step::Launching { INITIALIZATION_TIMEOUT + STEP_TIMEOUT } else { STEP_TIMEOUT };
-        if self.waited() > limit {
+        if self.time_in_step() > limit {
             let step = execution.step.as_str();
             let message = format!("step {step} did not finish within {limit:#}; check Belay's controller logs");
             return Err(Reason::TimedOut.because(message));
         }
-        let (sources, going): (Vec<&Source>, Vec<&Source>) =
+        let (sources, already_removed): (Vec<&Source>, Vec<&Source>) =
             execution.sources.iter().partition(|source| input.observed.is_live(source));
-        if let Some(source) = going.first().filter(|_| execution.step != Step::Deleting) {
+        if let Some(source) = already_removed.first().filter(|_| execution.step != Step::Deleting) {
             let message = format!("node {} is already being removed by another controller or a user", source.node);
             return Err(Reason::NoCandidate.because(message));
         }
@@ -177,20 +181,20 @@ impl Command<'_> {
             return Ok(Next::Write(taints));
         }
         let nodes = sources.iter().map(|source| source.node.clone()).collect();
-        let question =
+        let request =
             ValidationRequest { nodes, node_pools: execution.node_pools.clone(), launch: None, started: None };
         if execution.step == Step::Tainting {
-            return self.first_validation(question);
+            return self.first_validation(request);
         }
         let replacement = self.replacement()?;
-        let is_early = execution.step == Step::Validating && self.waited() < BIND_GRACE_PERIOD;
-        if is_early || replacement.is_some_and(|claim| !claim.is_initialized) {
+        let in_bind_grace_period = execution.step == Step::Validating && self.time_in_step() < BIND_GRACE_PERIOD;
+        if in_bind_grace_period || replacement.is_some_and(|claim| !claim.is_initialized) {
             return Ok(Next::Wait);
         }
         // A new leader that finds some nodes already deleted also validates, because the last validation may be stale.
         let Some(verdict) = input.verdict else {
             let started = replacement.map(|claim| claim.object.name.clone());
-            return Ok(Next::Validate(ValidationRequest { started, ..question }));
+            return Ok(Next::Validate(ValidationRequest { started, ..request }));
         };
         verdict.clone()?;
         let delete =
@@ -203,10 +207,10 @@ impl Command<'_> {
     }
 
     fn missing_taints(&self, sources: &[&Source]) -> Result<Vec<Action>, Withdrawal> {
-        let seen = self.input.observed;
+        let observed = self.input.observed;
         let mut taints = Vec::new();
         for source in sources {
-            let node = seen.claim_of(source).and_then(|claim| seen.node_of(claim));
+            let node = observed.claim_of(source).and_then(|claim| observed.node_of(claim));
             let node = node.filter(|node| node.name == source.node);
             match node.ok_or_else(|| Reason::NoCandidate.because(format!("node {} no longer exists", source.node)))? {
                 // This annotation is how users cancel a command, so do not wait for the replacement to start.
@@ -229,9 +233,9 @@ impl Command<'_> {
 
     /// Validates the command after tainting. The step is recorded before the NodeClaim is created, so a missing
     /// NodeClaim is never requested twice.
-    fn first_validation(&self, question: ValidationRequest) -> Result<Next, Withdrawal> {
+    fn first_validation(&self, request: ValidationRequest) -> Result<Next, Withdrawal> {
         let Some(verdict) = self.input.verdict else {
-            return Ok(Next::Validate(ValidationRequest { launch: self.execution.replacement.clone(), ..question }));
+            return Ok(Next::Validate(ValidationRequest { launch: self.execution.replacement.clone(), ..request }));
         };
         Ok(Next::Write(match verdict.clone()? {
             Some(claim) => vec![self.enter(Step::Launching), Action::CreateNodeClaim(claim)],
@@ -242,17 +246,17 @@ impl Command<'_> {
     /// Returns the replacement NodeClaim, or `None` if the command has no replacement.
     fn replacement(&self) -> Result<Option<&NodeClaimView>, Withdrawal> {
         let Some(Replacement { node_claim: name, .. }) = &self.execution.replacement else { return Ok(None) };
-        let failed = |what: &str| {
-            let message = format!("replacement NodeClaim {name} {what}; check Karpenter's logs");
+        let failed = |problem: &str| {
+            let message = format!("replacement NodeClaim {name} {problem}; check Karpenter's logs");
             Err(Reason::ReplacementFailed.because(message))
         };
         match self.input.observed.claims.iter().find(|claim| claim.object.name == *name && !claim.is_deleting) {
             // Karpenter deletes a NodeClaim if there is no capacity (`pkg/controllers/nodeclaim/lifecycle/launch.go`).
             None => failed("was deleted or never created"),
-            Some(claim) if claim.provider_id.is_empty() && self.waited() > LAUNCH_TIMEOUT => {
+            Some(claim) if claim.provider_id.is_empty() && self.time_in_step() > LAUNCH_TIMEOUT => {
                 failed(&format!("was not launched within {LAUNCH_TIMEOUT:#}"))
             }
-            Some(claim) if !claim.is_initialized && self.waited() > INITIALIZATION_TIMEOUT => {
+            Some(claim) if !claim.is_initialized && self.time_in_step() > INITIALIZATION_TIMEOUT => {
                 failed(&format!("was not initialized within {INITIALIZATION_TIMEOUT:#}"))
             }
             claim => Ok(claim),
@@ -261,12 +265,13 @@ impl Command<'_> {
 
     /// Waits for the drain after all NodeClaims have been deleted, then finishes the command.
     fn await_drain(&self) -> Next {
-        let is_there = self.execution.sources.iter().any(|source| self.input.observed.claim_of(source).is_some());
-        if is_there && self.input.executes && self.waited() <= DRAIN_TIMEOUT {
+        let is_still_draining =
+            self.execution.sources.iter().any(|source| self.input.observed.claim_of(source).is_some());
+        if is_still_draining && self.input.executes && self.time_in_step() <= DRAIN_TIMEOUT {
             return Next::Wait;
         }
         let nodes = self.execution.node_list();
-        let (reason, note) = if is_there {
+        let (reason, note) = if is_still_draining {
             let note = format!(
                 "Karpenter is still draining {nodes}, and Belay has stopped waiting. If the drain is stuck, check for \
                  pods that cannot be evicted"
@@ -275,7 +280,7 @@ impl Command<'_> {
         } else {
             ("ConsolidationCompleted", format!("Removed {nodes}"))
         };
-        let event = Action::event(regarding(self.plan), is_there, reason, note);
+        let event = Action::event(regarding(self.plan), is_still_draining, reason, note);
         Next::Write(self.cleanup_actions().into_iter().chain([event]).collect())
     }
 
@@ -292,10 +297,10 @@ impl Command<'_> {
 
     /// Returns the cleanup actions. The record is cleared last.
     fn cleanup_actions(&self) -> Vec<Action> {
-        let seen = self.input.observed;
+        let observed = self.input.observed;
         let Execution { step, sources, .. } = self.execution;
-        let pods_move = *step == Step::Deleting || sources.iter().any(|source| !seen.is_live(source));
-        let mut actions = undo(seen, &self.execution.nodes(), pods_move);
+        let pods_move = *step == Step::Deleting || sources.iter().any(|source| !observed.is_live(source));
+        let mut actions = undo(observed, &self.execution.nodes(), pods_move);
         actions.push(Action::Record { plan: self.plan.clone(), execution: None });
         actions
     }

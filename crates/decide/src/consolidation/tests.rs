@@ -29,9 +29,9 @@ const FAULTS: [Fault; 14] = [
 
 #[test]
 fn command_removes_nodes_and_keeps_replacement() {
-    for (replaces, left) in [(false, vec![]), (true, vec!["new"])] {
+    for (replaces, remaining_nodes) in [(false, vec![]), (true, vec!["new"])] {
         let world = World::run(replaces, Fault::None, NEVER, NEVER);
-        assert_eq!(world.nodes(), left);
+        assert_eq!(world.nodes(), remaining_nodes);
         assert_eq!(world.events, ["ConsolidationStarted", "ConsolidationCompleted"]);
     }
 }
@@ -41,9 +41,10 @@ fn command_leaves_nothing_behind_after_any_crash_or_fault() {
     for replaces in [false, true] {
         let writes = World::run(replaces, Fault::None, NEVER, NEVER).writes;
         for (fault, fault_after) in FAULTS.into_iter().flat_map(|fault| (1..=writes).map(move |after| (fault, after))) {
-            for death_after in 1..=World::run(replaces, fault, fault_after, NEVER).writes {
-                let world = World::run(replaces, fault, fault_after, death_after);
-                let (api, case) = (&world.api, format!("{fault:?} after write {fault_after}, crash after {death_after}"));
+            for crash_after in 1..=World::run(replaces, fault, fault_after, NEVER).writes {
+                let world = World::run(replaces, fault, fault_after, crash_after);
+                let (api, case) =
+                    (&world.api, format!("{fault:?} after write {fault_after}, crash after {crash_after}"));
                 assert_eq!((world.next(None), &api.execution), (Next::Idle, &None), "{case}");
                 assert!(api.nodes.iter().all(|node| !node.is_tainted && !node.is_replacement), "{case}: {api:?}");
                 assert!(
@@ -52,8 +53,11 @@ fn command_leaves_nothing_behind_after_any_crash_or_fault() {
                 );
                 assert!(world.created <= 1 && world.withdrawn.len() <= 1, "{case}");
                 let nodes = world.nodes();
-                let is_one_gone = SOURCES.iter().any(|source| !nodes.contains(source));
-                assert!(!(replaces && is_one_gone) || nodes.contains(&"new"), "{case}: the replacement is missing");
+                let any_source_removed = SOURCES.iter().any(|source| !nodes.contains(source));
+                assert!(
+                    !(replaces && any_source_removed) || nodes.contains(&"new"),
+                    "{case}: the replacement is missing"
+                );
                 assert!(fault != Fault::SourceRecreated || fault_after > 4 || nodes.contains(&"n2"), "{case}");
             }
         }
@@ -62,10 +66,11 @@ fn command_leaves_nothing_behind_after_any_crash_or_fault() {
 
 #[test]
 fn next_leader_resumes_unless_replacement_was_never_created() {
-    for (replaces, undone) in [(false, vec![]), (true, vec![4])] {
+    for (replaces, undoing_crash_points) in [(false, vec![]), (true, vec![4])] {
         let writes = World::run(replaces, Fault::None, NEVER, NEVER).writes;
-        let is_undone = |death: &usize| World::run(replaces, Fault::None, NEVER, *death).nodes().contains(&"n2");
-        assert_eq!((1..=writes).filter(is_undone).collect::<Vec<_>>(), undone);
+        let is_undone =
+            |crash_after: &usize| World::run(replaces, Fault::None, NEVER, *crash_after).nodes().contains(&"n2");
+        assert_eq!((1..=writes).filter(is_undone).collect::<Vec<_>>(), undoing_crash_points);
     }
 }
 
@@ -107,25 +112,28 @@ fn concurrent_undo_keeps_replacement_once_deletion_starts() {
     let node = |name: &str| NodeView { name: name.into(), provider_id: name.into(), ..NodeView::default() };
     let old = NodeClaimView { object: world::object("c1"), ..world::claim("n1", "n1") };
     let new = NodeClaimView { is_replacement: true, ..world::claim("new", "new") };
-    let undone = |step| {
-        let mut execution = Execution { step, ..ended("a", None) };
+    let undo_actions = |step| {
+        let mut execution = Execution { step, ..finished_execution("a", None) };
         execution.sources[0].uid.clone_from(&old.object.uid);
         let (nodes, claims) = (vec![node("n1"), node("new")], vec![old.clone(), new.clone()]);
-        let seen = ObservedState { plan: Some(world::object("cluster")), execution: Some(execution), nodes, claims };
+        let state = ObservedState { plan: Some(world::object("cluster")), execution: Some(execution), nodes, claims };
         let input =
-            Input { observed: &seen, executes: false, refusal: None, verdict: None, now: Timestamp::UNIX_EPOCH };
+            Input { observed: &state, executes: false, refusal: None, verdict: None, now: Timestamp::UNIX_EPOCH };
         let Next::Write(actions) = next(&input) else { panic!("expected writes that undo the command") };
         actions
     };
     // Before `Deleting`, the undo starts by writing the record. That changes the plan's resource version, so a leader
     // that is still running the command fails on its next write of the record.
-    assert!(matches!(&undone(Step::Launching)[..], [Action::Record { execution: Some(_), .. }, Action::Event(_)]));
-    let left = undone(Step::Deleting);
-    assert!(left.contains(&Action::UnlabelNodeClaim("new".into())), "{left:?}");
-    assert!(!left.iter().any(|action| matches!(action, Action::DeleteReplacement(_))), "{left:?}");
+    assert!(matches!(
+        &undo_actions(Step::Launching)[..],
+        [Action::Record { execution: Some(_), .. }, Action::Event(_)]
+    ));
+    let cleanup = undo_actions(Step::Deleting);
+    assert!(cleanup.contains(&Action::UnlabelNodeClaim("new".into())), "{cleanup:?}");
+    assert!(!cleanup.iter().any(|action| matches!(action, Action::DeleteReplacement(_))), "{cleanup:?}");
 }
 
-fn ended(pool: &str, withdrawal: Option<Reason>) -> Execution {
+fn finished_execution(pool: &str, withdrawal: Option<Reason>) -> Execution {
     Execution {
         step: Step::Deleting,
         since: Timestamp::UNIX_EPOCH,
@@ -138,52 +146,56 @@ fn ended(pool: &str, withdrawal: Option<Reason>) -> Execution {
 
 #[test]
 fn pools_take_turns() {
-    let (mut turns, pools) = (PoolRotation::default(), ["a", "b", "c"].map(str::to_owned));
-    let order = |turns: &PoolRotation| turns.order(&pools).iter().map(|set| set.concat()).collect::<Vec<_>>().join(" ");
-    assert_eq!(order(&turns), "abc");
+    let (mut rotation, pools) = (PoolRotation::default(), ["a", "b", "c"].map(str::to_owned));
+    let order =
+        |rotation: &PoolRotation| rotation.order(&pools).iter().map(|set| set.concat()).collect::<Vec<_>>().join(" ");
+    assert_eq!(order(&rotation), "abc");
     for (pool, expected) in [("b", "ac b abc"), ("a", "c b a abc"), ("c", "b a c abc"), ("b", "a c b abc")] {
-        turns.record_finished(&ended(pool, None), &[], Timestamp::UNIX_EPOCH);
-        assert_eq!(order(&turns), expected);
+        rotation.record_finished(&finished_execution(pool, None), &[], Timestamp::UNIX_EPOCH);
+        assert_eq!(order(&rotation), expected);
     }
 }
 
 #[test]
 fn withdrawn_command_backs_off_exponentially() {
-    let (mut turns, at) =
+    let (mut rotation, at_minute) =
         (PoolRotation::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));
-    turns.record_finished(&ended("a", Some(Reason::NoBudget)), &[], at(0));
-    assert_eq!([1, 2].map(|minute| turns.claims_in_backoff(at(minute)).len()), [1, 0]);
-    assert!(turns.replacements_in_backoff(at(1)).is_empty());
-    turns.record_finished(&ended("a", Some(Reason::ReplacementFailed)), &[], at(2));
-    assert_eq!([5, 6].map(|minute| turns.claims_in_backoff(at(minute)).len()), [1, 0]);
-    assert_eq!(turns.replacements_in_backoff(at(3)), ["a"]);
+    rotation.record_finished(&finished_execution("a", Some(Reason::NoBudget)), &[], at_minute(0));
+    assert_eq!([1, 2].map(|minute| rotation.claims_in_backoff(at_minute(minute)).len()), [1, 0]);
+    assert!(rotation.replacements_in_backoff(at_minute(1)).is_empty());
+    rotation.record_finished(&finished_execution("a", Some(Reason::ReplacementFailed)), &[], at_minute(2));
+    assert_eq!([5, 6].map(|minute| rotation.claims_in_backoff(at_minute(minute)).len()), [1, 0]);
+    assert_eq!(rotation.replacements_in_backoff(at_minute(3)), ["a"]);
 }
 
 #[test]
 fn node_created_during_drain_gets_doubled_backoff() {
-    let (mut turns, at) =
+    let (mut rotation, at_minute) =
         (PoolRotation::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));
-    let mut command = ended("a", None);
-    for (now, until, next) in [(0, 2, "c2"), (2, 6, "c3"), (6, 14, "c4")] {
-        turns.record_finished(&command, &[next.to_owned()], at(now));
-        assert_eq!(turns.claims_in_backoff(at(until - 1)), [next]);
-        assert!(turns.claims_in_backoff(at(until)).is_empty());
-        command.sources[0].node_claim = next.to_owned();
+    let mut command = finished_execution("a", None);
+    for (now, until, unplanned_claim) in [(0, 2, "c2"), (2, 6, "c3"), (6, 14, "c4")] {
+        rotation.record_finished(&command, &[unplanned_claim.to_owned()], at_minute(now));
+        assert_eq!(rotation.claims_in_backoff(at_minute(until - 1)), [unplanned_claim]);
+        assert!(rotation.claims_in_backoff(at_minute(until)).is_empty());
+        command.sources[0].node_claim = unplanned_claim.to_owned();
     }
 }
 
 #[test]
 fn pool_backs_off_when_karpenter_removes_its_replacement() {
-    let (mut turns, at) =
+    let (mut rotation, at_minute) =
         (PoolRotation::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));
     for (now, until) in [(0, 2), (2, 6), (6, 14)] {
-        turns.record_finished(&ended("a", None), &[], at(now));
-        assert!(turns.back_off_from_undone(|_| false, at(now)).is_empty());
-        assert_eq!([1, 0], [0; 2].map(|_| turns.back_off_from_undone(|_| true, at(now)).len()));
-        assert_eq!([until - 1, until].map(|minute| turns.replacements_in_backoff(at(minute)).len()), [1, 0]);
+        rotation.record_finished(&finished_execution("a", None), &[], at_minute(now));
+        assert!(rotation.back_off_from_undone(|_| false, at_minute(now)).is_empty());
+        assert_eq!([1, 0], [0; 2].map(|_| rotation.back_off_from_undone(|_| true, at_minute(now)).len()));
+        assert_eq!([until - 1, until].map(|minute| rotation.replacements_in_backoff(at_minute(minute)).len()), [1, 0]);
     }
-    turns.record_finished(&ended("a", None), &[], at(20));
-    assert!(turns.back_off_from_undone(|_| true, at(80)).is_empty(), "a removal after an hour causes no backoff");
+    rotation.record_finished(&finished_execution("a", None), &[], at_minute(20));
+    assert!(
+        rotation.back_off_from_undone(|_| true, at_minute(80)).is_empty(),
+        "a removal after an hour causes no backoff"
+    );
 }
 
 #[test]

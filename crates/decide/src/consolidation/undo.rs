@@ -11,22 +11,25 @@ use super::{Action, NodeView, ObservedState};
 use crate::action::Reference;
 
 /// Cleans up objects that no record covers, because the ConsolidationPlan was deleted or an abandoned write landed late.
-pub(super) fn leftovers(seen: &ObservedState) -> Vec<Action> {
-    let goes =
-        |node: &NodeView| seen.claims.iter().any(|claim| claim.is_deleting && claim.provider_id == node.provider_id);
-    let mut actions = undo(seen, &[], seen.nodes.iter().any(|node| node.is_tainted && goes(node)));
-    let node =
-        seen.nodes.iter().find(|node| node.is_tainted || node.is_replacement).map(|node| Reference::node(&node.name));
-    let claim = seen.claims.iter().find(|claim| claim.is_replacement).map(|claim| {
+pub(super) fn leftovers(observed: &ObservedState) -> Vec<Action> {
+    let is_being_removed = |node: &NodeView| {
+        observed.claims.iter().any(|claim| claim.is_deleting && claim.provider_id == node.provider_id)
+    };
+    let mut actions = undo(observed, &[], observed.nodes.iter().any(|node| node.is_tainted && is_being_removed(node)));
+    let node_reference = observed
+        .nodes
+        .iter()
+        .find(|node| node.is_tainted || node.is_replacement)
+        .map(|node| Reference::node(&node.name));
+    let claim = observed.claims.iter().find(|claim| claim.is_replacement).map(|claim| {
         let (name, uid) = (claim.object.name.clone(), claim.object.uid.clone());
         Reference { api_version: "karpenter.sh/v1", kind: "NodeClaim", name, uid, field: None }
     });
-    if let Some(regarding) = node.or(claim).filter(|_| !actions.is_empty()) {
-        let words =
-            "Cleaned up taints, labels or a replacement NodeClaim from a consolidation that is not recorded in \
+    if let Some(regarding) = node_reference.or(claim).filter(|_| !actions.is_empty()) {
+        let note = "Cleaned up taints, labels or a replacement NodeClaim from a consolidation that is not recorded in \
                      the ConsolidationPlan. No action is needed"
-                .to_owned();
-        actions.push(Action::event(regarding, true, "ConsolidationWithdrawn", words));
+            .to_owned();
+        actions.push(Action::event(regarding, true, "ConsolidationWithdrawn", note));
     }
     actions
 }
@@ -34,11 +37,11 @@ pub(super) fn leftovers(seen: &ObservedState) -> Vec<Action> {
 /// Returns the actions that undo a command. A replacement is kept if it has pods, or if it is initialized and
 /// `pods_move` is set, which means that deleted nodes are being drained. Otherwise it is deleted. `sources` are always
 /// untainted, because `observed` may predate the taint.
-pub(super) fn undo(seen: &ObservedState, sources: &[String], pods_move: bool) -> Vec<Action> {
+pub(super) fn undo(observed: &ObservedState, sources: &[String], pods_move: bool) -> Vec<Action> {
     let mut actions = Vec::new();
-    let replacements = || seen.claims.iter().filter(|claim| claim.is_replacement);
+    let replacements = || observed.claims.iter().filter(|claim| claim.is_replacement);
     for claim in replacements().filter(|claim| !claim.is_deleting) {
-        let node = seen.node_of(claim);
+        let node = observed.node_of(claim);
         if node.is_some_and(|node| node.has_pods) || (pods_move && claim.is_initialized) {
             // Unlabel the node first. While the NodeClaim has the label, a retry finds both objects.
             actions.extend(node.map(|node| Action::UnlabelNode(node.name.clone())));
@@ -47,10 +50,11 @@ pub(super) fn undo(seen: &ObservedState, sources: &[String], pods_move: bool) ->
             actions.push(Action::DeleteReplacement(claim.object.clone()));
         }
     }
-    let is_alone =
+    let has_no_labeled_claim =
         |node: &&NodeView| node.is_replacement && replacements().all(|claim| claim.provider_id != node.provider_id);
-    actions.extend(seen.nodes.iter().filter(is_alone).map(|node| Action::UnlabelNode(node.name.clone())));
-    let tainted = seen.nodes.iter().filter(|node| node.is_tainted).map(|node| &node.name);
+    actions
+        .extend(observed.nodes.iter().filter(has_no_labeled_claim).map(|node| Action::UnlabelNode(node.name.clone())));
+    let tainted = observed.nodes.iter().filter(|node| node.is_tainted).map(|node| &node.name);
     let nodes: BTreeSet<&String> = tainted.chain(sources).collect();
     actions.extend(nodes.into_iter().map(|node| Action::Untaint { node: node.clone() }));
     actions

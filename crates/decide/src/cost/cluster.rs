@@ -71,13 +71,13 @@ pub struct KnownSet {
 struct AssumedPod {
     /// The pod as it will be after binding.
     pod: CostPod,
-    at: Timestamp,
+    admitted_at: Timestamp,
 }
 
 impl AssumedPod {
     fn is_unexpired(&self, now: Timestamp) -> bool {
         // Another thread's time can be slightly ahead. A time far in the future means that the clock was set back.
-        now.duration_since(self.at).abs() < ASSUMED_BIND_TTL
+        now.duration_since(self.admitted_at).abs() < ASSUMED_BIND_TTL
     }
 }
 
@@ -92,7 +92,7 @@ pub struct Cluster {
     /// ReplicaSet UIDs, keyed by Deployment UID.
     sets_by_deployment: HashMap<Box<str>, BTreeSet<Arc<str>>>,
     /// Nodes as the watch delivered them.
-    observed: HashMap<Arc<str>, NodeFacts>,
+    observed_nodes: HashMap<Arc<str>, NodeFacts>,
     /// Nodes merged with their NodeClaims, NodePools, the plan and pauses.
     nodes: Nodes,
     claims: HashMap<Arc<str>, Claim>,
@@ -107,7 +107,7 @@ pub struct Cluster {
     budgets: budgets::Budgets,
     other_writers: OtherWriters,
     pause_changes: Vec<PauseChange>,
-    assumed: HashMap<Arc<str>, AssumedPod>,
+    assumed_pods: HashMap<Arc<str>, AssumedPod>,
     occupancies: Occupancies,
     ranking: Ranking,
     ranked_at: Option<Timestamp>,
@@ -135,14 +135,14 @@ struct Dirty {
 
 impl Cluster {
     /// Creates an empty cluster. `initial_pause` is the initial length of a pause caused by another controller.
-    pub fn new(options: Options, stand_down: SignedDuration) -> Self {
+    pub fn new(options: Options, initial_pause: SignedDuration) -> Self {
         Self {
             options,
-            pause_period: stand_down,
+            pause_period: initial_pause,
             pods: Pods::default(),
             sets: HashMap::new(),
             sets_by_deployment: HashMap::new(),
-            observed: HashMap::new(),
+            observed_nodes: HashMap::new(),
             nodes: Nodes::new(),
             claims: HashMap::new(),
             claims_by_node: HashMap::new(),
@@ -153,7 +153,7 @@ impl Cluster {
             budgets: budgets::Budgets::default(),
             other_writers: OtherWriters::default(),
             pause_changes: Vec::new(),
-            assumed: HashMap::new(),
+            assumed_pods: HashMap::new(),
             occupancies: Occupancies::new(),
             ranking: Ranking::default(),
             ranked_at: None,
@@ -173,25 +173,28 @@ impl Cluster {
     /// Recomputes a node's facts from the Node, its NodeClaims, its NodePool, the plan and pauses. If they changed, marks
     /// the node and the ReplicaSets with pods on it as dirty.
     fn rebuild_node(&mut self, name: &str) {
-        let facts = self.observed.get(name).map(|observed| {
-            let names = self.claims_by_node.get(name).into_iter().flatten();
-            let claims: Vec<&Claim> = names.filter_map(|claim| self.claims.get(claim)).collect();
+        let facts = self.observed_nodes.get(name).map(|observed| {
+            let claim_names = self.claims_by_node.get(name).into_iter().flatten();
+            let claims: Vec<&Claim> = claim_names.filter_map(|claim| self.claims.get(claim)).collect();
             // If a user lists a NodePool by its exact name although its consolidation is disabled, another tool presumably
             // removes its nodes, so they are still ranked.
-            let is_named = |pool: &str| self.options.pools.iter().flatten().any(|entry| **entry == *pool);
-            let is_still =
-                observed.pool.as_ref().is_some_and(|pool| self.pools.get(pool) == Some(&true) && !is_named(pool));
+            let is_listed_by_name = |pool: &str| self.options.pools.iter().flatten().any(|entry| **entry == *pool);
+            let is_consolidation_off = observed
+                .pool
+                .as_ref()
+                .is_some_and(|pool| self.pools.get(pool) == Some(&true) && !is_listed_by_name(pool));
             // A new node has Karpenter's NodePool label before its NodeClaim references the node.
-            let is_karpenters = !claims.is_empty() || observed.topology.contains_key(node_pool::KARPENTER);
-            let is_fixed = self.has_karpenter && !is_karpenters && self.options.pools.is_none();
+            let is_karpenter_node = !claims.is_empty() || observed.topology.contains_key(node_pool::KARPENTER);
+            let is_in_fixed_group = self.has_karpenter && !is_karpenter_node && self.options.pools.is_none();
             NodeFacts {
                 leaving: observed.leaving || claims.iter().any(|claim| claim.leaving),
                 drifted: observed.drifted || claims.iter().any(|claim| claim.drifted),
-                planned: observed.planned || self.planned.get(name).is_some_and(|mention| mention.is_effective),
+                planned: observed.planned
+                    || self.planned.get(name).is_some_and(|planned_node| planned_node.is_effective),
                 keep: observed
                     .keep
-                    .or(is_still.then_some(KeepReason::ConsolidationOff))
-                    .or(is_fixed.then_some(KeepReason::FixedGroup)),
+                    .or(is_consolidation_off.then_some(KeepReason::ConsolidationOff))
+                    .or(is_in_fixed_group.then_some(KeepReason::FixedGroup)),
                 paused: self.other_writers.is_paused(&Scope::Node(name.into())),
                 ..observed.clone()
             }
@@ -204,14 +207,14 @@ impl Cluster {
             None => drop(self.nodes.remove(name)),
         }
         self.dirty.nodes.insert(name.into());
-        self.dirty.sets.extend(self.pods.pods_on_node(name).filter_map(|kept| kept.known.pod.set.clone()));
+        self.dirty.sets.extend(self.pods.pods_on_node(name).filter_map(|pod_entry| pod_entry.known.pod.set.clone()));
     }
 
     /// Rebuilds all nodes when Karpenter appears or disappears, because that affects the nodes it does not manage.
     fn detect_karpenter(&mut self) {
         let has_karpenter = !self.pools.is_empty() || !self.claims.is_empty();
         if std::mem::replace(&mut self.has_karpenter, has_karpenter) != has_karpenter {
-            for node in self.observed.keys().cloned().collect::<Vec<_>>() {
+            for node in self.observed_nodes.keys().cloned().collect::<Vec<_>>() {
                 self.rebuild_node(&node);
             }
         }
@@ -222,7 +225,7 @@ impl Cluster {
         let settle = self.settle_seconds();
         let next = now.as_second() - now.as_second().rem_euclid(settle) + settle;
         let next = Timestamp::from_second(next).unwrap_or(Timestamp::MAX);
-        self.other_writers.next_expiry().map_or(next, |other_writers| other_writers.min(next))
+        self.other_writers.next_expiry().map_or(next, |pause_expiry| pause_expiry.min(next))
     }
 
     fn settle_seconds(&self) -> i64 {
@@ -234,8 +237,8 @@ impl Cluster {
     }
 }
 
-fn name_of(kept: &PodEntry) -> PodName {
-    let pod = &kept.known.pod;
+fn name_of(entry: &PodEntry) -> PodName {
+    let pod = &entry.known.pod;
     (pod.namespace.clone(), pod.name.clone())
 }
 

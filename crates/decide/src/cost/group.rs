@@ -65,7 +65,7 @@ pub struct Occupancy {
     /// The pod that PodDisruptionBudgets have blocked for longest.
     blocked: Option<(Timestamp, Box<str>)>,
     /// The ranks encoded in Belay's values on the pods, in ascending order, each with its pod count.
-    votes: Vec<(i32, u32)>,
+    rank_votes: Vec<(i32, u32)>,
 }
 
 impl Occupancy {
@@ -82,9 +82,9 @@ impl Occupancy {
                 occupancy.blocked = occupancy.blocked.take().into_iter().chain([(since, name())]).min();
             }
             if let Some(rank) = pod.cost_owner.written().and_then(encoding::rank_of) {
-                match occupancy.votes.binary_search_by_key(&rank, |vote| vote.0) {
-                    Ok(at) => occupancy.votes[at].1 += 1,
-                    Err(at) => occupancy.votes.insert(at, (rank, 1)),
+                match occupancy.rank_votes.binary_search_by_key(&rank, |vote| vote.0) {
+                    Ok(index) => occupancy.rank_votes[index].1 += 1,
+                    Err(index) => occupancy.rank_votes.insert(index, (rank, 1)),
                 }
             }
         }
@@ -104,7 +104,7 @@ impl Occupancy {
     /// Returns the node's rank and the number of pods that encode it. While values are being rewritten, the most common
     /// rank wins, and the highest rank breaks ties.
     pub(super) fn current_rank(&self) -> Option<(i32, u32)> {
-        self.votes.iter().copied().max_by_key(|(_, count)| *count)
+        self.rank_votes.iter().copied().max_by_key(|(_, count)| *count)
     }
 }
 

@@ -43,8 +43,8 @@ impl Nodes {
 
     /// Inserts or updates a node, and returns its previous state.
     pub fn insert(&mut self, name: Arc<str>, facts: NodeFacts) -> Option<NodeFacts> {
-        if let Some(known) = self.get_mut(&name) {
-            return Some(std::mem::replace(known, facts));
+        if let Some(stored) = self.get_mut(&name) {
+            return Some(std::mem::replace(stored, facts));
         }
         let id = self.all.insert(facts);
         self.by_name.insert(Arc::clone(&name), id);

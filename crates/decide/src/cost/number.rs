@@ -10,33 +10,34 @@ const STEP: i32 = 16;
 ///
 /// Existing ranks must be ascending. They are kept unless a gap is exhausted, in which case as few neighbors as
 /// possible are renumbered. If an end of the range is exhausted, all are renumbered.
-pub(super) fn assign_ranks(row: &[Option<i32>]) -> (Vec<i32>, usize) {
-    let mut row = row.to_vec();
-    let mut anew = 0;
+pub(super) fn assign_ranks(ranks: &[Option<i32>]) -> (Vec<i32>, usize) {
+    let mut ranks = ranks.to_vec();
+    let mut renumbered = 0;
     // Half of the range is reserved for the ends.
-    let step = STEP.min(RANKS / 2 / (row.len() as i32 + 1)).max(1);
-    while let Some(start) = row.iter().position(Option::is_none) {
-        let mut window = start..start + row[start..].iter().take_while(|rank| rank.is_none()).count();
+    let step = STEP.min(RANKS / 2 / (ranks.len() as i32 + 1)).max(1);
+    while let Some(start) = ranks.iter().position(Option::is_none) {
+        let mut window = start..start + ranks[start..].iter().take_while(|rank| rank.is_none()).count();
         // Renumber with gaps of at least half a step, or the next added node would force another renumbering.
-        let mut least = 1;
+        let mut min_gap = 1;
         loop {
-            let low = row[..window.start].last().copied().flatten().unwrap_or(-RANKS);
-            let high = row.get(window.end).copied().flatten().unwrap_or(0);
-            let whole = window.len() == row.len();
-            if whole || high - low > window.len() as i32 * least {
-                assign_between(&mut row[window], low, high, step);
+            let low = ranks[..window.start].last().copied().flatten().unwrap_or(-RANKS);
+            let high = ranks.get(window.end).copied().flatten().unwrap_or(0);
+            let covers_all = window.len() == ranks.len();
+            if covers_all || high - low > window.len() as i32 * min_gap {
+                assign_between(&mut ranks[window], low, high, step);
                 break;
             }
-            least = (step / 2).max(2);
+            min_gap = (step / 2).max(2);
             let wider = match (window.start.checked_sub(1), window.end) {
-                (Some(start), end) if end < row.len() => start..end + 1,
-                _ => 0..row.len(),
+                (Some(start), end) if end < ranks.len() => start..end + 1,
+                _ => 0..ranks.len(),
             };
-            anew += row[wider.start..window.start].iter().chain(&row[window.end..wider.end]).flatten().count();
+            renumbered +=
+                ranks[wider.start..window.start].iter().chain(&ranks[window.end..wider.end]).flatten().count();
             window = wider;
         }
     }
-    (row.into_iter().flatten().collect(), anew)
+    (ranks.into_iter().flatten().collect(), renumbered)
 }
 
 /// Assigns ranks between `low` and `high`: evenly, or `step` apart if either is an end of the range.
@@ -48,14 +49,14 @@ fn assign_between(window: &mut [Option<i32>], low: i32, high: i32, step: i32) {
         (true, false) => high - step * count,
         (false, true) => low + step,
         (false, false) => {
-            for (rank, at) in window.iter_mut().zip(1..) {
-                *rank = Some(low + (high - low) * at / (count + 1));
+            for (rank, index) in window.iter_mut().zip(1..) {
+                *rank = Some(low + (high - low) * index / (count + 1));
             }
             return;
         }
     };
-    for (rank, at) in window.iter_mut().zip(0..) {
-        *rank = Some(first + step * at);
+    for (rank, index) in window.iter_mut().zip(0..) {
+        *rank = Some(first + step * index);
     }
 }
 

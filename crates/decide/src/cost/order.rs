@@ -64,7 +64,7 @@ impl Candidate {
 }
 
 /// Selects at most `slots` nodes. Nodes that already have a rank are returned first, in rank order.
-pub(super) fn choose(candidates: Vec<Candidate>, places: usize) -> Vec<Candidate> {
+pub(super) fn choose(candidates: Vec<Candidate>, slots: usize) -> Vec<Candidate> {
     let (mut empty, mut chosen, mut others) = (Vec::new(), Vec::new(), candidates);
     others.retain(|node| {
         match node {
@@ -74,34 +74,34 @@ pub(super) fn choose(candidates: Vec<Candidate>, places: usize) -> Vec<Candidate
         }
         false
     });
-    let room_for_all = chosen.len() + others.len() <= places;
+    let all_fit = chosen.len() + others.len() <= slots;
     chosen.sort_unstable_by_key(Candidate::key);
-    chosen.truncate(places);
+    chosen.truncate(slots);
     // At most `slots` of the unranked nodes can get a slot.
-    if places < others.len() {
-        others.select_nth_unstable_by_key(places, Candidate::key);
-        others.truncate(places);
+    if slots < others.len() {
+        others.select_nth_unstable_by_key(slots, Candidate::key);
+        others.truncate(slots);
     }
     others.sort_unstable_by_key(Candidate::key);
-    let anyone = room_for_all || places - chosen.len() > places / RESERVE;
+    let any_node_may_join = all_fit || slots - chosen.len() > slots / RESERVE;
     for node in others {
         let fullest = chosen.last();
-        let clearly = fullest.is_some_and(|fullest| node.is_clearly_before(fullest));
-        if chosen.len() < places {
-            if !(anyone || node.group < Group::Normal || clearly) {
+        let is_clearly_emptier = fullest.is_some_and(|fullest| node.is_clearly_before(fullest));
+        if chosen.len() < slots {
+            if !(any_node_may_join || node.group < Group::Normal || is_clearly_emptier) {
                 continue;
             }
-        } else if clearly {
+        } else if is_clearly_emptier {
             chosen.pop();
         } else {
             continue;
         }
-        let at = chosen.partition_point(|other| other.key() < node.key());
-        chosen.insert(at, node);
+        let position = chosen.partition_point(|other| other.key() < node.key());
+        chosen.insert(position, node);
     }
     // Ranking an empty node needs no writes, and pods get their value when they are bound to it.
     empty.sort_unstable_by_key(|node| (node.rank.is_none(), node.key()));
-    empty.truncate(places - chosen.len());
+    empty.truncate(slots - chosen.len());
     chosen.extend(empty);
     chosen.sort_unstable_by_key(|node| (node.rank.is_none(), node.rank, node.key()));
     chosen
@@ -109,12 +109,12 @@ pub(super) fn choose(candidates: Vec<Candidate>, places: usize) -> Vec<Candidate
 
 /// Orders the chosen nodes. Nodes that moved or are new are returned without a rank.
 pub(super) fn arrange(chosen: &[Candidate]) -> Vec<Candidate> {
-    let ranked = chosen.partition_point(|node| node.rank.is_some());
-    let stays = keeps_position(&chosen[..ranked]);
+    let ranked_count = chosen.partition_point(|node| node.rank.is_some());
+    let stays = keeps_position(&chosen[..ranked_count]);
     let mut kept = Vec::with_capacity(chosen.len());
     let mut moving = Vec::new();
-    for (at, node) in chosen.iter().enumerate() {
-        if stays.get(at) == Some(&true) {
+    for (index, node) in chosen.iter().enumerate() {
+        if stays.get(index) == Some(&true) {
             kept.push(*node);
         } else {
             moving.push(Candidate { rank: None, ..*node });
@@ -130,10 +130,10 @@ pub(super) fn arrange(chosen: &[Candidate]) -> Vec<Candidate> {
     let mut passed = 0;
     for node in moving {
         let smaller = settled.partition_point(|key| *key < node.key());
-        let is_behind = |next: &Candidate, passed: usize| {
+        let comes_first = |next: &Candidate, passed: usize| {
             next.group < node.group || next.group == node.group && (node.young || passed < smaller)
         };
-        while let Some(next) = kept.next_if(|next| is_behind(next, passed)) {
+        while let Some(next) = kept.next_if(|next| comes_first(next, passed)) {
             passed += usize::from(!next.young);
             arranged.push(next);
         }
@@ -157,27 +157,27 @@ fn keeps_position(ranked: &[Candidate]) -> Vec<bool> {
     best[0] = Some(0);
     let mut raised_from = Vec::with_capacity(ranked.len());
     let bounds = |node: &Candidate| {
-        let own = levels.partition_point(|level| *level < node.lower_bound()) + 1;
+        let own_level = levels.partition_point(|level| *level < node.lower_bound()) + 1;
         let reached = levels.partition_point(|level| *level <= node.upper_bound());
-        (own, reached)
+        (own_level, reached)
     };
     for node in ranked {
         let weight = (1 << 32) + u64::from(node.pods);
-        let (own, reached) = bounds(node);
-        let (from, heaviest) = heaviest(&best[..=own]);
-        best[own] = Some(heaviest + weight);
+        let (own_level, reached) = bounds(node);
+        let (from, heaviest) = heaviest(&best[..=own_level]);
+        best[own_level] = Some(heaviest + weight);
         raised_from.push(from);
-        for level in best[own + 1..=reached].iter_mut().flatten() {
+        for level in best[own_level + 1..=reached].iter_mut().flatten() {
             *level += weight;
         }
     }
     let (mut level, _) = heaviest(&best);
     let mut stays = vec![false; ranked.len()];
-    for (at, node) in ranked.iter().enumerate().rev() {
-        let (own, reached) = bounds(node);
-        stays[at] = (own..=reached).contains(&level);
-        if level == own {
-            level = raised_from[at];
+    for (index, node) in ranked.iter().enumerate().rev() {
+        let (own_level, reached) = bounds(node);
+        stays[index] = (own_level..=reached).contains(&level);
+        if level == own_level {
+            level = raised_from[index];
         }
     }
     stays
@@ -185,13 +185,13 @@ fn keeps_position(ranked: &[Candidate]) -> Vec<bool> {
 
 /// Returns the index and weight of the first maximum.
 fn heaviest(best: &[Option<u64>]) -> (usize, u64) {
-    let mut found = (0, 0);
-    for (at, weight) in best.iter().enumerate() {
+    let mut maximum = (0, 0);
+    for (index, weight) in best.iter().enumerate() {
         if let Some(weight) = weight
-            && *weight > found.1
+            && *weight > maximum.1
         {
-            found = (at, *weight);
+            maximum = (index, *weight);
         }
     }
-    found
+    maximum
 }

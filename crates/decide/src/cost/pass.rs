@@ -43,33 +43,33 @@ pub fn pass(input: &Input<'_>) -> Pass {
 }
 
 /// Computes all ranks and values of a cluster.
-pub fn pass_with_history(input: &Input<'_>, remembered: RankingHistory<'_>) -> Pass {
-    let mut on_node: HashMap<&str, Vec<&CostPod>> = HashMap::with_capacity(input.nodes.len());
-    let mut of_set: HashMap<&str, Vec<usize>> = HashMap::with_capacity(input.sets.len());
-    for (at, pod) in input.pods.iter().enumerate() {
+pub fn pass_with_history(input: &Input<'_>, history: RankingHistory<'_>) -> Pass {
+    let mut pods_by_node: HashMap<&str, Vec<&CostPod>> = HashMap::with_capacity(input.nodes.len());
+    let mut indexes_by_set: HashMap<&str, Vec<usize>> = HashMap::with_capacity(input.sets.len());
+    for (index, pod) in input.pods.iter().enumerate() {
         if let Some(node) = pod.node.as_deref() {
-            on_node.entry(node).or_default().push(pod);
+            pods_by_node.entry(node).or_default().push(pod);
         }
         if let Some(set) = pod.set.as_deref() {
-            of_set.entry(set).or_default().push(at);
+            indexes_by_set.entry(set).or_default().push(index);
         }
     }
     let occupancies: Occupancies =
-        on_node.into_iter().map(|(node, pods)| (node.into(), Occupancy::from_pods(pods))).collect();
-    let ranking = rank(input.nodes, &occupancies, remembered, input.options, input.now);
+        pods_by_node.into_iter().map(|(node, pods)| (node.into(), Occupancy::from_pods(pods))).collect();
+    let ranking = rank(input.nodes, &occupancies, history, input.options, input.now);
     let context = ValueContext { nodes: input.nodes, ranking: &ranking, options: input.options, now: input.now };
-    let mut wanted = vec![None; input.pods.len()];
+    let mut desired_values = vec![None; input.pods.len()];
     for set in input.sets {
-        let Some(places) = of_set.get(&*set.uid) else { continue };
-        let pods: Vec<&CostPod> = places.iter().map(|&at| &input.pods[at]).collect();
-        for (&at, value) in places.iter().zip(desired(set, &pods, &context)) {
-            wanted[at] = value;
+        let Some(indexes) = indexes_by_set.get(&*set.uid) else { continue };
+        let pods: Vec<&CostPod> = indexes.iter().map(|&index| &input.pods[index]).collect();
+        for (&index, value) in indexes.iter().zip(desired(set, &pods, &context)) {
+            desired_values[index] = value;
         }
     }
-    let asks = |at: &usize| {
-        let pod = &input.pods[*at];
-        pod.is_active() && pod.cost_owner.needs_write(wanted[*at])
+    let needs_write = |index: &usize| {
+        let pod = &input.pods[*index];
+        pod.is_active() && pod.cost_owner.needs_write(desired_values[*index])
     };
-    let writes = (0..input.pods.len()).filter(asks).collect();
-    Pass { ranking, desired: wanted, writes }
+    let writes = (0..input.pods.len()).filter(needs_write).collect();
+    Pass { ranking, desired: desired_values, writes }
 }

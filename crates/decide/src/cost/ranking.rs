@@ -30,8 +30,8 @@ struct Names {
 impl Names {
     fn from_nodes(nodes: &Nodes) -> Self {
         let sorted: Vec<_> = nodes.keys().cloned().collect();
-        let places = sorted.iter().cloned().zip(0..).collect();
-        Self { sorted, indexes: places }
+        let index_by_name = sorted.iter().cloned().zip(0..).collect();
+        Self { sorted, indexes: index_by_name }
     }
 
     /// Returns whether these are exactly the names of `nodes`, compared by pointer.
@@ -131,44 +131,44 @@ impl Ranking {
         self.names.sorted.iter().map(|name| &**name).zip(&self.verdicts)
     }
 
-    fn name(&self, place: u32) -> Option<&str> {
-        self.names.sorted.get(place as usize).map(|name| &**name)
+    fn name(&self, index: u32) -> Option<&str> {
+        self.names.sorted.get(index as usize).map(|name| &**name)
     }
 
     /// Returns the names of the ranked nodes, in the order in which they should be emptied.
     pub fn order(&self) -> impl Iterator<Item = &str> {
-        self.order.iter().filter_map(|place| self.name(*place))
+        self.order.iter().filter_map(|index| self.name(*index))
     }
 
     /// Returns the nodes ranked immediately before and after `node`.
     pub fn neighbors(&self, node: &str) -> (Option<&str>, Option<&str>) {
-        let place = self.names.indexes.get(node);
-        let Some(at) = self.order.iter().position(|other| Some(other) == place) else {
+        let name_index = self.names.indexes.get(node);
+        let Some(position) = self.order.iter().position(|other| Some(other) == name_index) else {
             return (None, None);
         };
-        let name = |at: usize| self.name(*self.order.get(at)?);
-        (at.checked_sub(1).and_then(name), name(at + 1))
+        let name = |position: usize| self.name(*self.order.get(position)?);
+        (position.checked_sub(1).and_then(name), name(position + 1))
     }
 
     /// Returns the nodes whose pods may need a new value, in ascending order: their rank was added, removed or
     /// changed, or a pause started or ended. Deleted nodes are omitted.
-    pub fn changed_since<'a>(&'a self, before: &Self) -> Vec<&'a str> {
-        let matters = |verdict: &Verdict| match verdict {
+    pub fn changed_since<'a>(&'a self, previous: &Self) -> Vec<&'a str> {
+        let rank_and_pause = |verdict: &Verdict| match verdict {
             Verdict::Ranked(ranked) => (Some(ranked.rank), false),
             Verdict::Protected(protection) => (None, *protection == Protection::StoodDown),
             Verdict::Waiting { .. } => (None, false),
         };
-        let same_nodes = Arc::ptr_eq(&self.names, &before.names);
-        let changed = self.verdicts.iter().zip(0..).filter(|&(verdict, place)| {
-            let by_name = || before.verdict(self.name(place)?);
-            let was = if same_nodes { before.verdicts.get(place as usize) } else { by_name() };
-            matters(verdict) != was.map(matters).unwrap_or_default()
+        let same_nodes = Arc::ptr_eq(&self.names, &previous.names);
+        let changed = self.verdicts.iter().zip(0..).filter(|&(verdict, index)| {
+            let by_name = || previous.verdict(self.name(index)?);
+            let previous_verdict = if same_nodes { previous.verdicts.get(index as usize) } else { by_name() };
+            rank_and_pause(verdict) != previous_verdict.map(rank_and_pause).unwrap_or_default()
         });
-        changed.filter_map(|(_, place)| self.name(place)).collect()
+        changed.filter_map(|(_, index)| self.name(index)).collect()
     }
 
     /// Returns whether the ranked nodes are in the same order as before, in which case there is nothing to report.
-    pub fn same_order(&self, before: &Self) -> bool {
-        self.order().eq(before.order())
+    pub fn same_order(&self, previous: &Self) -> bool {
+        self.order().eq(previous.order())
     }
 }

@@ -27,18 +27,19 @@ pub fn order(pods: &[&CostPod], related: &[&CostPod], cost: impl Fn(usize) -> i3
         *on_node.entry(pod.node.as_deref()).or_default() += 1;
     }
     let active = pods.iter().enumerate().filter(|(_, pod)| pod.is_active());
-    let mut ages: Vec<SortEntry<'_>> = active
-        .map(|(at, pod)| {
-            let neighbours = on_node.get(&pod.node.as_deref()).copied().unwrap_or_default();
-            let doubled = Reverse(neighbours);
-            let class = (pod.node.is_some(), phase(pod.phase), pod.is_ready(), cost(at), doubled);
-            SortEntry::new(at, class, pod, now)
+    let mut entries: Vec<SortEntry<'_>> = active
+        .map(|(index, pod)| {
+            let colocated = on_node.get(&pod.node.as_deref()).copied().unwrap_or_default();
+            let most_colocated_first = Reverse(colocated);
+            let class = (pod.node.is_some(), phase(pod.phase), pod.is_ready(), cost(index), most_colocated_first);
+            SortEntry::new(index, class, pod, now)
         })
         .collect();
-    ages.sort_by(|one, other| one.magnitudes().cmp(&other.magnitudes()).then_with(|| one.pod.uid.cmp(&other.pod.uid)));
+    entries
+        .sort_by(|one, other| one.magnitudes().cmp(&other.magnitudes()).then_with(|| one.pod.uid.cmp(&other.pod.uid)));
     let mut batches = Vec::new();
-    for alike in ages.chunk_by(|one, other| one.magnitudes() == other.magnitudes()) {
-        batches.extend(split_into_batches(alike));
+    for tied in entries.chunk_by(|one, other| one.magnitudes() == other.magnitudes()) {
+        batches.extend(split_into_batches(tied));
     }
     batches
 }
@@ -56,7 +57,7 @@ fn phase(phase: PodPhase) -> u8 {
 
 /// A pod with its sort keys.
 struct SortEntry<'a> {
-    at: usize,
+    index: usize,
     class: Class,
     pod: &'a CostPod,
     /// When the pod became ready, and the magnitude of that age. `None` if the pod is not ready.
@@ -71,12 +72,12 @@ type Magnitude = Option<i64>;
 type Magnitudes = (Class, Option<Magnitude>, Option<(Reverse<i32>, Reverse<i32>, Magnitude)>);
 
 impl<'a> SortEntry<'a> {
-    fn new(at: usize, class: Class, pod: &'a CostPod, now: Timestamp) -> Self {
+    fn new(index: usize, class: Class, pod: &'a CostPod, now: Timestamp) -> Self {
         let ready = match pod.readiness {
             Readiness::Ready(since) => Some((since, since.map(|since| magnitude(since, now)))),
             Readiness::NotReady(_) => None,
         };
-        Self { at, class, pod, ready, created: Some(magnitude(pod.created, now)) }
+        Self { index, class, pod, ready, created: Some(magnitude(pod.created, now)) }
     }
 
     /// Returns the transitive part of the sort key. Cycles occur only among pods for which it is equal.
@@ -122,29 +123,29 @@ fn magnitude(since: Timestamp, now: Timestamp) -> i64 {
 }
 
 /// Splits pods with equal magnitudes, sorted by UID, wherever all pods on one side sort before all on the other.
-fn split_into_batches(alike: &[SortEntry<'_>]) -> Vec<Vec<usize>> {
-    let mut times: Vec<_> = alike.iter().map(SortEntry::time).collect();
+fn split_into_batches(tied: &[SortEntry<'_>]) -> Vec<Vec<usize>> {
+    let mut times: Vec<_> = tied.iter().map(SortEntry::time).collect();
     times.sort_unstable();
-    if times.windows(2).all(|two| two[0] != two[1]) {
+    if times.windows(2).all(|pair| pair[0] != pair[1]) {
         // All times differ, so the UID alone decides.
-        return alike.iter().map(|age| vec![age.at]).collect();
+        return tied.iter().map(|entry| vec![entry.index]).collect();
     }
-    let goes_before = |one: usize, other: usize| alike[one].compare(&alike[other]) == Ordering::Less;
-    let everyone = || 0..alike.len();
+    let sorts_before = |one: usize, other: usize| tied[one].compare(&tied[other]) == Ordering::Less;
+    let indexes = || 0..tied.len();
     // A pod that sorts before all pods of a later batch wins more comparisons than any of them.
-    let wins: Vec<_> = everyone().map(|one| everyone().filter(|&other| goes_before(one, other)).count()).collect();
-    let mut row: Vec<_> = everyone().collect();
-    row.sort_by_key(|&one| Reverse(wins[one]));
+    let wins: Vec<_> = indexes().map(|one| indexes().filter(|&other| sorts_before(one, other)).count()).collect();
+    let mut by_wins: Vec<_> = indexes().collect();
+    by_wins.sort_by_key(|&one| Reverse(wins[one]));
     let mut batches = Vec::new();
     let mut current = Vec::new();
     // The number of pairs in which a visited pod sorts before an unvisited one.
-    let mut decided = 0;
-    for (count, &one) in row.iter().enumerate() {
-        let (before, after) = (&row[..count], &row[count + 1..]);
-        decided -= before.iter().filter(|&&other| goes_before(other, one)).count();
-        decided += after.iter().filter(|&&other| goes_before(one, other)).count();
-        current.push(alike[one].at);
-        if decided == (count + 1) * after.len() {
+    let mut ordered_pairs = 0;
+    for (count, &one) in by_wins.iter().enumerate() {
+        let (before, after) = (&by_wins[..count], &by_wins[count + 1..]);
+        ordered_pairs -= before.iter().filter(|&&other| sorts_before(other, one)).count();
+        ordered_pairs += after.iter().filter(|&&other| sorts_before(one, other)).count();
+        current.push(tied[one].index);
+        if ordered_pairs == (count + 1) * after.len() {
             batches.push(std::mem::take(&mut current));
         }
     }

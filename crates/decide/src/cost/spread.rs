@@ -78,8 +78,8 @@ struct Problem {
     /// Each pod's cell. The pods in a cell share a domain for every constraint.
     cells: Vec<usize>,
     cell_count: usize,
-    places: Vec<NodePosition>,
-    lows: Vec<i32>,
+    positions: Vec<NodePosition>,
+    tie_breakers: Vec<i32>,
     young: Vec<bool>,
     last: Vec<bool>,
 }
@@ -97,14 +97,14 @@ impl Problem {
     fn new(members: &[Member<'_>], max_skews: &[i32]) -> Self {
         let mut constraints = Vec::new();
         let mut domains = vec![Vec::with_capacity(max_skews.len()); members.len()];
-        for (at, max_skew) in max_skews.iter().enumerate() {
-            let names = members.iter().filter_map(|member| member.domains[at]);
-            let numbers: BTreeMap<&str, usize> = names.map(|name| (name, 0)).collect();
-            let numbers: BTreeMap<&str, usize> = numbers.into_keys().zip(0..).collect();
+        for (constraint, max_skew) in max_skews.iter().enumerate() {
+            let names = members.iter().filter_map(|member| member.domains[constraint]);
+            let indexes: BTreeMap<&str, usize> = names.map(|name| (name, 0)).collect();
+            let indexes: BTreeMap<&str, usize> = indexes.into_keys().zip(0..).collect();
             for (domains, member) in domains.iter_mut().zip(members) {
-                domains.push(member.domains[at].map_or(numbers.len(), |name| numbers[name]));
+                domains.push(member.domains[constraint].map_or(indexes.len(), |name| indexes[name]));
             }
-            constraints.push(((*max_skew).max(1) as usize, numbers.len()));
+            constraints.push(((*max_skew).max(1) as usize, indexes.len()));
         }
         let mut cells: BTreeMap<&[usize], usize> = BTreeMap::new();
         for domains in &domains {
@@ -113,15 +113,15 @@ impl Problem {
         }
         let cell_count = cells.len();
         let cells = domains.iter().map(|domains| cells[&domains[..]]).collect();
-        let places = members.iter().map(|member| member.place).collect();
-        let lows = members.iter().map(|member| member.low).collect();
+        let positions = members.iter().map(|member| member.place).collect();
+        let tie_breakers = members.iter().map(|member| member.low).collect();
         let young = members.iter().map(|member| member.young).collect();
         let last = members.iter().map(|member| member.last).collect();
-        Self { constraints, domains, cells, cell_count, places, lows, young, last }
+        Self { constraints, domains, cells, cell_count, positions, tie_breakers, young, last }
     }
 
-    fn turn(&self, at: usize, tier: Option<u32>) -> Turn {
-        tier.map_or(Turn::Last, |tier| Turn::Tier(Reverse(tier), self.lows[at]))
+    fn turn(&self, pod: usize, tier: Option<u32>) -> Turn {
+        tier.map_or(Turn::Last, |tier| Turn::Tier(Reverse(tier), self.tie_breakers[pod]))
     }
 
     /// Returns whether deleting pods in the order of `turns` satisfies every constraint, however ties are broken.
@@ -130,11 +130,11 @@ impl Problem {
     ///
     /// Pods without a turn are ignored, and nothing is required of [`Turn::Last`] pods.
     fn is_sound(&self, turns: &[Option<Turn>]) -> bool {
-        self.constraints.iter().enumerate().all(|(at, (max_skew, count))| {
+        self.constraints.iter().enumerate().all(|(constraint, (max_skew, count))| {
             // Each domain's turns by height, starting with the pod that is deleted last.
             let mut columns: Vec<Vec<Turn>> = vec![Vec::new(); *count];
             for (domains, turn) in self.domains.iter().zip(turns) {
-                if let (Some(column), Some(turn)) = (columns.get_mut(domains[at]), turn) {
+                if let (Some(column), Some(turn)) = (columns.get_mut(domains[constraint]), turn) {
                     column.push(*turn);
                 }
             }
@@ -156,18 +156,18 @@ fn is_balanced(columns: &[Vec<Turn>], max_skew: usize) -> bool {
         // compared with itself, so `second` tracks the latest outside the column that contains `latest`.
         let mut latest: Option<(usize, Turn)> = None;
         let mut second: Option<Turn> = None;
-        for (at, column) in columns.iter().enumerate() {
+        for (index, column) in columns.iter().enumerate() {
             let Some(turn) = column.get(height + max_skew).copied() else { break };
             match latest {
-                Some((_, found)) if turn <= found => second = second.max(Some(turn)),
-                _ => second = latest.replace((at, turn)).map(|found| found.1),
+                Some((_, latest_turn)) if turn <= latest_turn => second = second.max(Some(turn)),
+                _ => second = latest.replace((index, turn)).map(|found| found.1),
             }
         }
-        columns.iter().enumerate().take_while(|(_, column)| column.len() > height).all(|(at, column)| {
-            let own = column[height];
-            let others =
-                if latest.is_some_and(|(found, _)| found == at) { second } else { latest.map(|found| found.1) };
-            own == Turn::Last || others.is_none_or(|turn| turn < own)
+        columns.iter().enumerate().take_while(|(_, column)| column.len() > height).all(|(index, column)| {
+            let own_turn = column[height];
+            let latest_elsewhere =
+                if latest.is_some_and(|(found, _)| found == index) { second } else { latest.map(|found| found.1) };
+            own_turn == Turn::Last || latest_elsewhere.is_none_or(|turn| turn < own_turn)
         })
     })
 }
@@ -179,8 +179,8 @@ fn is_balanced(columns: &[Vec<Turn>], max_skew: usize) -> bool {
 /// a new pod take the top tier of its domain without moving others. The first constraint is balanced first.
 pub(super) fn tiers(members: &[Member<'_>], max_skews: &[i32], highest: u32) -> Vec<Option<u32>> {
     let problem = Problem::new(members, max_skews);
-    let standing: Vec<Option<u32>> = members.iter().map(|member| member.tier).collect();
+    let current_tiers: Vec<Option<u32>> = members.iter().map(|member| member.tier).collect();
     // Pods that cannot have a value limit which other pods get one, and only a full renumbering computes that limit.
-    let kept = if problem.last.contains(&true) { None } else { fit::repair(&problem, &standing, highest) };
-    kept.map_or_else(|| plan::renumber(&problem), |tiers| tiers.into_iter().map(Some).collect())
+    let repaired = if problem.last.contains(&true) { None } else { fit::repair(&problem, &current_tiers, highest) };
+    repaired.map_or_else(|| plan::renumber(&problem), |tiers| tiers.into_iter().map(Some).collect())
 }

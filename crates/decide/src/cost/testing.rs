@@ -129,18 +129,18 @@ impl World {
 
     /// Runs one pass and performs its writes. Returns the names of the written pods.
     pub(super) fn pass(&mut self) -> BTreeSet<String> {
-        let looked = self.dry_run();
+        let result = self.dry_run();
         let mut written = BTreeSet::new();
-        for at in looked.writes {
-            let pod = &mut self.pods[at];
+        for index in result.writes {
+            let pod = &mut self.pods[index];
             written.insert(pod.name.to_string());
-            pod.cost_owner = match (pod.cost_owner, looked.desired[at]) {
+            pod.cost_owner = match (pod.cost_owner, result.desired[index]) {
                 (CostOwner::Theirs { value, .. }, _) => CostOwner::Theirs { value, replaced: false },
                 (_, Some(value)) => CostOwner::Ours(value),
                 (_, None) => CostOwner::Absent,
             };
         }
-        self.last = Some(looked.ranking);
+        self.last = Some(result.ranking);
         written
     }
 
@@ -160,21 +160,21 @@ impl World {
     /// Binds a new pod and sets its value, as the webhook does.
     pub(super) fn bind(&mut self, set: &str, node: &str) -> usize {
         let ranking = self.dry_run().ranking;
-        let at = self.run(set, node);
+        let index = self.run(set, node);
         let set = self.sets.iter().find(|known| &*known.name == set).expect("the ReplicaSet exists");
         let context = ValueContext { nodes: &self.nodes, ranking: &ranking, options: &self.options, now: self.now };
-        let coming = CostPod {
+        let unbound = CostPod {
             node: None,
             phase: PodPhase::Pending,
             readiness: Readiness::NotReady(None),
             created: self.now,
-            ..self.pods[at].clone()
+            ..self.pods[index].clone()
         };
-        let siblings: Vec<&CostPod> = self.pods[..at].iter().filter(|pod| pod.set == coming.set).collect();
-        let value = at_bind(set, &siblings, &coming, node, &context);
-        let bound = CostPod { node: Some(node.into()), ..coming };
-        self.pods[at] = CostPod { cost_owner: value.map_or(CostOwner::Absent, CostOwner::Ours), ..bound };
-        at
+        let siblings: Vec<&CostPod> = self.pods[..index].iter().filter(|pod| pod.set == unbound.set).collect();
+        let value = at_bind(set, &siblings, &unbound, node, &context);
+        let bound = CostPod { node: Some(node.into()), ..unbound };
+        self.pods[index] = CostPod { cost_owner: value.map_or(CostOwner::Absent, CostOwner::Ours), ..bound };
+        index
     }
 
     /// Marks all pods as running and ready.
@@ -192,35 +192,35 @@ impl World {
 
     /// Returns the indexes of the ReplicaSet's pods in the order in which a scale-down would delete them.
     pub(super) fn removal(&self, set: &str) -> Vec<usize> {
-        let places = self.members(set);
-        let pods: Vec<&CostPod> = places.iter().map(|&at| &self.pods[at]).collect();
+        let indexes = self.members(set);
+        let pods: Vec<&CostPod> = indexes.iter().map(|&at| &self.pods[at]).collect();
         let batches = removal::order(&pods, &[], |at| pods[at].cost_owner.effective(), self.now);
-        batches.concat().into_iter().map(|at| places[at]).collect()
+        batches.concat().into_iter().map(|at| indexes[at]).collect()
     }
 
     /// Scales the ReplicaSet down.
     pub(super) fn remove(&mut self, set: &str, count: usize) {
-        let gone: BTreeSet<usize> = self.removal(set).into_iter().take(count).collect();
-        let mut at = 0;
+        let deleted: BTreeSet<usize> = self.removal(set).into_iter().take(count).collect();
+        let mut index = 0;
         self.pods.retain(|_| {
-            at += 1;
-            !gone.contains(&(at - 1))
+            index += 1;
+            !deleted.contains(&(index - 1))
         });
     }
 
     /// Returns the number of the ReplicaSet's pods on each node.
     pub(super) fn placement(&self, set: &str) -> BTreeMap<&str, usize> {
         let mut placement = BTreeMap::new();
-        for at in self.members(set) {
-            *placement.entry(self.pods[at].node.as_deref().unwrap_or("")).or_default() += 1;
+        for index in self.members(set) {
+            *placement.entry(self.pods[index].node.as_deref().unwrap_or("")).or_default() += 1;
         }
         placement
     }
 
     /// Returns the values of the ReplicaSet's pods on a node, in ascending order.
     pub(super) fn values(&self, set: &str, node: &str) -> Vec<i32> {
-        let places = self.members(set);
-        let on_node = places.iter().map(|&at| &self.pods[at]).filter(|pod| pod.node.as_deref() == Some(node));
+        let indexes = self.members(set);
+        let on_node = indexes.iter().map(|&at| &self.pods[at]).filter(|pod| pod.node.as_deref() == Some(node));
         let mut values: Vec<i32> = on_node.filter_map(|pod| pod.cost_owner.written()).collect();
         values.sort_unstable();
         values
@@ -232,21 +232,21 @@ impl World {
 
     /// Returns the ReplicaSet's skew initially and after each deletion, over the domains in which it initially had pods.
     pub(super) fn skews(&self, set: &str, key: &str, order: &[usize]) -> Vec<usize> {
-        let domain = |at: usize| {
-            let node = self.nodes.get(self.pods[at].node.as_deref()?)?;
+        let domain = |index: usize| {
+            let node = self.nodes.get(self.pods[index].node.as_deref()?)?;
             node.topology.get(key).map(|value| &**value)
         };
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-        for at in self.members(set) {
-            if let Some(domain) = domain(at) {
+        for index in self.members(set) {
+            if let Some(domain) = domain(index) {
                 *counts.entry(domain).or_default() += 1;
             }
         }
         let skew =
             |counts: &BTreeMap<&str, usize>| counts.values().max().unwrap_or(&0) - counts.values().min().unwrap_or(&0);
         let mut skews = vec![skew(&counts)];
-        for at in order {
-            if let Some(count) = domain(*at).and_then(|domain| counts.get_mut(domain)) {
+        for index in order {
+            if let Some(count) = domain(*index).and_then(|domain| counts.get_mut(domain)) {
                 *count -= 1;
             }
             skews.push(skew(&counts));

@@ -54,10 +54,11 @@ pub fn withheld(set: &SetView, pods: &[&CostPod]) -> Option<Withheld> {
         return Some(Withheld::StoodDown);
     }
     // The held pod of a Scale handover is deleted first regardless of the other pods' values.
-    let is_victim = |pod: &CostPod| pod.cost_owner == CostOwner::Handover(HELD_POD_COST);
-    let steers = |pod: &CostPod| !pod.cost_owner.is_writable() && pod.cost_owner.effective() < 0 && !is_victim(pod);
-    let steering = pods.iter().filter(|pod| pod.is_active() && steers(pod));
-    let steered = steering.map(|pod| &*pod.name).min().map(|pod| Withheld::Steered { pod: pod.into() });
+    let is_held_pod = |pod: &CostPod| pod.cost_owner == CostOwner::Handover(HELD_POD_COST);
+    let has_foreign_negative_cost =
+        |pod: &CostPod| !pod.cost_owner.is_writable() && pod.cost_owner.effective() < 0 && !is_held_pod(pod);
+    let marked_pods = pods.iter().filter(|pod| pod.is_active() && has_foreign_negative_cost(pod));
+    let steered = marked_pods.map(|pod| &*pod.name).min().map(|pod| Withheld::Steered { pod: pod.into() });
     steered.or(set.skip_reason.map(|_| Withheld::WasSteered))
 }
 
@@ -78,22 +79,22 @@ fn is_shrinking(set: &SetView, pods: &[&CostPod]) -> bool {
 /// for the others afterward.
 pub fn desired(set: &SetView, pods: &[&CostPod], context: &ValueContext<'_>) -> Vec<Option<i32>> {
     // A ReplicaSet that is scaling to one pod or none gets no new values either.
-    let nothing = set.replicas < 2 || withheld(set, pods).is_some();
-    let (sites, levels) = place_pods(set, pods, context);
-    let mut values: Vec<_> = sites
+    let gets_no_values = set.replicas < 2 || withheld(set, pods).is_some();
+    let (placed_pods, constraints) = place_pods(set, pods, context);
+    let mut values: Vec<_> = placed_pods
         .iter()
-        .map(|site| match site.place {
-            _ if !site.pod.is_active() => site.pod.cost_owner.written(),
-            Some(NodePosition::Ranked(rank)) if site.can_set_cost && !nothing => Some(rank),
+        .map(|placed| match placed.position {
+            _ if !placed.pod.is_active() => placed.pod.cost_owner.written(),
+            Some(NodePosition::Ranked(rank)) if placed.can_set_cost && !gets_no_values => Some(rank),
             _ => None,
         })
         .collect();
-    if !nothing && !levels.is_empty() {
-        apply_tiers(&sites, &levels, context, &mut values);
+    if !gets_no_values && !constraints.is_empty() {
+        apply_tiers(&placed_pods, &constraints, context, &mut values);
     }
     if is_shrinking(set, pods) {
-        for (site, value) in sites.iter().zip(&mut values) {
-            *value = value.or_else(|| site.retainable_value());
+        for (placed, value) in placed_pods.iter().zip(&mut values) {
+            *value = value.or_else(|| placed.retainable_value());
         }
     }
     values
@@ -117,7 +118,7 @@ struct PlacedPod<'a> {
     /// `None` if the node is unknown, or if the pod gets no value regardless of its node.
     node: Option<&'a NodeFacts>,
     /// The node's position in the ranking. `None` if the pod is unbound.
-    place: Option<NodePosition>,
+    position: Option<NodePosition>,
     /// Whether Belay can write a value on the pod, and Karpenter still counts the pod with any such value.
     can_set_cost: bool,
 }
@@ -125,19 +126,20 @@ struct PlacedPod<'a> {
 impl<'a> PlacedPod<'a> {
     fn new(pod: &'a CostPod, may_be_spread: bool, context: &ValueContext<'a>) -> Self {
         let name = pod.node.as_deref();
-        let place = name.map(|name| context.ranking.rank_of(name).map_or(NodePosition::Unranked, NodePosition::Ranked));
-        let may_have_value = may_be_spread || matches!(place, Some(NodePosition::Ranked(_)));
+        let position =
+            name.map(|name| context.ranking.rank_of(name).map_or(NodePosition::Unranked, NodePosition::Ranked));
+        let may_have_value = may_be_spread || matches!(position, Some(NodePosition::Ranked(_)));
         let node = name.filter(|_| may_have_value).and_then(|name| context.nodes.get(name));
-        let stood_down = node.is_some_and(|node| node.paused);
-        let may_be_steered = pod.cost_owner.is_writable() && pod.priority >= LOWEST_PRIORITY && !stood_down;
-        Self { pod, node, place, can_set_cost: may_be_steered }
+        let is_paused = node.is_some_and(|node| node.paused);
+        let is_settable = pod.cost_owner.is_writable() && pod.priority >= LOWEST_PRIORITY && !is_paused;
+        Self { pod, node, position, can_set_cost: is_settable }
     }
 
     /// Returns Belay's current value on the pod, if it is safe to keep for now.
     fn retainable_value(&self) -> Option<i32> {
-        let is_sound = |value: &i32| self.pod.priority >= LOWEST_PRIORITY && (-MAX_COST_MAGNITUDE..0).contains(value);
+        let is_safe = |value: &i32| self.pod.priority >= LOWEST_PRIORITY && (-MAX_COST_MAGNITUDE..0).contains(value);
         match self.pod.cost_owner {
-            CostOwner::Ours(value) if self.pod.is_active() && self.place.is_some() => Some(value).filter(is_sound),
+            CostOwner::Ours(value) if self.pod.is_active() && self.position.is_some() => Some(value).filter(is_safe),
             _ => None,
         }
     }
@@ -153,10 +155,10 @@ fn place_pods<'a, 's>(
     pods: &[&'a CostPod],
     context: &ValueContext<'a>,
 ) -> (Vec<PlacedPod<'a>>, Vec<(&'s str, i32)>) {
-    let mut levels = effective_constraints(set, context.options);
-    let sites: Vec<_> = pods.iter().map(|pod| PlacedPod::new(pod, !levels.is_empty(), context)).collect();
-    levels.retain(|(key, _)| sites.iter().any(|site| site.domain(key).is_some()));
-    (sites, levels)
+    let mut constraints = effective_constraints(set, context.options);
+    let placed_pods: Vec<_> = pods.iter().map(|pod| PlacedPod::new(pod, !constraints.is_empty(), context)).collect();
+    constraints.retain(|(key, _)| placed_pods.iter().any(|placed| placed.domain(key).is_some()));
+    (placed_pods, constraints)
 }
 
 /// Returns the constraints that scale-downs must satisfy. Hostname constraints are last, so others are balanced first.
@@ -165,13 +167,13 @@ fn place_pods<'a, 's>(
 /// never empty a node, and the workload permits the imbalance.
 fn effective_constraints<'a>(set: &'a SetView, options: &Options) -> Vec<(&'a str, i32)> {
     let usable = |constraint: &&Constraint| constraint.hard || *constraint.key != *HOSTNAME;
-    let constraints = set.constraints.iter().filter(usable);
-    let mut levels: Vec<(&str, i32)> = constraints.map(|constraint| (&*constraint.key, constraint.max_skew)).collect();
-    if levels.is_empty() && options.span_zones {
-        levels.push((ZONE, 1));
+    let honored = set.constraints.iter().filter(usable);
+    let mut effective: Vec<(&str, i32)> = honored.map(|constraint| (&*constraint.key, constraint.max_skew)).collect();
+    if effective.is_empty() && options.span_zones {
+        effective.push((ZONE, 1));
     }
-    levels.sort_by_key(|(key, max_skew)| (*key == HOSTNAME, *key, *max_skew));
-    levels
+    effective.sort_by_key(|(key, max_skew)| (*key == HOSTNAME, *key, *max_skew));
+    effective
 }
 
 /// Returns the topology keys over which scale-downs keep a ReplicaSet balanced, in priority order, each with its maximum
@@ -182,47 +184,51 @@ pub fn spread_over<'a>(set: &'a SetView, pods: &[&CostPod], context: &ValueConte
 
 /// Adds tiers to `values`.
 fn apply_tiers(
-    sites: &[PlacedPod<'_>],
-    levels: &[(&str, i32)],
+    placed_pods: &[PlacedPod<'_>],
+    constraints: &[(&str, i32)],
     context: &ValueContext<'_>,
     values: &mut [Option<i32>],
 ) {
     let (options, now) = (context.options, context.now);
-    let active = sites.iter().enumerate().filter(|(_, site)| site.pod.is_active());
+    let active = placed_pods.iter().enumerate().filter(|(_, placed)| placed.pod.is_active());
     // Unbound pods are deleted first regardless of their value.
-    let bound = active.filter_map(|(at, site)| site.place.map(|place| (at, site, place)));
-    let (down, mut planned): (Vec<_>, Vec<_>) = bound.partition(|(_, site, _)| site.pod.is_down(options, now));
+    let bound = active.filter_map(|(index, placed)| placed.position.map(|position| (index, placed, position)));
+    let (long_unready, mut to_tier): (Vec<_>, Vec<_>) =
+        bound.partition(|(_, placed, _)| placed.pod.is_down(options, now));
     // Break ties as Kubernetes does, youngest first, and then by UID for determinism.
-    planned.sort_by_key(|(_, site, _)| (Reverse(site.pod.created), &site.pod.uid));
+    to_tier.sort_by_key(|(_, placed, _)| (Reverse(placed.pod.created), &placed.pod.uid));
     let domains: Vec<Vec<Option<&str>>> =
-        planned.iter().map(|(_, site, _)| levels.iter().map(|(key, _)| site.domain(key)).collect()).collect();
+        to_tier.iter().map(|(_, placed, _)| constraints.iter().map(|(key, _)| placed.domain(key)).collect()).collect();
 
-    let standing = |site: &PlacedPod<'_>| site.pod.cost_owner.written();
-    let tall = planned.iter().filter(|(_, site, _)| standing(site).is_some_and(encoding::is_tall)).count();
-    let code = Encoding::select(largest_domain_size(&domains), tall * 2 > planned.len());
-    let tier = |site: &PlacedPod<'_>| standing(site).and_then(|value| code.tier(value));
-    let members: Vec<Member<'_>> = planned
+    let current_value = |placed: &PlacedPod<'_>| placed.pod.cost_owner.written();
+    let tall_count =
+        to_tier.iter().filter(|(_, placed, _)| current_value(placed).is_some_and(encoding::is_tall)).count();
+    let set_encoding = Encoding::select(largest_domain_size(&domains), tall_count * 2 > to_tier.len());
+    let current_tier = |placed: &PlacedPod<'_>| current_value(placed).and_then(|value| set_encoding.tier(value));
+    let members: Vec<Member<'_>> = to_tier
         .iter()
         .zip(domains)
-        .map(|((_, site, place), domains)| Member {
+        .map(|((_, placed, position), domains)| Member {
             domains,
-            place: *place,
-            low: code.encoded_rank(place.rank()),
-            young: site.pod.is_young(options, now),
-            tier: tier(site),
-            last: !site.can_set_cost,
+            place: *position,
+            low: set_encoding.encoded_rank(position.rank()),
+            young: placed.pod.is_young(options, now),
+            tier: current_tier(placed),
+            last: !placed.can_set_cost,
         })
         .collect();
-    let max_skews: Vec<_> = levels.iter().map(|(_, max_skew)| *max_skew).collect();
-    let tiers = spread::tiers(&members, &max_skews, code.highest());
+    let max_skews: Vec<_> = constraints.iter().map(|(_, max_skew)| *max_skew).collect();
+    let tiers = spread::tiers(&members, &max_skews, set_encoding.highest());
 
     // An unready pod keeps its tier for when it recovers, and its value still encodes the node's rank.
-    let down_tiers: Vec<_> = down.iter().map(|(_, site, _)| tier(site)).collect();
+    let unready_tiers: Vec<_> = long_unready.iter().map(|(_, placed, _)| current_tier(placed)).collect();
     // If tiers follow the deletion order instead of heights, there can be more of them.
     let top = tiers.iter().flatten().copied().max().unwrap_or(0);
-    let code = if top > code.highest() { Encoding::Tall } else { code };
-    for ((at, site, place), tier) in planned.into_iter().zip(tiers).chain(down.into_iter().zip(down_tiers)) {
-        values[at] = tier.filter(|_| site.can_set_cost).map(|tier| code.encode(tier, place.rank()));
+    let set_encoding = if top > set_encoding.highest() { Encoding::Tall } else { set_encoding };
+    for ((index, placed, position), tier) in
+        to_tier.into_iter().zip(tiers).chain(long_unready.into_iter().zip(unready_tiers))
+    {
+        values[index] = tier.filter(|_| placed.can_set_cost).map(|tier| set_encoding.encode(tier, position.rank()));
     }
 }
 
@@ -230,5 +236,5 @@ fn apply_tiers(
 fn largest_domain_size(domains: &[Vec<Option<&str>>]) -> u32 {
     let mut first: Vec<Option<&str>> = domains.iter().map(|domains| domains.first().copied().flatten()).collect();
     first.sort_unstable();
-    first.chunk_by(PartialEq::eq).map(|pile| pile.len() as u32).max().unwrap_or(0)
+    first.chunk_by(PartialEq::eq).map(|domain| domain.len() as u32).max().unwrap_or(0)
 }

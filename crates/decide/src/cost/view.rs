@@ -41,10 +41,10 @@ impl Default for Options {
 impl Options {
     /// Returns whether `time` is in the current or previous `settle` period. All times in one period stop being recent
     /// together, so that the resulting changes are made once.
-    pub(super) fn is_recent(&self, at: Timestamp, now: Timestamp) -> bool {
+    pub(super) fn is_recent(&self, time: Timestamp, now: Timestamp) -> bool {
         let settle = self.settle.as_secs().max(1);
-        let began = now.as_second() - now.as_second().rem_euclid(settle);
-        at.as_second() >= began - settle
+        let period_start = now.as_second() - now.as_second().rem_euclid(settle);
+        time.as_second() >= period_start - settle
     }
 }
 

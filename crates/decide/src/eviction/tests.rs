@@ -29,33 +29,37 @@ fn response(by_rule: BusyRuleResult, by_policy: Option<Answer>, unseen: Option<H
 #[test]
 fn rule_precedes_policy_and_dry_run_reports_the_result() {
     let (idle, busy) = (BusyRuleResult::Evaluated(Step::Pass(PassReason::Idle)), rule(Answer::Hold(held("PodBusy"))));
-    let (waits, free) = (Some(Answer::Hold(held("AwaitingRestart"))), Some(Answer::Allow(Allowed::NotProtected)));
+    let (policy_holds, not_protected) =
+        (Some(Answer::Hold(held("AwaitingRestart"))), Some(Answer::Allow(Allowed::NotProtected)));
     let released = rule(Answer::Allow(Allowed::DeadlinePassed));
     let table = [
-        (busy, waits.clone(), None, Some("PodBusy")),
-        (idle.clone(), waits.clone(), None, Some("AwaitingRestart")),
-        (idle.clone(), free.clone(), None, Some("Idle")),
+        (busy, policy_holds.clone(), None, Some("PodBusy")),
+        (idle.clone(), policy_holds.clone(), None, Some("AwaitingRestart")),
+        (idle.clone(), not_protected.clone(), None, Some("Idle")),
         (idle, None, None, Some("Idle")),
-        (released.clone(), waits.clone(), None, Some("AwaitingRestart")),
-        (released, free.clone(), None, Some("DeadlinePassed")),
-        (BusyRuleResult::NotSynced, waits, None, Some("AwaitingRestart")),
-        (BusyRuleResult::NoRule, free, None, Some("NotProtected")),
+        (released.clone(), policy_holds.clone(), None, Some("AwaitingRestart")),
+        (released, not_protected.clone(), None, Some("DeadlinePassed")),
+        (BusyRuleResult::NotSynced, policy_holds, None, Some("AwaitingRestart")),
+        (BusyRuleResult::NoRule, not_protected, None, Some("NotProtected")),
         (BusyRuleResult::NoRule, None, Some(held("NotSeenYet")), Some("NotSeenYet")),
         (BusyRuleResult::NoRule, None, None, None),
     ];
     for (by_rule, by_policy, unseen, reason) in table {
-        let real = response(by_rule.clone(), by_policy.clone(), unseen.clone(), false);
-        assert_eq!(real.as_ref().map(Answer::reason), reason);
-        let dry = real.map(|answer| Answer::Allow(Allowed::DryRun(Box::new(answer))));
-        assert_eq!(response(by_rule, by_policy, unseen, true), dry);
+        let real_response = response(by_rule.clone(), by_policy.clone(), unseen.clone(), false);
+        assert_eq!(real_response.as_ref().map(Answer::reason), reason);
+        let dry_run_response = real_response.map(|answer| Answer::Allow(Allowed::DryRun(Box::new(answer))));
+        assert_eq!(response(by_rule, by_policy, unseen, true), dry_run_response);
     }
 }
 
 #[test]
 fn unsynced_rules_allow_unprotected_pod_as_not_synced() {
     for dry_run in [false, true] {
-        let free = Some(Answer::Allow(Allowed::NotProtected));
-        assert_eq!(response(BusyRuleResult::NotSynced, free, None, dry_run), Some(Answer::Allow(Allowed::NotSynced)));
+        let not_protected = Some(Answer::Allow(Allowed::NotProtected));
+        assert_eq!(
+            response(BusyRuleResult::NotSynced, not_protected, None, dry_run),
+            Some(Answer::Allow(Allowed::NotSynced))
+        );
     }
 }
 

@@ -31,13 +31,13 @@ pub struct Pace {
 
 impl Pace {
     /// Returns the state after another request at uptime `now`.
-    pub fn after(before: Option<Self>, now: Duration) -> Self {
-        let hasty = before.map_or(0, |before| match now.saturating_sub(before.last) {
-            pause if pause < RAPID_RETRY_INTERVAL => before.rapid_retries.saturating_add(1),
-            pause if pause < RESET_AFTER && before.rapid_retries >= RAPID_RETRY_THRESHOLD => before.rapid_retries,
+    pub fn after(previous: Option<Self>, now: Duration) -> Self {
+        let rapid_count = previous.map_or(0, |before| match now.saturating_sub(before.last) {
+            interval if interval < RAPID_RETRY_INTERVAL => before.rapid_retries.saturating_add(1),
+            interval if interval < RESET_AFTER && before.rapid_retries >= RAPID_RETRY_THRESHOLD => before.rapid_retries,
             _ => 0,
         });
-        Self { last: now, rapid_retries: hasty }
+        Self { last: now, rapid_retries: rapid_count }
     }
 
     /// Returns the `retryAfterSeconds` to include in a denial for this user.

@@ -94,9 +94,9 @@ fn timeouts_are_described_in_words() {
 
 #[test]
 fn table_entries_are_complete_and_unique() {
-    for (at, evictor) in known().iter().enumerate() {
+    for (index, evictor) in known().iter().enumerate() {
         assert!(!evictor.when_denied.is_empty() && !evictor.source.is_empty(), "{}", evictor.name);
-        for other in &known()[at + 1..] {
+        for other in &known()[index + 1..] {
             assert_ne!(evictor.name, other.name);
             assert!(evictor.users.iter().all(|user| !other.users.contains(user)), "{}", other.name);
         }

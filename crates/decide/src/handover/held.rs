@@ -48,12 +48,12 @@ impl Held {
                 }
             },
         };
-        let comes_at = match situation {
+        let available_at = match situation {
             Situation::Rolling(Replacement::AvailableAt(_, at)) => Some(*at),
             _ => None,
         };
         let is_write_rejected = matches!(situation, Situation::Rolling(Replacement::Refused(_)));
-        Self { is_write_rejected, ..Self::with_message(victim, reason, awaited, comes_at, deadline, now) }
+        Self { is_write_rejected, ..Self::with_message(victim, reason, awaited, available_at, deadline, now) }
     }
 
     /// Builds the denial for a Scale handover.

@@ -59,9 +59,9 @@ pub(super) fn held_event(deployment: &DeploymentView, hold: &HoldView) -> Vec<Ac
 
 /// Returns whether an open hold is abandoned: its drain is over, and no ongoing node removal triggered it.
 pub(super) fn is_abandoned(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> bool {
-    let is_urgent =
+    let is_node_removal_ongoing =
         hold.spec.trigger == HoldTrigger::NodeRemoval && proactive::is_triggered_by_node(input, &hold.spec.victim_node);
-    !is_urgent && !drain::is_unrequested(hold) && is_drain_over(input, hold, plan)
+    !is_node_removal_ongoing && !drain::is_unrequested(hold) && is_drain_over(input, hold, plan)
 }
 
 /// Returns whether a hold's drain is over. If not, schedules a reconcile for when it could be.
@@ -106,17 +106,17 @@ pub(super) fn complete_if_not_evicted(
     if victim.terminating {
         return Vec::new();
     }
-    let has_stayed = !proactive::is_triggered_by_node(input, &hold.spec.victim_node)
+    let is_removal_canceled = !proactive::is_triggered_by_node(input, &hold.spec.victim_node)
         || hold.status.node_removal_canceled_at.is_some();
     let starts_on_node_removal =
         input.protection.is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
     let mut status = hold.status.clone();
     if is_drain_over(input, hold, plan) {
         status = with_remark(&status, "the pod was not evicted, so its next eviction starts a new hold");
-        if has_stayed {
+        if is_removal_canceled {
             (status.phase, status.completed_at) = (Phase::Completed, Some(input.now));
         }
-    } else if has_stayed && starts_on_node_removal && status.outcome.is_some_and(Outcome::is_failure) {
+    } else if is_removal_canceled && starts_on_node_removal && status.outcome.is_some_and(Outcome::is_failure) {
         // Record this now, because the node may be marked for removal again before the drain ends.
         status = with_node_removal_canceled(&status, input.now);
     }
@@ -136,11 +136,11 @@ pub(super) fn with_remark(status: &HoldStatus, remark: &str) -> HoldStatus {
 }
 
 /// Completes a hold whose pod is gone, once the workload is fully available or `RECOVERY_TIMEOUT` has passed.
-pub(super) fn complete(hold: &HoldView, whole: bool, plan: &mut Plan, now: Timestamp) -> Vec<Action> {
-    let since = hold.status.released_at;
-    let give_up = since.map_or(now, |at| at.saturating_add(RECOVERY_TIMEOUT).unwrap_or(Timestamp::MAX));
-    if !whole && now < give_up {
-        plan.wake(give_up);
+pub(super) fn complete(hold: &HoldView, is_fully_available: bool, plan: &mut Plan, now: Timestamp) -> Vec<Action> {
+    let released_at = hold.status.released_at;
+    let give_up_at = released_at.map_or(now, |at| at.saturating_add(RECOVERY_TIMEOUT).unwrap_or(Timestamp::MAX));
+    if !is_fully_available && now < give_up_at {
+        plan.wake(give_up_at);
         return Vec::new();
     }
     let status = HoldStatus { phase: Phase::Completed, completed_at: Some(now), ..hold.status.clone() };
@@ -155,13 +155,13 @@ pub(super) fn delete_after_ttl(
     victim: Option<&PodView>,
     plan: &mut Plan,
 ) -> Vec<Action> {
-    let since = hold.status.completed_at.unwrap_or(hold.spec.deadline);
-    let until = since.saturating_add(input.rules.history_ttl).unwrap_or(Timestamp::MAX);
+    let completed_at = hold.status.completed_at.unwrap_or(hold.spec.deadline);
+    let delete_at = completed_at.saturating_add(input.rules.history_ttl).unwrap_or(Timestamp::MAX);
     if victim.is_some() && !is_drain_over(input, hold, plan) {
         return Vec::new();
     }
-    if input.now < until {
-        plan.wake(until);
+    if input.now < delete_at {
+        plan.wake(delete_at);
         return Vec::new();
     }
     vec![Action::DeleteHold { hold: hold.object() }]

@@ -32,12 +32,13 @@ use crate::view::{PodView, Strategy};
 ///
 /// A later deadline would protect nothing, because the pod terminates with its node.
 pub(super) fn with_node_deadlines<'a>(input: &Input<'a>) -> Vec<(Cow<'a, HoldView>, Option<&'a PodView>)> {
-    let until = |hold: &HoldView| input.workload?.node_removals.get(hold.spec.victim_node.as_str())?.until();
-    let shortened = |hold: &'a HoldView| match until(hold) {
-        Some(until) if until < hold.spec.deadline => {
+    let node_deadline_for =
+        |hold: &HoldView| input.workload?.node_removals.get(hold.spec.victim_node.as_str())?.until();
+    let shortened = |hold: &'a HoldView| match node_deadline_for(hold) {
+        Some(node_deadline) if node_deadline < hold.spec.deadline => {
             let mut hold = hold.clone();
-            hold.spec.deadline = until;
-            hold.status.deadline = Some(until);
+            hold.spec.deadline = node_deadline;
+            hold.status.deadline = Some(node_deadline);
             Cow::Owned(hold)
         }
         _ => Cow::Borrowed(hold),
@@ -47,19 +48,20 @@ pub(super) fn with_node_deadlines<'a>(input: &Input<'a>) -> Vec<(Cow<'a, HoldVie
 
 /// Persists newly shortened deadlines for holds that the plan does not otherwise write. Every other status update
 /// already includes the deadline.
-pub(super) fn persist_deadlines(input: &Input<'_>, before: &Input<'_>, plan: &mut Plan) {
-    let is_news = |hold: &HoldView| {
-        let known = before.holds.iter().find(|(one, _)| one.uid == hold.uid);
-        !hold.status.phase.is_released() && known.is_some_and(|(one, _)| one.status.deadline != hold.status.deadline)
+pub(super) fn persist_deadlines(input: &Input<'_>, original_input: &Input<'_>, plan: &mut Plan) {
+    let has_new_deadline = |hold: &HoldView| {
+        let original = original_input.holds.iter().find(|(other, _)| other.uid == hold.uid);
+        !hold.status.phase.is_released()
+            && original.is_some_and(|(original_hold, _)| original_hold.status.deadline != hold.status.deadline)
     };
-    let written = |plan: &Plan, hold: &HoldView| {
+    let is_written = |plan: &Plan, hold: &HoldView| {
         plan.sequences.iter().flatten().any(|action| match action {
-            Action::UpdateHold { hold: one, .. } | Action::DeleteHold { hold: one } => one.uid == hold.uid,
+            Action::UpdateHold { hold: target, .. } | Action::DeleteHold { hold: target } => target.uid == hold.uid,
             _ => false,
         })
     };
-    for (hold, _) in input.holds.iter().filter(|(hold, _)| is_news(hold)) {
-        if !written(plan, hold) {
+    for (hold, _) in input.holds.iter().filter(|(hold, _)| has_new_deadline(hold)) {
+        if !is_written(plan, hold) {
             plan.add(vec![Action::UpdateHold { hold: hold.object(), status: hold.status.clone() }]);
         }
     }
@@ -76,7 +78,7 @@ pub(super) fn start_proactive_handovers(input: &Input<'_>, plan: &mut Plan) -> C
         return ControlFlow::Break(());
     }
     if let Some(protection) = proactive_protection(input, workload) {
-        begin(input, workload, protection, plan);
+        plan_proactive_holds(input, workload, protection, plan);
     }
     ControlFlow::Continue(())
 }
@@ -98,11 +100,11 @@ fn effective_removal<'a>(
     mode: Mode,
     node: &str,
 ) -> Option<&'a NodeRemoval> {
-    let leaving = workload.node_removals.get(node)?;
-    if leaving.only_cordoned && workload.deployment.strategy == Strategy::Recreate {
+    let removal = workload.node_removals.get(node)?;
+    if removal.only_cordoned && workload.deployment.strategy == Strategy::Recreate {
         return None;
     }
-    (!leaving.soft || mode == Mode::Scale && input.rules.soft_signals).then_some(leaving)
+    (!removal.soft || mode == Mode::Scale && input.rules.soft_signals).then_some(removal)
 }
 
 /// Returns whether this node's removal signals trigger a proactive handover of the workload.
@@ -112,8 +114,8 @@ pub(super) fn is_triggered_by_node(input: &Input<'_>, node: &str) -> bool {
     })
 }
 
-fn begin(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection, plan: &mut Plan) {
-    if input.holds.iter().any(|(hold, victim)| failed(hold) && !outlived_drain(hold, *victim)) {
+fn plan_proactive_holds(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection, plan: &mut Plan) {
+    if input.holds.iter().any(|(hold, victim)| is_failed_proactive_hold(hold) && !outlived_drain(hold, *victim)) {
         return;
     }
     let mode = protection.settings.mode;
@@ -121,24 +123,26 @@ fn begin(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection, pl
     pods.sort_by_key(|pod| &pod.name);
     for pod in pods {
         let Some(node) = pod.node.as_deref() else { continue };
-        let Some(leaving) = effective_removal(input, workload, mode, node) else { continue };
-        let is_of_node = |hold: &HoldView| hold.spec.victim_node == node && hold.spec.victim_uid != *pod.uid;
-        if input.holds.iter().any(|(hold, _)| is_of_node(hold) && landed_on_victim_node(input, hold)) {
+        let Some(removal) = effective_removal(input, workload, mode, node) else { continue };
+        let is_for_other_pod_on_node =
+            |hold: &HoldView| hold.spec.victim_node == node && hold.spec.victim_uid != *pod.uid;
+        if input.holds.iter().any(|(hold, _)| is_for_other_pod_on_node(hold) && landed_on_victim_node(input, hold)) {
             continue;
         }
         // With a notice period, there is no time to wait for the signal to stabilize.
-        let wait = if leaving.notice.is_some() { None } else { Some(input.rules.signal_stability) };
-        let at = wait.map_or(Ok(leaving.since), |wait| leaving.since.saturating_add(wait)).unwrap_or(leaving.since);
-        if input.now < at {
-            plan.wake(at);
+        let wait = if removal.notice.is_some() { None } else { Some(input.rules.signal_stability) };
+        let start_at =
+            wait.map_or(Ok(removal.since), |wait| removal.since.saturating_add(wait)).unwrap_or(removal.since);
+        if input.now < start_at {
+            plan.wake(start_at);
             continue;
         }
         let deadline = deadline(input.now, protection.settings.readiness_deadline_seconds);
-        let deadline = leaving.until().map_or(deadline, |until| until.min(deadline));
+        let deadline = removal.until().map_or(deadline, |until| until.min(deadline));
         if input.now < deadline {
             let earlier = input.holds.iter().filter(|(hold, _)| hold.spec.victim_uid == *pod.uid);
             let earlier = earlier.map(|(hold, _)| Action::DeleteHold { hold: hold.object() });
-            plan.add(earlier.chain(create_proactive_hold(input, workload, pod, node, leaving, deadline)).collect());
+            plan.add(earlier.chain(create_proactive_hold(input, workload, pod, node, removal, deadline)).collect());
         }
     }
 }
@@ -148,7 +152,7 @@ fn begin(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection, pl
 /// Another attempt would probably fail too (no node fits the replacement, or only one that is also being removed), and
 /// each attempt would be another restart. No proactive handover starts while such a hold exists. Evictions are still
 /// held.
-fn failed(hold: &HoldView) -> bool {
+fn is_failed_proactive_hold(hold: &HoldView) -> bool {
     let outcome = hold.status.outcome;
     hold.spec.trigger == HoldTrigger::NodeRemoval
         && outcome.is_some_and(|outcome| outcome.is_failure() || outcome == Outcome::Abandoned)
@@ -165,24 +169,24 @@ fn outlived_drain(hold: &HoldView, victim: Option<&PodView>) -> bool {
 /// No other node fits the pod, so every proactive restart would end up there again. The hold is the only record of
 /// this, so it is not deleted in the meantime.
 pub(super) fn landed_on_victim_node(input: &Input<'_>, hold: &HoldView) -> bool {
-    let is_back =
+    let is_replacement_on_same_node =
         |pod: &PodView| pod.node.as_deref() == Some(&hold.spec.victim_node) && *pod.uid != hold.spec.victim_uid;
     hold.status.outcome == Some(Outcome::HandedOver)
         && hold.status.node_removal_canceled_at.is_none()
-        && input
-            .protection
-            .is_some_and(|one| (one.settings.mode, one.settings.trigger) == (Mode::Restart, Trigger::OnNodeRemoval))
-        && input.workload.is_some_and(|workload| workload.active_pods().any(is_back))
+        && input.protection.is_some_and(|protection| {
+            (protection.settings.mode, protection.settings.trigger) == (Mode::Restart, Trigger::OnNodeRemoval)
+        })
+        && input.workload.is_some_and(|workload| workload.active_pods().any(is_replacement_on_same_node))
 }
 
 /// Returns whether the pod is serving and has neither a handover nor a replacement yet.
 fn needs_handover(input: &Input<'_>, workload: &Workload<'_>, pod: &PodView, mode: Mode) -> bool {
     // A busy pod is evicted when its busy rule allows it.
     let serves = pod.ready_since.is_some() && !pod.terminating && !pod.is_finished() && !pod.has_busy_hints;
-    let is_known =
+    let has_hold =
         input.holds.iter().any(|(hold, victim)| hold.spec.victim_uid == *pod.uid && !outlived_drain(hold, *victim));
     serves
-        && !is_known
+        && !has_hold
         && !(mode == Mode::Restart && matches!(situation(workload, pod, input.now), Situation::Served { .. }))
 }
 
@@ -191,7 +195,7 @@ fn create_proactive_hold(
     workload: &Workload<'_>,
     pod: &PodView,
     node: &str,
-    leaving: &NodeRemoval,
+    removal: &NodeRemoval,
     deadline: jiff::Timestamp,
 ) -> Vec<Action> {
     let deployment = workload.deployment;
@@ -207,15 +211,15 @@ fn create_proactive_hold(
         requested_at: input.now,
         deadline,
     };
-    let words = format!(
+    let message = format!(
         "Node {node} is being removed ({}): starting the handover of pod {} before it is evicted; the hold ends by {} \
          at the latest",
-        leaving.by,
+        removal.by,
         pod.name,
         format_time(deadline, input.now)
     );
-    let told = event(workload, &spec, "NodeAboutToGo", "Hold", words);
-    vec![Action::CreateHold { namespace: deployment.namespace.clone(), spec }, told]
+    let started_event = event(workload, &spec, "NodeAboutToGo", "Hold", message);
+    vec![Action::CreateHold { namespace: deployment.namespace.clone(), spec }, started_event]
 }
 
 /// Returns whether a proactive hold should be deleted. This requires that no eviction was requested, and that either
@@ -224,16 +228,16 @@ fn should_withdraw(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, 
     let spec = &hold.spec;
     let is_ours = spec.workload.uid == workload.deployment.uid;
     // Also true if the protection was removed. The last condition below excludes that case, so the hold is released.
-    let stays = !is_triggered_by_node(input, &spec.victim_node);
+    let is_signal_gone = !is_triggered_by_node(input, &spec.victim_node);
     let serves = victim.is_some_and(|victim| !victim.terminating);
-    let is_idle = |protection: &Protection| {
-        is_scale_hold_expired(input, protection, hold) || !has_begun(hold, Some(workload)) && stays
+    let is_withdrawable = |protection: &Protection| {
+        is_scale_hold_expired(input, protection, hold) || !has_begun(hold, Some(workload)) && is_signal_gone
     };
     is_ours
         && serves
         && is_unrequested(hold)
         && !hold.status.phase.is_released()
-        && input.protection.is_some_and(is_idle)
+        && input.protection.is_some_and(is_withdrawable)
 }
 
 /// Returns whether a proactive Scale hold has reached its deadline.
@@ -247,13 +251,13 @@ fn is_scale_hold_expired(input: &Input<'_>, protection: &Protection, hold: &Hold
 /// Returns whether the handover has made changes that deleting the hold would not undo.
 pub fn has_begun(hold: &HoldView, workload: Option<&Workload<'_>>) -> bool {
     let uid = &hold.spec.victim_uid;
-    let of_hold = hold.status.from_revision.is_some() || hold.status.restarted_at.is_some();
-    let of_workload = workload.is_some_and(|workload| {
+    let is_recorded_on_hold = hold.status.from_revision.is_some() || hold.status.restarted_at.is_some();
+    let is_recorded_on_workload = workload.is_some_and(|workload| {
         let surges = [workload.deployment.surge.as_ref(), workload.autoscaler.and_then(|scaler| scaler.surge.as_ref())];
         let mut victims = surges.iter().flatten().flat_map(|surge| surge.awaited.iter().chain(&surge.released));
         workload.deployment.record_for(hold).is_some() || victims.any(|victim| victim == uid)
     });
-    of_hold || of_workload
+    is_recorded_on_hold || is_recorded_on_workload
 }
 
 fn withdraw(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection, hold: &HoldView) -> Vec<Action> {
@@ -266,8 +270,8 @@ fn withdraw(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection,
         hold.spec.victim_name,
         format_time(hold.spec.deadline, input.now)
     );
-    let told = event(workload, &hold.spec, "HandoverPutOff", "Withdraw", note);
-    vec![Action::DeleteHold { hold: hold.object() }, told]
+    let postponed_event = event(workload, &hold.spec, "HandoverPutOff", "Withdraw", note);
+    vec![Action::DeleteHold { hold: hold.object() }, postponed_event]
 }
 
 /// Deletes the hold of a pod whose node is no longer being removed.
@@ -276,8 +280,8 @@ pub(super) fn cancel_handover(workload: &Workload<'_>, hold: &HoldView) -> Vec<A
         "Node {} is no longer being removed: canceled the handover of pod {}",
         hold.spec.victim_node, hold.spec.victim_name
     );
-    let told = event(workload, &hold.spec, "NodeStays", "Withdraw", note);
-    vec![Action::DeleteHold { hold: hold.object() }, told]
+    let canceled_event = event(workload, &hold.spec, "NodeStays", "Withdraw", note);
+    vec![Action::DeleteHold { hold: hold.object() }, canceled_event]
 }
 
 fn event(workload: &Workload<'_>, spec: &HoldSpec, reason: &'static str, action: &'static str, note: String) -> Action {

@@ -14,7 +14,7 @@ pub fn reconcile(input: &Input<'_>) -> Plan {
     let mut plan = Plan::default();
     let with_node_deadlines = proactive::with_node_deadlines(input);
     let holds = with_node_deadlines.iter().map(|(hold, victim)| (&**hold, *victim)).collect();
-    let before = input;
+    let original_input = input;
     let input = &Input { holds, ..input.clone() };
     if proactive::start_proactive_handovers(input, &mut plan).is_break() {
         return plan;
@@ -33,7 +33,7 @@ pub fn reconcile(input: &Input<'_>) -> Plan {
         scale::sync_surge_copy(workload, &mut plan);
         revisions::prune(input, workload, &mut plan);
     }
-    proactive::persist_deadlines(input, before, &mut plan);
+    proactive::persist_deadlines(input, original_input, &mut plan);
     if let Some(manager) = input.protection.and_then(|protection| protection.settings.field_manager.as_ref()) {
         plan.sequences.iter_mut().flatten().for_each(|action| set_field_manager(action, manager));
     }

@@ -106,11 +106,11 @@ fn reconcile_open(
     }
     // Pausing changes the spec. Until that change is observed, it is unknown whether a replacement exists.
     let unsupported = unsupported.filter(|_| deployment.is_observed());
-    let told =
+    let denial =
         Held::new(deployment, victim, &situation, hold.spec.deadline, now).with_blocker(victim, unsupported, None, now);
     let status = HoldStatus {
         restarted_at: hold.status.restarted_at.or(record.map(|record| record.restarted_at)),
-        ..hold.status.waiting(told.reason, told.awaited, told.is_write_rejected, now)
+        ..hold.status.waiting(denial.reason, denial.awaited, denial.is_write_rejected, now)
     };
     update_waiting_status(deployment, hold, status)
 }
@@ -126,17 +126,18 @@ fn was_reverted(deployment: &DeploymentView, hold: &HoldView, record: Option<&Ha
 /// Ends a hold whose pod is terminating or gone. The outcome is `HandedOver` only if a rollout could have removed it.
 fn victim_gone(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> Vec<Action> {
     let (deployment, now) = (workload.deployment, input.now);
-    let of_victim = Some(hold.spec.victim_hash.as_str());
-    let soon = now.saturating_add(CLOCK_SKEW).unwrap_or(now);
+    let victim_hash = Some(hold.spec.victim_hash.as_str());
+    let now_with_skew = now.saturating_add(CLOCK_SKEW).unwrap_or(now);
     // Pods of the held pod's own revision are not replacements: the ReplicaSet created them after it was deleted.
-    let has_successor = workload
-        .active_pods()
-        .any(|pod| pod.template_hash.as_deref() != of_victim && pod.is_available(deployment.min_ready_seconds, soon));
+    let has_replacement = workload.active_pods().any(|pod| {
+        pod.template_hash.as_deref() != victim_hash && pod.is_available(deployment.min_ready_seconds, now_with_skew)
+    });
     // With Recreate, the deletion can be observed before the restart. The hold shows that a restart was imminent.
     let was_restarted = hold.status.from_revision.is_some() && !hold.status.is_blocked();
-    let rolls = was_restarted || workload.newest().and_then(|newest| newest.template_hash.as_deref()) != of_victim;
+    let is_rolling_out =
+        was_restarted || workload.newest().and_then(|newest| newest.template_hash.as_deref()) != victim_hash;
     let is_late = now >= hold.spec.deadline;
-    if has_successor || deployment.strategy == Strategy::Recreate && rolls && !is_late {
+    if has_replacement || deployment.strategy == Strategy::Recreate && is_rolling_out && !is_late {
         release(hold, Outcome::HandedOver, "a rollout of the Deployment is replacing the pod".to_owned(), now)
     } else if is_late {
         // The webhook allows the eviction at the deadline, without the controller.
@@ -178,7 +179,7 @@ fn restart(
         second_try: status.reverted_at.is_some(),
         rolled_back: false,
     };
-    let told = if record.second_try {
+    let restart_event = if record.second_try {
         let note = format!(
             "The restart to replace pod {victim} was reverted; restarting once more. To roll back during a handover, \
              specify the revision: kubectl rollout undo --to-revision"
@@ -201,7 +202,7 @@ fn restart(
         records: handover::with_record(&deployment.records, record),
         field_manager: protection.settings.field_manager.clone(),
     });
-    steps.push(told);
+    steps.push(restart_event);
     steps
 }
 
@@ -218,31 +219,31 @@ fn expired(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, why: &st
         message: why.clone(),
         ..hold.status.clone()
     };
-    let undo =
+    let rollback =
         revisions::roll_back(input, workload, hold, status, &why).filter(|_| rolls_back && input.refused.is_none());
-    undo.unwrap_or_else(|| {
-        let is_back = workload.deployment.record_for(hold).is_some_and(|record| record.rolled_back);
-        let why = if is_back { format!("{why}; the restart was rolled back") } else { why };
+    rollback.unwrap_or_else(|| {
+        let is_rolled_back = workload.deployment.record_for(hold).is_some_and(|record| record.rolled_back);
+        let why = if is_rolled_back { format!("{why}; the restart was rolled back") } else { why };
         release(hold, Outcome::Expired, why, input.now)
     })
 }
 
 /// Completes a released hold when its pod is gone and the workload is fully available, or when its drain is over.
 fn reconcile_released(input: &Input<'_>, hold: &HoldView, victim: Option<&PodView>, plan: &mut Plan) -> Vec<Action> {
-    let came_back = proactive::landed_on_victim_node(input, hold);
+    let landed_on_same_node = proactive::landed_on_victim_node(input, hold);
     match (hold.status.phase, victim) {
-        _ if came_back && !proactive::is_triggered_by_node(input, &hold.spec.victim_node) => {
+        _ if landed_on_same_node && !proactive::is_triggered_by_node(input, &hold.spec.victim_node) => {
             vec![Action::UpdateHold {
                 hold: hold.object(),
                 status: with_node_removal_canceled(&hold.status, input.now),
             }]
         }
-        (Phase::Completed, _) if came_back => Vec::new(),
+        (Phase::Completed, _) if landed_on_same_node => Vec::new(),
         (Phase::Completed, _) => delete_after_ttl(input, hold, victim, plan),
         (_, Some(victim)) => complete_if_not_evicted(input, hold, victim, plan),
         (_, None) => {
-            let whole = input.workload.is_none_or(|workload| is_fully_available(workload, input.now, plan));
-            complete(hold, whole, plan, input.now)
+            let has_recovered = input.workload.is_none_or(|workload| is_fully_available(workload, input.now, plan));
+            complete(hold, has_recovered, plan, input.now)
         }
     }
 }

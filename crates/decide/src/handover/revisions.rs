@@ -31,16 +31,20 @@ pub(super) fn roll_back(
     let deployment = workload.deployment;
     let record = deployment.record_of(&hold.spec.victim_uid).filter(|record| !record.rolled_back)?;
     // A revision newer than the restart's is a user's rollout, which must never be reverted.
-    let made = record.revision.or(hold.status.from_revision).map(|from| from.saturating_add(1));
-    let is_known = deployment.is_observed() || deployment.failure.is_some();
-    let newest_is_ours = is_known && deployment.revision.is_some_and(|revision| Some(revision) <= made);
+    let restart_revision = record.revision.or(hold.status.from_revision).map(|from| from.saturating_add(1));
+    let is_revision_current = deployment.is_observed() || deployment.failure.is_some();
+    let newest_is_ours =
+        is_revision_current && deployment.revision.is_some_and(|revision| Some(revision) <= restart_revision);
     if !newest_is_ours || deployment.slot.as_deref() != Some(record.to.as_str()) {
         return None;
     }
     let records = deployment
         .records
         .iter()
-        .map(|one| HandoverRecord { rolled_back: one.rolled_back || one.victim == record.victim, ..one.clone() })
+        .map(|other| HandoverRecord {
+            rolled_back: other.rolled_back || other.victim == record.victim,
+            ..other.clone()
+        })
         .collect();
     let note = format!("Rolling back the restart for pod {}: {why}", hold.spec.victim_name);
     Some(vec![
@@ -67,18 +71,18 @@ pub(super) fn roll_back_if_stuck(
     if hold.status.phase == Phase::Completed && victim.is_none() {
         return None;
     }
-    let withdrawn = |why: &str| {
+    let roll_back_with_reason = |why: &str| {
         roll_back(input, workload, hold, with_remark(&hold.status, &format!("rolling back the restart: {why}")), why)
     };
     // With Recreate, this failure appears only after the old pod has terminated. No pod runs until the rollback.
     if let Some(why) = workload.deployment.failure.as_ref().filter(|_| workload.newest().is_none()) {
-        return withdrawn(why);
+        return roll_back_with_reason(why);
     }
     if workload.deployment.strategy == Strategy::Recreate || hold.status.outcome == Some(Outcome::HandedOver) {
         return None;
     }
     // The old pod is about to terminate with its node, and a new node may be launching for the replacement.
-    if workload.node_removals.get(hold.spec.victim_node.as_str()).is_some_and(|leaving| leaving.until().is_some()) {
+    if workload.node_removals.get(hold.spec.victim_node.as_str()).is_some_and(|removal| removal.until().is_some()) {
         return None;
     }
     let replacement = situation::most_advanced(
@@ -90,7 +94,7 @@ pub(super) fn roll_back_if_stuck(
     if matches!(replacement, Replacement::AwaitsVolume(..)) && victim.is_some() && !is_drain_over(input, hold, plan) {
         return None;
     }
-    withdrawn(why)
+    roll_back_with_reason(why)
 }
 
 /// Deletes empty ReplicaSets that differ from a later one only in the slot annotation (`belay.dev/restart`, which Belay
@@ -104,9 +108,10 @@ pub(super) fn prune(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan)
     // A terminating pod needs its ReplicaSet. Recreate finds the pod through it, and a PodDisruptionBudget with
     // `maxUnavailable` allows no disruptions while one of its pods has no owner (`pkg/controller/disruption`,
     // `getExpectedScale`).
-    let counts = |pod: &PodView| !pod.is_finished();
+    let needs_replica_set = |pod: &PodView| !pod.is_finished();
     let is_empty = |set: &ReplicaSetView| {
-        set.replicas == 0 && !workload.pods.iter().any(|pod| pod.replica_set.as_ref() == Some(&set.uid) && counts(pod))
+        set.replicas == 0
+            && !workload.pods.iter().any(|pod| pod.replica_set.as_ref() == Some(&set.uid) && needs_replica_set(pod))
     };
     let is_superseded = |set: &ReplicaSetView| {
         let mut twins = workload

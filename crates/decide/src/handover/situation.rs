@@ -136,20 +136,20 @@ pub fn situation<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) 
     let deployment = workload.deployment;
     let min_ready = deployment.min_ready_seconds;
     let others: Vec<&'a PodView> = workload.newest_pods().filter(|pod| pod.uid != victim.uid).collect();
-    let stays = |pod: &PodView| {
+    let is_on_other_stable_node = |pod: &PodView| {
         pod.node
             .as_deref()
             .is_some_and(|node| !workload.leaving_nodes.contains(node) && victim.node.as_deref() != Some(node))
     };
     // Scaling up during a rollout can add a pod of the old revision, which remains for as long as it is needed.
-    let is_added =
+    let is_added_by_scale_up =
         |pod: &&PodView| deployment.replicas > 1 && pod.replica_set == victim.replica_set && pod.uid != victim.uid;
     // Caches list pods in any order. Choosing by name gives every webhook replica the same result.
     let serving = others
         .iter()
         .copied()
-        .chain(workload.active_pods().filter(is_added))
-        .filter(|pod| pod.is_available(min_ready, now) && stays(pod));
+        .chain(workload.active_pods().filter(is_added_by_scale_up))
+        .filter(|pod| pod.is_available(min_ready, now) && is_on_other_stable_node(pod));
     if let Some(by) = serving.min_by_key(|pod| &pod.name) {
         return Situation::Served { by };
     }
@@ -160,8 +160,9 @@ pub fn situation<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) 
             .map_or(Situation::Unobserved, |why| Situation::Rolling(Replacement::Refused(why)));
     };
     if victim.replica_set.as_deref() != Some(&*newest.uid) {
-        let lacking = others.iter().map(|pod| replacement_state(pod, stays(pod), min_ready));
-        return Situation::Rolling(most_advanced(workload, lacking));
+        let replacement_states =
+            others.iter().map(|pod| replacement_state(pod, is_on_other_stable_node(pod), min_ready));
+        return Situation::Rolling(most_advanced(workload, replacement_states));
     }
     // The held pod would count as updated if its ReplicaSet were the newest, so the newest does not exist yet.
     if deployment.status.updated == 0 {
@@ -191,9 +192,9 @@ pub(super) fn most_advanced<'a>(
 }
 
 /// Returns the state of a pod that cannot yet release a hold.
-pub(super) fn replacement_state(pod: &PodView, stays: bool, min_ready: i32) -> Replacement<'_> {
+pub(super) fn replacement_state(pod: &PodView, is_on_stable_node: bool, min_ready: i32) -> Replacement<'_> {
     match pod.available_at(min_ready) {
-        Some(at) if stays => Replacement::AvailableAt(pod, at),
+        Some(at) if is_on_stable_node => Replacement::AvailableAt(pod, at),
         Some(_) => Replacement::OnLeavingNode(pod),
         None if pod.node.is_none() && pod.unschedulable => Replacement::Unschedulable(pod),
         None if pod.phase == PodPhase::Running => Replacement::NotReady(pod),
@@ -248,7 +249,7 @@ impl<'a> Replacement<'a> {
                 format!("replacement pod {} is not available yet{wait}", pod.name)
             }
             Self::OnLeavingNode(pod) => format!(
-                "replacement pod {} is on node {}, which is also being removed",
+                "replacement pod {} is on node {}, which is also being removed; uncordon a node, or wait for that pod to move",
                 pod.name,
                 pod.node.as_deref().unwrap_or("?")
             ),

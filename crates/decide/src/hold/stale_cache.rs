@@ -61,21 +61,21 @@ pub fn hold(
     request: &Request<'_>,
     rules: &Rules,
     live: &PodView,
-    concern: PodProtection,
+    protection: PodProtection,
     first: Moment,
     now: Moment,
 ) -> Option<Held> {
-    let serves = needs_no_protection(request, live);
+    let allow_reason = needs_no_protection(request, live);
     // A pod can be busy without being ready.
-    let works = matches!(serves, None | Some(Allowed::NotReady)) && concern.rule;
-    let counts = serves.is_none() || serves == Some(Allowed::NotReady) && concern.unready;
-    let is_protected = counts && concern.policy && !rules.ignores_restarter(request.evictor);
+    let may_be_busy = matches!(allow_reason, None | Some(Allowed::NotReady)) && protection.rule;
+    let is_eligible = allow_reason.is_none() || allow_reason == Some(Allowed::NotReady) && protection.unready;
+    let is_protected = is_eligible && protection.policy && !rules.ignores_restarter(request.evictor);
     let is_ignored = policy::evictor_matches(&rules.ignore_evictors, request.evictor);
-    if !(works || is_protected) || is_ignored || now.uptime.saturating_sub(first.uptime) >= STALE_CACHE_GRACE {
+    if !(may_be_busy || is_protected) || is_ignored || now.uptime.saturating_sub(first.uptime) >= STALE_CACHE_GRACE {
         return None;
     }
-    let left = SignedDuration::try_from(STALE_CACHE_GRACE).unwrap_or_default();
-    Some(Held::for_stale_cache(live, first.wall + left, now.wall))
+    let grace = SignedDuration::try_from(STALE_CACHE_GRACE).unwrap_or_default();
+    Some(Held::for_stale_cache(live, first.wall + grace, now.wall))
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ struct Case {
     rules: Rules,
     synced: bool,
     controller_is_stopped: bool,
-    known: bool,
+    is_pod_cached: bool,
     /// The removal state of `node-1`.
     node: Option<NodeRemoval>,
     namespace: &'static str,
@@ -48,7 +48,7 @@ impl Case {
             node: None,
             synced: true,
             controller_is_stopped: false,
-            known: true,
+            is_pod_cached: true,
             namespace: "shop",
             uid: None,
             dry_run: false,
@@ -58,8 +58,8 @@ impl Case {
         }
     }
 
-    fn with(mut self, bend: impl FnOnce(&mut Self)) -> Self {
-        bend(&mut self);
+    fn with(mut self, modify: impl FnOnce(&mut Self)) -> Self {
+        modify(&mut self);
         self
     }
 
@@ -84,9 +84,9 @@ impl Case {
     }
 
     fn decide(&self) -> Decision {
-        let node_removals = self.node.iter().map(|leaving| ("node-1", leaving)).collect();
+        let node_removals = self.node.iter().map(|removal| ("node-1", removal)).collect();
         let workload = Workload { node_removals, ..self.scene.workload() };
-        let known = self.known && !self.scene.pods.is_empty();
+        let is_pod_cached = self.is_pod_cached && !self.scene.pods.is_empty();
         crate::testing::decide_eviction(
             &Request {
                 namespace: self.namespace,
@@ -98,7 +98,7 @@ impl Case {
             &self.rules,
             &Facts {
                 synced: self.synced,
-                victim: known.then(|| &self.scene.pods[0]),
+                victim: is_pod_cached.then(|| &self.scene.pods[0]),
                 workload: Some(&workload),
                 protection: self.scene.protection.as_ref(),
                 hold: self.scene.holds.first(),
@@ -146,7 +146,7 @@ fn deadline_is_capped_by_node_notice_period() {
 
 #[test]
 fn restarters_are_allowed_unless_configured_otherwise() {
-    for (evictor, passes) in [
+    for (evictor, is_allowed) in [
         ("system:serviceaccount:kube-system:vpa-updater", true),
         ("system:serviceaccount:argo-rollouts:argo-rollouts", true),
         ("system:serviceaccount:kube-system:cluster-autoscaler", false),
@@ -154,7 +154,7 @@ fn restarters_are_allowed_unless_configured_otherwise() {
         ("alice", false),
     ] {
         let case = Case::new(Scene::quiet()).with(|case| case.evictor = evictor);
-        assert_eq!(case.decide().answer == Answer::Allow(Allowed::IgnoredEvictor), passes, "{evictor}");
+        assert_eq!(case.decide().answer == Answer::Allow(Allowed::IgnoredEvictor), is_allowed, "{evictor}");
         let strict = case.with(|case| case.rules.ignore_restarters = false);
         assert!(strict.decide().answer.held().is_some(), "{evictor}");
     }
@@ -172,12 +172,12 @@ fn releases_for_the_rest_of_the_drain() {
 
         // The pod remains released even if a PodDisruptionBudget denied the eviction, the replacement failed and the
         // hold was deleted.
-        let mut again = case.clone();
-        again.memory = Some(memory);
-        again.scene.holds.clear();
-        again.scene.pods.truncate(1);
-        again.scene.deployment.records.clear();
-        assert_eq!(again.decide().answer, Answer::Allow(Allowed::Released), "{name}, retried");
+        let mut retry = case.clone();
+        retry.memory = Some(memory);
+        retry.scene.holds.clear();
+        retry.scene.pods.truncate(1);
+        retry.scene.deployment.records.clear();
+        assert_eq!(retry.decide().answer, Answer::Allow(Allowed::Released), "{name}, retried");
     }
 }
 
@@ -216,8 +216,8 @@ fn denial_includes_replacement_name_and_deadline() {
 
 #[test]
 fn retry_after_is_set_only_when_release_is_near() {
-    let ready = |seconds: i64, bend: fn(&mut Scene)| {
-        Case::new(Scene::ready_for(seconds).with(|scene| scene.deployment.min_ready_seconds = 30).with(bend))
+    let ready = |seconds: i64, modify: fn(&mut Scene)| {
+        Case::new(Scene::ready_for(seconds).with(|scene| scene.deployment.min_ready_seconds = 30).with(modify))
     };
     let table = [
         ("available in three seconds", ready(27, |_| ()), Some(1)),
@@ -256,16 +256,16 @@ fn existing_hold_is_not_recorded_again() {
 
 #[test]
 fn earliest_known_deadline_applies() {
-    let at = |seconds: i64| (after(seconds), after(seconds + 600));
+    let bounds_from = |seconds: i64| (after(seconds), after(seconds + 600));
     // The time of the first request according to the hold, the record on the Deployment and this replica's memory.
     let table = [
-        ("only this replica remembers an earlier request", None, None, Some(-20), at(-20)),
-        ("no earlier request", None, None, None, at(0)),
-        ("the hold is older", Some(-50), None, Some(-20), at(-50)),
-        ("the replica's memory is older", Some(-20), None, Some(-50), at(-50)),
-        ("the record on the Deployment is older", Some(-20), Some(-90), None, at(-90)),
-        ("the hold was deleted, the record stayed", None, Some(-90), None, at(-90)),
-        ("a hold from a clock that runs ahead", Some(3000), None, Some(-20), at(-20)),
+        ("only this replica remembers an earlier request", None, None, Some(-20), bounds_from(-20)),
+        ("no earlier request", None, None, None, bounds_from(0)),
+        ("the hold is older", Some(-50), None, Some(-20), bounds_from(-50)),
+        ("the replica's memory is older", Some(-20), None, Some(-50), bounds_from(-50)),
+        ("the record on the Deployment is older", Some(-20), Some(-90), None, bounds_from(-90)),
+        ("the hold was deleted, the record stayed", None, Some(-90), None, bounds_from(-90)),
+        ("a hold from a clock that runs ahead", Some(3000), None, Some(-20), bounds_from(-20)),
     ];
     for (name, held, recorded, remembered, (requested_at, deadline)) in table {
         let mut scene = Scene::starting();
@@ -273,11 +273,11 @@ fn earliest_known_deadline_applies() {
         scene.deployment.records.clear();
         if let Some(seconds) = held {
             let mut hold = hold(VICTIM, OLD);
-            (hold.spec.requested_at, hold.spec.deadline) = at(seconds);
+            (hold.spec.requested_at, hold.spec.deadline) = bounds_from(seconds);
             scene.holds.push(hold);
         }
         if let Some(seconds) = recorded {
-            let (requested_at, deadline) = at(seconds);
+            let (requested_at, deadline) = bounds_from(seconds);
             scene.deployment.records.push(HandoverRecord { requested_at, deadline, ..record() });
         }
         let mut case = Case::new(scene);
@@ -347,25 +347,25 @@ fn every_replica_names_the_same_replacement() {
     let mut scene = Scene::ready_for(10);
     let second = PodView { name: "web-58c6-a".into(), uid: "second".into(), ..scene.replacement().clone() };
     scene.pods.push(second);
-    let one = Case::new(scene.clone()).decide();
+    let original_decision = Case::new(scene.clone()).decide();
     scene.pods[1..].reverse();
-    assert_eq!(Case::new(scene).decide(), one);
+    assert_eq!(Case::new(scene).decide(), original_decision);
 }
 
 #[test]
 fn dry_run_reports_real_response_and_stores_nothing() {
     let cases = allowed_cases().into_iter().chain(released()).map(|(name, case, _)| (name, case));
     for (name, case) in cases.chain(holds().into_iter().map(|(name, case, ..)| (name, case))) {
-        let wet = case.decide();
+        let real_run = case.decide();
         let dry = case.with(|case| case.dry_run = true).decide();
         assert_eq!((&dry.memory, &dry.record), (&None, &None), "{name}");
-        match (&dry.answer, &wet.answer) {
+        match (&dry.answer, &real_run.answer) {
             // These are decided before the pod is examined.
             (Answer::Allow(Allowed::ExcludedNamespace | Allowed::NotSynced), same) => {
                 assert_eq!(&dry.answer, same, "{name}");
             }
             (Answer::Allow(Allowed::DryRun(real)), _) => {
-                assert_eq!(**real, wet.answer, "{name}");
+                assert_eq!(**real, real_run.answer, "{name}");
             }
             other => panic!("{name}: {other:?}"),
         }
@@ -375,7 +375,7 @@ fn dry_run_reports_real_response_and_stores_nothing() {
 #[test]
 fn warnings_explain_dry_runs_and_unprotected_evictions() {
     let held = Case::new(Scene::quiet()).decide().answer;
-    let rehearsed = |allowed| Allowed::DryRun(Box::new(Answer::Allow(allowed)));
+    let as_dry_run = |allowed| Allowed::DryRun(Box::new(Answer::Allow(allowed)));
     let table = [
         (
             Allowed::DryRun(Box::new(held)),
@@ -384,9 +384,9 @@ fn warnings_explain_dry_runs_and_unprotected_evictions() {
                  to replace this pod",
             ),
         ),
-        (rehearsed(Allowed::NotProtected), None),
+        (as_dry_run(Allowed::NotProtected), None),
         (
-            rehearsed(Allowed::Unsupported(Unsupported::ZeroReplicas)),
+            as_dry_run(Allowed::Unsupported(Unsupported::ZeroReplicas)),
             Some(
                 "belay: dry run: eviction would not be held (ZeroReplicas): the Deployment has zero replicas; there is \
                  no pod to protect",

@@ -23,13 +23,13 @@ pub fn entry(responders: Option<&Value>, scheduling_group: Option<&Value>) -> Op
         return None;
     }
     let path = PointerBuf::from_tokens(["spec", "evictionResponders"]);
-    let ours = json!({ "name": RESPONDER, "priority": PRIORITY });
+    let belay_entry = json!({ "name": RESPONDER, "priority": PRIORITY });
     match responders {
-        None | Some(Value::Null) => Some(AddOperation { path, value: json!([ours]) }),
+        None | Some(Value::Null) => Some(AddOperation { path, value: json!([belay_entry]) }),
         Some(Value::Array(others)) => {
-            let is_there = others.iter().any(|other| other["name"] == *RESPONDER);
-            (!is_there && others.len() < MAX_RESPONDERS)
-                .then(|| AddOperation { path: path.with_trailing_token("-"), value: ours })
+            let is_listed = others.iter().any(|other| other["name"] == *RESPONDER);
+            (!is_listed && others.len() < MAX_RESPONDERS)
+                .then(|| AddOperation { path: path.with_trailing_token("-"), value: belay_entry })
         }
         // The API server rejects such a pod anyway.
         Some(_) => None,

@@ -91,37 +91,37 @@ impl Plan {
 pub fn respond(input: &Input<'_>) -> Plan {
     let mut plan = Plan::default();
     let eviction = input.eviction;
-    let of_pod = || input.holds.iter().copied().filter(|hold| hold.spec.victim_uid == eviction.pod_uid);
-    refresh_last_request(input, of_pod(), &mut plan);
+    let pod_holds = || input.holds.iter().copied().filter(|hold| hold.spec.victim_uid == eviction.pod_uid);
+    refresh_last_request(input, pod_holds(), &mut plan);
     if !eviction.is_active() {
         return plan;
     }
     // The controller releases a handover hold when the pod can be evicted. A busy hold must be evaluated each time.
     let open = |hold: &&HoldView| hold.spec.reason == HoldReason::Handover && !hold.status.phase.is_released();
-    if let Some(hold) = of_pod().find(open) {
-        let told = match hold.status.message.as_str() {
+    if let Some(hold) = pod_holds().find(open) {
+        let message = match hold.status.message.as_str() {
             // The hold has no message yet, so keep the last reported one.
             "" if !eviction.reported.message.is_empty() => &eviction.reported.message,
             "" => RECORDED,
-            told => told,
+            hold_message => hold_message,
         };
-        report(eviction, told, hold.spec.deadline, input.now, &mut plan);
+        report(eviction, message, hold.spec.deadline, input.now, &mut plan);
         return plan;
     }
-    let Some(asked) = input.decision else {
+    let Some(decision) = input.decision else {
         plan.needs_answer = true;
         return plan;
     };
-    match &asked.answer {
-        Answer::Hold(held) => match &asked.record {
+    match &decision.answer {
+        Answer::Hold(held) => match &decision.record {
             Some(spec) => {
                 let namespace = eviction.object.namespace.clone();
                 let spec = HoldSpec { trigger: HoldTrigger::EvictionRequest, ..spec.clone() };
-                let earlier = of_pod()
+                let earlier = pod_holds()
                     .find(|hold| hold.spec.reason == HoldReason::Handover && spec.reason == HoldReason::Handover);
                 let earlier = earlier.map(|hold| Action::DeleteHold { hold: hold.object() });
                 plan.sequences.push(earlier.into_iter().chain([Action::CreateHold { namespace, spec }]).collect());
-                if input.now >= unrecorded_at(eviction, of_pod()) {
+                if input.now >= create_hold_deadline(eviction, pod_holds()) {
                     plan.fallback = vec![completion(eviction, NOT_RECORDED, input.now)];
                 }
                 // The hold is reported once the watch delivers it. Requeuing sooner would not observe it any earlier.
@@ -133,7 +133,7 @@ pub fn respond(input: &Input<'_>) -> Plan {
             plan.wake(REQUEUE_AFTER, input.now);
         }
         Answer::Allow(reason) => {
-            let released = of_pod().max_by_key(|hold| (hold.status.released_at, &hold.name));
+            let released = pod_holds().max_by_key(|hold| (hold.status.released_at, &hold.name));
             complete(eviction, &final_message(released, reason), input.now, &mut plan);
         }
     }
@@ -150,9 +150,9 @@ fn report(eviction: &EvictionView, message: &str, deadline: Timestamp, now: Time
     let message = truncate_message(message);
     // The API server rejects an expected completion time in the past.
     let expected = Some(whole_seconds(deadline)).filter(|at| *at > now).or(reported.expected);
-    let is_news = message != reported.message || expected != reported.expected;
+    let has_changed = message != reported.message || expected != reported.expected;
     let due = reported.heartbeat.map_or(now, |last| {
-        last.saturating_add(if is_news { MIN_REPORT_INTERVAL } else { HEARTBEAT }).unwrap_or(Timestamp::MAX)
+        last.saturating_add(if has_changed { MIN_REPORT_INTERVAL } else { HEARTBEAT }).unwrap_or(Timestamp::MAX)
     });
     if due > now {
         plan.wake(SignedDuration::ZERO, due);
@@ -175,7 +175,7 @@ fn completion(eviction: &EvictionView, message: &str, now: Timestamp) -> Action 
 }
 
 /// Returns when to stop trying to create a hold, counted from the last report or from the release of an earlier hold.
-fn unrecorded_at<'a>(eviction: &EvictionView, holds: impl Iterator<Item = &'a HoldView>) -> Timestamp {
+fn create_hold_deadline<'a>(eviction: &EvictionView, holds: impl Iterator<Item = &'a HoldView>) -> Timestamp {
     let reported = &eviction.reported;
     let released = holds.filter_map(|hold| hold.status.released_at);
     let last = [reported.started, reported.heartbeat].into_iter().flatten().chain(released).max();
@@ -200,18 +200,20 @@ fn refresh_last_request<'a>(input: &Input<'_>, holds: impl Iterator<Item = &'a H
     if !input.eviction.is_requested() || input.eviction.evicted || input.eviction.state.is_none() {
         return;
     }
-    let standing = |hold: &&HoldView| {
+    let needs_refresh = |hold: &&HoldView| {
         // A hold released before this activation belongs to an earlier drain, or the webhook refreshes it.
-        let is_current =
-            hold.status.released_at.is_none_or(|at| input.eviction.reported.started.is_some_and(|turn| turn <= at));
+        let is_current = hold
+            .status
+            .released_at
+            .is_none_or(|at| input.eviction.reported.started.is_some_and(|activated_at| activated_at <= at));
         // The responder's own hold is not refreshed before the handover starts: `withdrawn` relies on the unset time.
-        let needs_it = input.begun || hold.spec.trigger == HoldTrigger::Eviction;
-        hold.spec.reason == HoldReason::Handover && hold.status.phase < Phase::Completed && is_current && needs_it
+        let can_refresh = input.begun || hold.spec.trigger == HoldTrigger::Eviction;
+        hold.spec.reason == HoldReason::Handover && hold.status.phase < Phase::Completed && is_current && can_refresh
     };
-    for hold in holds.filter(standing) {
+    for hold in holds.filter(needs_refresh) {
         let last = hold.status.last_requested_at.unwrap_or(hold.spec.requested_at);
-        let since = input.now.duration_since(last);
-        if since < HEARTBEAT {
+        let elapsed = input.now.duration_since(last);
+        if elapsed < HEARTBEAT {
             plan.wake(HEARTBEAT, last);
         } else {
             plan.sequences.push(vec![Action::RecordRequest { hold: hold.object(), at: whole_seconds(input.now) }]);
@@ -229,24 +231,25 @@ pub fn withdrawn(
     holds: &[&HoldView],
     begun: impl Fn(&HoldView) -> bool,
 ) -> Vec<Vec<Action>> {
-    let is_wanted = |hold: &HoldView| {
+    let is_still_requested = |hold: &HoldView| {
         let uid = &hold.spec.victim_uid;
         evictions.iter().any(|eviction| eviction.pod_uid == *uid && eviction.is_requested())
     };
-    let of_ours = holds.iter().filter(|hold| {
+    let responder_holds = holds.iter().filter(|hold| {
         hold.spec.trigger == HoldTrigger::EvictionRequest
             && hold.spec.reason == HoldReason::Handover
             && !hold.status.phase.is_released()
     });
     // Before a handover starts, only the webhook sets this time, so another client also requests the eviction.
-    let unasked = of_ours.filter(|hold| hold.status.last_requested_at.is_none());
-    let over = unasked.filter(|hold| !is_wanted(hold) && !begun(hold));
-    over.map(|hold| vec![Action::DeleteHold { hold: hold.object() }, withdrawn_event(hold)]).collect()
+    let without_other_client = responder_holds.filter(|hold| hold.status.last_requested_at.is_none());
+    let withdrawn_holds = without_other_client.filter(|hold| !is_still_requested(hold) && !begun(hold));
+    withdrawn_holds.map(|hold| vec![Action::DeleteHold { hold: hold.object() }, withdrawn_event(hold)]).collect()
 }
 
 fn withdrawn_event(hold: &HoldView) -> Action {
-    let (victim, by) = (&hold.spec.victim_name, &hold.spec.evictor);
-    let note = format!("Canceled the handover of pod {victim} before it started: {by} withdrew its EvictionRequest");
+    let (victim, requester) = (&hold.spec.victim_name, &hold.spec.evictor);
+    let note =
+        format!("Canceled the handover of pod {victim} before it started: {requester} withdrew its EvictionRequest");
     Action::Event(Event {
         namespace: hold.namespace.clone(),
         regarding: Reference::workload_of(&hold.spec),

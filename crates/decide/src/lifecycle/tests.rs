@@ -69,12 +69,17 @@ fn held() -> EvictionAnswer {
     EvictionAnswer { answer, record: Some(hold(VICTIM, OLD).spec) }
 }
 
-fn run_responder(eviction: &EvictionView, holds: &[&HoldView], asked: Option<&EvictionAnswer>, now: Timestamp) -> Plan {
-    respond(&Input { eviction, holds, begun: false, decision: asked, now })
+fn run_responder(
+    eviction: &EvictionView,
+    holds: &[&HoldView],
+    decision: Option<&EvictionAnswer>,
+    now: Timestamp,
+) -> Plan {
+    respond(&Input { eviction, holds, begun: false, decision, now })
 }
 
 /// Formats a plan with one line per action.
-fn words(plan: &Plan) -> Vec<Vec<String>> {
+fn format_plan(plan: &Plan) -> Vec<Vec<String>> {
     crate::testing::describe_plan(&crate::handover::Plan { sequences: plan.sequences.clone(), ..Default::default() })
 }
 
@@ -96,13 +101,13 @@ fn report(plan: &Plan) -> &crate::action::Report {
 fn activation_creates_hold_and_then_reports() {
     assert!(run_responder(&active(), &[], None, after(1)).needs_answer, "the pod must be evaluated first");
     let plan = run_responder(&active(), &[], Some(&held()), after(1));
-    assert_eq!(words(&plan), [[format!("{VICTIM}: hold, EvictionRequest")]]);
+    assert_eq!(format_plan(&plan), [[format!("{VICTIM}: hold, EvictionRequest")]]);
     assert_eq!(plan.wake_at, Some(after(31)), "the hold is reported once it is observed");
     let Action::CreateHold { namespace, spec } = &plan.sequences[0][0] else { panic!("{plan:?}") };
     let as_recorded = HoldSpec { trigger: HoldTrigger::EvictionRequest, ..hold(VICTIM, OLD).spec };
     assert_eq!((&**namespace, spec), ("shop", &as_recorded));
-    let made = HoldView { status: crate::view::hold::HoldStatus::default(), ..active_hold("") };
-    let plan = run_responder(&active(), &[&made], None, after(1));
+    let created = HoldView { status: crate::view::hold::HoldStatus::default(), ..active_hold("") };
+    let plan = run_responder(&active(), &[&created], None, after(1));
     let report = report(&plan);
     assert_eq!(report.message, "created an EvictionHold; waiting for the Belay controller to process it");
     assert_eq!((report.heartbeat, report.expected, report.completed), (Some(after(1)), Some(after(600)), None));
@@ -111,25 +116,29 @@ fn activation_creates_hold_and_then_reports() {
 
 #[test]
 fn completes_if_hold_cannot_be_created_for_30_seconds() {
-    let retaken =
+    let earlier_busy_hold =
         HoldView { spec: HoldSpec { reason: HoldReason::Busy, ..active_hold("").spec }, ..released(Outcome::Expired) };
     let table = [
         ("since activation", active(), None, 29, false),
         ("since activation", active(), None, 30, true),
         ("since the last report", reported(100, "starting"), None, 129, false),
         ("since the last report", reported(100, "starting"), None, 130, true),
-        ("since the previous hold ended", active(), Some(&retaken), 59, false),
-        ("since the previous hold ended", active(), Some(&retaken), 60, true),
+        ("since the previous hold ended", active(), Some(&earlier_busy_hold), 59, false),
+        ("since the previous hold ended", active(), Some(&earlier_busy_hold), 60, true),
     ];
-    for (name, eviction, hold, now, ends) in table {
+    for (name, eviction, hold, now, should_complete) in table {
         let holds: Vec<&HoldView> = hold.into_iter().collect();
         let plan = run_responder(&eviction, &holds, Some(&held()), after(now));
-        assert_eq!(words(&plan), [[format!("{VICTIM}: hold, EvictionRequest")]], "{name}: creation is tried first");
+        assert_eq!(
+            format_plan(&plan),
+            [[format!("{VICTIM}: hold, EvictionRequest")]],
+            "{name}: creation is tried first"
+        );
         let completed = match plan.fallback.as_slice() {
             [Action::Respond { report, .. }] => report.completed,
             _ => None,
         };
-        assert_eq!(completed, ends.then(|| after(now)), "{name} at {now}");
+        assert_eq!(completed, should_complete.then(|| after(now)), "{name} at {now}");
     }
 }
 
@@ -168,12 +177,12 @@ fn pending_hold_keeps_last_message() {
 
 #[test]
 fn release_reports_completion_with_outcome() {
-    let asked = EvictionAnswer { answer: Answer::Allow(Allowed::Released), record: None };
+    let decision = EvictionAnswer { answer: Answer::Allow(Allowed::Released), record: None };
     for outcome in [Outcome::HandedOver, Outcome::Expired, Outcome::NotNeeded, Outcome::JobEnded] {
         let hold = released(outcome);
         let eviction = reported(29, "replacement web-58c6-y is starting");
         assert!(run_responder(&eviction, &[&hold], None, after(30)).needs_answer, "the pod may need another hold");
-        let plan = run_responder(&eviction, &[&hold], Some(&asked), after(30));
+        let plan = run_responder(&eviction, &[&hold], Some(&decision), after(30));
         let report = report(&plan);
         assert_eq!((report.completed, report.heartbeat, report.expected), (Some(after(30)), None, None));
         assert_eq!(report.message, format!("{}: replacement web-58c6-y is available", outcome.as_str()));
@@ -205,30 +214,30 @@ fn unheld_pod_completes_with_reason() {
 #[test]
 fn waits_briefly_for_unknown_pod() {
     for reason in [Allowed::UnknownPod, Allowed::NotSynced] {
-        let asked = EvictionAnswer { answer: Answer::Allow(reason), record: None };
-        let plan = run_responder(&active(), &[], Some(&asked), after(9));
+        let decision = EvictionAnswer { answer: Answer::Allow(reason), record: None };
+        let plan = run_responder(&active(), &[], Some(&decision), after(9));
         assert_eq!((plan.sequences.len(), plan.wake_at), (0, Some(after(10))));
-        assert!(report(&run_responder(&active(), &[], Some(&asked), after(10))).completed.is_some());
+        assert!(report(&run_responder(&active(), &[], Some(&decision), after(10))).completed.is_some());
     }
 }
 
 #[test]
 fn reports_only_while_active() {
     let hold = active_hold("replacement web-58c6-y is starting");
-    let bent = |bend: fn(&mut EvictionView)| {
+    let active_with = |modify: fn(&mut EvictionView)| {
         let mut eviction = active();
-        bend(&mut eviction);
+        modify(&mut eviction);
         eviction
     };
     let table = [
-        ("not a responder", bent(|eviction| eviction.state = None)),
-        ("Belay is not activated yet", bent(|eviction| eviction.state = Some(State::Inactive))),
-        ("Belay was interrupted", bent(|eviction| eviction.state = Some(State::Interrupted))),
-        ("the eviction was canceled", bent(|eviction| eviction.state = Some(State::Canceled))),
-        ("Belay has completed", bent(|eviction| eviction.state = Some(State::Completed))),
-        ("completion reported", bent(|eviction| eviction.reported.completed = Some(START))),
-        ("failed", bent(|eviction| eviction.failed = true)),
-        ("evicted", bent(|eviction| eviction.evicted = true)),
+        ("not a responder", active_with(|eviction| eviction.state = None)),
+        ("Belay is not activated yet", active_with(|eviction| eviction.state = Some(State::Inactive))),
+        ("Belay was interrupted", active_with(|eviction| eviction.state = Some(State::Interrupted))),
+        ("the eviction was canceled", active_with(|eviction| eviction.state = Some(State::Canceled))),
+        ("Belay has completed", active_with(|eviction| eviction.state = Some(State::Completed))),
+        ("completion reported", active_with(|eviction| eviction.reported.completed = Some(START))),
+        ("failed", active_with(|eviction| eviction.failed = true)),
+        ("evicted", active_with(|eviction| eviction.evicted = true)),
     ];
     for (name, eviction) in table {
         assert_eq!(run_responder(&eviction, &[&hold], None, after(900)), Plan::default(), "{name}");
@@ -244,8 +253,8 @@ fn reported_times_are_whole_seconds_and_monotonic() {
     let plan = run_responder(&eviction, &[&hold], None, behind);
     assert_eq!(report(&plan).heartbeat, Some(START), "the evictionrequest-controller's clock is ahead");
     eviction.reported.heartbeat = Some(after(3));
-    let asked = EvictionAnswer { answer: Answer::Allow(Allowed::NotProtected), record: None };
-    let plan = run_responder(&eviction, &[], Some(&asked), after(2) + SignedDuration::from_millis(700));
+    let decision = EvictionAnswer { answer: Answer::Allow(Allowed::NotProtected), record: None };
+    let plan = run_responder(&eviction, &[], Some(&decision), after(2) + SignedDuration::from_millis(700));
     assert_eq!(report(&plan).completed, Some(after(3)));
     let mut late = hold;
     late.spec.deadline = after(10) + SignedDuration::from_millis(300);
@@ -269,9 +278,9 @@ fn busy_pod_is_evaluated_on_every_reconcile() {
     let mut busy = active_hold("the pod is not busy; waiting for the client to retry the eviction");
     busy.spec.reason = HoldReason::Busy;
     assert!(run_responder(&active(), &[&busy], None, after(1)).needs_answer);
-    let mut still = held();
-    still.record = None;
-    let plan = run_responder(&active(), &[&busy], Some(&still), after(1));
+    let mut still_held = held();
+    still_held.record = None;
+    let plan = run_responder(&active(), &[&busy], Some(&still_held), after(1));
     assert_eq!(report(&plan).message, "Deployment web is about to be restarted to replace it");
     let idle = EvictionAnswer { answer: Answer::Allow(Allowed::Idle), record: None };
     let plan = run_responder(&reported(1, "Runner w is busy"), &[&busy], Some(&idle), after(2));
@@ -291,14 +300,14 @@ fn busy_pod_is_evaluated_on_every_reconcile() {
 
 #[test]
 fn last_request_is_refreshed_while_eviction_is_requested() {
-    let look = |eviction: &EvictionView, hold: &HoldView, begun: bool, seconds: i64| {
+    let count_refreshes = |eviction: &EvictionView, hold: &HoldView, begun: bool, seconds: i64| {
         let plan = respond(&Input { eviction, holds: &[hold], begun, decision: None, now: after(seconds) });
-        words(&plan).into_iter().flatten().filter(|word| word.ends_with("asked for")).count()
+        format_plan(&plan).into_iter().flatten().filter(|word| word.ends_with("asked for")).count()
     };
-    let mut noted = active_hold("starting");
-    noted.status.last_requested_at = Some(after(100));
-    let mut turned_to_others = active();
-    turned_to_others.state = Some(State::Completed);
+    let mut refreshed = active_hold("starting");
+    refreshed.status.last_requested_at = Some(after(100));
+    let mut responder_completed = active();
+    responder_completed.state = Some(State::Completed);
     let mut cancelled = active();
     cancelled.state = Some(State::Canceled);
     let mut evicted = active();
@@ -308,16 +317,16 @@ fn last_request_is_refreshed_while_eviction_is_requested() {
     let table = [
         ("the hold was created recently", active(), active_hold("starting"), true, 119, 0),
         ("the hold was created two minutes ago", active(), active_hold("starting"), true, 120, 1),
-        ("the hold was refreshed recently", active(), noted.clone(), true, 219, 0),
-        ("the hold was refreshed two minutes ago", active(), noted, true, 220, 1),
+        ("the hold was refreshed recently", active(), refreshed.clone(), true, 219, 0),
+        ("the hold was refreshed two minutes ago", active(), refreshed, true, 220, 1),
         ("the handover has not started", active(), active_hold("starting"), false, 500, 0),
-        ("the pod is released and still exists", turned_to_others, released(Outcome::HandedOver), true, 500, 1),
+        ("the pod is released and still exists", responder_completed, released(Outcome::HandedOver), true, 500, 1),
         ("the eviction was canceled", cancelled, active_hold("starting"), true, 500, 0),
         ("the pod was evicted", evicted, released(Outcome::HandedOver), true, 500, 0),
         ("the hold is completed", active(), completed, true, 500, 0),
     ];
     for (name, eviction, hold, begun, seconds, expected) in table {
-        assert_eq!(look(&eviction, &hold, begun, seconds), expected, "{name}");
+        assert_eq!(count_refreshes(&eviction, &hold, begun, seconds), expected, "{name}");
     }
 }
 
@@ -325,31 +334,31 @@ fn last_request_is_refreshed_while_eviction_is_requested() {
 fn withdrawn_request_deletes_unstarted_hold() {
     let cancelled = EvictionView { state: Some(State::Canceled), ..active() };
     let failed = EvictionView { failed: true, ..active() };
-    let passed_over = EvictionView { state: Some(State::Interrupted), ..active() };
-    let of_another = EvictionView { pod_uid: "another".into(), ..active() };
-    let ours = active_hold("a rollout is under way");
-    let bent = |bend: fn(&mut HoldView)| {
-        let mut hold = ours.clone();
-        bend(&mut hold);
+    let interrupted = EvictionView { state: Some(State::Interrupted), ..active() };
+    let for_other_pod = EvictionView { pod_uid: "another".into(), ..active() };
+    let responder_hold = active_hold("a rollout is under way");
+    let hold_with = |modify: fn(&mut HoldView)| {
+        let mut hold = responder_hold.clone();
+        modify(&mut hold);
         hold
     };
     let table: [(&str, Option<&EvictionView>, HoldView, bool, bool); 10] = [
-        ("the Eviction was canceled", Some(&cancelled), ours.clone(), false, true),
-        ("the Eviction failed", Some(&failed), ours.clone(), false, true),
-        ("the Eviction was deleted", None, ours.clone(), false, true),
-        ("the Eviction is for another pod", Some(&of_another), ours.clone(), false, true),
-        ("the Eviction is still requested", Some(&active()), ours.clone(), false, false),
-        ("interrupted; later responders call the webhook", Some(&passed_over), ours.clone(), false, false),
-        ("the handover has started", Some(&cancelled), ours.clone(), true, false),
+        ("the Eviction was canceled", Some(&cancelled), responder_hold.clone(), false, true),
+        ("the Eviction failed", Some(&failed), responder_hold.clone(), false, true),
+        ("the Eviction was deleted", None, responder_hold.clone(), false, true),
+        ("the Eviction is for another pod", Some(&for_other_pod), responder_hold.clone(), false, true),
+        ("the Eviction is still requested", Some(&active()), responder_hold.clone(), false, false),
+        ("interrupted; later responders call the webhook", Some(&interrupted), responder_hold.clone(), false, false),
+        ("the handover has started", Some(&cancelled), responder_hold.clone(), true, false),
         ("the hold is released", Some(&cancelled), released(Outcome::HandedOver), false, false),
         (
             "also requested by another client",
             Some(&cancelled),
-            bent(|hold| hold.status.last_requested_at = Some(START)),
+            hold_with(|hold| hold.status.last_requested_at = Some(START)),
             false,
             false,
         ),
-        ("a drain's hold", Some(&cancelled), bent(|hold| hold.spec.trigger = HoldTrigger::Eviction), false, false),
+        ("a drain's hold", Some(&cancelled), hold_with(|hold| hold.spec.trigger = HoldTrigger::Eviction), false, false),
     ];
     for (name, eviction, hold, begun, expected) in table {
         let evictions: Vec<_> = eviction.into_iter().collect();
@@ -359,18 +368,18 @@ fn withdrawn_request_deletes_unstarted_hold() {
         } else {
             Vec::new()
         };
-        assert_eq!(words(&Plan { sequences, ..Plan::default() }), expected, "{name}");
+        assert_eq!(format_plan(&Plan { sequences, ..Plan::default() }), expected, "{name}");
     }
 }
 
 #[test]
 fn handover_starts_with_its_first_write() {
-    let ours = active_hold("");
+    let responder_hold = active_hold("");
     let quiet = Scene::requested();
-    assert!(!has_begun(&ours, Some(&quiet.workload())) && !has_begun(&ours, None));
-    let about_to = HoldView { status: Scene::restarted().holds[0].status.clone(), ..ours.clone() };
-    assert!(has_begun(&about_to, Some(&quiet.workload())), "the hold's status is written before the restart");
-    assert!(has_begun(&ours, Some(&Scene::restarted().workload())), "the restart's record");
+    assert!(!has_begun(&responder_hold, Some(&quiet.workload())) && !has_begun(&responder_hold, None));
+    let about_to_restart = HoldView { status: Scene::restarted().holds[0].status.clone(), ..responder_hold.clone() };
+    assert!(has_begun(&about_to_restart, Some(&quiet.workload())), "the hold's status is written before the restart");
+    assert!(has_begun(&responder_hold, Some(&Scene::restarted().workload())), "the restart's record");
     let surging = |awaited: &str| {
         Scene::requested().with(|scene| {
             scene.deployment.surge = Some(SurgeRecord {
@@ -387,7 +396,7 @@ fn handover_starts_with_its_first_write() {
             });
         })
     };
-    let victim = ours.spec.victim_uid.as_str();
-    assert!(has_begun(&ours, Some(&surging(victim).workload())), "the surge's record");
-    assert!(!has_begun(&ours, Some(&surging("another").workload())), "a surge for another pod");
+    let victim = responder_hold.spec.victim_uid.as_str();
+    assert!(has_begun(&responder_hold, Some(&surging(victim).workload())), "the surge's record");
+    assert!(!has_begun(&responder_hold, Some(&surging("another").workload())), "a surge for another pod");
 }

@@ -5,17 +5,17 @@ use serde_json::json;
 use super::*;
 use crate::testing::hold;
 
-fn avoided(phase: Phase, going: &[&str]) -> Vec<String> {
+fn avoided(phase: Phase, being_removed: &[&str]) -> Vec<String> {
     let mut hold = hold("web-old-1", "old");
     hold.status.phase = phase;
-    nodes_to_avoid(&HandoverState { holds: &[&hold], leaving_nodes: &going.iter().copied().collect() })
+    nodes_to_avoid(&HandoverState { holds: &[&hold], leaving_nodes: &being_removed.iter().copied().collect() })
 }
 
 /// Returns the patch as the API server would parse it.
 fn patch(nodes: &[String], affinity: Option<&Value>) -> Vec<AddOperation> {
     let mut json = b"[".to_vec();
-    if let Some(adds) = super::patch(nodes, affinity) {
-        adds.write(&mut json);
+    if let Some(affinity_patch) = super::patch(nodes, affinity) {
+        affinity_patch.write(&mut json);
     }
     json.push(b']');
     let Patch(operations) = serde_json::from_slice(&json).unwrap();
@@ -53,28 +53,28 @@ fn node_names_are_escaped_in_json() {
 #[test]
 fn term_is_repeated_to_outweigh_existing_preferences() {
     for (weights, times) in [(&[99][..], 1), (&[50, 50], 2), (&[1000], 2), (&[100; 9], MAX_TERMS)] {
-        let wishes: Vec<_> = weights.iter().map(|weight| json!({"weight": weight})).collect();
-        let affinity = json!({"nodeAffinity": {PREFERRED: wishes}});
+        let preferences: Vec<_> = weights.iter().map(|weight| json!({"weight": weight})).collect();
+        let affinity = json!({"nodeAffinity": {PREFERRED: preferences}});
         assert_eq!(patch(&avoided(Phase::Active, &[]), Some(&affinity)).len(), times, "{weights:?}");
     }
 }
 
 #[test]
 fn truncated_node_list_includes_the_held_pods_node() {
-    let names: Vec<_> = (0..500).map(|number| format!("m-{number:03}")).collect();
-    let found = avoided(Phase::Active, &names.iter().map(String::as_str).collect::<Vec<_>>());
-    assert_eq!((found.len(), found.contains(&"node-1".to_owned())), (MAX_NODES, true));
+    let names: Vec<_> = (0..500).map(|index| format!("m-{index:03}")).collect();
+    let nodes = avoided(Phase::Active, &names.iter().map(String::as_str).collect::<Vec<_>>());
+    assert_eq!((nodes.len(), nodes.contains(&"node-1".to_owned())), (MAX_NODES, true));
 }
 
 #[test]
 fn missing_parent_fields_produce_the_same_affinity() {
     let nodes = avoided(Phase::Active, &[]);
-    let whole = patch(&nodes, None).remove(0).value;
+    let expected = patch(&nodes, None).remove(0).value;
     for affinity in [json!({}), json!({"nodeAffinity": {}}), json!({"nodeAffinity": {PREFERRED: []}})] {
         let operations: Vec<_> = patch(&nodes, Some(&affinity)).into_iter().map(PatchOperation::Add).collect();
         let mut pod = json!({"spec": {"affinity": affinity}});
         json_patch::patch(&mut pod, &operations).unwrap();
-        assert_eq!(pod["spec"]["affinity"], whole);
+        assert_eq!(pod["spec"]["affinity"], expected);
     }
 }
 

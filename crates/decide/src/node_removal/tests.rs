@@ -15,7 +15,7 @@ fn node(unschedulable: bool, taints: &[&str], conditions: &[&str]) -> NodeView {
 #[test]
 fn hardest_and_most_urgent_signal_wins() {
     let seconds = |seconds| Some(SignedDuration::from_secs(seconds));
-    let own = Signals {
+    let custom_signals = Signals {
         taints: vec![
             ("example.com/going".into(), seconds(60)),
             ("cloud.google.com/impending-node-termination".into(), seconds(3000)),
@@ -39,32 +39,32 @@ fn hardest_and_most_urgent_signal_wins() {
         (
             "a configured condition",
             node(false, &[], &["KernelDeadlock"]),
-            &own,
+            &custom_signals,
             Some(("condition KernelDeadlock", false, None)),
         ),
         (
             "a configured taint",
             node(true, &["example.com/going"], &[]),
-            &own,
+            &custom_signals,
             Some(("taint example.com/going", false, seconds(60))),
         ),
         (
             "a configured notice period overrides the built-in one",
             node(false, &["cloud.google.com/impending-node-termination"], &[]),
-            &own,
+            &custom_signals,
             Some(("taint cloud.google.com/impending-node-termination", false, seconds(3000))),
         ),
         (
             "a soft taint that is configured as hard",
             node(false, &[soft], &[]),
-            &own,
+            &custom_signals,
             Some(("taint DeletionCandidateOfClusterAutoscaler", false, None)),
         ),
     ];
     for (name, node, signals, expected) in table {
-        let judged = evaluate_signals(&node, signals);
-        let judged = judged.as_ref().map(|judged| (judged.by.as_ref(), judged.soft, judged.notice));
-        assert_eq!(judged, expected, "{name}");
+        let summary = evaluate_signals(&node, signals);
+        let summary = summary.as_ref().map(|judged| (judged.by.as_ref(), judged.soft, judged.notice));
+        assert_eq!(summary, expected, "{name}");
     }
     assert_eq!(reason(&node(false, &[soft], &[])), None, "a soft signal removes no node");
     assert_eq!(reason(&node(true, &[], &[])).as_deref(), Some("cordoned"));
@@ -83,19 +83,20 @@ fn aks_condition_message_determines_softness_and_deadline() {
     ] {
         let preemption = Some(Preemption::parse(message));
         let node = NodeView { preemption, ..node(false, &[], &[PREEMPTION_SCHEDULED]) };
-        let leaving = NodeRemoval::observe(None, evaluate_signals(&node, &Signals::default()).unwrap(), START);
-        assert_eq!((leaving.soft, leaving.until()), (soft, until.map(after)), "{message}");
+        let removal = NodeRemoval::observe(None, evaluate_signals(&node, &Signals::default()).unwrap(), START);
+        assert_eq!((removal.soft, removal.until()), (soft, until.map(after)), "{message}");
         assert_eq!(reason(&node).is_none(), soft, "{message}");
     }
 }
 
 #[test]
 fn only_cordoned_is_false_with_another_hard_signal() {
-    for (taint, alone) in [("x", true), ("DeletionCandidateOfClusterAutoscaler", true), (taints::TO_BE_DELETED, false)]
+    for (taint, expected) in
+        [("x", true), ("DeletionCandidateOfClusterAutoscaler", true), (taints::TO_BE_DELETED, false)]
     {
         assert_eq!(
             evaluate_signals(&node(true, &[taint], &[]), &Signals::default()).unwrap().only_cordoned,
-            alone,
+            expected,
             "{taint}"
         );
     }
@@ -105,23 +106,27 @@ fn only_cordoned_is_false_with_another_hard_signal() {
 fn start_time_is_kept_while_signals_are_equivalent() {
     let hard = || SignalSummary { by: "cordoned".into(), ..SignalSummary::default() };
     let soft = || SignalSummary { soft: true, ..hard() };
-    let noticed = || SignalSummary { notice: Some(SignedDuration::from_secs(90)), ..hard() };
+    let with_notice_period = || SignalSummary { notice: Some(SignedDuration::from_secs(90)), ..hard() };
     let first = NodeRemoval::observe(None, hard(), START);
     assert_eq!((first.since, first.until()), (START, None));
     let other = SignalSummary { by: "Karpenter".into(), ..hard() };
     let next = NodeRemoval::observe(Some(&first), other, after(9));
     assert_eq!((next.since, &*next.by), (START, "Karpenter"), "the source of the signal can change");
-    let urgent = NodeRemoval::observe(Some(&next), noticed(), after(20));
+    let urgent = NodeRemoval::observe(Some(&next), with_notice_period(), after(20));
     assert_eq!(urgent.until(), Some(after(110)), "the notice period starts when the signal is observed");
-    assert_eq!(NodeRemoval::observe(Some(&urgent), noticed(), after(30)).until(), Some(after(110)));
-    let weak = NodeRemoval::observe(None, soft(), START);
-    assert_eq!(NodeRemoval::observe(Some(&weak), hard(), after(40)).since, after(40), "a hard signal resets the time");
+    assert_eq!(NodeRemoval::observe(Some(&urgent), with_notice_period(), after(30)).until(), Some(after(110)));
+    let soft_removal = NodeRemoval::observe(None, soft(), START);
+    assert_eq!(
+        NodeRemoval::observe(Some(&soft_removal), hard(), after(40)).since,
+        after(40),
+        "a hard signal resets the time"
+    );
 }
 
 #[test]
 fn signal_entries_are_complete_and_unique() {
-    for (at, signal) in SIGNALS.iter().enumerate() {
+    for (index, signal) in SIGNALS.iter().enumerate() {
         assert!(!signal.by.is_empty() && !signal.source.is_empty(), "{}", signal.key);
-        assert!(SIGNALS[at + 1..].iter().all(|other| other.key != signal.key), "{} is listed twice", signal.key);
+        assert!(SIGNALS[index + 1..].iter().all(|other| other.key != signal.key), "{} is listed twice", signal.key);
     }
 }

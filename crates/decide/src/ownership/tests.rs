@@ -23,8 +23,8 @@ enum RecordEntry {
     Value(&'static str),
 }
 
-fn recorded(of: RecordEntry) -> Record {
-    let value = match of {
+fn recorded(entry: RecordEntry) -> Record {
+    let value = match entry {
         RecordEntry::Nothing => return Record::default(),
         RecordEntry::GivenUp => None,
         RecordEntry::Value(value) => Some(value.to_owned()),
@@ -52,13 +52,13 @@ fn format_outcome(outcome: &Outcome) -> (String, String, &'static str) {
         Some(None) => "given up".to_owned(),
         Some(Some(value)) => value.clone(),
     };
-    let told = match (outcome.yielded.contains(&key()), outcome.restored.contains(&key())) {
+    let flag = match (outcome.yielded.contains(&key()), outcome.restored.contains(&key())) {
         (false, false) => "",
         (true, false) => "yielded",
         (false, true) => "restored",
         (true, true) => "both",
     };
-    (change, record, told)
+    (change, record, flag)
 }
 
 #[test]
@@ -97,10 +97,11 @@ fn every_combination_of_recorded_present_and_desired() {
         (OLD, None, Some("new"), "write new", "new", "restored"),
         (NEW, None, Some("new"), "write new", "new", "restored"),
     ];
-    for (record, there, wish, change, then, told) in table {
-        let outcome = reconcile(&recorded(record), &present(there), &wanted(wish), &mut Removals::default(), after(0));
-        let expected = (change.to_owned(), then.to_owned(), told);
-        assert_eq!(format_outcome(&outcome), expected, "recorded {record:?}, present {there:?}, wanted {wish:?}");
+    for (record, current, desired, change, new_entry, flag) in table {
+        let outcome =
+            reconcile(&recorded(record), &present(current), &wanted(desired), &mut Removals::default(), after(0));
+        let expected = (change.to_owned(), new_entry.to_owned(), flag);
+        assert_eq!(format_outcome(&outcome), expected, "recorded {record:?}, present {current:?}, wanted {desired:?}");
     }
 }
 
@@ -108,8 +109,8 @@ fn every_combination_of_recorded_present_and_desired() {
 fn keys_outside_desired_are_not_modified() {
     let mut record = recorded(RecordEntry::Value("old"));
     record.insert(other(), "ours".into());
-    let there = BTreeMap::from([(key(), "old".to_owned()), (other(), "changed".to_owned())]);
-    let outcome = reconcile(&record, &there, &wanted(Some("new")), &mut Removals::default(), after(0));
+    let current = BTreeMap::from([(key(), "old".to_owned()), (other(), "changed".to_owned())]);
+    let outcome = reconcile(&record, &current, &wanted(Some("new")), &mut Removals::default(), after(0));
     assert_eq!(outcome.changes, BTreeMap::from([(key(), Some("new".to_owned()))]));
     assert_eq!(outcome.record.written(&other()), Some("ours"));
     assert_eq!((outcome.yielded, outcome.restored), (BTreeSet::new(), BTreeSet::new()));
@@ -119,8 +120,8 @@ fn keys_outside_desired_are_not_modified() {
 fn label_and_annotation_with_same_name_are_distinct() {
     let (label, annotation) = (Key::label("example.com/x"), Key::annotation("example.com/x"));
     let desired = BTreeMap::from([(label.clone(), Some("l".to_owned())), (annotation.clone(), Some("a".to_owned()))]);
-    let theirs = BTreeMap::from([(label.clone(), "theirs".to_owned())]);
-    let outcome = reconcile(&Record::default(), &theirs, &desired, &mut Removals::default(), after(0));
+    let foreign_label = BTreeMap::from([(label.clone(), "theirs".to_owned())]);
+    let outcome = reconcile(&Record::default(), &foreign_label, &desired, &mut Removals::default(), after(0));
     assert_eq!(outcome.changes, BTreeMap::from([(annotation.clone(), Some("a".to_owned()))]));
 
     let outcome = reconcile(&Record::default(), &BTreeMap::new(), &desired, &mut Removals::default(), after(0));
@@ -133,13 +134,13 @@ fn label_and_annotation_with_same_name_are_distinct() {
 /// Observes the key as removed at each of `times`, with a new resource version, and returns the result of each.
 fn removed_at(times: &[i64]) -> Vec<&'static str> {
     let (mut record, mut removals) = (recorded(RecordEntry::Value("v")), Removals::default());
-    let done = times.iter().enumerate().map(|(version, seconds)| {
+    let results = times.iter().enumerate().map(|(version, seconds)| {
         removals.observe(&version.to_string());
         let outcome = reconcile(&record, &BTreeMap::new(), &wanted(Some("v")), &mut removals, after(*seconds));
         record = outcome.record.clone();
         format_outcome(&outcome).2
     });
-    done.collect()
+    results.collect()
 }
 
 #[test]
@@ -170,15 +171,15 @@ fn removals_are_counted_per_key() {
     let mut removals = Removals::default();
     let record = Record(BTreeMap::from([(key(), Some("v".to_owned())), (other(), Some("w".to_owned()))]));
     let desired = BTreeMap::from([(key(), Some("v".to_owned())), (other(), Some("w".to_owned()))]);
-    let mut look = |version: &str, there: &BTreeMap<Key, String>| {
+    let mut reconcile_version = |version: &str, current: &BTreeMap<Key, String>| {
         removals.observe(version);
-        reconcile(&record, there, &desired, &mut removals, after(0))
+        reconcile(&record, current, &desired, &mut removals, after(0))
     };
-    let both = BTreeMap::new();
-    let one = BTreeMap::from([(other(), "w".to_owned())]);
-    assert_eq!(look("1", &both).restored.len(), 2);
-    assert_eq!(look("2", &one).restored, BTreeSet::from([key()]));
-    let third = look("3", &both);
+    let both_removed = BTreeMap::new();
+    let one_removed = BTreeMap::from([(other(), "w".to_owned())]);
+    assert_eq!(reconcile_version("1", &both_removed).restored.len(), 2);
+    assert_eq!(reconcile_version("2", &one_removed).restored, BTreeSet::from([key()]));
+    let third = reconcile_version("3", &both_removed);
     assert_eq!((third.yielded, third.restored), (BTreeSet::from([key()]), BTreeSet::from([other()])));
     assert!(third.record.is_given_up(&key()) && third.record.written(&other()) == Some("w"));
 }
@@ -187,7 +188,7 @@ fn removals_are_counted_per_key() {
 #[test]
 fn removal_observed_repeatedly_counts_once() {
     let mut removals = Removals::default();
-    let mut look = |version: &str| {
+    let mut reconcile_version = |version: &str| {
         removals.observe(version);
         let outcome = reconcile(
             &recorded(RecordEntry::Value("v")),
@@ -198,14 +199,20 @@ fn removal_observed_repeatedly_counts_once() {
         );
         format_outcome(&outcome).2
     };
-    assert_eq!([look("1"), look("1"), look("1"), look("1")], ["restored"; 4]);
-    assert_eq!([look("2"), look("2"), look("3")], ["restored", "restored", "yielded"]);
-    assert_eq!(look("3"), "yielded", "the same version gives the same result");
+    assert_eq!(
+        [reconcile_version("1"), reconcile_version("1"), reconcile_version("1"), reconcile_version("1")],
+        ["restored"; 4]
+    );
+    assert_eq!(
+        [reconcile_version("2"), reconcile_version("2"), reconcile_version("3")],
+        ["restored", "restored", "yielded"]
+    );
+    assert_eq!(reconcile_version("3"), "yielded", "the same version gives the same result");
 }
 
 #[test]
 fn holder_identifies_key_owner() {
-    for (record, there, holder_of_it) in [
+    for (record, current, expected) in [
         (RecordEntry::Nothing, None, Holder::Nobody),
         (RecordEntry::Nothing, Some("x"), Holder::Other),
         (RecordEntry::Value("v"), Some("v"), Holder::Belay),
@@ -214,7 +221,7 @@ fn holder_identifies_key_owner() {
         (RecordEntry::GivenUp, None, Holder::Other),
         (RecordEntry::GivenUp, Some("x"), Holder::Other),
     ] {
-        assert_eq!(holder(&recorded(record), &key(), there), holder_of_it, "{record:?} {there:?}");
+        assert_eq!(holder(&recorded(record), &key(), current), expected, "{record:?} {current:?}");
     }
 }
 
@@ -228,9 +235,9 @@ fn removes_only_unchanged_owned_keys() {
         (removed, Some("v".to_owned())),
         (given_up.clone(), None),
     ]));
-    let there = [(ours.clone(), "v"), (changed, "x"), (given_up, "v"), (theirs, "v")];
-    let there = there.into_iter().map(|(key, value)| (key, value.to_owned())).collect();
-    assert_eq!(remove_owned(&record, &there), BTreeMap::from([(ours, None)]));
+    let current = [(ours.clone(), "v"), (changed, "x"), (given_up, "v"), (theirs, "v")];
+    let current = current.into_iter().map(|(key, value)| (key, value.to_owned())).collect();
+    assert_eq!(remove_owned(&record, &current), BTreeMap::from([(ours, None)]));
 }
 
 #[test]
@@ -260,8 +267,8 @@ fn drop_given_up_removes_only_listed_keys() {
     let mut record =
         Record(BTreeMap::from([(key(), None), (other(), None), (Key::label("kept"), Some("v".to_owned()))]));
     record.drop_given_up(&BTreeMap::from([(key(), 0), (Key::label("kept"), 0)]));
-    let left = Record(BTreeMap::from([(other(), None), (Key::label("kept"), Some("v".to_owned()))]));
-    assert_eq!(record, left);
+    let expected = Record(BTreeMap::from([(other(), None), (Key::label("kept"), Some("v".to_owned()))]));
+    assert_eq!(record, expected);
 }
 
 fn keys() -> impl Strategy<Value = Key> {

@@ -85,21 +85,26 @@ fn scale_requires_autoscaler_headroom_unless_already_surged() {
         surge,
     };
     let target = |replicas| DeploymentView { replicas, ..deployment("shop", "web") };
-    let of = |workload: &str, surge: i32| {
+    let surge_record = |workload: &str, surge: i32| {
         let text = format!(
             r#"{{"workload": "{workload}", "original": 3, "base": 3, "floor": 3, "surge": {surge}, "since": "{START}"}}"#
         );
         surge::parse(Some(&text))
     };
-    let ours = target(4).uid;
-    let full = Err(Unsupported::AutoscalerAtMaximum(4));
+    let workload_uid = target(4).uid;
+    let at_maximum = Err(Unsupported::AutoscalerAtMaximum(4));
     let table = [
         ("below the maximum", 3, autoscaler(None, false), Ok(())),
-        ("at the maximum", 4, autoscaler(None, false), full),
+        ("at the maximum", 4, autoscaler(None, false), at_maximum),
         ("paused", 3, autoscaler(None, true), Err(Unsupported::AutoscalerPaused)),
-        ("the workload's surge", 4, autoscaler(of(&ours, 1), false), Ok(())),
-        ("the workload's surge, minimum already restored", 4, autoscaler(of(&ours, 0), false), Ok(())),
-        ("another workload's surge", 4, autoscaler(of("other", 1), false), full),
+        ("the workload's surge", 4, autoscaler(surge_record(&workload_uid, 1), false), Ok(())),
+        (
+            "the workload's surge, minimum already restored",
+            4,
+            autoscaler(surge_record(&workload_uid, 0), false),
+            Ok(()),
+        ),
+        ("another workload's surge", 4, autoscaler(surge_record("other", 1), false), at_maximum),
     ];
     for (name, replicas, autoscaler, expected) in table {
         assert_eq!(supported(&target(replicas), &with_mode(Mode::Scale), Some(&autoscaler)), expected, "{name}");
@@ -121,13 +126,13 @@ fn restart_ignores_surge_replicas() {
         renewed: false,
         revision: None,
     };
-    let others = SurgeRecord { workload: "other".into(), ..surge(1, 1) };
+    let foreign_surge = SurgeRecord { workload: "other".into(), ..surge(1, 1) };
     let table = [
         ("raised from one", 2, Some(surge(1, 1)), Ok(())),
         ("raised from two", 3, Some(surge(2, 1)), Err(Unsupported::MoreThanOneReplica(2))),
         ("changed by another client", 3, Some(surge(1, 1)), Err(Unsupported::MoreThanOneReplica(3))),
         ("already restored", 2, Some(surge(1, 0)), Err(Unsupported::MoreThanOneReplica(2))),
-        ("another workload's surge", 2, Some(others), Err(Unsupported::MoreThanOneReplica(2))),
+        ("another workload's surge", 2, Some(foreign_surge), Err(Unsupported::MoreThanOneReplica(2))),
         ("no surge", 2, None, Err(Unsupported::MoreThanOneReplica(2))),
     ];
     for (name, replicas, surge, expected) in table {

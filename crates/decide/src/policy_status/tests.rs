@@ -45,8 +45,8 @@ fn policy() -> PolicyView {
 
 #[test]
 fn conditions_report_whether_targets_are_protected() {
-    let ours = protection();
-    let others = Protection { source: Source::Policy("older".into()), ..protection() };
+    let by_this_policy = protection();
+    let by_older_policy = Protection { source: Source::Policy("older".into()), ..protection() };
     let base = || deployment("shop", "web");
     let three = DeploymentView { replicas: 3, ..base() };
     let paused = DeploymentView { paused: true, ..base() };
@@ -60,31 +60,31 @@ fn conditions_report_whether_targets_are_protected() {
         (
             "a surging single replica",
             None,
-            vec![target(&plain, Some(&ours))],
+            vec![target(&plain, Some(&by_this_policy))],
             [(Some(true), "Supported"), (Some(true), "SurgingStrategy"), (Some(true), "Protected")],
         ),
         (
             "Recreate is protected, with downtime",
             None,
-            vec![target(&recreate, Some(&ours))],
+            vec![target(&recreate, Some(&by_this_policy))],
             [(Some(true), "Supported"), (Some(false), "Recreate"), (Some(true), "Protected")],
         ),
         (
             "a lossy strategy",
             None,
-            vec![target(&lossy, Some(&ours))],
+            vec![target(&lossy, Some(&by_this_policy))],
             [(Some(true), "Supported"), (Some(false), "LossyStrategy"), (Some(false), "LossyStrategy")],
         ),
         (
             "three replicas",
             None,
-            vec![target(&three, Some(&ours))],
+            vec![target(&three, Some(&by_this_policy))],
             [(Some(false), "MoreThanOneReplica"), (Some(true), "SurgingStrategy"), (Some(false), "MoreThanOneReplica")],
         ),
         (
             "one of two is paused",
             None,
-            vec![target(&plain, Some(&ours)), target(&paused, Some(&ours))],
+            vec![target(&plain, Some(&by_this_policy)), target(&paused, Some(&by_this_policy))],
             [(Some(false), "Paused"), (Some(true), "SurgingStrategy"), (Some(false), "Paused")],
         ),
         (
@@ -96,7 +96,7 @@ fn conditions_report_whether_targets_are_protected() {
         (
             "an older policy takes precedence",
             None,
-            vec![target(&plain, Some(&others))],
+            vec![target(&plain, Some(&by_older_policy))],
             [(Some(true), "Supported"), (Some(true), "SurgingStrategy"), (Some(false), "GovernedByAnotherPolicy")],
         ),
         (
@@ -113,10 +113,10 @@ fn conditions_report_whether_targets_are_protected() {
         ),
     ];
     for (name, invalid, targets, expected) in table {
-        let found = conditions(&policy(), invalid, false, &targets);
-        let seen: Vec<_> = found.iter().map(|condition| (condition.status, condition.reason)).collect();
-        assert_eq!(seen, expected, "{name}");
-        assert!(found.iter().all(|condition| !condition.message.is_empty()), "{name}");
+        let computed = conditions(&policy(), invalid, false, &targets);
+        let actual: Vec<_> = computed.iter().map(|condition| (condition.status, condition.reason)).collect();
+        assert_eq!(actual, expected, "{name}");
+        assert!(computed.iter().all(|condition| !condition.message.is_empty()), "{name}");
     }
 }
 
@@ -124,7 +124,7 @@ fn conditions_report_whether_targets_are_protected() {
 fn scale_policy_status_describes_the_surge() {
     let settings = Settings { mode: Mode::Scale, trigger: Trigger::OnNodeRemoval, ..Settings::default() };
     let policy = PolicyView { settings: settings.clone(), ..policy() };
-    let ours = Protection { settings, ..protection() };
+    let by_this_policy = Protection { settings, ..protection() };
     let three = DeploymentView { replicas: 3, ..deployment("shop", "web") };
     let raised = DeploymentView {
         replicas: 4,
@@ -143,44 +143,50 @@ fn scale_policy_status_describes_the_surge() {
         ..three.clone()
     };
     let recreate = DeploymentView { strategy: Strategy::Recreate, ..three.clone() };
-    let all = Strategy::RollingUpdate { max_surge: IntOrPercent::Int(1), max_unavailable: IntOrPercent::Percent(100) };
-    let lossy = DeploymentView { strategy: all, ..three.clone() };
-    let (room, full) = (autoscaler(9), autoscaler(3));
-    let of = |deployment, autoscaler| Target {
+    let fully_unavailable =
+        Strategy::RollingUpdate { max_surge: IntOrPercent::Int(1), max_unavailable: IntOrPercent::Percent(100) };
+    let lossy = DeploymentView { strategy: fully_unavailable, ..three.clone() };
+    let (below_maximum, at_maximum) = (autoscaler(9), autoscaler(3));
+    let target_for = |deployment, autoscaler| Target {
         deployment,
-        protection: Some(&ours),
+        protection: Some(&by_this_policy),
         autoscaler,
         exclusive_claim: None,
         draining: Vec::new(),
         abandon_after: SignedDuration::from_mins(6),
     };
     let table = [
-        (of(&three, None), "TargetSupported", "Supported", "web can be handed over"),
-        (of(&three, None), "Protected", "Protected", "web (3 replicas, 4 during a handover)"),
-        (of(&three, None), "Protected", "Protected", "replaces a pod without an eviction"),
-        (of(&raised, None), "Protected", "Protected", "web (3 replicas, 4 during a handover)"),
+        (target_for(&three, None), "TargetSupported", "Supported", "web can be handed over"),
+        (target_for(&three, None), "Protected", "Protected", "web (3 replicas, 4 during a handover)"),
+        (target_for(&three, None), "Protected", "Protected", "replaces a pod without an eviction"),
+        (target_for(&raised, None), "Protected", "Protected", "web (3 replicas, 4 during a handover)"),
         (
-            of(&three, Some(&room)),
+            target_for(&three, Some(&below_maximum)),
             "Protected",
             "Protected",
             "web (adds 1 by raising the minimum of HorizontalPodAutoscaler web-hpa, up to 9 replicas)",
         ),
-        (of(&three, Some(&full)), "Protected", "AutoscalerAtMaximum", "maximum of 3"),
-        (of(&recreate, None), "Protected", "Recreate", "handover: Restart"),
-        (of(&recreate, None), "ZeroDowntimeUpdateStrategy", "Recreate", "no two copies run while an eviction is held"),
+        (target_for(&three, Some(&at_maximum)), "Protected", "AutoscalerAtMaximum", "maximum of 3"),
+        (target_for(&recreate, None), "Protected", "Recreate", "handover: Restart"),
         (
-            of(&lossy, None),
+            target_for(&recreate, None),
+            "ZeroDowntimeUpdateStrategy",
+            "Recreate",
+            "no two copies run while an eviction is held",
+        ),
+        (
+            target_for(&lossy, None),
             "ZeroDowntimeUpdateStrategy",
             "LossyStrategy",
             "web (3 of 3); Scale handovers are not affected",
         ),
-        (of(&lossy, None), "Protected", "Protected", "3 replicas"),
+        (target_for(&lossy, None), "Protected", "Protected", "3 replicas"),
     ];
-    for (target, kind, reason, words) in table {
-        let found = conditions(&policy, None, false, &[target]);
-        let condition = found.iter().find(|condition| condition.kind == kind).expect(kind);
+    for (target, kind, reason, expected_text) in table {
+        let computed = conditions(&policy, None, false, &[target]);
+        let condition = computed.iter().find(|condition| condition.kind == kind).expect(kind);
         assert_eq!(condition.reason, reason, "{kind}: {}", condition.message);
-        assert!(condition.message.contains(words), "{kind}, {reason}: {}", condition.message);
+        assert!(condition.message.contains(expected_text), "{kind}, {reason}: {}", condition.message);
     }
 }
 
@@ -188,9 +194,9 @@ fn scale_policy_status_describes_the_surge() {
 fn status_is_stable_while_autoscaler_changes_replicas() {
     let settings = Settings { mode: Mode::Scale, ..Settings::default() };
     let policy = PolicyView { settings: settings.clone(), ..policy() };
-    let ours = Protection { settings, ..protection() };
+    let by_this_policy = Protection { settings, ..protection() };
     let autoscaler = autoscaler(20);
-    let said = |replicas| {
+    let conditions_at = |replicas| {
         let web = DeploymentView { replicas, ..deployment("shop", "web") };
         conditions(
             &policy,
@@ -198,7 +204,7 @@ fn status_is_stable_while_autoscaler_changes_replicas() {
             false,
             &[Target {
                 deployment: &web,
-                protection: Some(&ours),
+                protection: Some(&by_this_policy),
                 autoscaler: Some(&autoscaler),
                 exclusive_claim: None,
                 draining: Vec::new(),
@@ -206,16 +212,16 @@ fn status_is_stable_while_autoscaler_changes_replicas() {
             }],
         )
     };
-    let first = said(1);
+    let first = conditions_at(1);
     for replicas in 2..20 {
-        assert_eq!(said(replicas), first, "at {replicas} replicas");
+        assert_eq!(conditions_at(replicas), first, "at {replicas} replicas");
     }
 }
 
 #[test]
 fn a_policy_in_an_excluded_namespace_protects_nothing() {
-    let (web, ours) = (deployment("kube-system", "web"), protection());
-    let [_, _, protected] = conditions(&policy(), None, true, &[target(&web, Some(&ours))]);
+    let (web, by_this_policy) = (deployment("kube-system", "web"), protection());
+    let [_, _, protected] = conditions(&policy(), None, true, &[target(&web, Some(&by_this_policy))]);
     assert_eq!((protected.status, protected.reason), (Some(false), "NamespaceExcluded"));
     let [_, _, protected] = conditions(&policy(), None, true, &[]);
     assert_eq!(protected.reason, "NamespaceExcluded", "takes precedence over TargetNotFound");
@@ -224,8 +230,8 @@ fn a_policy_in_an_excluded_namespace_protects_nothing() {
 #[test]
 fn many_targets_are_counted_rather_than_listed() {
     let many: Vec<_> = (0..9).map(|number| deployment("shop", &format!("web-{number}"))).collect();
-    let ours = protection();
-    let targets: Vec<_> = many.iter().map(|web| target(web, Some(&ours))).collect();
+    let by_this_policy = protection();
+    let targets: Vec<_> = many.iter().map(|web| target(web, Some(&by_this_policy))).collect();
     let message = &conditions(&policy(), None, false, &targets)[2].message;
     assert!(message.contains("web-0, web-1, web-2, web-3, web-4 and 4 more"), "{message}");
 }

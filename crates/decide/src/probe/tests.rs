@@ -86,9 +86,9 @@ fn only_well_formed_nonces_are_echoed() {
 
 #[test]
 fn verdict_applies_to_evictions_only_if_entries_match() {
-    let with = |bend: fn(&mut Entries)| {
+    let entries_with = |mutate: fn(&mut Entries)| {
         let mut entries = entries();
-        bend(&mut entries);
+        mutate(&mut entries);
         entries
     };
     let elsewhere = |to: &str| NotReachedReason::LeadsElsewhere {
@@ -97,21 +97,21 @@ fn verdict_applies_to_evictions_only_if_entries_match() {
     };
     let table = [
         ("the entries match the chart", entries(), None),
-        ("no eviction entry", with(|all| all.eviction = None), Some(NotReachedReason::NoEvictionEntry)),
-        ("no canary entry", with(|all| all.canary = None), Some(NotReachedReason::NoCanaryEntry)),
+        ("no eviction entry", entries_with(|all| all.eviction = None), Some(NotReachedReason::NoEvictionEntry)),
+        ("no canary entry", entries_with(|all| all.canary = None), Some(NotReachedReason::NoCanaryEntry)),
         (
             "another Service",
-            with(|all| all.eviction.as_mut().unwrap().server = "x/y:443".into()),
+            entries_with(|all| all.eviction.as_mut().unwrap().server = "x/y:443".into()),
             Some(elsewhere("x/y:443/validate/eviction")),
         ),
         (
             "another path",
-            with(|all| all.eviction.as_mut().unwrap().path = "/".into()),
+            entries_with(|all| all.eviction.as_mut().unwrap().path = "/".into()),
             Some(elsewhere("belay-system/belay-webhook:443/")),
         ),
         (
             "the CA bundles are empty",
-            with(|all| {
+            entries_with(|all| {
                 all.eviction.as_mut().unwrap().ca_bundle.clear();
                 all.canary.as_mut().unwrap().ca_bundle.clear();
             }),
@@ -119,24 +119,24 @@ fn verdict_applies_to_evictions_only_if_entries_match() {
         ),
         (
             "the CA bundles differ",
-            with(|all| all.eviction.as_mut().unwrap().ca_bundle.push(2)),
+            entries_with(|all| all.eviction.as_mut().unwrap().ca_bundle.push(2)),
             Some(NotReachedReason::OtherAuthority),
         ),
     ];
-    for (name, entries, miss) in table {
-        let expected = miss.clone().map_or_else(reached, Verdict::NotReached);
+    for (name, entries, reason) in table {
+        let expected = reason.clone().map_or_else(reached, Verdict::NotReached);
         assert_eq!(reached().for_evictions(&entries), expected, "{name}");
         let silent = Verdict::NotReached(NotReachedReason::Silent).for_evictions(&entries);
         assert_eq!(
             silent,
-            Verdict::NotReached(miss.unwrap_or(NotReachedReason::Silent)),
+            Verdict::NotReached(reason.unwrap_or(NotReachedReason::Silent)),
             "{name}: the verdict explains why no replica responded"
         );
         let unknown = Verdict::Refused { message: "no".into() };
         assert_eq!(unknown.clone().for_evictions(&entries), unknown, "{name}");
     }
     assert_eq!(Verdict::from_entries(&entries()), None);
-    let no_canary = with(|all| all.canary = None);
+    let no_canary = entries_with(|all| all.canary = None);
     assert_eq!(Verdict::from_entries(&no_canary), Some(Verdict::NotReached(NotReachedReason::NoCanaryEntry)));
 }
 
@@ -170,16 +170,19 @@ fn lasting_changes_are_reported_once() {
         ("two failures around an inconclusive probe", "-?-", &[(2, Transition::Lost)]),
         ("inconclusive probes, then an outage", "??--", &[(1, Transition::Unknown), (3, Transition::Lost)]),
     ];
-    for (name, found, told) in table {
-        let mut memory = ProbeHistory::default();
-        let news = found.chars().enumerate().filter_map(|(at, letter)| Some((at, memory.observe(&verdict(letter))?)));
-        assert_eq!(news.collect::<Vec<_>>(), *told, "{name}");
+    for (name, verdicts, expected) in table {
+        let mut history = ProbeHistory::default();
+        let transitions = verdicts
+            .chars()
+            .enumerate()
+            .filter_map(|(index, letter)| Some((index, history.observe(&verdict(letter))?)));
+        assert_eq!(transitions.collect::<Vec<_>>(), *expected, "{name}");
     }
 }
 
 #[test]
 fn every_not_reached_reason_suggests_a_next_step() {
-    let misses = [
+    let reasons = [
         NotReachedReason::NoConfiguration,
         NotReachedReason::NoEvictionEntry,
         NotReachedReason::NoCanaryEntry,
@@ -188,8 +191,8 @@ fn every_not_reached_reason_suggests_a_next_step() {
         NotReachedReason::OtherAuthority,
         NotReachedReason::Silent,
     ];
-    for miss in misses {
-        let text = miss.to_string();
+    for reason in reasons {
+        let text = reason.to_string();
         assert!(["upgrade", "log", "check that"].iter().any(|word| text.contains(word)), "{text}");
     }
 }

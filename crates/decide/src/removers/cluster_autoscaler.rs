@@ -42,7 +42,7 @@ pub fn controller_lookup_group(pod: &PodFacts<'_>, group: &str) -> Option<&'stat
 }
 
 pub(super) fn is_daemon(pod: &PodFacts<'_>) -> bool {
-    pod.is_of_daemon_set() || pod.annotation(DAEMON_SET_POD) == Some("true")
+    pod.is_daemon_set_pod() || pod.annotation(DAEMON_SET_POD) == Some("true")
 }
 
 pub(super) fn is_expendable(pod: &PodFacts<'_>) -> bool {
@@ -55,7 +55,7 @@ pub(super) fn hint(pod: &PodFacts<'_>) -> Option<SafeToEvict> {
 
 pub(super) fn prediction(pod: &PodFacts<'_>, now: Timestamp) -> Prediction {
     let draft = non_blocking(pod, now).unwrap_or_else(|| {
-        let draft = missing_controller(pod).or_else(|| daemon(pod)).unwrap_or_else(|| by_hint(pod, now));
+        let draft = missing_controller(pod).or_else(|| daemon(pod)).unwrap_or_else(|| by_safe_to_evict(pod, now));
         if pod.stage == Stage::Terminating && draft.verdict != Verdict::Ignored {
             return draft.append_reason(
                 "the pod is terminating, and is still considered until it exits, for at most twice its grace period \
@@ -94,22 +94,22 @@ fn daemon(pod: &PodFacts<'_>) -> Option<Draft> {
     is_daemon(pod).then(|| Draft::new(Verdict::Ignored, why))
 }
 
-fn by_hint(pod: &PodFacts<'_>, now: Timestamp) -> Draft {
+fn by_safe_to_evict(pod: &PodFacts<'_>, now: Timestamp) -> Draft {
     let evicted = || Draft::eviction(pod, &CLUSTER_AUTOSCALER);
-    let before_false = || unreplicated(pod).or_else(|| system(pod, now));
-    let after_false = || local_storage(pod).or_else(|| budget(pod));
-    let without_hint = || before_false().or_else(after_false).unwrap_or_else(evicted);
+    let controller_and_system_checks = || unreplicated(pod).or_else(|| system_pod(pod, now));
+    let storage_and_budget_checks = || local_storage(pod).or_else(|| budget(pod));
+    let without_hint = || controller_and_system_checks().or_else(storage_and_budget_checks).unwrap_or_else(evicted);
     match (hint(pod), pod.annotation(SAFE_TO_EVICT)) {
         (Some(SafeToEvict::True), _) => evicted().prepend_reason(
             "safe-to-evict is \"true\", which overrides the checks of the controller kind, local volumes and \
              PodDisruptionBudgets when a node is selected",
         ),
         (Some(SafeToEvict::OnCompletion), _) => {
-            let before = without_hint().reasons.join("; ");
+            let reasons_without_hint = without_hint().reasons.join("; ");
             Draft::new(Verdict::Stays, "safe-to-evict is \"on-completion\", so scale-down waits for the pod to finish")
-                .append_reason(format!("versions before 1.36 ignore this value, in which case {before}"))
+                .append_reason(format!("versions before 1.36 ignore this value, in which case {reasons_without_hint}"))
         }
-        (Some(SafeToEvict::False), _) => match before_false().or_else(after_false) {
+        (Some(SafeToEvict::False), _) => match controller_and_system_checks().or_else(storage_and_budget_checks) {
             Some(draft) if draft.verdict == Verdict::Stays => draft.prepend_reason("safe-to-evict is \"false\""),
             Some(draft) => draft,
             None => Draft::new(Verdict::Stays, "safe-to-evict is \"false\""),
@@ -133,7 +133,7 @@ fn unreplicated(pod: &PodFacts<'_>) -> Option<Draft> {
     Some(Draft::new(Verdict::Stays, why))
 }
 
-fn system(pod: &PodFacts<'_>, now: Timestamp) -> Option<Draft> {
+fn system_pod(pod: &PodFacts<'_>, now: Timestamp) -> Option<Draft> {
     if pod.namespace != "kube-system" || pod.budgets != Budgets::None {
         return None;
     }

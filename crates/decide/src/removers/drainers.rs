@@ -15,9 +15,9 @@ use crate::evictors::{
 const CLUSTER_API_DRAIN: &str = "cluster.x-k8s.io/drain";
 
 pub(super) fn predictions(pod: &PodFacts<'_>) -> Vec<Prediction> {
-    let plain = [EKS_NODE_GROUP, AKS_UPGRADE, GKE_UPGRADE, AWS_NODE_TERMINATION_HANDLER];
+    let standard_drains = [EKS_NODE_GROUP, AKS_UPGRADE, GKE_UPGRADE, AWS_NODE_TERMINATION_HANDLER];
     let mut predictions = vec![kubectl(pod)];
-    predictions.extend(plain.iter().map(|evictor| drain(pod, evictor).into_prediction(evictor.name)));
+    predictions.extend(standard_drains.iter().map(|evictor| drain(pod, evictor).into_prediction(evictor.name)));
     predictions.extend([cluster_api(pod), kured(pod)]);
     predictions
 }
@@ -30,7 +30,7 @@ fn drain(pod: &PodFacts<'_>, evictor: &Evictor) -> Draft {
     if pod.stage == Stage::Finished {
         return Draft::new(Verdict::Goes, "the pod has finished");
     }
-    if pod.is_of_daemon_set() {
+    if pod.is_daemon_set_pod() {
         return Draft::new(Verdict::Ignored, "drains skip DaemonSet pods, which are removed with their node");
     }
     Draft::eviction(pod, evictor)
@@ -40,7 +40,7 @@ fn kubectl(pod: &PodFacts<'_>) -> Prediction {
     let mut draft = drain(pod, &KUBECTL);
     let mut flags = Vec::new();
     if pod.ignored_reason().is_none() && pod.stage == Stage::Active {
-        if pod.is_of_daemon_set() {
+        if pod.is_daemon_set_pod() {
             flags.push("--ignore-daemonsets");
         } else {
             if pod.local_volumes.iter().any(|volume| volume.kind != LocalVolumeKind::HostPath) {

@@ -55,10 +55,10 @@ enum Hint {
 
 fn hint(pod: &PodFacts<'_>, now: Timestamp) -> Hint {
     let Some(value) = pod.annotation(DO_NOT_DISRUPT) else { return Hint::Absent };
-    let practically_for_ever = || format!("do-not-disrupt is {value:?}, which effectively never expires");
+    let never_expires = || format!("do-not-disrupt is {value:?}, which effectively never expires");
     match DoNotDisrupt::parse(value, pod.started, now) {
         DoNotDisrupt::Always if value == "true" => Hint::Active("do-not-disrupt is \"true\"".to_owned()),
-        DoNotDisrupt::Always => Hint::Active(practically_for_ever()),
+        DoNotDisrupt::Always => Hint::Active(never_expires()),
         DoNotDisrupt::Unreadable => Hint::Over(format!(
             "do-not-disrupt is {value:?}, which is neither \"true\" nor a positive duration, so Karpenter ignores it \
              and emits a warning (InvalidDoNotDisruptAnnotation)"
@@ -68,11 +68,11 @@ fn hint(pod: &PodFacts<'_>, now: Timestamp) -> Hint {
         }
         DoNotDisrupt::Expired => Hint::Over(format!("do-not-disrupt is {value:?} and has expired")),
         DoNotDisrupt::Until(until) => {
-            Hint::Active(format!("do-not-disrupt is {value:?} and protects the pod until {}", in_seconds(until)))
+            Hint::Active(format!("do-not-disrupt is {value:?} and protects the pod until {}", whole_seconds(until)))
         }
     }
 }
 
-fn in_seconds(at: Timestamp) -> Timestamp {
-    Timestamp::from_second(at.as_second()).unwrap_or(at)
+fn whole_seconds(time: Timestamp) -> Timestamp {
+    Timestamp::from_second(time.as_second()).unwrap_or(time)
 }

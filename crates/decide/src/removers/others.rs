@@ -28,17 +28,17 @@ fn descheduling(pod: &PodFacts<'_>) -> Draft {
     }
     let protection = if pod.controller_kind.is_none() {
         Some("the pod has no owner (unless evictFailedBarePods is enabled)")
-    } else if pod.is_of_daemon_set() {
+    } else if pod.is_daemon_set_pod() {
         Some("the pod belongs to a DaemonSet (unless evictDaemonSetPods is enabled)")
     } else if !pod.local_volumes.is_empty() {
         Some("the pod has a local volume (unless evictLocalStoragePods is enabled)")
     } else {
         None
     };
-    let last = pod.annotation(PREFER_NO_EVICTION).is_some();
+    let prefers_no_eviction = pod.annotation(PREFER_NO_EVICTION).is_some();
     match protection {
         Some(why) => Draft::new(Verdict::Stays, why),
-        None if last => Draft::eviction(pod, &DESCHEDULER).prepend_reason(
+        None if prefers_no_eviction => Draft::eviction(pod, &DESCHEDULER).prepend_reason(
             "the pod has the prefer-no-eviction annotation, so it is evicted last among similar pods, or never with \
              noEvictionPolicy: Mandatory",
         ),
@@ -50,7 +50,7 @@ pub(super) fn cast_ai(pod: &PodFacts<'_>) -> Prediction {
     let disabled = pod.label(REMOVAL_DISABLED) == Some("true") || pod.annotation(REMOVAL_DISABLED) == Some("true");
     let draft = if let Some(why) = pod.ignored_reason() {
         Draft::new(Verdict::Ignored, why)
-    } else if pod.is_of_daemon_set() {
+    } else if pod.is_daemon_set_pod() {
         Draft::new(Verdict::Ignored, "DaemonSet pods are removed with their node")
     } else if disabled && pod.stage == Stage::Active {
         Draft::new(Verdict::Stays, "autoscaling.cast.ai/removal-disabled is \"true\"")
@@ -65,7 +65,7 @@ pub(super) fn cast_ai(pod: &PodFacts<'_>) -> Prediction {
 pub(super) fn spot_ocean(pod: &PodFacts<'_>) -> Prediction {
     let draft = if let Some(why) = pod.ignored_reason() {
         Draft::new(Verdict::Ignored, why)
-    } else if pod.is_of_daemon_set() {
+    } else if pod.is_daemon_set_pod() {
         Draft::new(Verdict::Ignored, "DaemonSet pods are removed with their node")
     } else if pod.label(RESTRICT_SCALE_DOWN) == Some("true") && pod.stage == Stage::Active {
         Draft::new(Verdict::Stays, "label spotinst.io/restrict-scale-down is \"true\"; a cluster roll overrides it")

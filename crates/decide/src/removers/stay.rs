@@ -24,19 +24,19 @@ pub fn must_stay(pod: &PodFacts<'_>, now: Timestamp) -> Option<Stay> {
     if pod.stage != Stage::Active {
         return None;
     }
-    let lasting = |hold| Some(Stay { hold, until: None });
+    let permanent = |hold| Some(Stay { hold, until: None });
     match (
         pod.annotation(DO_NOT_DISRUPT).map(|value| DoNotDisrupt::parse(value, pod.started, now)),
-        for_autoscaler(pod),
+        cluster_autoscaler_hold(pod),
     ) {
-        (Some(DoNotDisrupt::Always), _) | (Some(DoNotDisrupt::NotStarted), None) => lasting(PodHold::DoNotDisrupt),
-        (_, Some(hold)) => lasting(hold),
+        (Some(DoNotDisrupt::Always), _) | (Some(DoNotDisrupt::NotStarted), None) => permanent(PodHold::DoNotDisrupt),
+        (_, Some(hold)) => permanent(hold),
         (Some(DoNotDisrupt::Until(until)), None) => Some(Stay { hold: PodHold::DoNotDisrupt, until: Some(until) }),
         (Some(DoNotDisrupt::Expired | DoNotDisrupt::Unreadable) | None, None) => None,
     }
 }
 
-fn for_autoscaler(pod: &PodFacts<'_>) -> Option<PodHold> {
+fn cluster_autoscaler_hold(pod: &PodFacts<'_>) -> Option<PodHold> {
     if pod.is_mirror || cluster_autoscaler::is_daemon(pod) || cluster_autoscaler::is_expendable(pod) {
         return None;
     }

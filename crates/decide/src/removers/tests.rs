@@ -64,7 +64,7 @@ impl Pod {
         self
     }
 
-    fn at(mut self, stage: Stage) -> Self {
+    fn in_stage(mut self, stage: Stage) -> Self {
         self.stage = stage;
         self
     }
@@ -77,7 +77,7 @@ impl Pod {
         Self { held: true, ..self }
     }
 
-    fn within(self, namespace: &'static str) -> Self {
+    fn in_namespace(self, namespace: &'static str) -> Self {
         Self { namespace, ..self }
     }
 
@@ -112,10 +112,10 @@ impl Pod {
 
 /// Checks rows of a pod, the expected verdict and a substring of the explanation.
 fn check(remover: &str, table: &[(Pod, Verdict, &str)]) {
-    for (line, (pod, verdict, because)) in table.iter().enumerate() {
+    for (line, (pod, verdict, expected_reason)) in table.iter().enumerate() {
         let prediction = pod.prediction(remover);
         assert_eq!(prediction.verdict, *verdict, "{remover}, line {line}: {}", prediction.because);
-        assert!(prediction.because.contains(because), "{remover}, line {line}: {}", prediction.because);
+        assert!(prediction.because.contains(expected_reason), "{remover}, line {line}: {}", prediction.because);
     }
 }
 
@@ -132,7 +132,7 @@ fn cluster_autoscaler_applies_rules_in_order() {
             (runner().annotated(SAFE, "true"), Goes, "\"true\""),
             (runner().annotated(SAFE, "true").held(), Waits, "cancels the scale-down"),
             (pod().owned_by(None).annotated(SAFE, "true"), Goes, "\"true\""),
-            (pod().within("kube-system").annotated(SAFE, "true"), Goes, "\"true\""),
+            (pod().in_namespace("kube-system").annotated(SAFE, "true"), Goes, "\"true\""),
             (pod().annotated(SAFE, "false"), Stays, "\"false\""),
             (
                 runner().annotated(SAFE, "false"),
@@ -151,16 +151,16 @@ fn cluster_autoscaler_applies_rules_in_order() {
             (pod().owned_by(Some("DaemonSet")).annotated(SAFE, "false"), Ignored, "DaemonSet"),
             (pod().annotated("cluster-autoscaler.kubernetes.io/daemonset-pod", "true"), Ignored, "DaemonSet"),
             (pod().annotated("cluster-autoscaler.kubernetes.io/daemonset-pod", "yes"), Goes, ""),
-            (runner().annotated(SAFE, "false").at(Stage::Finished), Goes, "finished"),
-            (runner().annotated(SAFE, "on-completion").at(Stage::Finished), Goes, "finished"),
-            (runner().annotated(SAFE, "false").at(Stage::Terminating), Stays, "still considered until it exits"),
+            (runner().annotated(SAFE, "false").in_stage(Stage::Finished), Goes, "finished"),
+            (runner().annotated(SAFE, "on-completion").in_stage(Stage::Finished), Goes, "finished"),
+            (runner().annotated(SAFE, "false").in_stage(Stage::Terminating), Stays, "still considered until it exits"),
             // Owners.
             (pod().owned_by(None), Stays, "no controller"),
             (pod().owned_by(Some("Job")), Goes, ""),
             (pod().owned_by(Some("StatefulSet")), Goes, ""),
             (pod().owned_by(Some("ReplicationController")), Goes, ""),
             (pod().owned_by(Some("GameServer")), Stays, "--skip-nodes-with-custom-controller-pods"),
-            (pod().within("kube-system"), Stays, "kube-system"),
+            (pod().in_namespace("kube-system"), Stays, "kube-system"),
         ],
     );
 }
@@ -224,8 +224,8 @@ fn karpenter_accepts_only_true_and_positive_durations() {
             (hint("true").owned_by(Some("DaemonSet")), Stays, "\"true\""),
             (pod().mirrored(), Ignored, "static"),
             (pod().owned_by(Some("DaemonSet")), Goes, ""),
-            (hint("true").at(Stage::Finished), Ignored, "finished"),
-            (hint("true").at(Stage::Terminating), Ignored, "already terminating"),
+            (hint("true").in_stage(Stage::Finished), Ignored, "finished"),
+            (hint("true").in_stage(Stage::Terminating), Ignored, "already terminating"),
         ],
     );
 }
@@ -251,7 +251,7 @@ fn descheduler_honors_evict_and_prefer_no_eviction() {
             (pod().owned_by(None).annotated(EVICT, "false").annotated(PREFER_NOT, "true"), Goes, "overrides"),
             (pod().with_volumes(&[WORK]).annotated(EVICT, "").held(), Waits, "overrides"),
             (pod().mirrored(), Ignored, "static"),
-            (pod().at(Stage::Terminating), Ignored, "already terminating"),
+            (pod().in_stage(Stage::Terminating), Ignored, "already terminating"),
         ],
     );
 }
@@ -274,8 +274,8 @@ fn drains_evict_all_but_static_and_daemon_set_pods() {
                 (pod().held(), Waits, limit),
                 // These tools ignore both annotations.
                 (pod().annotated(SAFE, "false").annotated(DO_NOT_DISRUPT, "true"), Goes, ""),
-                (pod().at(Stage::Finished), Goes, "finished"),
-                (pod().at(Stage::Terminating), Ignored, "already terminating"),
+                (pod().in_stage(Stage::Finished), Goes, "finished"),
+                (pod().in_stage(Stage::Terminating), Ignored, "already terminating"),
                 (pod().owned_by(Some("DaemonSet")), Ignored, "DaemonSet"),
                 (pod().mirrored(), Ignored, "static"),
             ],
@@ -295,8 +295,10 @@ fn kubectl_drain_lists_required_flags() {
             (pod().owned_by(Some("DaemonSet")).with_volumes(&[WORK]), Ignored, "without --ignore-daemonsets the drain"),
         ],
     );
-    for plain in [pod(), pod().with_volumes(&[host]), pod().owned_by(None).with_volumes(&[WORK]).at(Stage::Finished)] {
-        assert!(!plain.prediction("kubectl drain").because.contains("without"));
+    for needs_no_flags in
+        [pod(), pod().with_volumes(&[host]), pod().owned_by(None).with_volumes(&[WORK]).in_stage(Stage::Finished)]
+    {
+        assert!(!needs_no_flags.prediction("kubectl drain").because.contains("without"));
     }
 }
 
@@ -311,7 +313,7 @@ fn cluster_api_label_is_case_insensitive() {
             (pod().labelled(KEY, "wait-completed"), Stays, "waits for it to finish"),
             (pod().labelled(KEY, "WaitCompleted").held(), Stays, "waits for it to finish"),
             (pod().labelled(KEY, "other").held(), Waits, "Machine"),
-            (pod().labelled(KEY, "wait-completed").at(Stage::Finished), Goes, "finished"),
+            (pod().labelled(KEY, "wait-completed").in_stage(Stage::Finished), Goes, "finished"),
             (pod().labelled(KEY, "skip").owned_by(Some("DaemonSet")), Ignored, "DaemonSet"),
         ],
     );
@@ -327,7 +329,7 @@ fn kured_suggests_blocking_pod_selector() {
             (busy(), Goes, "--blocking-pod-selector=belay.dev/busy=true"),
         ],
     );
-    assert!(!busy().at(Stage::Finished).prediction("kured").because.contains("blocking"));
+    assert!(!busy().in_stage(Stage::Finished).prediction("kured").because.contains("blocking"));
 }
 
 #[test]
@@ -341,7 +343,7 @@ fn cast_ai_and_spot_ocean_read_their_own_keys() {
             (pod().annotated(CAST, "true"), Stays, CAST),
             (pod().labelled(CAST, "false"), Goes, ""),
             (pod().held(), Waits, "has no documented timeout"),
-            (pod().labelled(CAST, "true").at(Stage::Finished), Goes, ""),
+            (pod().labelled(CAST, "true").in_stage(Stage::Finished), Goes, ""),
             (pod().labelled(CAST, "true").owned_by(Some("DaemonSet")), Ignored, "DaemonSet"),
         ],
     );
@@ -363,7 +365,7 @@ fn deletion_and_scale_down_are_never_blocked() {
         "ReplicaSet scale-down",
         &[(cost().held(), Goes, "pod-deletion-cost is 1048576"), (pod(), Goes, "treated as 0")],
     );
-    for other in [pod().owned_by(Some("StatefulSet")), pod().owned_by(None), pod().at(Stage::Finished)] {
+    for other in [pod().owned_by(Some("StatefulSet")), pod().owned_by(None), pod().in_stage(Stage::Finished)] {
         assert!(other.predictions().iter().all(|prediction| prediction.remover != "ReplicaSet scale-down"));
     }
     check(

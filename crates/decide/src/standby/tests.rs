@@ -2,8 +2,8 @@ use super::*;
 
 /// Runs [`assign`]. Each word describes a replica: its revision, its group or `-`, and `!` if it is terminating.
 fn assigned(replicas: &str) -> String {
-    let replica = |(number, word): (usize, &str)| Replica {
-        pod: ObjectRef { name: number.to_string(), ..crate::testing::hold("", "").object() },
+    let replica = |(index, word): (usize, &str)| Replica {
+        pod: ObjectRef { name: index.to_string(), ..crate::testing::hold("", "").object() },
         revision: word[..1].to_owned(),
         group: Some(word[1..2].to_owned()).filter(|group| group != "-"),
         active: !word.ends_with('!'),

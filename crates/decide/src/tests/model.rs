@@ -39,12 +39,12 @@ struct Config {
     recreate: bool,
     min_ready: i32,
     /// `readinessDeadlineSeconds`.
-    limit: u32,
+    deadline_seconds: u32,
     on_failure: OnFailure,
     /// How long a pod takes to terminate, in seconds.
-    grace: i64,
+    termination_seconds: i64,
     /// Holds are recorded immediately instead of waiting in the replica's queue.
-    prompt_records: bool,
+    records_immediately: bool,
 }
 
 /// The complete state of the simulation.

@@ -25,18 +25,18 @@ const CREATED: &str = "2026-09-20T09:00:00Z";
 /// Evaluates the pod's state, using only the fields that the rule caches.
 #[track_caller]
 fn state(rule: &Rule, pod: &Json, owner: Option<&Json>, linked: &[Json], written: &[(&str, &str)]) -> State {
-    let at = |text: &str| -> Timestamp { text.parse().unwrap() };
+    let timestamp = |text: &str| -> Timestamp { text.parse().unwrap() };
     let pod = BusyPod {
         namespace: "ci".into(),
         name: "a".into(),
         uid: "1".into(),
         resource_version: "1".into(),
-        created: at(CREATED),
+        created: timestamp(CREATED),
         terminating: false,
         mirror: false,
         node: Some("n".into()),
         phase: PodPhase::Running,
-        ready_since: Some(at(CREATED)),
+        ready_since: Some(timestamp(CREATED)),
         controller: None,
         marks: BTreeMap::new(),
         managed: None,
@@ -49,15 +49,15 @@ fn state(rule: &Rule, pod: &Json, owner: Option<&Json>, linked: &[Json], written
         terminating: false,
         controller: None,
         object: rule.owner_fields.project(owner),
-        written: written.iter().map(|(field, time)| ((*field).into(), at(time))).collect(),
+        written: written.iter().map(|(field, time)| ((*field).into(), timestamp(time))).collect(),
     });
     let linked: Vec<Json> = linked.iter().map(|pod| rule.linked_fields.project(pod)).collect();
-    let seen = StateInputs {
+    let inputs = StateInputs {
         pod: &pod,
         owner: owner.as_ref().map_or(OwnerLookup::NotConfigured, OwnerLookup::Owner),
         linked: linked.iter().collect(),
     };
-    let verdict = evaluate_state(rule, &seen, at("2026-09-20T10:00:00Z"));
+    let verdict = evaluate_state(rule, &inputs, timestamp("2026-09-20T10:00:00Z"));
     assert!(!verdict.reason.is_unknown(), "{:?}", verdict.reason);
     verdict.state
 }
@@ -68,7 +68,7 @@ fn running() -> Json {
 
 #[test]
 fn preset_rules_compile_and_have_unique_names() {
-    let names: Vec<_> = preset_rules().iter().map(|written| rule(&written.name).spec.name).collect();
+    let names: Vec<_> = preset_rules().iter().map(|preset| rule(&preset.name).spec.name).collect();
     assert!(names.len() >= PRESETS.len(), "{names:?}");
     let distinct: std::collections::BTreeSet<_> = names.iter().collect();
     assert_eq!(distinct.len(), names.len(), "{names:?}");
@@ -84,7 +84,7 @@ fn arc_runner_is_busy_with_job_fields_or_linked_pods() {
     };
     let plain = |status: Json| json!({"metadata": {"name": "a"}, "spec": {}, "status": status});
     let deleted =
-        |at: &str| json!({"metadata": {"deletionTimestamp": at}, "status": {"phase": "Running", "ready": true}});
+        |time: &str| json!({"metadata": {"deletionTimestamp": time}, "status": {"phase": "Running", "ready": true}});
     let job = [json!({"metadata": {"name": "a-workflow", "labels": {"runner-pod": "a"}}})];
     for (owner, linked, expected) in [
         (json!({"metadata": {"name": "a"}}), &[][..], State::Starting),
@@ -117,16 +117,16 @@ fn recreated_arc_runner_pod_ignores_previous_job() {
     let owner = json!({"metadata": {"name": "a"}, "status": {
         "phase": "Running", "ready": true, "jobId": "0f9c", "jobRequestId": 12, "workflowRunId": 3}});
     let written =
-        |at: &'static str| ["status.jobId", "status.jobRequestId", "status.workflowRunId"].map(|field| (field, at));
+        |time: &'static str| ["status.jobId", "status.jobRequestId", "status.workflowRunId"].map(|field| (field, time));
     assert_eq!(state(&rule, &running(), Some(&owner), &[], &written("2026-09-20T08:00:00Z")), State::Idle);
     assert_eq!(state(&rule, &running(), Some(&owner), &[], &written("2026-09-20T09:30:00Z")), State::Busy);
 }
 
 #[test]
 fn only_arc_retires_idle_owners() {
-    for written in preset_rules() {
-        let retires = written.on_idle == OnIdle::DeleteOwner;
-        assert_eq!(retires, written.name == "arc-runner", "{}: only ARC's finalizer protects jobs", written.name);
+    for preset in preset_rules() {
+        let retires = preset.on_idle == OnIdle::DeleteOwner;
+        assert_eq!(retires, preset.name == "arc-runner", "{}: only ARC's finalizer protects jobs", preset.name);
     }
 }
 
@@ -160,18 +160,21 @@ fn game_server_is_busy_from_allocation_until_shutdown() {
 #[test]
 fn task_run_is_busy_until_it_succeeds_or_fails() {
     let rule = rule("tekton-taskrun");
-    let with =
+    let with_conditions =
         |conditions: Json| json!({"metadata": {"name": "a"}, "status": {"podName": "a-pod", "conditions": conditions}});
-    let succeeded = |status: &str| with(json!([{"type": "Succeeded", "status": status, "reason": "R"}]));
+    let succeeded = |status: &str| with_conditions(json!([{"type": "Succeeded", "status": status, "reason": "R"}]));
     for (owner, expected) in [
         (json!({"metadata": {"name": "a"}}), State::Busy),
         (json!({"metadata": {"name": "a"}, "status": {}}), State::Busy),
-        (with(json!([])), State::Busy),
+        (with_conditions(json!([])), State::Busy),
         (succeeded("Unknown"), State::Busy),
         (succeeded("True"), State::Done),
         (succeeded("False"), State::Done),
-        (with(json!([{"type": "Other", "status": "True"}, {"type": "Succeeded", "status": "Unknown"}])), State::Busy),
-        (with(json!([{"status": "True"}, {"type": "Succeeded"}])), State::Busy),
+        (
+            with_conditions(json!([{"type": "Other", "status": "True"}, {"type": "Succeeded", "status": "Unknown"}])),
+            State::Busy,
+        ),
+        (with_conditions(json!([{"status": "True"}, {"type": "Succeeded"}])), State::Busy),
     ] {
         assert_eq!(state(&rule, &running(), Some(&owner), &[], &[]), expected, "{owner}");
     }

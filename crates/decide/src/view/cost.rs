@@ -94,12 +94,12 @@ impl CostOwner {
 /// Parses a cost like Kubernetes (`pkg/apis/core/helper`, `GetDeletionCostFromPodAnnotations`): 32 bits, no plus sign,
 /// no leading zero. Returns `None` for anything else, which Kubernetes treats as 0.
 pub fn parse_cost(text: &str) -> Option<i32> {
-    let plain = match text.as_bytes() {
+    let is_canonical = match text.as_bytes() {
         [b'0'] | [b'1'..=b'9', ..] => true,
         [b'-', rest @ ..] => rest.first().is_some_and(u8::is_ascii_digit),
         _ => false,
     };
-    plain.then(|| text.parse().ok())?
+    is_canonical.then(|| text.parse().ok())?
 }
 
 /// Whether a Scale handover has marked a pod with [`HELD_POD_COST`], so that a scale-down deletes it first.
@@ -119,8 +119,8 @@ pub enum ScaleDownMark {
 impl ScaleDownMark {
     /// Determines the mark from the annotation's value and the record of what Belay wrote.
     pub fn read(cost: Option<&str>, record: &Record) -> Self {
-        let victim = record.written(&Key::annotation(COST_ANNOTATION)).and_then(parse_cost) == Some(HELD_POD_COST);
-        match (CostOwner::read(cost, record), victim) {
+        let is_held_pod = record.written(&Key::annotation(COST_ANNOTATION)).and_then(parse_cost) == Some(HELD_POD_COST);
+        match (CostOwner::read(cost, record), is_held_pod) {
             (CostOwner::Handover(_), true) if cost.is_none() => Self::Stripped,
             (CostOwner::Handover(_), true) => Self::Lowest,
             (CostOwner::Theirs { .. } | CostOwner::GivenUp | CostOwner::Handover(_), _) => Self::Taken,

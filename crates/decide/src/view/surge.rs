@@ -47,8 +47,8 @@ impl RaisedField {
     /// replicas that lists no held pods yet.
     pub fn parse_label(self, label: Option<&str>, workload: &str, revision: Option<u64>) -> Option<SurgeRecord> {
         let parts: Vec<&str> = label?.split('.').collect();
-        let [of, base, floor, surge, since] = parts.as_slice() else { return None };
-        let base = base.parse().ok().filter(|_| *of == self.as_str())?;
+        let [field, base, floor, surge, since] = parts.as_slice() else { return None };
+        let base = base.parse().ok().filter(|_| *field == self.as_str())?;
         let record = SurgeRecord {
             workload: workload.to_owned(),
             original: Some(base),
@@ -74,11 +74,11 @@ pub fn resolve(
 ) -> Option<SurgeRecord> {
     let label = |record| RaisedField::Replicas.label(record);
     match (&record, &copy) {
-        (Some(one), Some(other)) => {
+        (Some(from_annotation), Some(from_label)) => {
             // The record is newer if it was written by a Belay version that does not maintain the copy. Otherwise the
             // copy wins if they differ, because `rollout undo` can restore an old record but keeps the label.
-            let is_newer = one.revision.is_none() && one.since >= other.since;
-            if is_newer || label(one) == label(other) { record } else { copy }
+            let is_newer = from_annotation.revision.is_none() && from_annotation.since >= from_label.since;
+            if is_newer || label(from_annotation) == label(from_label) { record } else { copy }
         }
         // `rollout undo` restored this record. It has raised nothing and must be removed.
         (Some(old), None) if old.revision.is_some() && old.revision != revision => Some(old.cleared()),
@@ -160,8 +160,8 @@ impl SurgeRecord {
 
     /// Returns the record with the surge reduced by `reduction` replicas, and with updated pod lists.
     #[must_use]
-    pub fn lowered(&self, less: i32, awaited: Vec<String>, released: Vec<String>) -> Self {
-        Self { surge: self.surge.saturating_sub(less), awaited, released, ..self.clone() }
+    pub fn lowered(&self, reduction: i32, awaited: Vec<String>, released: Vec<String>) -> Self {
+        Self { surge: self.surge.saturating_sub(reduction), awaited, released, ..self.clone() }
     }
 
     /// Returns the record rebased on a count that another client set.

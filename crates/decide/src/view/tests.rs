@@ -22,7 +22,7 @@ fn max_unavailable_matches_the_deployment_controller() {
 
 #[test]
 fn scale_down_mark_requires_an_ownership_record() {
-    let victim = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-1048576"}"#));
+    let held_pod = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-1048576"}"#));
     let ranked = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-7"}"#));
     let given_up = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":null}"#));
     let none = Record::default();
@@ -30,9 +30,9 @@ fn scale_down_mark_requires_an_ownership_record() {
         ("no annotation", None, &none, ScaleDownMark::Free),
         ("a rank", Some("-7"), &ranked, ScaleDownMark::Free),
         ("a rank was removed", None, &ranked, ScaleDownMark::Free),
-        ("marked", Some("-1048576"), &victim, ScaleDownMark::Lowest),
-        ("the mark was removed", None, &victim, ScaleDownMark::Stripped),
-        ("the mark was changed", Some("5"), &victim, ScaleDownMark::Taken),
+        ("marked", Some("-1048576"), &held_pod, ScaleDownMark::Lowest),
+        ("the mark was removed", None, &held_pod, ScaleDownMark::Stripped),
+        ("the mark was changed", Some("5"), &held_pod, ScaleDownMark::Taken),
         ("a user's value", Some("5"), &none, ScaleDownMark::Taken),
         ("a user's value that happens to be the mark", Some("-1048576"), &none, ScaleDownMark::Taken),
         ("given up", None, &given_up, ScaleDownMark::Taken),
@@ -45,7 +45,7 @@ fn scale_down_mark_requires_an_ownership_record() {
 #[test]
 fn only_whole_percentages_parse() {
     assert_eq!(IntOrPercent::parse_percent("25%"), Some(Percent(25)));
-    for wrong in ["25", "%", "-5%", "2.5%", ""] {
-        assert_eq!(IntOrPercent::parse_percent(wrong), None, "{wrong:?}");
+    for invalid in ["25", "%", "-5%", "2.5%", ""] {
+        assert_eq!(IntOrPercent::parse_percent(invalid), None, "{invalid:?}");
     }
 }

@@ -33,18 +33,19 @@ fn text(pods: Vec<PodFit>) -> String {
 
 #[test]
 fn first_line_is_the_verdict() {
-    let (here, new, not) = (placed("ml/a", "node-a"), placed("ml/b", "gpu (new 1)"), unplaced("ml/c", "no"));
-    let bound = PodFit { bound: true, ..here.clone() };
+    let (on_existing, on_new, unschedulable) =
+        (placed("ml/a", "node-a"), placed("ml/b", "gpu (new 1)"), unplaced("ml/c", "no"));
+    let bound = PodFit { bound: true, ..on_existing.clone() };
     let table: [(&[&PodFit], &str); 9] = [
         (&[], "No pods to schedule"),
-        (&[&here], "ml/a fits on node-a"),
+        (&[&on_existing], "ml/a fits on node-a"),
         (&[&bound], "ml/a is already on node-a"),
-        (&[&new], "ml/b fits on a new node in pool gpu"),
-        (&[&not], "ml/c does not fit"),
-        (&[&not, &not], "None of 2 pods fits"),
-        (&[&here, &here], "All 2 pods fit on existing nodes"),
-        (&[&new, &not], "1 of 2 pods fits on 1 new node"),
-        (&[&here, &new], "All 2 pods fit: 1 on existing nodes, 1 on 1 new node"),
+        (&[&on_new], "ml/b fits on a new node in pool gpu"),
+        (&[&unschedulable], "ml/c does not fit"),
+        (&[&unschedulable, &unschedulable], "None of 2 pods fits"),
+        (&[&on_existing, &on_existing], "All 2 pods fit on existing nodes"),
+        (&[&on_new, &unschedulable], "1 of 2 pods fits on 1 new node"),
+        (&[&on_existing, &on_new], "All 2 pods fit: 1 on existing nodes, 1 on 1 new node"),
     ];
     for (pods, expected) in table {
         assert_eq!(text(pods.iter().copied().cloned().collect()).lines().next(), Some(expected));

@@ -65,28 +65,30 @@ enum Kind<'a> {
 #[derive(Debug)]
 pub(super) struct Bar<'a> {
     /// The node's allocatable resources, if known.
-    has: Option<Amounts>,
+    allocatable: Option<Amounts>,
     pieces: Vec<Piece<'a>>,
 }
 
 impl<'a> Bar<'a> {
     /// Creates an empty bar with these allocatable resources. If they are unknown, the pods fill the whole bar.
-    pub(super) fn new(has: Option<Amounts>) -> Self {
-        Self { has, pieces: Vec::new() }
+    pub(super) fn new(allocatable: Option<Amounts>) -> Self {
+        Self { allocatable, pieces: Vec::new() }
     }
 
     /// Adds pods that do not move. Pods that request less than the fraction `smallest` of the node are drawn as one.
     pub(super) fn with_staying(mut self, pods: &[StayingPod<'a>], smallest: f64) -> Self {
         let is_small = |pod: &StayingPod<'_>| {
-            let has = self.has.unwrap_or_default();
-            let share = |of: fn(Amounts) -> Quantity| of(pod.takes).milli() as f64 / of(has).milli().max(1) as f64;
+            let allocatable = self.allocatable.unwrap_or_default();
+            let share = |resource: fn(Amounts) -> Quantity| {
+                resource(pod.takes).milli() as f64 / resource(allocatable).milli().max(1) as f64
+            };
             share(|amounts| amounts.cpu).max(share(|amounts| amounts.memory)) < smallest
         };
-        let (of_node, own): (Vec<StayingPod<'a>>, Vec<StayingPod<'a>>) =
+        let (daemons, regular): (Vec<StayingPod<'a>>, Vec<StayingPod<'a>>) =
             pods.iter().partition(|pod| pod.is_daemon_or_static);
-        let (small, large): (Vec<StayingPod<'a>>, Vec<StayingPod<'a>>) = own.into_iter().partition(is_small);
+        let (small, large): (Vec<StayingPod<'a>>, Vec<StayingPod<'a>>) = regular.into_iter().partition(is_small);
         self.pieces.extend(large.into_iter().map(|pod| Piece { kind: Kind::Pod(pod.name), takes: pod.takes }));
-        for (kind, pods) in [(Kind::Small(small.len()), small), (Kind::DaemonOrStatic(of_node.len()), of_node)] {
+        for (kind, pods) in [(Kind::Small(small.len()), small), (Kind::DaemonOrStatic(daemons.len()), daemons)] {
             if !pods.is_empty() {
                 self.pieces.push(Piece { kind, takes: sum(pods.iter().map(|pod| pod.takes)) });
             }
@@ -102,10 +104,11 @@ impl<'a> Bar<'a> {
 
     /// Returns the segments from left to right.
     pub(super) fn segments(&self) -> Vec<Segment<'a>> {
-        let (taken, has) = (self.taken(), self.has.unwrap_or_default());
-        let whole = |of: fn(Amounts) -> Quantity| of(taken).max(of(has)).milli().max(1) as f64;
-        let (cpu, memory) = (whole(|amounts| amounts.cpu), whole(|amounts| amounts.memory));
-        let end = |amount: Quantity, whole: f64| (amount.milli() as f64 * PARTS / whole).round() as i64;
+        let (taken, allocatable) = (self.taken(), self.allocatable.unwrap_or_default());
+        let full_scale =
+            |resource: fn(Amounts) -> Quantity| resource(taken).max(resource(allocatable)).milli().max(1) as f64;
+        let (cpu, memory) = (full_scale(|amounts| amounts.cpu), full_scale(|amounts| amounts.memory));
+        let end = |amount: Quantity, scale: f64| (amount.milli() as f64 * PARTS / scale).round() as i64;
         let mut before = Amounts::default();
         let segment = |piece: &Piece<'a>| {
             let after = sum([before, piece.takes]);
@@ -119,13 +122,15 @@ impl<'a> Bar<'a> {
 
     /// Returns the requested CPU, such as `1.5 of 4 CPU`.
     pub(super) fn cpu(&self) -> String {
-        let capacity = self.has.map(|has| format!(" of {}", cores(has.cpu))).unwrap_or_default();
+        let capacity =
+            self.allocatable.map(|allocatable| format!(" of {}", cores(allocatable.cpu))).unwrap_or_default();
         format!("{}{capacity} CPU", cores(self.taken().cpu))
     }
 
     /// Returns the requested memory, such as `512 MiB of 8.0 GiB`.
     pub(super) fn memory(&self) -> String {
-        let capacity = self.has.map(|has| format!(" of {}", memory(has.memory))).unwrap_or_default();
+        let capacity =
+            self.allocatable.map(|allocatable| format!(" of {}", memory(allocatable.memory))).unwrap_or_default();
         format!("{}{capacity}", memory(self.taken().memory))
     }
 

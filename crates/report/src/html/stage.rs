@@ -53,8 +53,8 @@ pub(super) struct ChangedNode<'a> {
 
 impl<'a> NodeStates<'a> {
     pub(super) fn new(nodes: &'a [NodePicture]) -> Self {
-        let place = |node: &'a NodePicture| (&*node.name, NodeState { node, arrived: Vec::new(), is_changed: false });
-        Self { nodes: nodes.iter().map(place).collect() }
+        let entry = |node: &'a NodePicture| (&*node.name, NodeState { node, arrived: Vec::new(), is_changed: false });
+        Self { nodes: nodes.iter().map(entry).collect() }
     }
 
     /// Applies a command and returns its effects.
@@ -62,27 +62,27 @@ impl<'a> NodeStates<'a> {
         let moves = self.moves(command);
         let mut by_source: BTreeMap<&str, Vec<Moved<'a>>> = BTreeMap::new();
         let mut by_target: BTreeMap<&str, Vec<Moved<'a>>> = BTreeMap::new();
-        for one in &moves {
-            by_source.entry(one.from).or_default().push(one.pod);
-            by_target.entry(one.to).or_default().push(one.pod);
+        for pod_move in &moves {
+            by_source.entry(pod_move.from).or_default().push(pod_move.pod);
+            by_target.entry(pod_move.to).or_default().push(pod_move.pod);
         }
-        let mut going = Vec::new();
+        let mut removed = Vec::new();
         for name in &command.nodes {
-            going.extend(self.change(name, by_source.remove(&**name).unwrap_or_default()));
+            removed.extend(self.change(name, by_source.remove(&**name).unwrap_or_default()));
         }
-        let mut taking = Vec::new();
+        let mut destinations = Vec::new();
         let mut to_new = Vec::new();
         for (name, moved) in by_target {
             match self.change(name, moved.clone()) {
-                Some(changed) => taking.push(changed),
+                Some(changed) => destinations.push(changed),
                 None => to_new.extend(moved.iter().copied()),
             }
-            if let Some(place) = self.nodes.get_mut(name) {
-                place.arrived.extend(moved);
+            if let Some(state) = self.nodes.get_mut(name) {
+                state.arrived.extend(moved);
             }
         }
-        taking.sort_by_key(|changed| std::cmp::Reverse(changed.moved.len()));
-        Change { moves, going, to_new, taking }
+        destinations.sort_by_key(|changed| std::cmp::Reverse(changed.moved.len()));
+        Change { moves, going: removed, to_new, taking: destinations }
     }
 
     /// Returns the nodes that no command has changed.
@@ -92,37 +92,37 @@ impl<'a> NodeStates<'a> {
 
     /// Returns the allocatable resources of an existing node with this instance type.
     pub(super) fn allocatable_of(&self, instance_type: &str) -> Option<Amounts> {
-        let is_one = |node: &&NodePicture| node.instance_type.as_deref() == Some(instance_type);
-        self.nodes.values().map(|place| place.node).find(is_one).map(|node| node.allocatable)
+        let has_type = |node: &&NodePicture| node.instance_type.as_deref() == Some(instance_type);
+        self.nodes.values().map(|place| place.node).find(has_type).map(|node| node.allocatable)
     }
 
     fn moves(&self, command: &'a CommandReport) -> Vec<Move<'a>> {
         let mut sizes: HashMap<&str, Amounts> = HashMap::new();
-        for place in command.nodes.iter().filter_map(|name| self.nodes.get(&**name)) {
-            sizes.extend(place.node.pods.iter().map(|pod| (&*pod.name, pod.requests)));
+        for state in command.nodes.iter().filter_map(|name| self.nodes.get(&**name)) {
+            sizes.extend(state.node.pods.iter().map(|pod| (&*pod.name, pod.requests)));
         }
         let numbered = (1..).zip(&command.moves);
-        let moves = numbered.map(|(number, one)| Move {
-            pod: Moved { number, name: &one.pod, takes: sizes.get(&*one.pod).copied().unwrap_or_default() },
-            from: &one.from,
-            to: &one.to,
+        let moves = numbered.map(|(number, pod_move)| Move {
+            pod: Moved { number, name: &pod_move.pod, takes: sizes.get(&*pod_move.pod).copied().unwrap_or_default() },
+            from: &pod_move.from,
+            to: &pod_move.to,
         });
         moves.collect()
     }
 
     /// Marks a node as changed by these moves. Returns `None` for a node that does not exist yet.
     fn change(&mut self, name: &str, moved: Vec<Moved<'a>>) -> Option<ChangedNode<'a>> {
-        let place = self.nodes.get_mut(name)?;
-        place.is_changed = true;
+        let state = self.nodes.get_mut(name)?;
+        state.is_changed = true;
         let is_moved: std::collections::HashSet<&str> = moved.iter().map(|pod| pod.name).collect();
-        let own = place.node.pods.iter().map(|pod| StayingPod {
+        let original = state.node.pods.iter().map(|pod| StayingPod {
             name: &pod.name,
             takes: pod.requests,
             is_daemon_or_static: pod.is_node_bound,
         });
-        let came =
-            place.arrived.iter().map(|pod| StayingPod { name: pod.name, takes: pod.takes, is_daemon_or_static: false });
-        let standing = own.chain(came).filter(|pod| !is_moved.contains(pod.name)).collect();
-        Some(ChangedNode { node: place.node, standing, moved })
+        let arrived =
+            state.arrived.iter().map(|pod| StayingPod { name: pod.name, takes: pod.takes, is_daemon_or_static: false });
+        let standing = original.chain(arrived).filter(|pod| !is_moved.contains(pod.name)).collect();
+        Some(ChangedNode { node: state.node, standing, moved })
     }
 }

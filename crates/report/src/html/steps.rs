@@ -50,10 +50,10 @@ pub(super) struct Node<'a> {
 }
 
 /// Applies the commands to `node_states` in order, and describes each.
-pub(super) fn steps<'a>(commands: &[&'a CommandReport], stage: &mut NodeStates<'a>) -> Vec<Step<'a>> {
+pub(super) fn steps<'a>(commands: &[&'a CommandReport], node_states: &mut NodeStates<'a>) -> Vec<Step<'a>> {
     let mut drawn = 0;
     let step = |(number, &command): (usize, &&'a CommandReport)| {
-        let change = stage.apply(command);
+        let change = node_states.apply(command);
         let is_open = drawn < DRAWN;
         drawn += change.going.len() + change.taking.len();
         Step {
@@ -64,7 +64,11 @@ pub(super) fn steps<'a>(commands: &[&'a CommandReport], stage: &mut NodeStates<'
             },
             is_open,
             removed: change.going.iter().map(removed).collect(),
-            added: command.replacement.iter().map(|replacement| added(replacement, &change.to_new, stage)).collect(),
+            added: command
+                .replacement
+                .iter()
+                .map(|replacement| added(replacement, &change.to_new, node_states))
+                .collect(),
             destinations: change.taking.iter().map(destination).collect(),
             moves: change.moves,
         }
@@ -90,8 +94,8 @@ fn title(command: &CommandReport, step: Option<usize>) -> String {
     let step = step.map_or(String::new(), |step| format!("{step}. "));
     let nodes = counted(command.nodes.len(), "node", "nodes");
     let pools = abbreviated_list(&command.node_pools, MAX_LISTED_NAMES, "pools");
-    let by = if command.replacement.is_some() { " with a new node" } else { "" };
-    format!("{step}{} {nodes} in {pools}{by}", command.decision)
+    let suffix = if command.replacement.is_some() { " with a new node" } else { "" };
+    format!("{step}{} {nodes} in {pools}{suffix}", command.decision)
 }
 
 fn removed<'a>(ChangedNode { node, standing, moved }: &ChangedNode<'a>) -> Node<'a> {
@@ -117,17 +121,17 @@ fn destination<'a>(ChangedNode { node, standing, moved }: &ChangedNode<'a>) -> N
     }
 }
 
-fn added<'a>(replacement: &ReplacementReport, pods: &[Moved<'a>], stage: &NodeStates<'_>) -> Node<'a> {
+fn added<'a>(replacement: &ReplacementReport, pods: &[Moved<'a>], node_states: &NodeStates<'_>) -> Node<'a> {
     let types = abbreviated_list(&replacement.instance_types, MAX_LISTED_NAMES, "types");
     // Estimate the size from an existing node of the cheapest instance type.
-    let has = replacement.instance_types.first().and_then(|first| stage.allocatable_of(first));
+    let allocatable = replacement.instance_types.first().and_then(|first| node_states.allocatable_of(first));
     Node {
         class: "comes",
         name: format!("{} (new 1)", replacement.node_pool),
         tag: "new".to_owned(),
         about: [types, replacement.zones.join(" or "), replacement.capacity_types.join(" or ")].join(", "),
         before: None,
-        after: Some(Bar::new(has).with_moved(pods)),
+        after: Some(Bar::new(allocatable).with_moved(pods)),
     }
 }
 

@@ -32,10 +32,10 @@ fn title(commands: &[&CommandReport]) -> String {
 /// Returns each headline figure with its caption.
 fn facts(commands: &[&CommandReport], nodes: &[NodePicture]) -> Vec<(String, String)> {
     let mut facts = Vec::new();
-    let mut fact = |figure: &str, words: &str| facts.push((figure.to_owned(), words.to_owned()));
+    let mut fact = |figure: &str, label: &str| facts.push((figure.to_owned(), label.to_owned()));
     if !commands.is_empty() {
-        let (figure, words) = savings(commands);
-        fact(&figure, &words);
+        let (figure, caption) = savings(commands);
+        fact(&figure, &caption);
         let moves = commands.iter().map(|command| command.moves.len()).sum();
         fact(&number(moves), if moves == 1 { "pod moves" } else { "pods move" });
     }
@@ -43,13 +43,13 @@ fn facts(commands: &[&CommandReport], nodes: &[NodePicture]) -> Vec<(String, Str
     if new > 0 {
         fact(&number(new), if new == 1 { "new node" } else { "new nodes" });
     }
-    let gone: BTreeSet<&str> = commands.iter().flat_map(|command| &command.nodes).map(String::as_str).collect();
-    let stay = nodes.len().saturating_sub(gone.len());
-    fact(&number(stay), if stay == 1 { "node remains" } else { "nodes remain" });
+    let removed: BTreeSet<&str> = commands.iter().flat_map(|command| &command.nodes).map(String::as_str).collect();
+    let remaining = nodes.len().saturating_sub(removed.len());
+    fact(&number(remaining), if remaining == 1 { "node remains" } else { "nodes remain" });
     // Utilization is omitted if there is a new node, because its size is unknown here.
     if new == 0 {
-        fact(&utilization(nodes, &gone, |amounts| amounts.cpu), "of CPU requested");
-        fact(&utilization(nodes, &gone, |amounts| amounts.memory), "of memory requested");
+        fact(&utilization(nodes, &removed, |amounts| amounts.cpu), "of CPU requested");
+        fact(&utilization(nodes, &removed, |amounts| amounts.memory), "of memory requested");
     }
     facts
 }
@@ -69,19 +69,19 @@ fn savings(commands: &[&CommandReport]) -> (String, String) {
 }
 
 /// Formats requests as a percentage of allocatable, before and after the nodes are removed.
-fn utilization(nodes: &[NodePicture], gone: &BTreeSet<&str>, of: fn(Amounts) -> Quantity) -> String {
-    let (mut asked, mut has, mut asked_then, mut has_then) = (0.0, 0.0, 0.0, 0.0);
+fn utilization(nodes: &[NodePicture], removed: &BTreeSet<&str>, resource: fn(Amounts) -> Quantity) -> String {
+    let (mut requested, mut allocatable, mut requested_after, mut allocatable_after) = (0.0, 0.0, 0.0, 0.0);
     for node in nodes {
-        let goes = gone.contains(&*node.name);
-        let size = of(node.allocatable).milli() as f64;
-        has += size;
-        has_then += if goes { 0.0 } else { size };
+        let is_removed = removed.contains(&*node.name);
+        let size = resource(node.allocatable).milli() as f64;
+        allocatable += size;
+        allocatable_after += if is_removed { 0.0 } else { size };
         for pod in &node.pods {
-            let amount = of(pod.requests).milli() as f64;
-            asked += amount;
-            asked_then += if goes && pod.is_node_bound { 0.0 } else { amount };
+            let amount = resource(pod.requests).milli() as f64;
+            requested += amount;
+            requested_after += if is_removed && pod.is_node_bound { 0.0 } else { amount };
         }
     }
-    let (now, then) = (percent(asked, has), percent(asked_then, has_then));
-    if gone.is_empty() { format!("{now} %") } else { format!("{now} → {then} %") }
+    let (before, after) = (percent(requested, allocatable), percent(requested_after, allocatable_after));
+    if removed.is_empty() { format!("{before} %") } else { format!("{before} → {after} %") }
 }

@@ -33,14 +33,14 @@ fn markup(page: &str) -> [usize; 4] {
 /// The browser tests (`tests/suites/page`) load these files. They also serve as examples.
 #[test]
 fn golden_pages_are_up_to_date() {
-    for (name, before) in [("usual", ""), ("hostile", HOSTILE)] {
+    for (name, prefix) in [("usual", ""), ("hostile", HOSTILE)] {
         let file = belay_testing::repository().join(format!("tests/suites/page/pages/{name}.html"));
-        let expected = rendered(&Sample(before));
+        let expected = rendered(&Sample(prefix));
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
             std::fs::write(&file, &expected).unwrap();
         }
-        let found = std::fs::read_to_string(&file).unwrap_or_default();
-        assert!(found == expected, "{} differs; run the test once with UPDATE_GOLDEN=1", file.display());
+        let actual = std::fs::read_to_string(&file).unwrap_or_default();
+        assert!(actual == expected, "{} differs; run the test once with UPDATE_GOLDEN=1", file.display());
     }
 }
 
@@ -51,11 +51,11 @@ proptest! {
         prop_assert_eq!(markup(&escaped), [0; 4]);
         // Invisible characters become escape sequences, which do not round-trip.
         prop_assume!(!escaped.contains(r"\u{"));
-        let read = ["&lt;<", "&gt;>", "&quot;\"", "&#39;'"].iter().fold(escaped, |read, pair| {
+        let unescaped = ["&lt;<", "&gt;>", "&quot;\"", "&#39;'"].iter().fold(escaped, |read, pair| {
             let (entity, letter) = pair.split_at(pair.len() - 1);
             read.replace(entity, letter)
         });
-        prop_assert_eq!(read.replace("&amp;", "&"), text);
+        prop_assert_eq!(unescaped.replace("&amp;", "&"), text);
     }
 }
 
@@ -74,9 +74,9 @@ fn invisible_characters_are_escaped() {
 fn diagnosis_comes_first_if_no_node_can_be_removed() {
     let plan = Plan { command: None, further: Vec::new(), ..Sample("").plan() };
     let page = page(&plan, &Sample("").nodes()).unwrap();
-    let place = |text: &str| page.find(text).unwrap();
-    assert!(place("<h1>No nodes can be removed now</h1>") < place("id=\"diagnosis\""));
-    assert!(place("id=\"diagnosis\"") < place("id=\"nodes\""));
+    let position = |text: &str| page.find(text).unwrap();
+    assert!(position("<h1>No nodes can be removed now</h1>") < position("id=\"diagnosis\""));
+    assert!(position("id=\"diagnosis\"") < position("id=\"nodes\""));
     assert!(!page.contains("→"), "a plan without commands must show no change in utilization");
 }
 

@@ -27,16 +27,16 @@ impl Escaper for HtmlEscaper {
 }
 
 /// Formats a count, such as `1 node` or `10,000 nodes`.
-pub(super) fn counted(count: usize, one: &str, several: &str) -> String {
-    format!("{} {}", number(count), if count == 1 { one } else { several })
+pub(super) fn counted(count: usize, singular: &str, plural: &str) -> String {
+    format!("{} {}", number(count), if count == 1 { singular } else { plural })
 }
 
 /// Formats a number with thousands separators.
 pub(super) fn number(count: usize) -> String {
     let digits = count.to_string();
     let mut text = String::new();
-    for (place, digit) in digits.char_indices() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
+    for (index, digit) in digits.char_indices() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
             text.push(',');
         }
         text.push(digit);
@@ -45,10 +45,10 @@ pub(super) fn number(count: usize) -> String {
 }
 
 /// Lists the first `max` names and counts the rest.
-pub(super) fn abbreviated_list(names: &[String], most: usize, what: &str) -> String {
-    match names.len().saturating_sub(most) {
+pub(super) fn abbreviated_list(names: &[String], max: usize, noun: &str) -> String {
+    match names.len().saturating_sub(max) {
         0 => names.join(", "),
-        more => format!("{} and {} more {what}", names[..most].join(", "), number(more)),
+        more => format!("{} and {} more {noun}", names[..max].join(", "), number(more)),
     }
 }
 

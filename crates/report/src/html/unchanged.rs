@@ -29,10 +29,10 @@ pub(super) struct Row<'a> {
 }
 
 impl<'a> Unchanged<'a> {
-    pub(super) fn new(stage: &'a NodeStates<'a>, excluded: &[Excluded]) -> Self {
+    pub(super) fn new(node_states: &'a NodeStates<'a>, excluded: &[Excluded]) -> Self {
         let reasons: HashMap<&str, Reason> = excluded.iter().map(|one| (&*one.node, one.reason)).collect();
         let mut pools: BTreeMap<Option<&str>, Vec<Row<'a>>> = BTreeMap::new();
-        for node in stage.unchanged() {
+        for node in node_states.unchanged() {
             let pods = node.pods.iter().map(|pod| StayingPod {
                 name: &pod.name,
                 takes: pod.requests,

@@ -78,8 +78,8 @@ pub(super) fn nodes_of(obstacle: &Obstacle) -> String {
 /// Groups the excluded nodes by reason, the most common reason first.
 pub(super) fn by_reason(excluded: &[Excluded]) -> Vec<(Reason, Vec<&Excluded>)> {
     let mut reasons: BTreeMap<Reason, Vec<&Excluded>> = BTreeMap::new();
-    for one in excluded {
-        reasons.entry(one.reason).or_default().push(one);
+    for node in excluded {
+        reasons.entry(node.reason).or_default().push(node);
     }
     let mut reasons: Vec<(Reason, Vec<&Excluded>)> = reasons.into_iter().collect();
     reasons.sort_by_key(|(reason, nodes)| (std::cmp::Reverse(nodes.len()), *reason));

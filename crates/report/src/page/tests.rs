@@ -41,8 +41,8 @@ fn narrow_terminal_moves_long_notes_to_separate_lines() {
 #[test]
 fn cells_that_do_not_fit_are_stacked() {
     let key = "annotation cluster-autoscaler.kubernetes.io/safe-to-evict";
-    let found = table(Some(60), false, &[Row::new([key, "false", "Belay"]).note("about to be true")]);
-    assert_eq!(found, format!("  {key}\n    false  Belay\n    about to be true\n"));
+    let actual = table(Some(60), false, &[Row::new([key, "false", "Belay"]).note("about to be true")]);
+    assert_eq!(actual, format!("  {key}\n    false  Belay\n    about to be true\n"));
 }
 
 #[test]

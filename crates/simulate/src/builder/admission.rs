@@ -30,10 +30,10 @@ impl Admission {
 
     /// Applies LimitRange defaults. For each resource, the first range wins (`plugin/pkg/admission/limitranger`).
     fn apply_limit_ranges(&mut self, namespace: &str, spec: &mut PodSpec) {
-        let lacks = |container: &mut Container| {
+        let lacks_requests = |container: &mut Container| {
             ["cpu", "memory"].iter().any(|name| !container.resources.requests.contains_key(*name))
         };
-        if containers(spec).any(lacks) {
+        if containers(spec).any(lacks_requests) {
             self.needed.insert(Kind::LimitRange);
         }
         let ranges = self.limit_ranges.get(namespace).into_iter().flat_map(BTreeMap::values);
@@ -64,27 +64,27 @@ impl Admission {
     /// (`plugin/pkg/admission/priority`).
     fn add_priority(&mut self, spec: &mut PodSpec) {
         let name = &*spec.priority_class_name;
-        let of_system = SYSTEM_PRIORITIES.iter().find(|(other, _)| *other == name).map(|(_, value)| *value);
-        if of_system.is_none() && !name.is_empty() {
+        let system_priority = SYSTEM_PRIORITIES.iter().find(|(other, _)| *other == name).map(|(_, value)| *value);
+        if system_priority.is_none() && !name.is_empty() {
             self.needed.insert(Kind::PriorityClass);
         }
-        let counts = |class: &&PriorityClass| match name {
+        let applies = |class: &&PriorityClass| match name {
             "" => class.global_default,
             _ => class.metadata.name == name,
         };
-        let of_class = self.priority_classes.values().filter(counts).map(|class| class.value).min();
+        let class_priority = self.priority_classes.values().filter(applies).map(|class| class.value).min();
         if spec.priority == 0 {
-            spec.priority = of_system.or(of_class).unwrap_or_default();
+            spec.priority = system_priority.or(class_priority).unwrap_or_default();
         }
     }
 }
 
 /// Applies API defaults for requests and host ports (`pkg/apis/core/v1/defaults.go`, `SetDefaults_Pod`).
 fn apply_defaults(spec: &mut PodSpec) {
-    let is_on_host = spec.host_network;
+    let uses_host_network = spec.host_network;
     for container in containers(spec) {
         insert_missing(&mut container.resources.requests, &container.resources.limits);
-        for port in container.ports.iter_mut().filter(|port| is_on_host && port.host_port == 0) {
+        for port in container.ports.iter_mut().filter(|port| uses_host_network && port.host_port == 0) {
             port.host_port = port.container_port;
         }
     }

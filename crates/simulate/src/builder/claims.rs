@@ -37,7 +37,7 @@ struct Lookups<'a> {
     newest_by_template: HashMap<(Name, Name), &'a ResourceClaim>,
     /// Compiled specs, by the address of their source.
     specs: HashMap<*const ResourceClaimSpec, ClaimSpecId>,
-    numbers: HashMap<PodClaims, u32>,
+    pod_claims_indexes: HashMap<PodClaims, u32>,
     /// Shared ResourceClaims whose reachable nodes are already computed.
     shared: BTreeSet<u32>,
 }
@@ -60,57 +60,64 @@ impl<'a> DevicesBuilder<'a> {
         pods: &mut IdVec<PodId, Pod>,
         daemons: &mut [Daemon],
     ) -> Devices {
-        let mut devices = self.published(options, sources);
-        let mut known = self.live_claims(&mut devices);
-        self.index_holders(&mut devices, &mut known, pods);
+        let mut devices = self.index_published_devices(options, sources);
+        let mut lookups = self.index_existing_claims(&mut devices);
+        self.index_holders(&mut devices, &mut lookups, pods);
         for pod in pods {
-            let (named, stand_in): (Vec<ClaimName>, _) = match pod.node {
+            let (claim_names, fallback): (Vec<ClaimName>, _) = match pod.node {
                 Some(_) => (
                     pod.claim_names.iter().filter_map(ClaimName::for_replacement_pod).collect(),
                     TemplateFallback::IfUnread,
                 ),
                 None if pod.only_on.is_some() => (pod.claim_names.to_vec(), TemplateFallback::Always),
                 None => (
-                    pod.claim_names.iter().filter(|one| one.name.is_some()).copied().collect(),
+                    pod.claim_names.iter().filter(|claim| claim.name.is_some()).copied().collect(),
                     TemplateFallback::IfUnread,
                 ),
             };
             pod.devices =
-                self.intern_pod_claims(&mut devices, &mut known, (pod.namespace, pod.shape), &named, stand_in);
+                self.intern_pod_claims(&mut devices, &mut lookups, (pod.namespace, pod.shape), &claim_names, fallback);
         }
         for daemon in daemons {
-            let of = (daemon.namespace, daemon.shape);
-            daemon.claims =
-                self.intern_pod_claims(&mut devices, &mut known, of, &daemon.claim_names, TemplateFallback::Always);
+            let namespace_and_shape = (daemon.namespace, daemon.shape);
+            daemon.claims = self.intern_pod_claims(
+                &mut devices,
+                &mut lookups,
+                namespace_and_shape,
+                &daemon.claim_names,
+                TemplateFallback::Always,
+            );
         }
         devices
     }
 
     /// Records which pods hold which ResourceClaims.
-    fn index_holders(&self, devices: &mut Devices, known: &mut Lookups<'a>, pods: &mut IdVec<PodId, Pod>) {
+    fn index_holders(&self, devices: &mut Devices, lookups: &mut Lookups<'a>, pods: &mut IdVec<PodId, Pod>) {
         let mut holders = vec![0; devices.claims.len()];
         for pod in pods.iter_mut() {
-            let mut holds = Vec::new();
-            for named in &pod.claim_names {
-                let Some((number, claim)) = known.claims.get(&(pod.namespace, named.claim)).copied() else {
+            let mut held_claims = Vec::new();
+            for claim_name in &pod.claim_names {
+                let Some((claim_index, claim)) = lookups.claims.get(&(pod.namespace, claim_name.claim)).copied() else {
                     let is_unread = !self.read_kinds.contains(&Kind::ResourceClaim);
                     pod.node.filter(|_| is_unread).into_iter().for_each(|node| devices.unknown.insert(node));
                     continue;
                 };
                 if pod.node.is_none() {
-                    release_pending_reservation(devices, number, claim, named, self.names.text(pod.name));
+                    release_pending_reservation(devices, claim_index, claim, claim_name, self.names.text(pod.name));
                 }
-                if named.template.is_some() {
-                    let newest = known.newest_by_template.entry((pod.namespace, named.template)).or_insert(claim);
-                    let age = |claim: &'a ResourceClaim| (claim.metadata.creation_timestamp, &claim.metadata.name);
-                    *newest = std::cmp::max_by_key(*newest, claim, |claim| age(claim));
+                if claim_name.template.is_some() {
+                    let newest =
+                        lookups.newest_by_template.entry((pod.namespace, claim_name.template)).or_insert(claim);
+                    let creation_order =
+                        |claim: &'a ResourceClaim| (claim.metadata.creation_timestamp, &claim.metadata.name);
+                    *newest = std::cmp::max_by_key(*newest, claim, |claim| creation_order(claim));
                 }
-                if pod.node.is_some() && claim.status.allocation.is_some() && !holds.contains(&number) {
-                    holders[number as usize] += 1;
-                    holds.push(number);
+                if pod.node.is_some() && claim.status.allocation.is_some() && !held_claims.contains(&claim_index) {
+                    holders[claim_index as usize] += 1;
+                    held_claims.push(claim_index);
                 }
             }
-            pod.reserved_claims = holds.into();
+            pod.reserved_claims = held_claims.into();
         }
         for (state, holders) in devices.claims.iter_mut().zip(holders) {
             state.reservations = state.reservations.max(holders);
@@ -118,7 +125,7 @@ impl<'a> DevicesBuilder<'a> {
     }
 
     /// Indexes the published devices, with none allocated.
-    fn published(&mut self, options: &Options, sources: &[NodeSource]) -> Devices {
+    fn index_published_devices(&mut self, options: &Options, sources: &[NodeSource]) -> Devices {
         let classes: Vec<DeviceClass> = self.objects.classes.values().cloned().collect();
         let rules: Vec<DeviceTaintRule> = self.objects.taint_rules.values().cloned().collect();
         let features = options.features();
@@ -126,15 +133,16 @@ impl<'a> DevicesBuilder<'a> {
         let slices: Vec<_> = self.objects.slices.values().map(|slice| &slice.spec).collect();
         let nodes = sources.iter().map(|source| (&*source.node.metadata.name, &source.node.metadata.labels));
         let inventory = Inventory::new(&mut catalog, &slices, &nodes.collect::<Vec<_>>());
-        let of_devices = slices.iter().flat_map(|slice| &slice.devices).map(|device| &device.node_selector);
-        let selectors = slices.iter().map(|slice| &slice.node_selector).chain(of_devices).flatten();
+        let device_selectors = slices.iter().flat_map(|slice| &slice.devices).map(|device| &device.node_selector);
+        let selectors = slices.iter().map(|slice| &slice.node_selector).chain(device_selectors).flatten();
         let terms = selectors.flat_map(|selector| &selector.node_selector_terms);
         let expressions = terms.flat_map(|term| term.match_expressions.iter().chain(&term.match_fields));
-        let expressions = expressions.map(|one| (one.clone(), Expression::from_object(self.names, one))).collect();
+        let expressions = expressions
+            .map(|expression| (expression.clone(), Expression::from_object(self.names, expression)))
+            .collect();
         let is_backed =
             |name: Name| features.extended_resources && catalog.extended_resource(self.names.text(name)).is_some();
-        let backed =
-            (0..).zip(self.resources).filter(|(_, name)| is_backed(**name)).map(|(number, _)| Resource(number));
+        let backed = (0..).zip(self.resources).filter(|(_, name)| is_backed(**name)).map(|(index, _)| Resource(index));
         let mut nodes = self.selection.none();
         inventory
             .devices()
@@ -162,48 +170,51 @@ impl<'a> DevicesBuilder<'a> {
         }
     }
 
-    fn live_claims(&mut self, devices: &mut Devices) -> Lookups<'a> {
-        let mut known = Lookups::default();
-        for (number, ((namespace, name), claim)) in (0..).zip(&self.objects.claims) {
+    fn index_existing_claims(&mut self, devices: &mut Devices) -> Lookups<'a> {
+        let mut lookups = Lookups::default();
+        for (claim_index, ((namespace, name), claim)) in (0..).zip(&self.objects.claims) {
             let name = self.names.intern(name);
-            known.claims.insert((self.names.intern(namespace), name), (number, claim));
+            lookups.claims.insert((self.names.intern(namespace), name), (claim_index, claim));
             let allocation = claim.status.allocation.as_ref().map(|result| devices.inventory.allocation(result));
             if let Some(allocation) = &allocation {
                 devices.usage.take(&devices.inventory, allocation);
             }
             devices.claim_names.push(name);
             devices.claims.push(ClaimState {
-                held: allocation
-                    .map(|one| Arc::new(AllocatedClaim { devices: AllocatedDevices::Live(one), reach: None })),
+                held: allocation.map(|allocated| {
+                    Arc::new(AllocatedClaim { devices: AllocatedDevices::Live(allocated), reach: None })
+                }),
                 reservations: claim.status.reserved_for.len() as u32,
             });
         }
         for ((namespace, name), template) in &self.objects.templates {
-            known.templates.insert((self.names.intern(namespace), self.names.intern(name)), &template.spec.spec);
+            lookups.templates.insert((self.names.intern(namespace), self.names.intern(name)), &template.spec.spec);
         }
-        known
+        lookups
     }
 
     /// Interns a pod's claims and returns their index, or `None` if the pod has no claims.
     fn intern_pod_claims(
         &mut self,
         devices: &mut Devices,
-        known: &mut Lookups<'a>,
+        lookups: &mut Lookups<'a>,
         (namespace, shape): (Name, u32),
-        named: &[ClaimName],
-        stand_in: TemplateFallback,
+        claim_names: &[ClaimName],
+        fallback: TemplateFallback,
     ) -> Option<u32> {
-        let (mut all, mut missing) = (Vec::<PodClaim>::new(), None);
-        for one in named {
-            match self.resolve_claim(devices, known, namespace, one, stand_in) {
-                Ok((spec, kind)) if kind == ClaimKind::Own || all.iter().all(|other| other.kind != kind) => {
-                    let spec = *known.specs.entry(spec).or_insert_with(|| devices.catalog.intern_claim(spec));
-                    all.push(PodClaim { name: one.name, spec, kind });
+        let (mut resolved, mut missing) = (Vec::<PodClaim>::new(), None);
+        for claim_name in claim_names {
+            match self.resolve_claim(devices, lookups, namespace, claim_name, fallback) {
+                Ok((spec, kind)) if kind == ClaimKind::Own || resolved.iter().all(|other| other.kind != kind) => {
+                    let spec = *lookups.specs.entry(spec).or_insert_with(|| devices.catalog.intern_claim(spec));
+                    resolved.push(PodClaim { name: claim_name.name, spec, kind });
                 }
                 Ok(_) => {}
-                Err(what) => {
-                    missing =
-                        missing.or(Some((one.name, format!("claim {}: {what}", self.names.text(one.name)).into())));
+                Err(problem) => {
+                    missing = missing.or(Some((
+                        claim_name.name,
+                        format!("claim {}: {problem}", self.names.text(claim_name.name)).into(),
+                    )));
                 }
             }
         }
@@ -211,16 +222,16 @@ impl<'a> DevicesBuilder<'a> {
             if devices.class_backed.contains(resource) {
                 let name = self.resources[resource.0 as usize];
                 let spec = extended_resource_claim(&devices.catalog, self.names.text(name), *amount);
-                all.push(PodClaim {
+                resolved.push(PodClaim {
                     name,
                     spec: devices.catalog.intern_claim(&spec),
                     kind: ClaimKind::Extended(*resource),
                 });
             }
         }
-        let claims = PodClaims { all: all.into(), missing };
+        let claims = PodClaims { all: resolved.into(), missing };
         (claims != PodClaims::default()).then(|| {
-            *known.numbers.entry(claims).or_insert_with_key(|claims| {
+            *lookups.pod_claims_indexes.entry(claims).or_insert_with_key(|claims| {
                 devices.pod_claims.push(claims.clone());
                 devices.failing.push(OnceLock::new());
                 devices.capable.push(OnceLock::new());
@@ -232,42 +243,45 @@ impl<'a> DevicesBuilder<'a> {
     fn resolve_claim(
         &mut self,
         devices: &mut Devices,
-        known: &mut Lookups<'a>,
+        lookups: &mut Lookups<'a>,
         namespace: Name,
-        named: &ClaimName,
-        stand_in: TemplateFallback,
+        claim_name: &ClaimName,
+        fallback: TemplateFallback,
     ) -> Result<(&'a ResourceClaimSpec, ClaimKind), String> {
-        let is_own = named.template.is_some();
-        match known.claims.get(&(namespace, named.claim)).copied() {
+        let is_from_template = claim_name.template.is_some();
+        match lookups.claims.get(&(namespace, claim_name.claim)).copied() {
             Some((_, claim)) if claim.metadata.deletion_timestamp.is_some() => {
                 Err(format!("ResourceClaim {} is being deleted", claim.metadata.name))
             }
-            Some((_, claim)) if is_own && claim.status.allocation.is_none() => Ok((&claim.spec, ClaimKind::Own)),
-            Some((number, claim)) => {
-                if known.shared.insert(number) {
-                    self.compute_reach(&mut devices.claims[number as usize], claim);
-                }
-                Ok((&claim.spec, ClaimKind::Shared(number)))
+            Some((_, claim)) if is_from_template && claim.status.allocation.is_none() => {
+                Ok((&claim.spec, ClaimKind::Own))
             }
-            None if is_own => {
-                let key = (namespace, named.template);
-                let may_stand_in =
-                    stand_in == TemplateFallback::Always || !self.read_kinds.contains(&Kind::ResourceClaimTemplate);
-                let of_live = known.newest_by_template.get(&key).filter(|_| may_stand_in).map(|claim| &claim.spec);
-                let spec = known.templates.get(&key).copied().or(of_live);
+            Some((claim_index, claim)) => {
+                if lookups.shared.insert(claim_index) {
+                    self.compute_reach(&mut devices.claims[claim_index as usize], claim);
+                }
+                Ok((&claim.spec, ClaimKind::Shared(claim_index)))
+            }
+            None if is_from_template => {
+                let key = (namespace, claim_name.template);
+                let may_fall_back =
+                    fallback == TemplateFallback::Always || !self.read_kinds.contains(&Kind::ResourceClaimTemplate);
+                let fallback_spec =
+                    lookups.newest_by_template.get(&key).filter(|_| may_fall_back).map(|claim| &claim.spec);
+                let spec = lookups.templates.get(&key).copied().or(fallback_spec);
                 Ok((
-                    spec.ok_or_else(|| self.missing_message(Kind::ResourceClaimTemplate, named.template))?,
+                    spec.ok_or_else(|| self.missing_message(Kind::ResourceClaimTemplate, claim_name.template))?,
                     ClaimKind::Own,
                 ))
             }
-            None if named.claim.is_some() => Err(self.missing_message(Kind::ResourceClaim, named.claim)),
+            None if claim_name.claim.is_some() => Err(self.missing_message(Kind::ResourceClaim, claim_name.claim)),
             None => Err("neither resourceClaimName nor resourceClaimTemplateName is set".to_owned()),
         }
     }
 
     fn missing_message(&self, kind: Kind, name: Name) -> String {
-        let is = if self.read_kinds.contains(&kind) { "does not exist" } else { "is missing from the input" };
-        format!("{} {} {is}", kind.name(), self.names.text(name))
+        let problem = if self.read_kinds.contains(&kind) { "does not exist" } else { "is missing from the input" };
+        format!("{} {} {problem}", kind.name(), self.names.text(name))
     }
 
     fn compute_reach(&mut self, state: &mut ClaimState, claim: &ResourceClaim) {
@@ -285,16 +299,17 @@ impl<'a> DevicesBuilder<'a> {
 /// This covers the pod's reservation and its extended resource claim, which is recreated on each scheduling attempt.
 fn release_pending_reservation(
     devices: &mut Devices,
-    number: u32,
+    claim_index: u32,
     claim: &ResourceClaim,
-    named: &ClaimName,
+    claim_name: &ClaimName,
     pod: &str,
 ) {
-    let state = &mut devices.claims[number as usize];
-    let is_reserved = claim.status.reserved_for.iter().any(|one| one.resource == "pods" && one.name == pod);
+    let state = &mut devices.claims[claim_index as usize];
+    let is_reserved =
+        claim.status.reserved_for.iter().any(|consumer| consumer.resource == "pods" && consumer.name == pod);
     state.reservations = state.reservations.saturating_sub(u32::from(is_reserved));
     if let Some(AllocatedClaim { devices: AllocatedDevices::Live(allocation), .. }) =
-        state.held.take_if(|_| !named.name.is_some()).as_deref()
+        state.held.take_if(|_| !claim_name.name.is_some()).as_deref()
     {
         devices.usage.release(&devices.inventory, allocation);
     }

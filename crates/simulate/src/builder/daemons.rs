@@ -34,23 +34,25 @@ const TOLERATED_ON_HOST: (&str, &str) = ("node.kubernetes.io/network-unavailable
 impl Builder {
     /// Returns the next pod of each DaemonSet, in kube-scheduler's queue order.
     pub(super) fn daemons(&mut self, sources: &[NodeSource]) -> Vec<Daemon> {
-        let mut live: BTreeMap<(Name, Name), Vec<usize>> = BTreeMap::new();
-        for (number, pod) in self.pods.iter().enumerate().filter(|(_, pod)| pod.kind == Kind::Daemon && !pod.is_gone) {
-            live.entry((pod.namespace, pod.owner)).or_default().push(number);
+        let mut pods_by_owner: BTreeMap<(Name, Name), Vec<usize>> = BTreeMap::new();
+        for (index, pod) in self.pods.iter().enumerate().filter(|(_, pod)| pod.kind == Kind::Daemon && !pod.is_gone) {
+            pods_by_owner.entry((pod.namespace, pod.owner)).or_default().push(index);
         }
         let mut daemons = Vec::new();
         for set in std::mem::take(&mut self.daemon_sets).into_values() {
             let key = (self.names.intern(&set.metadata.namespace), self.names.intern(&set.metadata.name));
-            let pods = live.remove(&key).unwrap_or_default();
+            let pods = pods_by_owner.remove(&key).unwrap_or_default();
             if set.metadata.deletion_timestamp.is_none() {
                 daemons.push(self.daemon(key, set, &pods));
             }
         }
         if !self.read_kinds.contains(&objects::Kind::DaemonSet) {
-            daemons.extend(self.infer_daemons(sources, &live));
+            daemons.extend(self.infer_daemons(sources, &pods_by_owner));
         }
         let names = &self.names;
-        daemons.sort_by_key(|one| (std::cmp::Reverse(one.priority), names.text(one.namespace), names.text(one.name)));
+        daemons.sort_by_key(|daemon| {
+            (std::cmp::Reverse(daemon.priority), names.text(daemon.namespace), names.text(daemon.name))
+        });
         daemons
     }
 
@@ -58,15 +60,22 @@ impl Builder {
     ///
     /// A DaemonSet pod's affinity only specifies its own node. So the DaemonSet is assumed to run in every NodePool,
     /// except those that have nodes but none of its pods.
-    fn infer_daemons(&mut self, sources: &[NodeSource], live: &BTreeMap<(Name, Name), Vec<usize>>) -> Vec<Daemon> {
+    fn infer_daemons(
+        &mut self,
+        sources: &[NodeSource],
+        pods_by_owner: &BTreeMap<(Name, Name), Vec<usize>>,
+    ) -> Vec<Daemon> {
         let nodes = sources.iter().filter(|source| source.is_initialized(false)).map(|source| &source.node.metadata);
-        let pools: HashMap<&str, &str> = nodes.filter_map(|node| Some((&*node.name, node.label(KARPENTER)?))).collect();
-        let all: BTreeSet<&str> = pools.values().copied().collect();
-        let daemons = live.iter().filter_map(|(key, pods)| {
-            let with = pods.iter().filter_map(|pod| pools.get(self.names.text(self.pods[*pod].node)).copied());
-            let without: Vec<String> = all.difference(&with.collect()).map(|pool| (*pool).to_owned()).collect();
+        let pool_by_node: HashMap<&str, &str> =
+            nodes.filter_map(|node| Some((&*node.name, node.label(KARPENTER)?))).collect();
+        let all_pools: BTreeSet<&str> = pool_by_node.values().copied().collect();
+        let daemons = pods_by_owner.iter().filter_map(|(key, pods)| {
+            let pools_with_pod =
+                pods.iter().filter_map(|pod| pool_by_node.get(self.names.text(self.pods[*pod].node)).copied());
+            let pools_without_pod: Vec<String> =
+                all_pools.difference(&pools_with_pod.collect()).map(|pool| (*pool).to_owned()).collect();
             let newest = self.newest(pods.iter().copied())?.clone();
-            let expressions = [Expression::new(&mut self.names, KARPENTER, "NotIn", &without)].into();
+            let expressions = [Expression::new(&mut self.names, KARPENTER, "NotIn", &pools_without_pod)].into();
             let required_terms = Some([NodeTerm { expressions, fields: Box::default() }].into());
             let shape = Shape { required_terms, ..Shape::clone(&self.shapes[newest.shape as usize]) };
             Some(Daemon {
@@ -92,14 +101,14 @@ impl Builder {
         let generation = meta.annotation(Annotations::TEMPLATE_GENERATION);
         let is_current = |pod: &usize| {
             let labels = &self.shapes[self.pods[*pod].shape as usize].labels;
-            let its = self.names.find(TEMPLATE_GENERATION).and_then(|key| value_of(labels, key));
-            its.zip(generation).is_none_or(|(its, generation)| self.names.text(its) == generation)
+            let pod_generation = self.names.find(TEMPLATE_GENERATION).and_then(|key| value_of(labels, key));
+            pod_generation.zip(generation).is_none_or(|(its, generation)| self.names.text(its) == generation)
         };
         let current = self.newest(pods.iter().copied().filter(is_current)).map(|pod| (pod.shape, pod.priority));
         let mut spec = template.spec;
         // The DaemonSet controller selects nodes by the template, so tolerations added by admission do not apply.
         let tolerations = with_controller_tolerations(&spec);
-        let needed = self.admission.needed.clone();
+        let previously_needed = self.admission.needed.clone();
         self.admission.admit(&meta.namespace, &mut spec);
         spec.tolerations = tolerations;
         super::fit_targets::pin_to_node_name(&mut spec);
@@ -110,10 +119,10 @@ impl Builder {
             let live = &self.shapes[live as usize];
             shape.requests.clone_from(&live.requests);
             shape.node_selector.clone_from(&live.node_selector);
-            let more = live.ports.iter().filter(|port| !shape.ports.contains(port));
-            shape.ports = shape.ports.iter().chain(more).cloned().collect();
+            let extra_ports = live.ports.iter().filter(|port| !shape.ports.contains(port));
+            shape.ports = shape.ports.iter().chain(extra_ports).cloned().collect();
             spec.priority = priority;
-            self.admission.needed = needed;
+            self.admission.needed = previously_needed;
         }
         Daemon {
             namespace,

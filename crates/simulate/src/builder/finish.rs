@@ -64,21 +64,21 @@ impl Builder {
         if purpose == Purpose::Fit {
             self.add_missing_daemon_pods(&daemons, &nodes, &selection);
         }
-        let read = self.pods.iter().filter(|pod| !pod.is_gone).count();
+        let unfinished_pod_count = self.pods.iter().filter(|pod| !pod.is_gone).count();
         let mut pods = self.all_pods(&nodes, now);
         let volumes = self.all_volumes(&selection, &nodes, &mut pods);
-        for (number, pod) in pods.iter_enumerated() {
+        for (pod_id, pod) in pods.iter_enumerated() {
             if let Some(node) = pod.node {
-                nodes[node].pods.push(number);
+                nodes[node].pods.push(pod_id);
             }
         }
-        let amounts = |of: fn(&objects::NodeStatus) -> &objects::Resources| -> IdVec<NodeId, Box<[i64]>> {
-            sources.iter().map(|source| self.amounts(source, of)).collect()
+        let amounts = |select: fn(&objects::NodeStatus) -> &objects::Resources| -> IdVec<NodeId, Box<[i64]>> {
+            sources.iter().map(|source| self.amounts(source, select)).collect()
         };
         let (capacities, mut allocatables) =
             (amounts(|status| &status.capacity), amounts(|status| &status.allocatable));
         let Self { mut names, resources, shapes, read_kinds: seen, .. } = self;
-        let maker = claims::DevicesBuilder {
+        let devices_builder = claims::DevicesBuilder {
             objects: &self.devices,
             names: &mut names,
             read_kinds: &seen,
@@ -86,7 +86,7 @@ impl Builder {
             shapes: &shapes,
             resources: &resources,
         };
-        let devices = maker.build(&options, &sources, &mut pods, &mut daemons);
+        let devices = devices_builder.build(&options, &sources, &mut pods, &mut daemons);
         for allocatable in &mut allocatables {
             mark_class_backed(allocatable, &devices);
         }
@@ -102,7 +102,7 @@ impl Builder {
             capacities,
             allocatables,
             free: Vec::new(),
-            pods_of_unknown_nodes: read - pods.len(),
+            pods_of_unknown_nodes: unfinished_pod_count - pods.len(),
             pods,
             shapes,
             selection,
@@ -117,30 +117,34 @@ impl Builder {
             read_kinds: seen,
             admission_kinds: self.admission.needed,
         };
-        let rest = PredictorInput { devices: self.devices, types: self.types };
-        cluster.build_offers(purpose, &rest);
+        let predictor_input = PredictorInput { devices: self.devices, types: self.types };
+        cluster.build_offers(purpose, &predictor_input);
         cluster.build_topology(purpose, &self.namespaces);
         cluster.compute_free_resources(purpose);
         cluster.merge_target_shapes();
-        (cluster, rest)
+        (cluster, predictor_input)
     }
 
     /// Pairs nodes with their NodeClaims, in the order in which nodes are tried for a pod.
     fn sources(&mut self) -> Vec<NodeSource> {
         let claims = std::mem::take(&mut self.claims);
-        let mut of_provider: HashMap<String, NodeClaim> = HashMap::new();
+        let mut claims_by_provider_id: HashMap<String, NodeClaim> = HashMap::new();
         for claim in claims.into_values() {
             // A NodeClaim that is not launched yet provides no capacity.
             if !claim.status.provider_id.is_empty() {
-                of_provider.insert(claim.status.provider_id.clone(), claim);
+                claims_by_provider_id.insert(claim.status.provider_id.clone(), claim);
             }
         }
         let mut sources: Vec<NodeSource> = std::mem::take(&mut self.nodes)
             .into_values()
-            .map(|node| NodeSource { claim: of_provider.remove(&node.spec.provider_id), node, has_node_object: true })
+            .map(|node| NodeSource {
+                claim: claims_by_provider_id.remove(&node.spec.provider_id),
+                node,
+                has_node_object: true,
+            })
             .collect();
         // Karpenter counts a launched NodeClaim as capacity before its Node exists.
-        sources.extend(of_provider.into_values().map(|claim| NodeSource {
+        sources.extend(claims_by_provider_id.into_values().map(|claim| NodeSource {
             node: objects::Node {
                 metadata: claim.metadata.clone(),
                 spec: objects::NodeSpec { provider_id: claim.status.provider_id.clone(), ..Default::default() },
@@ -152,8 +156,8 @@ impl Builder {
         let knows_claims = self.read_kinds.contains(&objects::Kind::NodeClaim);
         sources.sort_by(|one, other| {
             let started = |source: &NodeSource| source.is_initialized(knows_claims);
-            let place = |source: &NodeSource| (!started(source), source.is_replacement());
-            (place(one), &one.node.metadata.name).cmp(&(place(other), &other.node.metadata.name))
+            let sort_key = |source: &NodeSource| (!started(source), source.is_replacement());
+            (sort_key(one), &one.node.metadata.name).cmp(&(sort_key(other), &other.node.metadata.name))
         });
         sources
     }
@@ -174,19 +178,22 @@ impl Builder {
 
     /// Assigns an index to every resource of the nodes and instance types.
     fn register_resources(&mut self, sources: &[NodeSource]) {
-        let of_types = self.types.iter().flat_map(|one| {
-            one.capacity.keys().chain(one.allocatable.iter().flat_map(|allocatable| allocatable.keys()))
+        let type_resources = self.types.iter().flat_map(|instance_type| {
+            instance_type
+                .capacity
+                .keys()
+                .chain(instance_type.allocatable.iter().flat_map(|allocatable| allocatable.keys()))
         });
-        let of_nodes = sources.iter().flat_map(|source| source.node.status.allocatable.keys());
-        let names: BTreeSet<String> = of_types.chain(of_nodes).cloned().collect();
+        let node_resources = sources.iter().flat_map(|source| source.node.status.allocatable.keys());
+        let names: BTreeSet<String> = type_resources.chain(node_resources).cloned().collect();
         for name in names.iter().map(String::as_str).chain(["pods"]) {
             self.resource(name);
         }
     }
 
-    fn amounts(&self, source: &NodeSource, of: impl Fn(&objects::NodeStatus) -> &objects::Resources) -> Box<[i64]> {
+    fn amounts(&self, source: &NodeSource, select: impl Fn(&objects::NodeStatus) -> &objects::Resources) -> Box<[i64]> {
         let status = source.status();
-        let amounts = self.resources.iter().map(|name| of(&status).get(self.names.text(*name)));
+        let amounts = self.resources.iter().map(|name| select(&status).get(self.names.text(*name)));
         amounts.map(|amount| amount.map_or(0, |amount| amount.milli())).collect()
     }
 
@@ -211,19 +218,22 @@ impl Builder {
             });
             let conditions = claim.map_or(&[][..], |claim| &claim.status.conditions);
             let is_true = |type_| Condition::find_true(conditions, type_).is_some();
-            let after = pool.and_then(|pool| pools[pool].consolidate_after()).filter(SignedDuration::is_positive);
-            let settled = claim.and_then(node::settled_since);
-            let has_settled = after.zip(settled).map(|(after, since)| now.duration_since(since) >= after);
+            let consolidate_after =
+                pool.and_then(|pool| pools[pool].consolidate_after()).filter(SignedDuration::is_positive);
+            let settled_from = claim.and_then(node::settled_since);
+            let has_settled =
+                consolidate_after.zip(settled_from).map(|(after, since)| now.duration_since(since) >= after);
             // Karpenter only checks `consolidateAfter` for NodePools that can launch nodes
             // (`scheduler.go`, `nodeToNodePool`).
             let is_settling = has_settled == Some(false) && pool.is_some_and(|pool| pools[pool].can_grow());
             let mut label = |key: &str| meta.label(key).map(|value| self.names.intern(value));
-            let place = [INSTANCE_TYPE, ZONE, CAPACITY_TYPE];
-            let [instance_type, zone, capacity_type] = place.map(&mut label);
+            let offering_keys = [INSTANCE_TYPE, ZONE, CAPACITY_TYPE];
+            let [instance_type, zone, capacity_type] = offering_keys.map(&mut label);
             let capacity_type = capacity_type.or_else(|| node::capacity_type(meta).map(|text| self.names.intern(text)));
             let offering = instance_type.zip(zone).zip(capacity_type);
             let price = if knows_prices {
-                offering.and_then(|((one, zone), capacity_type)| *prices.get(&(one, zone, capacity_type))?)
+                offering
+                    .and_then(|((type_name, zone), capacity_type)| *prices.get(&(type_name, zone, capacity_type))?)
             } else {
                 let reported = offering.and_then(|((one, zone), capacity_type)| {
                     let [one, zone, capacity_type] = [one, zone, capacity_type].map(|name| self.names.text(name));
@@ -249,7 +259,9 @@ impl Builder {
                 is_drifted: is_true("Drifted"),
                 created: meta.creation_timestamp,
                 is_settling: is_settling && !source.is_replacement(),
-                settles_at: after.zip(settled).and_then(|(after, since)| since.checked_add(after).ok()),
+                settles_at: consolidate_after
+                    .zip(settled_from)
+                    .and_then(|(after, since)| since.checked_add(after).ok()),
                 // Prefer the computed value: the condition dates from when the input was read, not from `now`.
                 is_consolidatable: has_settled.unwrap_or(claim.is_none() || is_true("Consolidatable")),
                 blocking_annotation: [DO_NOT_DISRUPT, SCALE_DOWN_DISABLED]
@@ -269,12 +281,14 @@ impl Builder {
     /// Returns the prices by instance type, zone and capacity type.
     fn prices(&mut self) -> HashMap<(Name, Name, Name), Option<f64>> {
         let mut prices = HashMap::new();
-        for one in std::mem::take(&mut self.types) {
-            let name = self.names.intern(&one.name);
-            for offering in &one.offerings {
+        for instance_type in std::mem::take(&mut self.types) {
+            let name = self.names.intern(&instance_type.name);
+            for offering in &instance_type.offerings {
                 let mut values = |key: &str| {
-                    let of = offering.requirements.iter().find(|requirement| requirement.key == key);
-                    of.map_or(Vec::new(), |of| of.values.iter().map(|value| self.names.intern(value)).collect())
+                    let matching = offering.requirements.iter().find(|requirement| requirement.key == key);
+                    matching.map_or(Vec::new(), |matching| {
+                        matching.values.iter().map(|value| self.names.intern(value)).collect()
+                    })
                 };
                 for zone in values(ZONE) {
                     for capacity_type in values(CAPACITY_TYPE) {
@@ -282,18 +296,18 @@ impl Builder {
                     }
                 }
             }
-            self.types.push(one);
+            self.types.push(instance_type);
         }
         prices
     }
 
     /// Returns the unfinished pods in Karpenter's scheduling order, largest first (`queue.go`).
     fn all_pods(&mut self, nodes: &IdVec<NodeId, Node>, now: Timestamp) -> IdVec<PodId, Pod> {
-        let numbers: HashMap<Name, NodeId> = nodes.iter_enumerated().map(|(id, node)| (node.name, id)).collect();
+        let node_ids: HashMap<Name, NodeId> = nodes.iter_enumerated().map(|(id, node)| (node.name, id)).collect();
         let budgets = PodBudgets::new(&mut self.names, self.budgets.values());
         let mut entries = std::mem::take(&mut self.pods);
         // A pod whose node no longer exists is about to be deleted.
-        entries.retain(|pod| !pod.is_gone && (!pod.node.is_some() || numbers.contains_key(&pod.node)));
+        entries.retain(|pod| !pod.is_gone && (!pod.node.is_some() || node_ids.contains_key(&pod.node)));
         let amount = |pod: &PodEntry, resource: u16| {
             let requests = &self.shapes[pod.shape as usize].requests;
             requests.iter().find(|(other, _)| *other == Resource(resource)).map_or(0, |(_, amount)| *amount)
@@ -307,13 +321,13 @@ impl Builder {
                 .then_with(|| (text(one.namespace), text(one.name)).cmp(&(text(other.namespace), text(other.name))))
         });
         let disrupted = Taint::new(&mut self.names, DISRUPTED, "", "NoSchedule");
-        entries.iter().map(|pod| self.finish_pod(pod, &numbers, &budgets, disrupted, now)).collect()
+        entries.iter().map(|pod| self.finish_pod(pod, &node_ids, &budgets, disrupted, now)).collect()
     }
 
     fn finish_pod(
         &self,
         pod: &PodEntry,
-        numbers: &HashMap<Name, NodeId>,
+        node_ids: &HashMap<Name, NodeId>,
         budgets: &PodBudgets,
         disrupted: Taint,
         now: Timestamp,
@@ -321,27 +335,27 @@ impl Builder {
         let shape = &self.shapes[pod.shape as usize];
         let value = self.names.text(pod.do_not_disrupt);
         let annotation = DoNotDisrupt::parse(value, pod.started, now);
-        let is_kept = !pod.is_terminating && annotation.is_active();
+        let has_do_not_disrupt = !pod.is_terminating && annotation.is_active();
         // Karpenter does not evict terminating pods, static pods or pods that tolerate the disruption taint, so
         // PodDisruptionBudgets do not apply to them (`pkg/utils/pod/scheduling.go`, `IsEvictable`).
-        let is_evicted =
+        let is_evictable =
             !pod.is_terminating && pod.kind != Kind::Static && !disrupted.is_tolerated(&self.names, &shape.tolerations);
         let blocking =
-            if is_evicted { budgets.blocking(&self.names, shape, !pod.is_unready) } else { Blocking::default() };
+            if is_evictable { budgets.blocking(&self.names, shape, !pod.is_unready) } else { Blocking::default() };
         let is_movable =
             (!pod.is_terminating || pod.kind == Kind::Stateful) && !matches!(pod.kind, Kind::Daemon | Kind::Static);
         Pod {
             namespace: pod.namespace,
             name: pod.name,
             shape: pod.shape,
-            node: numbers.get(&pod.node).copied(),
+            node: node_ids.get(&pod.node).copied(),
             kind: pod.kind,
             is_terminating: pod.is_terminating,
             is_pending: pod.is_pending,
             is_movable,
-            moves_on_drain: is_movable && !is_kept && !blocking.is_permanent,
+            moves_on_drain: is_movable && !has_do_not_disrupt && !blocking.is_permanent,
             is_provisionable: pod.is_waiting,
-            do_not_disrupt: is_kept.then_some(pod.do_not_disrupt),
+            do_not_disrupt: has_do_not_disrupt.then_some(pod.do_not_disrupt),
             do_not_disrupt_until: if let DoNotDisrupt::Until(end) = annotation { Some(end) } else { None },
             blocked_by: blocking.now,
             not_safe_to_evict: pod.not_safe_to_evict.filter(|_| is_movable),
@@ -366,48 +380,52 @@ impl Builder {
         nodes: &IdVec<NodeId, Node>,
         pods: &mut IdVec<PodId, Pod>,
     ) -> Volumes {
-        let finder = VolumeResolver { storage: &self.storage, read_kinds: &self.read_kinds, selection, nodes };
-        let mut users: HashMap<(Name, Name), u32> = HashMap::new();
+        let resolver = VolumeResolver { storage: &self.storage, read_kinds: &self.read_kinds, selection, nodes };
+        let mut pod_count_by_claim: HashMap<(Name, Name), u32> = HashMap::new();
         for pod in pods.iter() {
-            pod.claims.iter().for_each(|claim| *users.entry((pod.namespace, *claim)).or_default() += 1);
+            pod.claims.iter().for_each(|claim| *pod_count_by_claim.entry((pod.namespace, *claim)).or_default() += 1);
         }
-        let mut known: HashMap<(Name, Box<[Name]>), u32> = HashMap::new();
-        let mut all: Vec<PodVolumes> = Vec::new();
+        let mut index_by_claims: HashMap<(Name, Box<[Name]>), u32> = HashMap::new();
+        let mut pod_volumes: Vec<PodVolumes> = Vec::new();
         for pod in pods.iter_mut().filter(|pod| !pod.claims.is_empty()) {
             if pod.moves_on_drain && pod.node.is_some_and(|node| nodes[node].is_deleting) {
                 // No plan can preserve a volume that is lost or is deleted with the node. Karpenter still reserves
                 // capacity for the pod, so ignore those volumes.
                 let namespace = self.names.text(pod.namespace).to_owned();
-                let lasts = |claim: &Name| {
-                    let volume = finder.resolve(&mut self.names, &namespace, &[*claim], |_| false);
+                let outlives_node = |claim: &Name| {
+                    let volume = resolver.resolve(&mut self.names, &namespace, &[*claim], |_| false);
                     volume.problem.is_none() && !volume.terms.iter().any(Vec::is_empty)
                 };
-                pod.claims = pod.claims.iter().copied().filter(lasts).collect();
+                pod.claims = pod.claims.iter().copied().filter(outlives_node).collect();
             }
             let key = (pod.namespace, std::mem::take(&mut pod.claims));
-            pod.volumes = Some(*known.entry(key).or_insert_with_key(|(namespace, claims)| {
-                let is_shared = |claim| users.get(&(*namespace, claim)).is_some_and(|users| *users > 1);
-                let of = self.names.text(*namespace).to_owned();
-                all.push(finder.resolve(&mut self.names, &of, claims, is_shared));
-                all.len() as u32 - 1
+            pod.volumes = Some(*index_by_claims.entry(key).or_insert_with_key(|(namespace, claims)| {
+                let is_shared = |claim| pod_count_by_claim.get(&(*namespace, claim)).is_some_and(|users| *users > 1);
+                let namespace_name = self.names.text(*namespace).to_owned();
+                pod_volumes.push(resolver.resolve(&mut self.names, &namespace_name, claims, is_shared));
+                pod_volumes.len() as u32 - 1
             }));
         }
-        finder.build_volumes(&mut self.names, all, pods)
+        resolver.build_volumes(&mut self.names, pod_volumes, pods)
     }
 }
 
 impl Cluster {
-    fn build_offers(&mut self, purpose: Purpose, rest: &PredictorInput) {
+    fn build_offers(&mut self, purpose: Purpose, predictor_input: &PredictorInput) {
         let knows_pools = self.read_kinds.contains(&objects::Kind::NodePool);
-        let is_told_by_nodes =
+        let is_inferred_from_nodes =
             |pool: &Pool| purpose == Purpose::Fit && (pool.kind == PoolKind::NodeGroup || !knows_pools);
-        let groups: Vec<PoolId> =
-            self.pools.iter_enumerated().filter(|(_, pool)| is_told_by_nodes(pool)).map(|(number, _)| number).collect();
-        self.offers = Predictor::new(self, rest).offers(&groups);
+        let groups: Vec<PoolId> = self
+            .pools
+            .iter_enumerated()
+            .filter(|(_, pool)| is_inferred_from_nodes(pool))
+            .map(|(pool_id, _)| pool_id)
+            .collect();
+        self.offers = Predictor::new(self, predictor_input).offers(&groups);
     }
 
     fn build_topology(&mut self, purpose: Purpose, namespaces: &HashMap<Name, Labels>) {
-        let maker = topology::TopologyBuilder {
+        let topology_builder = topology::TopologyBuilder {
             names: &self.names,
             nodes: &self.nodes,
             namespaces,
@@ -415,8 +433,9 @@ impl Cluster {
             selection: &self.selection,
             offers: &self.offers,
         };
-        let is_leaving = |pod: &Pod| pod.node.is_some_and(|node| self.nodes[node].is_deleting);
-        self.topology = maker
-            .build(&self.shapes, &self.pods, |pod| purpose == Purpose::Plan && pod.moves_on_drain && is_leaving(pod));
+        let is_on_deleting_node = |pod: &Pod| pod.node.is_some_and(|node| self.nodes[node].is_deleting);
+        self.topology = topology_builder.build(&self.shapes, &self.pods, |pod| {
+            purpose == Purpose::Plan && pod.moves_on_drain && is_on_deleting_node(pod)
+        });
     }
 }

@@ -31,20 +31,20 @@ pub struct FitQuery {
 
 impl Builder {
     /// Marks the existing pods that the query selects, and adds its new pods.
-    pub(crate) fn add_fit_targets(&mut self, question: FitQuery) -> Result<(), NotFound> {
-        let FitQuery { named, pods, daemon_sets, has_manifests } = question;
+    pub(crate) fn add_fit_targets(&mut self, query: FitQuery) -> Result<(), NotFound> {
+        let FitQuery { named, pods, daemon_sets, has_manifests } = query;
         if named.is_empty() && pods.is_empty() && daemon_sets.is_empty() && !has_manifests {
             let pending = self.pods.iter_mut().filter(|pod| !pod.node.is_some() && !pod.is_terminating);
             pending.for_each(|pod| pod.fit_target = FitTarget::Yes);
         }
         for (namespace, name) in &named {
-            let number = self.pod_number(namespace, name).ok_or_else(|| {
+            let index = self.pod_index(namespace, name).ok_or_else(|| {
                 NotFound(format!(
                     "no pending or running pod {namespace}/{name} found; specify a pod as NAMESPACE/POD, or a manifest \
                      with -f"
                 ))
             })?;
-            self.pods[number].fit_target = FitTarget::Yes;
+            self.pods[index].fit_target = FitTarget::Yes;
         }
         for pod in pods {
             self.add_new_target(pod);
@@ -57,8 +57,12 @@ impl Builder {
             let old = self.pods.iter_mut().filter(|pod| pod.kind == Kind::Daemon && (pod.namespace, pod.owner) == key);
             for pod in old {
                 pod.is_gone = true;
-                for own in pod.claim_names.iter().filter(|claim| claim.for_replacement_pod() != Some(**claim)) {
-                    self.devices.claims.remove(&(meta.namespace.clone(), self.names.text(own.claim).to_owned()));
+                for generated_claim in
+                    pod.claim_names.iter().filter(|claim| claim.for_replacement_pod() != Some(**claim))
+                {
+                    self.devices
+                        .claims
+                        .remove(&(meta.namespace.clone(), self.names.text(generated_claim.claim).to_owned()));
                 }
             }
             self.target_daemon_sets.push(key);
@@ -85,22 +89,27 @@ impl Builder {
         nodes: &IdVec<NodeId, Node>,
         selection: &Selection,
     ) {
-        let mut has = HashSet::new();
+        let mut existing = HashSet::new();
         for pod in self.pods.iter_mut().filter(|pod| pod.kind == Kind::Daemon && !pod.is_gone) {
             // Until a DaemonSet pod is bound, only its node affinity identifies its node.
             let terms = self.shapes[pod.shape as usize].required_terms.iter().flatten();
-            let named = terms.flat_map(|term| &term.fields).flat_map(|field| &field.values).next();
-            has.insert((pod.namespace, pod.owner, if pod.node.is_some() { Some(pod.node) } else { named.copied() }));
+            let pinned_node = terms.flat_map(|term| &term.fields).flat_map(|field| &field.values).next();
+            existing.insert((
+                pod.namespace,
+                pod.owner,
+                if pod.node.is_some() { Some(pod.node) } else { pinned_node.copied() },
+            ));
             if !pod.node.is_some() && !pod.is_terminating && pod.fit_target == FitTarget::No {
                 pod.fit_target = FitTarget::Silently;
             }
         }
         for daemon in daemons.iter().filter(|daemon| !daemon.is_inferred) {
-            let is_asked = self.target_daemon_sets.contains(&(daemon.namespace, daemon.name));
+            let is_target = self.target_daemon_sets.contains(&(daemon.namespace, daemon.name));
             let wanted = daemon.nodes(&self.names, &self.shapes, selection);
-            let lacks = |node: &NodeId| !has.contains(&(daemon.namespace, daemon.name, Some(nodes[*node].name)));
-            for (count, node) in (1..).zip(wanted.iter().filter(lacks)) {
-                let (name, asked) = if is_asked {
+            let lacks_pod =
+                |node: &NodeId| !existing.contains(&(daemon.namespace, daemon.name, Some(nodes[*node].name)));
+            for (count, node) in (1..).zip(wanted.iter().filter(lacks_pod)) {
+                let (name, target) = if is_target {
                     let name = format!("{}-{count}", self.names.text(daemon.name));
                     (self.names.intern(&name), FitTarget::Yes)
                 } else {
@@ -111,7 +120,7 @@ impl Builder {
                     priority: daemon.priority,
                     claim_names: daemon.claim_names.clone(),
                     only_on: Some(node),
-                    fit_target: asked,
+                    fit_target: target,
                     ..PodEntry::pending(daemon.namespace, name, daemon.shape, Kind::Daemon)
                 });
             }
@@ -120,7 +129,7 @@ impl Builder {
 
     /// Returns whether the pod exists and is not bound to a node.
     pub(super) fn is_unbound(&self, namespace: &str, name: &str) -> bool {
-        self.pod_number(namespace, name).is_some_and(|number| self.pods[number].node == Name::NONE)
+        self.pod_index(namespace, name).is_some_and(|index| self.pods[index].node == Name::NONE)
     }
 }
 
@@ -128,11 +137,11 @@ impl Cluster {
     /// Merges the shapes of target pods that differ only in labels that no scheduling rule reads, such as the pods of a
     /// StatefulSet or an indexed Job.
     pub(super) fn merge_target_shapes(&mut self) {
-        let mut known = HashMap::new();
+        let mut shape_by_key = HashMap::new();
         for pod in self.pods.iter_mut().filter(|pod| pod.fit_target != FitTarget::No && pod.only_on.is_none()) {
             let (shape, rules) = (&*self.shapes[pod.shape as usize], &self.topology.rules[pod.shape as usize]);
             let key = (Shape { labels: Box::default(), ..shape.clone() }, &rules.counted_in, &rules.repelled_by);
-            pod.shape = *known.entry(key).or_insert(pod.shape);
+            pod.shape = *shape_by_key.entry(key).or_insert(pod.shape);
         }
     }
 }
@@ -143,14 +152,14 @@ pub(super) fn pin_to_node_name(spec: &mut PodSpec) {
         return;
     }
     let values = vec![std::mem::take(&mut spec.node_name)];
-    let named = Expression { key: NODE_NAME.to_owned(), operator: "In".to_owned(), values };
+    let name_requirement = Expression { key: NODE_NAME.to_owned(), operator: "In".to_owned(), values };
     match &mut spec.affinity.node_affinity.required {
         Some(required) => {
             let terms = required.node_selector_terms.iter_mut().filter(|term| **term != NodeTerm::default());
-            terms.for_each(|term| term.match_fields.push(named.clone()));
+            terms.for_each(|term| term.match_fields.push(name_requirement.clone()));
         }
         none => {
-            let node_selector_terms = vec![NodeTerm { match_fields: vec![named], ..NodeTerm::default() }];
+            let node_selector_terms = vec![NodeTerm { match_fields: vec![name_requirement], ..NodeTerm::default() }];
             *none = Some(objects::NodeSelector { node_selector_terms });
         }
     }

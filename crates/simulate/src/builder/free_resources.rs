@@ -26,7 +26,7 @@ impl Cluster {
         let expected: Vec<(NodeSet, &Daemon)> =
             expected.map(|daemon| (daemon.nodes(&self.names, &self.shapes, &self.selection), &**daemon)).collect();
         self.free = self.free_after_daemons(&expected);
-        self.overcommitted = NodeSet::from_fn(self.nodes.len(), |node| self.free_of(node).iter().any(|left| *left < 0));
+        self.overcommitted = NodeSet::from_fn(self.nodes.len(), |node| self.free_of(node).iter().any(|free| *free < 0));
         for (nodes, daemon) in &expected {
             self.reserve_daemon_devices(nodes, daemon);
         }
@@ -44,18 +44,18 @@ impl Cluster {
                 *sum = sum.saturating_add(amount * times);
             }
         };
-        for ((number, node), allocatable) in self.nodes.iter_enumerated().zip(&self.allocatables) {
-            let (mut left, mut missing) = (allocatable.to_vec(), vec![0; allocatable.len()]);
-            for (_, daemon) in expected.iter().filter(|(nodes, _)| nodes.contains(number)) {
+        for ((node_id, node), allocatable) in self.nodes.iter_enumerated().zip(&self.allocatables) {
+            let (mut remaining, mut missing) = (allocatable.to_vec(), vec![0; allocatable.len()]);
+            for (_, daemon) in expected.iter().filter(|(nodes, _)| nodes.contains(node_id)) {
                 add(&mut missing, &self.shapes[daemon.shape as usize], 1);
             }
             for pod in node.pods.iter().map(|pod| &self.pods[*pod]) {
-                add(&mut left, self.shape(pod), -1);
+                add(&mut remaining, self.shape(pod), -1);
                 if pod.is_daemon() {
                     add(&mut missing, self.shape(pod), -1);
                 }
             }
-            free.extend(left.into_iter().zip(missing).map(|(left, missing)| left.saturating_sub(missing.max(0))));
+            free.extend(remaining.into_iter().zip(missing).map(|(left, missing)| left.saturating_sub(missing.max(0))));
         }
         free
     }
@@ -63,12 +63,14 @@ impl Cluster {
     /// Reserves devices for a DaemonSet's pods on those of `nodes` that do not run one yet.
     fn reserve_daemon_devices(&mut self, nodes: &NodeSet, daemon: &Daemon) {
         let Some(claims) = daemon.claims else { return };
-        let has: HashSet<NodeId> = self.pods.iter().filter(|pod| daemon.owns(pod)).filter_map(|pod| pod.node).collect();
+        let nodes_with_pod: HashSet<NodeId> =
+            self.pods.iter().filter(|pod| daemon.owns(pod)).filter_map(|pod| pod.node).collect();
         let (devices, mut unallocated) = (&mut self.devices, Unallocated::default());
-        for node in nodes.iter().filter(|node| !has.contains(node)) {
+        for node in nodes.iter().filter(|node| !nodes_with_pod.contains(node)) {
             unallocated.collect(&devices.pod_claims[claims as usize], &devices.claims, &self.allocatables[node]);
-            let found = devices.inventory.allocate(&devices.catalog, &devices.usage, node.raw(), &unallocated.specs);
-            found.iter().flatten().for_each(|allocation| devices.usage.take(&devices.inventory, allocation));
+            let allocations =
+                devices.inventory.allocate(&devices.catalog, &devices.usage, node.raw(), &unallocated.specs);
+            allocations.iter().flatten().for_each(|allocation| devices.usage.take(&devices.inventory, allocation));
         }
     }
 }

@@ -25,9 +25,9 @@ impl Builder {
     /// Returns the names of the types whose allocatable resources are estimated.
     pub(super) fn complete_types(&mut self, sources: &[NodeSource], pools: &IdVec<PoolId, Pool>) -> BTreeSet<String> {
         let live = types_from_nodes(sources.iter().filter(|source| source.has_node_object).map(|source| &source.node));
-        let are_given = !self.types.is_empty();
+        let are_types_configured = !self.types.is_empty();
         let mut estimated = BTreeSet::new();
-        if are_given {
+        if are_types_configured {
             infer_allocatable(&mut self.types, &live);
         } else {
             let zones: BTreeSet<&str> = sources.iter().filter_map(|source| source.node.metadata.label(ZONE)).collect();
@@ -39,24 +39,28 @@ impl Builder {
             reported_types::apply_offerings(&mut self.types, &self.metrics);
         }
         // Each label slows down every simulation, so keep only the labels that a pool or pod refers to.
-        let of_pools =
+        let pool_requirements =
             pools.iter().flat_map(|pool| &pool.object).flat_map(|pool| &pool.spec.template.spec.requirements);
-        let named = of_pools.map(|one| &*one.key).chain(self.names.texts());
-        let asked: BTreeSet<&str> = named.filter(|key| provider_labels::is_instance_type_label(key)).collect();
-        for one in &mut self.types {
-            one.requirements
-                .retain(|one| !provider_labels::is_instance_type_label(&one.key) || asked.contains(&*one.key));
-            let shown = live.iter().find(|other| other.name == one.name);
-            for key in &asked {
-                if one.label(key).is_some() {
+        let referenced_strings = pool_requirements.map(|requirement| &*requirement.key).chain(self.names.texts());
+        let referenced_labels: BTreeSet<&str> =
+            referenced_strings.filter(|key| provider_labels::is_instance_type_label(key)).collect();
+        for instance_type in &mut self.types {
+            instance_type.requirements.retain(|requirement| {
+                !provider_labels::is_instance_type_label(&requirement.key)
+                    || referenced_labels.contains(&*requirement.key)
+            });
+            let live_type = live.iter().find(|other| other.name == instance_type.name);
+            for key in &referenced_labels {
+                if instance_type.label(key).is_some() {
                     continue;
                 }
-                let value = shown.and_then(|shown| shown.label(key)?.values.first().cloned());
-                let value = value.or_else(|| provider_labels::derive_value(key, &one.name, &one.capacity));
+                let value = live_type.and_then(|live_type| live_type.label(key)?.values.first().cloned());
+                let value =
+                    value.or_else(|| provider_labels::derive_value(key, &instance_type.name, &instance_type.capacity));
                 // Without a configured list, a label that has no value here is recorded as absent from the type. A
                 // configured list cannot express most labels, so with one the label's value remains unknown.
-                if value.is_some() || !are_given {
-                    one.requirements.push(Requirement::one_of(key, value));
+                if value.is_some() || !are_types_configured {
+                    instance_type.requirements.push(Requirement::one_of(key, value));
                 }
             }
         }
@@ -75,17 +79,20 @@ const OVERHEAD: [(&str, i64); 2] = [("cpu", 100), ("memory", 10 * (1 << 20) * 10
 /// Sets each type's allocatable resources. Prefers those of an existing node, then the configured value, then the
 /// capacity minus [`OVERHEAD`].
 fn infer_allocatable(types: &mut [InstanceType], live: &[InstanceType]) {
-    for one in types {
-        let shown = live.iter().find(|other| other.name == one.name).and_then(|other| other.allocatable.clone());
-        one.allocatable =
-            shown.filter(|amounts| !amounts.is_empty()).or_else(|| one.allocatable.take()).or_else(|| {
-                let mut left = one.capacity.clone();
-                for (resource, kept) in OVERHEAD {
-                    if let Some(amount) = left.get_mut(resource) {
-                        *amount -= Quantity::from_milli(kept);
+    for instance_type in types {
+        let live_allocatable =
+            live.iter().find(|other| other.name == instance_type.name).and_then(|other| other.allocatable.clone());
+        instance_type.allocatable = live_allocatable
+            .filter(|amounts| !amounts.is_empty())
+            .or_else(|| instance_type.allocatable.take())
+            .or_else(|| {
+                let mut allocatable = instance_type.capacity.clone();
+                for (resource, reserved) in OVERHEAD {
+                    if let Some(amount) = allocatable.get_mut(resource) {
+                        *amount -= Quantity::from_milli(reserved);
                     }
                 }
-                Some(left)
+                Some(allocatable)
             });
     }
 }
@@ -105,39 +112,40 @@ fn type_from_nodes(name: &str, nodes: &[&Node]) -> InstanceType {
     let mut offers: BTreeMap<(&str, &str), Option<f64>> = BTreeMap::new();
     for node in nodes {
         let meta = &node.metadata;
-        if let Some(place) = meta.label(ZONE).zip(meta.label(CAPACITY_TYPE)) {
-            let known = offers.entry(place).or_default();
-            *known = known.or(price(meta));
+        if let Some(zone_and_capacity_type) = meta.label(ZONE).zip(meta.label(CAPACITY_TYPE)) {
+            let known_price = offers.entry(zone_and_capacity_type).or_default();
+            *known_price = known_price.or(price(meta));
         }
     }
     // Initialized Karpenter nodes are the best reference for a new node.
-    let started: Vec<&Node> = nodes.iter().copied().filter(|node| super::node::is_initialized(node, true)).collect();
-    let models = if started.is_empty() { nodes } else { &started };
+    let initialized: Vec<&Node> =
+        nodes.iter().copied().filter(|node| super::node::is_initialized(node, true)).collect();
+    let reference_nodes = if initialized.is_empty() { nodes } else { &initialized };
     let mut labels: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for (key, value) in models.iter().flat_map(|node| &node.metadata.labels) {
+    for (key, value) in reference_nodes.iter().flat_map(|node| &node.metadata.labels) {
         if INSTANCE_TYPE_LABELS.contains(&&**key) || provider_labels::is_instance_type_label(key) {
             labels.entry(key).or_default().insert(value);
         }
     }
-    let mut one = InstanceType {
+    let mut instance_type = InstanceType {
         name: name.to_owned(),
         requirements: labels.into_iter().map(|(key, values)| Requirement::one_of(key, values)).collect(),
-        capacity: min_resources(models.iter().map(|node| &node.status.capacity)),
-        allocatable: Some(min_resources(models.iter().map(|node| &node.status.allocatable))),
+        capacity: min_resources(reference_nodes.iter().map(|node| &node.status.capacity)),
+        allocatable: Some(min_resources(reference_nodes.iter().map(|node| &node.status.allocatable))),
         ..InstanceType::default()
     };
     let offerings = offers.into_iter().map(|(place, price)| (place, ReportedOffering { price, available: true }));
-    one.set_offerings(&offerings.collect::<Vec<_>>());
-    one
+    instance_type.set_offerings(&offerings.collect::<Vec<_>>());
+    instance_type
 }
 
 /// Returns the minimum of each resource. Disk size and pod limit can differ between pools for one instance type.
 fn min_resources<'a>(mut all: impl Iterator<Item = &'a Resources>) -> Resources {
-    let mut least = all.next().cloned().unwrap_or_default();
+    let mut minimums = all.next().cloned().unwrap_or_default();
     for other in all {
-        for (name, amount) in &mut least {
+        for (name, amount) in &mut minimums {
             *amount = other.get(name).copied().unwrap_or(Quantity::ZERO).min(*amount);
         }
     }
-    least
+    minimums
 }

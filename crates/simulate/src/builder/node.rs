@@ -35,13 +35,13 @@ pub(super) fn taints(
         Some(claim) if !is_registered => &claim.spec.taints,
         _ => &node.spec.taints,
     };
-    let passes = |taint: &&objects::Taint| {
+    let applies = |taint: &&objects::Taint| {
         let startup = claim.map_or(&[][..], |claim| &claim.spec.startup_taints);
         let is_startup = startup.iter().any(|other| other.key == taint.key && other.effect == taint.effect);
         is_initialized
             || !(is_startup || EPHEMERAL_TAINTS.contains(&&*taint.key) || taint.key.starts_with(EPHEMERAL_TAINT_PREFIX))
     };
-    let mut taints: Vec<Taint> = taints.iter().filter(passes).map(|taint| Taint::from_object(names, taint)).collect();
+    let mut taints: Vec<Taint> = taints.iter().filter(applies).map(|taint| Taint::from_object(names, taint)).collect();
     let cordon = Taint::new(names, UNSCHEDULABLE, "", "NoSchedule");
     if node.spec.unschedulable && !taints.contains(&cordon) {
         taints.push(cordon);
@@ -65,7 +65,7 @@ pub(super) fn capacity_type(meta: &objects::Meta) -> Option<&'static str> {
         ("cloud.google.com/gke-preemptible", "true"),
         ("kubernetes.azure.com/scalesetpriority", "spot"),
     ];
-    let is_karpenters = meta.label(belay_core::node_pool::KARPENTER).is_some();
+    let is_karpenter_node = meta.label(belay_core::node_pool::KARPENTER).is_some();
     let is_spot = SPOT.iter().any(|(key, value)| meta.label(key) == Some(value));
-    (!is_karpenters).then_some(if is_spot { "spot" } else { "on-demand" })
+    (!is_karpenter_node).then_some(if is_spot { "spot" } else { "on-demand" })
 }

@@ -78,15 +78,15 @@ impl PodEntry {
         let phase = PodPhase::parse(Some(&status.phase));
         let kind = kind(meta);
         // A StatefulSet recreates the pod as soon as it is deleted (`pkg/utils/pod/scheduling.go`, `IsReschedulable`).
-        let comes_again = kind == Kind::Stateful && meta.deletion_timestamp.is_some();
-        if phase.is_finished() && !comes_again {
+        let will_be_recreated = kind == Kind::Stateful && meta.deletion_timestamp.is_some();
+        if phase.is_finished() && !will_be_recreated {
             return None;
         }
         let owner = meta.owner_references.iter().find(|owner| owner.kind == "DaemonSet");
         let condition = |type_: &str| status.conditions.iter().find(|condition| condition.type_ == type_);
-        let found_no_node = condition("PodScheduled").is_some_and(|condition| condition.reason == "Unschedulable");
+        let is_unschedulable = condition("PodScheduled").is_some_and(|condition| condition.reason == "Unschedulable");
         let is_bound = !spec.node_name.is_empty();
-        let is_served = matches!(kind, Kind::Daemon | Kind::Static) || !status.nominated_node_name.is_empty();
+        let needs_no_new_node = matches!(kind, Kind::Daemon | Kind::Static) || !status.nominated_node_name.is_empty();
         let claims =
             spec.volumes.iter().filter_map(|volume| match (&volume.persistent_volume_claim, &volume.ephemeral) {
                 (Some(claim), _) => Some(claim.claim_name.clone()),
@@ -94,14 +94,14 @@ impl PodEntry {
                 (None, Some(_)) => Some(format!("{}-{}", meta.name, volume.name)),
                 (None, None) => None,
             });
-        let mut some = |text: &str| names.intern_nonempty(text);
+        let mut intern = |text: &str| names.intern_nonempty(text);
         Some(Self {
-            namespace: some(&meta.namespace),
-            name: some(&meta.name),
-            uid: some(&meta.uid),
-            node: some(&spec.node_name),
-            owner: owner.map_or(Name::NONE, |owner| some(&owner.name)),
-            do_not_disrupt: meta.annotation(belay_core::do_not_disrupt::DO_NOT_DISRUPT).map_or(Name::NONE, &mut some),
+            namespace: intern(&meta.namespace),
+            name: intern(&meta.name),
+            uid: intern(&meta.uid),
+            node: intern(&spec.node_name),
+            owner: owner.map_or(Name::NONE, |owner| intern(&owner.name)),
+            do_not_disrupt: meta.annotation(belay_core::do_not_disrupt::DO_NOT_DISRUPT).map_or(Name::NONE, &mut intern),
             not_safe_to_evict: meta
                 .annotation(SAFE_TO_EVICT)
                 .and_then(SafeToEvict::parse)
@@ -112,7 +112,7 @@ impl PodEntry {
             kind,
             is_terminating: meta.deletion_timestamp.is_some(),
             is_pending: phase == PodPhase::Pending,
-            is_waiting: found_no_node && !is_bound && !is_served,
+            is_waiting: is_unschedulable && !is_bound && !needs_no_new_node,
             is_unready: condition("Ready").is_some_and(|condition| condition.status == "False"),
             cost: eviction_cost(meta, spec.priority),
             priority: spec.priority,
@@ -141,9 +141,9 @@ fn kind(meta: &objects::Meta) -> Kind {
 }
 
 fn eviction_cost(meta: &objects::Meta, priority: i32) -> f64 {
-    let annotation = ["karpenter.sh/disruption-cost", DELETION_COST];
-    let given = annotation.iter().find_map(|key| meta.annotation(key));
-    let given = given.and_then(|cost| cost.parse::<i32>().ok()).unwrap_or(0);
-    let cost = 1.0 + f64::from(given) / f64::from(1 << 27) + f64::from(priority) / f64::from(1 << 25);
+    let cost_annotations = ["karpenter.sh/disruption-cost", DELETION_COST];
+    let annotated_text = cost_annotations.iter().find_map(|key| meta.annotation(key));
+    let annotated_cost = annotated_text.and_then(|cost| cost.parse::<i32>().ok()).unwrap_or(0);
+    let cost = 1.0 + f64::from(annotated_cost) / f64::from(1 << 27) + f64::from(priority) / f64::from(1 << 25);
     cost.clamp(-10.0, 10.0)
 }

@@ -31,35 +31,37 @@ pub(super) struct Blocking {
 
 impl PodBudgets {
     pub(super) fn new<'a>(names: &mut Names, budgets: impl Iterator<Item = &'a PodDisruptionBudget>) -> Self {
-        let mut all: HashMap<Name, Vec<Budget>> = HashMap::new();
+        let mut by_namespace: HashMap<Name, Vec<Budget>> = HashMap::new();
         for PodDisruptionBudget { metadata, spec, status } in budgets {
             let Some(selector) = &spec.selector else { continue };
-            let is =
-                |value: &Option<IntOrText>, share: &str| matches!(value, Some(IntOrText::Text(text)) if text == share);
-            let is_closed = matches!(spec.max_unavailable, Some(IntOrText::Int(0)))
-                || is(&spec.max_unavailable, "0%")
-                || is(&spec.min_available, "100%");
-            let lets_unready_go = spec.unhealthy_pod_eviction_policy == "AlwaysAllow";
-            all.entry(names.intern(&metadata.namespace)).or_default().push(Budget {
+            let is_percentage = |value: &Option<IntOrText>, percentage: &str| matches!(value, Some(IntOrText::Text(text)) if text == percentage);
+            let never_allows_disruption = matches!(spec.max_unavailable, Some(IntOrText::Int(0)))
+                || is_percentage(&spec.max_unavailable, "0%")
+                || is_percentage(&spec.min_available, "100%");
+            let always_allows_unready = spec.unhealthy_pod_eviction_policy == "AlwaysAllow";
+            by_namespace.entry(names.intern(&metadata.namespace)).or_default().push(Budget {
                 name: names.intern(&metadata.name),
                 selector: LabelSelector::from_object(names, selector),
                 now: BudgetStatus {
                     is_exhausted: status.disruptions_allowed <= 0,
-                    allows_unready_eviction: lets_unready_go,
+                    allows_unready_eviction: always_allows_unready,
                 },
-                when_healthy: BudgetStatus { is_exhausted: is_closed, allows_unready_eviction: lets_unready_go },
+                when_healthy: BudgetStatus {
+                    is_exhausted: never_allows_disruption,
+                    allows_unready_eviction: always_allows_unready,
+                },
             });
         }
-        Self(all)
+        Self(by_namespace)
     }
 
     pub(super) fn blocking(&self, names: &Names, pod: &Shape, is_ready: bool) -> Blocking {
         let budgets = self.0.get(&pod.namespace).into_iter().flatten();
-        let its: Vec<&Budget> = budgets.filter(|budget| budget.selector.matches(names, &pod.labels)).collect();
-        let now = blocks(its.iter().map(|budget| budget.now), is_ready);
+        let matching: Vec<&Budget> = budgets.filter(|budget| budget.selector.matches(names, &pod.labels)).collect();
+        let now = blocks(matching.iter().map(|budget| budget.now), is_ready);
         Blocking {
-            now: now.map(|_| its.iter().map(|budget| budget.name).collect()),
-            is_permanent: blocks(its.iter().map(|budget| budget.when_healthy), is_ready).is_some(),
+            now: now.map(|_| matching.iter().map(|budget| budget.name).collect()),
+            is_permanent: blocks(matching.iter().map(|budget| budget.when_healthy), is_ready).is_some(),
         }
     }
 }

@@ -20,12 +20,15 @@ const PODS_STEP: f64 = 0.5;
 
 /// Sets each type's offerings from the metrics, if any are reported.
 pub(super) fn apply_offerings(types: &mut [InstanceType], metrics: &KarpenterMetrics) {
-    for one in types {
-        let zones = metrics.instance_types.get(&one.name).into_iter().flat_map(|reported| &reported.offerings);
-        let offerings = zones.flat_map(|(zone, all)| all.iter().map(move |(paid, one)| ((&**zone, &**paid), *one)));
+    for instance_type in types {
+        let zones =
+            metrics.instance_types.get(&instance_type.name).into_iter().flat_map(|reported| &reported.offerings);
+        let offerings = zones.flat_map(|(zone, by_capacity_type)| {
+            by_capacity_type.iter().map(move |(capacity_type, offering)| ((&**zone, &**capacity_type), *offering))
+        });
         let offerings: Vec<_> = offerings.collect();
         if !offerings.is_empty() {
-            one.set_offerings(&offerings);
+            instance_type.set_offerings(&offerings);
         }
     }
 }
@@ -34,13 +37,14 @@ pub(super) fn apply_offerings(types: &mut [InstanceType], metrics: &KarpenterMet
 pub(super) fn siblings(live: &[InstanceType], metrics: &KarpenterMetrics) -> Vec<InstanceType> {
     let has_size = |reported: &ReportedType| reported.cpu_cores > 0 && reported.memory_bytes > 0;
     let estimated = |(name, reported): (&String, &ReportedType)| {
-        let own = family(name).filter(|_| has_size(reported) && live.iter().all(|one| one.name != *name))?;
-        let models = live.iter().filter(|one| family(&one.name) == Some(own)).filter_map(|model| {
-            let of_model = metrics.instance_types.get(&model.name).filter(|one| has_size(one))?;
-            Some((model, reported.memory_bytes as f64 / of_model.memory_bytes as f64))
+        let type_family = family(name).filter(|_| has_size(reported) && live.iter().all(|one| one.name != *name))?;
+        let references = live.iter().filter(|one| family(&one.name) == Some(type_family)).filter_map(|candidate| {
+            let reported_reference = metrics.instance_types.get(&candidate.name).filter(|one| has_size(one))?;
+            Some((candidate, reported.memory_bytes as f64 / reported_reference.memory_bytes as f64))
         });
-        let (model, ratio) = models.min_by(|(_, one), (_, other)| one.ln().abs().total_cmp(&other.ln().abs()))?;
-        estimate(name, reported, model, ratio)
+        let (reference, ratio) =
+            references.min_by(|(_, one), (_, other)| one.ln().abs().total_cmp(&other.ln().abs()))?;
+        estimate(name, reported, reference, ratio)
     };
     metrics.instance_types.iter().filter_map(estimated).collect()
 }
@@ -51,21 +55,26 @@ fn family(name: &str) -> Option<&str> {
 }
 
 /// Estimates a type that is `ratio` times as large as the type `reference`. Assumes no devices.
-fn estimate(name: &str, reported: &ReportedType, model: &InstanceType, ratio: f64) -> Option<InstanceType> {
-    let room = model.allocatable.as_ref()?;
-    let times = |amount: Quantity, factor: f64| Quantity::from_milli((amount.milli() as f64 * factor) as i64);
-    let pods = times(*room.get("pods")?, if ratio < 1.0 { ratio * PODS_STEP } else { 1.0 });
+fn estimate(name: &str, reported: &ReportedType, reference: &InstanceType, ratio: f64) -> Option<InstanceType> {
+    let reference_allocatable = reference.allocatable.as_ref()?;
+    let scale = |amount: Quantity, factor: f64| Quantity::from_milli((amount.milli() as f64 * factor) as i64);
+    let pods = scale(*reference_allocatable.get("pods")?, if ratio < 1.0 { ratio * PODS_STEP } else { 1.0 });
     let mut capacity = Resources::from([("pods".to_owned(), Quantity::from_units(pods.milli() / 1000))]);
-    capacity
-        .extend(room.get_key_value("ephemeral-storage").map(|(key, disk)| (key.clone(), times(*disk, ratio.min(1.0)))));
+    capacity.extend(
+        reference_allocatable
+            .get_key_value("ephemeral-storage")
+            .map(|(key, disk)| (key.clone(), scale(*disk, ratio.min(1.0)))),
+    );
     let mut allocatable = capacity.clone();
     let memory = (reported.memory_bytes as f64 * VISIBLE_MEMORY) as i64;
     for (resource, units) in [("cpu", i64::from(reported.cpu_cores)), ("memory", memory)] {
-        let reserved = times(*model.capacity.get(resource)? - *room.get(resource)?, ratio.max(1.0));
+        let reserved =
+            scale(*reference.capacity.get(resource)? - *reference_allocatable.get(resource)?, ratio.max(1.0));
         capacity.insert(resource.to_owned(), Quantity::from_units(units));
         allocatable.insert(resource.to_owned(), Quantity::from_units(units) - reserved);
     }
-    let mut requirements: Vec<_> = model.requirements.iter().filter(|one| is_family_label(&one.key)).cloned().collect();
+    let mut requirements: Vec<_> =
+        reference.requirements.iter().filter(|one| is_family_label(&one.key)).cloned().collect();
     requirements.push(Requirement::one_of(INSTANCE_TYPE, [name]));
     requirements.push(Requirement::one_of(AWS_MEMORY, [(reported.memory_bytes >> 20).to_string()]));
     Some(InstanceType {

@@ -17,18 +17,18 @@ pub(crate) fn for_pod(pod: &Pod) -> Resources {
     // An infeasible resize is never applied, so ignore the desired requests.
     let is_infeasible = resize.is_some_and(|condition| condition.reason == "Infeasible");
     let amounts = |container: &Container| {
-        let own = statuses().find(|one| one.name == container.name);
-        let granted = own.and_then(|one| one.allocated_resources.as_ref());
-        let has = own.and_then(|one| one.resources.as_ref()).map(|one| &one.requests);
-        (granted, has)
+        let container_status = statuses().find(|one| one.name == container.name);
+        let allocated_requests = container_status.and_then(|one| one.allocated_resources.as_ref());
+        let actual_requests = container_status.and_then(|one| one.resources.as_ref()).map(|one| &one.requests);
+        (allocated_requests, actual_requests)
     };
-    let asked = |container: &Container| (!is_infeasible).then(|| container.resources.requests.clone());
-    let granted = |container: &Container| amounts(container).0.cloned().or_else(|| asked(container));
-    let has = |container: &Container| amounts(container).1.cloned().or_else(|| granted(container));
-    let mut most = if is_infeasible { Resources::new() } else { spec };
-    raise_to(&mut most, &aggregate_containers(&pod.spec, granted));
-    raise_to(&mut most, &aggregate_containers(&pod.spec, has));
-    with_pod_level(most, &pod.spec)
+    let desired = |container: &Container| (!is_infeasible).then(|| container.resources.requests.clone());
+    let allocated = |container: &Container| amounts(container).0.cloned().or_else(|| desired(container));
+    let actual = |container: &Container| amounts(container).1.cloned().or_else(|| allocated(container));
+    let mut max_requests = if is_infeasible { Resources::new() } else { spec };
+    raise_to(&mut max_requests, &aggregate_containers(&pod.spec, allocated));
+    raise_to(&mut max_requests, &aggregate_containers(&pod.spec, actual));
+    with_pod_level(max_requests, &pod.spec)
 }
 
 /// Returns the effective requests of a new pod, given its spec after admission.
@@ -38,34 +38,37 @@ pub(crate) fn for_spec(spec: &PodSpec) -> Resources {
 
 fn with_pod_level(mut requests: Resources, spec: &PodSpec) -> Resources {
     // Pod-level requests support only these resources.
-    let of_pods = |name: &str| matches!(name, "cpu" | "memory") || name.starts_with("hugepages-");
-    for (name, amount) in spec.resources.requests.iter().filter(|(name, _)| of_pods(name)) {
+    let is_pod_level = |name: &str| matches!(name, "cpu" | "memory") || name.starts_with("hugepages-");
+    for (name, amount) in spec.resources.requests.iter().filter(|(name, _)| is_pod_level(name)) {
         requests.insert(name.clone(), *amount);
     }
     add(&mut requests, &spec.overhead);
     requests
 }
 
-fn aggregate_containers<R: Borrow<Resources>>(spec: &PodSpec, of: impl Fn(&Container) -> Option<R>) -> Resources {
+fn aggregate_containers<R: Borrow<Resources>>(
+    spec: &PodSpec,
+    requests_of: impl Fn(&Container) -> Option<R>,
+) -> Resources {
     let mut total = Resources::new();
-    for needed in spec.containers.iter().filter_map(&of) {
+    for needed in spec.containers.iter().filter_map(&requests_of) {
         add(&mut total, needed.borrow());
     }
     // An init container runs alongside the sidecars that precede it. The pod's request is the peak over all stages.
-    let (mut sidecars, mut most) = (Resources::new(), Resources::new());
+    let (mut sidecars, mut init_peak) = (Resources::new(), Resources::new());
     for container in &spec.init_containers {
-        let needed = of(container).map(|needed| needed.borrow().clone()).unwrap_or_default();
+        let needed = requests_of(container).map(|needed| needed.borrow().clone()).unwrap_or_default();
         if container.restart_policy == "Always" {
             add(&mut total, &needed);
             add(&mut sidecars, &needed);
-            raise_to(&mut most, &sidecars);
+            raise_to(&mut init_peak, &sidecars);
         } else {
             let mut together = sidecars.clone();
             add(&mut together, &needed);
-            raise_to(&mut most, &together);
+            raise_to(&mut init_peak, &together);
         }
     }
-    raise_to(&mut total, &most);
+    raise_to(&mut total, &init_peak);
     total
 }
 

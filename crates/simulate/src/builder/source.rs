@@ -68,9 +68,9 @@ impl NodeSource {
         if let Some(claim) = &self.claim
             && !self.is_initialized(true)
         {
-            let fill = |has: &mut objects::Resources, will_have: &objects::Resources| {
-                for (name, amount) in will_have {
-                    let entry = has.entry(name.clone()).or_insert(*amount);
+            let fill = |current: &mut objects::Resources, expected: &objects::Resources| {
+                for (name, amount) in expected {
+                    let entry = current.entry(name.clone()).or_insert(*amount);
                     if entry.milli() == 0 {
                         *entry = *amount;
                     }

@@ -24,22 +24,24 @@ impl Builder {
                 continue;
             };
             let mut started = sources.iter().filter(has_started).map(|source| &source.node.metadata);
-            let of_live = started
+            let from_live_node = started
                 .find(|other| other.label(INSTANCE_TYPE) == Some(name))
                 .map(|other| published.slices_for_node(&other.name));
-            let of_type = || Some(with_slice_counts(&self.types.iter().find(|one| one.name == name)?.resource_slices));
-            let slices = of_live.filter(|slices| !slices.is_empty()).or_else(of_type).unwrap_or_default();
+            let from_instance_type =
+                || Some(with_slice_counts(&self.types.iter().find(|one| one.name == name)?.resource_slices));
+            let slices =
+                from_live_node.filter(|slices| !slices.is_empty()).or_else(from_instance_type).unwrap_or_default();
             expected
-                .extend(slices.into_iter().enumerate().map(|(number, spec)| slice_for_node(&meta.name, number, spec)));
+                .extend(slices.into_iter().enumerate().map(|(index, spec)| slice_for_node(&meta.name, index, spec)));
         }
         self.devices.slices.extend(expected.into_iter().map(|slice| (slice.metadata.name.clone(), slice)));
     }
 }
 
-fn slice_for_node(node: &str, number: usize, mut spec: ResourceSliceSpec) -> ResourceSlice {
+fn slice_for_node(node: &str, index: usize, mut spec: ResourceSliceSpec) -> ResourceSlice {
     let is_named_after_its_node = spec.pool.name.is_empty() || spec.pool.name == spec.node_name;
     spec.pool.name = if is_named_after_its_node { node.to_owned() } else { format!("{node}/{}", spec.pool.name) };
     node.clone_into(&mut spec.node_name);
     spec.devices.iter_mut().for_each(|device| device.taints.clear());
-    ResourceSlice { metadata: Meta { name: format!("{node} {number:04}"), ..Meta::default() }, spec }
+    ResourceSlice { metadata: Meta { name: format!("{node} {index:04}"), ..Meta::default() }, spec }
 }

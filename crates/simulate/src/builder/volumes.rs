@@ -87,7 +87,7 @@ impl VolumeResolver<'_> {
         claims: &[Name],
         is_shared: impl Fn(Name) -> bool,
     ) -> PodVolumes {
-        let mut found = PodVolumes {
+        let mut pod_volumes = PodVolumes {
             problem: None,
             reachable_from: NodeSet::all(self.nodes.len()),
             terms: Vec::new(),
@@ -108,11 +108,11 @@ impl VolumeResolver<'_> {
                 {
                     Some(format!("PersistentVolumeClaim {name} is ReadWriteOncePod and another pod also uses it"))
                 }
-                Some(object) => self.add_claim(names, object, &mut found).err(),
+                Some(object) => self.add_claim(names, object, &mut pod_volumes).err(),
             };
-            found.problem = found.problem.or(problem.map(Into::into));
+            pod_volumes.problem = pod_volumes.problem.or(problem.map(Into::into));
         }
-        found
+        pod_volumes
     }
 
     fn missing_message(&self, kind: objects::Kind, name: &str) -> String {
@@ -127,14 +127,14 @@ impl VolumeResolver<'_> {
         &self,
         names: &mut Names,
         claim: &PersistentVolumeClaim,
-        found: &mut PodVolumes,
+        pod_volumes: &mut PodVolumes,
     ) -> Result<(), String> {
         let (name, spec) = (&claim.metadata.name, &claim.spec);
         if !spec.volume_name.is_empty() {
             let volume = self.storage.volumes.get(&spec.volume_name);
             let volume =
                 volume.ok_or_else(|| self.missing_message(objects::Kind::PersistentVolume, &spec.volume_name))?;
-            self.add_volume(names, volume, found);
+            self.add_volume(names, volume, pod_volumes);
             return Ok(());
         }
         let class =
@@ -148,18 +148,18 @@ impl VolumeResolver<'_> {
             return Err(format!("PersistentVolumeClaim {name} is not bound yet (volumeBindingMode: Immediate)"));
         }
         if class.provisioner == NO_PROVISIONER {
-            let fitting = self.storage.volumes.values().filter(|volume| can_bind(volume, claim, &class.metadata.name));
-            let mut any = NodeSet::none(self.nodes.len());
-            for volume in fitting {
-                any.union_with(&self.reachable_nodes(names, volume));
+            let bindable = self.storage.volumes.values().filter(|volume| can_bind(volume, claim, &class.metadata.name));
+            let mut nodes_with_volume = NodeSet::none(self.nodes.len());
+            for volume in bindable {
+                nodes_with_volume.union_with(&self.reachable_nodes(names, volume));
             }
-            found.reachable_from.intersect_with(&any);
-            found.terms.push(Vec::new());
+            pod_volumes.reachable_from.intersect_with(&nodes_with_volume);
+            pod_volumes.terms.push(Vec::new());
             return Ok(());
         }
         let driver =
             DRIVERS.iter().find(|(old, _)| *old == class.provisioner).map_or(&*class.provisioner, |(_, new)| new);
-        self.attach(names, &format!("{}/{name}", claim.metadata.namespace), driver, found);
+        self.attach(names, &format!("{}/{name}", claim.metadata.namespace), driver, pod_volumes);
         if !class.allowed_topologies.is_empty() {
             let terms: Vec<objects::NodeTerm> = class
                 .allowed_topologies
@@ -170,22 +170,22 @@ impl VolumeResolver<'_> {
                 })
                 .collect();
             let reachable = self.nodes_matching(names, &terms);
-            found.reachable_from.intersect_with(&reachable);
-            found.terms.push(for_new_nodes(names, &terms));
+            pod_volumes.reachable_from.intersect_with(&reachable);
+            pod_volumes.terms.push(for_new_nodes(names, &terms));
         }
         Ok(())
     }
 
-    fn add_volume(&self, names: &mut Names, volume: &PersistentVolume, found: &mut PodVolumes) {
-        found.reachable_from.intersect_with(&self.reachable_nodes(names, volume));
+    fn add_volume(&self, names: &mut Names, volume: &PersistentVolume, pod_volumes: &mut PodVolumes) {
+        pod_volumes.reachable_from.intersect_with(&self.reachable_nodes(names, volume));
         if let Some(required) = &volume.spec.node_affinity.required {
-            found.terms.push(for_new_nodes(names, &required.node_selector_terms));
+            pod_volumes.terms.push(for_new_nodes(names, &required.node_selector_terms));
         }
-        for (key, today) in ZONE_LABELS {
+        for (key, current_key) in ZONE_LABELS {
             if let Some(zones) = volume.metadata.label(key) {
                 let values = zones.split(ZONE_SEPARATOR).map(str::to_owned).collect();
-                let is_there = objects::Expression { key: today.to_owned(), operator: "In".to_owned(), values };
-                found.terms.push(vec![[Expression::from_object(names, &is_there)].into()]);
+                let in_zones = objects::Expression { key: current_key.to_owned(), operator: "In".to_owned(), values };
+                pod_volumes.terms.push(vec![[Expression::from_object(names, &in_zones)].into()]);
             }
         }
         let driver = match (&volume.spec.csi, &volume.spec.aws_elastic_block_store) {
@@ -194,7 +194,7 @@ impl VolumeResolver<'_> {
             (None, None) => None,
         };
         if let Some(driver) = driver {
-            self.attach(names, &volume.metadata.name, driver, found);
+            self.attach(names, &volume.metadata.name, driver, pod_volumes);
         }
     }
 
@@ -204,68 +204,69 @@ impl VolumeResolver<'_> {
             Some(required) => self.nodes_matching(names, &required.node_selector_terms),
             None => NodeSet::all(self.nodes.len()),
         };
-        for (key, today) in ZONE_LABELS {
+        for (key, current_key) in ZONE_LABELS {
             let Some(zones) = volume.metadata.label(key) else { continue };
             let zones: Vec<Name> = zones.split(ZONE_SEPARATOR).map(|zone| names.intern(zone)).collect();
-            let keys = [names.intern(key), names.intern(today)];
-            let any: Vec<Name> = ZONE_LABELS.iter().map(|(key, _)| names.intern(key)).collect();
+            let keys = [names.intern(key), names.intern(current_key)];
+            let topology_keys: Vec<Name> = ZONE_LABELS.iter().map(|(key, _)| names.intern(key)).collect();
             set.intersect_with(&NodeSet::from_fn(self.nodes.len(), |node| {
                 let node = &self.nodes[node];
                 let value = keys.iter().find_map(|key| node.label(*key));
                 // A node without zone labels is assumed to be in a single-zone cluster.
-                any.iter().all(|key| node.label(*key).is_none()) || value.is_some_and(|value| zones.contains(&value))
+                topology_keys.iter().all(|key| node.label(*key).is_none())
+                    || value.is_some_and(|value| zones.contains(&value))
             }));
         }
         set
     }
 
     fn nodes_matching(&self, names: &mut Names, terms: &[objects::NodeTerm]) -> NodeSet {
-        let mut any = NodeSet::none(self.nodes.len());
+        let mut matching = NodeSet::none(self.nodes.len());
         for term in terms {
             let term = NodeTerm::from_object(names, term);
-            any.union_with(&self.selection.matching_term(names, &term));
+            matching.union_with(&self.selection.matching_term(names, &term));
         }
-        any
+        matching
     }
 
     /// Records a volume attachment. With `preventPodSchedulingIfMissing`, only nodes that run the CSI driver qualify.
-    fn attach(&self, names: &mut Names, volume: &str, driver: &str, found: &mut PodVolumes) {
-        let is_needed = self.storage.csi_drivers.get(driver);
-        if is_needed.is_some_and(|driver| driver.spec.prevent_pod_scheduling_if_missing) {
-            found.reachable_from.intersect_with(&NodeSet::from_fn(self.nodes.len(), |node| {
+    fn attach(&self, names: &mut Names, volume: &str, driver: &str, pod_volumes: &mut PodVolumes) {
+        let csi_driver = self.storage.csi_drivers.get(driver);
+        if csi_driver.is_some_and(|driver| driver.spec.prevent_pod_scheduling_if_missing) {
+            pod_volumes.reachable_from.intersect_with(&NodeSet::from_fn(self.nodes.len(), |node| {
                 let node = self.storage.csi_nodes.get(names.text(self.nodes[node].name));
                 node.is_some_and(|node| node.spec.drivers.iter().any(|other| other.name == driver))
             }));
         }
-        found.attached.push((names.intern(driver), names.intern(volume)));
+        pod_volumes.attached.push((names.intern(driver), names.intern(volume)));
     }
 
     /// Computes the attached volumes and attachment limits of each node.
     pub(super) fn build_volumes(
         &self,
         names: &mut Names,
-        of_pods: Vec<PodVolumes>,
+        pod_volumes: Vec<PodVolumes>,
         pods: &IdVec<PodId, Pod>,
     ) -> Volumes {
-        let mut all = Volumes { by_pod: of_pods, ..Volumes::default() };
-        for (number, node) in self.nodes.iter_enumerated() {
+        let mut cluster_volumes = Volumes { by_pod: pod_volumes, ..Volumes::default() };
+        for (node_id, node) in self.nodes.iter_enumerated() {
             let csi = self.storage.csi_nodes.get(names.text(node.name));
             for driver in csi.iter().flat_map(|node| &node.spec.drivers) {
                 if let Some(count) = driver.allocatable.as_ref().and_then(|allocatable| allocatable.count) {
-                    all.limits.insert((number, names.intern(&driver.name)), count);
+                    cluster_volumes.limits.insert((node_id, names.intern(&driver.name)), count);
                 }
             }
         }
-        let mut put = |node: NodeId, driver: Name, volume: Name| {
-            let there = all.on_nodes.entry((node, driver)).or_default();
-            if !there.contains(&volume) {
-                there.push(volume);
+        let mut record_attachment = |node: NodeId, driver: Name, volume: Name| {
+            let attached = cluster_volumes.on_nodes.entry((node, driver)).or_default();
+            if !attached.contains(&volume) {
+                attached.push(volume);
             }
         };
         for pod in pods {
             let Some((node, volumes)) = pod.node.zip(pod.volumes) else { continue };
-            for (driver, volume) in &all.by_pod[volumes as usize].attached {
-                put(node, *driver, *volume);
+            for (driver, volume) in &cluster_volumes.by_pod[volumes as usize].attached {
+                record_attachment(node, *driver, *volume);
             }
         }
         let by_name: HashMap<Name, NodeId> = self.nodes.iter_enumerated().map(|(id, node)| (node.name, id)).collect();
@@ -273,17 +274,17 @@ impl VolumeResolver<'_> {
             let node = names.find(&attachment.spec.node_name).and_then(|name| by_name.get(&name));
             if let Some(node) = node {
                 let volume = names.intern(&attachment.spec.source.persistent_volume_name);
-                put(*node, names.intern(&attachment.spec.attacher), volume);
+                record_attachment(*node, names.intern(&attachment.spec.attacher), volume);
             }
         }
-        let is_overfull = |((node, driver), volumes): (&(NodeId, Name), &Vec<Name>)| {
-            let limit = all.limits.get(&(*node, *driver))?;
+        let overfull_node = |((node, driver), volumes): (&(NodeId, Name), &Vec<Name>)| {
+            let limit = cluster_volumes.limits.get(&(*node, *driver))?;
             (volumes.len() as i32 > *limit).then_some(*node)
         };
         let mut overfull = NodeSet::none(self.nodes.len());
-        all.on_nodes.iter().filter_map(is_overfull).for_each(|node| overfull.insert(node));
-        all.overfull = overfull;
-        all
+        cluster_volumes.on_nodes.iter().filter_map(overfull_node).for_each(|node| overfull.insert(node));
+        cluster_volumes.overfull = overfull;
+        cluster_volumes
     }
 }
 
@@ -304,10 +305,9 @@ fn can_bind(volume: &PersistentVolume, claim: &PersistentVolumeClaim, class: &st
     let spec = &volume.spec;
     let storage = |resources: &objects::Resources| resources.get("storage").copied().unwrap_or(Quantity::ZERO);
     spec.storage_class_name == class
-        && spec
-            .claim_ref
-            .as_ref()
-            .is_none_or(|of| (&of.namespace, &of.name) == (&claim.metadata.namespace, &claim.metadata.name))
+        && spec.claim_ref.as_ref().is_none_or(|claim_ref| {
+            (&claim_ref.namespace, &claim_ref.name) == (&claim.metadata.namespace, &claim.metadata.name)
+        })
         && storage(&spec.capacity) >= storage(&claim.spec.resources.requests)
         && claim.spec.access_modes.iter().all(|mode| spec.access_modes.contains(mode))
 }

@@ -24,8 +24,8 @@ const BY_CLASS: i64 = 1 << 48;
 /// Marks each DeviceClass-backed resource that the node does not advertise itself.
 pub(crate) fn mark_class_backed(allocatable: &mut [i64], devices: &Devices) {
     for resource in &devices.class_backed {
-        let has = &mut allocatable[resource.0 as usize];
-        *has = if *has == 0 { BY_CLASS } else { *has };
+        let amount = &mut allocatable[resource.0 as usize];
+        *amount = if *amount == 0 { BY_CLASS } else { *amount };
     }
 }
 
@@ -56,20 +56,24 @@ impl ClaimName {
 
     /// Returns all claim references of a pod.
     pub(crate) fn all(names: &mut Names, pod: &objects::Pod) -> Box<[Self]> {
-        let mut all = Vec::new();
+        let mut references = Vec::new();
         for claim in &pod.spec.resource_claims {
-            let mut one = Self::from_object(names, claim);
+            let mut reference = Self::from_object(names, claim);
             match pod.status.resource_claim_statuses.iter().find(|status| status.name == claim.name) {
                 // The ResourceClaim controller determined that no claim is needed.
                 Some(status) if status.resource_claim_name.is_empty() => continue,
-                Some(status) => one.claim = names.intern(&status.resource_claim_name),
+                Some(status) => reference.claim = names.intern(&status.resource_claim_name),
                 None => {}
             }
-            all.push(one);
+            references.push(reference);
         }
         let extended = names.intern_nonempty(&pod.status.extended_resource_claim_status.resource_claim_name);
-        all.extend(extended.is_some().then_some(Self { name: Name::NONE, claim: extended, template: Name::NONE }));
-        all.into()
+        references.extend(extended.is_some().then_some(Self {
+            name: Name::NONE,
+            claim: extended,
+            template: Name::NONE,
+        }));
+        references.into()
     }
 
     /// Returns the reference that a replacement pod would have, without generated claims.
@@ -148,8 +152,8 @@ impl Reachable {
         for term in terms {
             nodes.union_with(&selection.matching_term(names, term));
         }
-        let for_fresh = terms.iter().filter(|term| term.allows_new_nodes(names));
-        Self { nodes, terms: for_fresh.map(|term| term.expressions.clone()).collect() }
+        let new_node_terms = terms.iter().filter(|term| term.allows_new_nodes(names));
+        Self { nodes, terms: new_node_terms.map(|term| term.expressions.clone()).collect() }
     }
 }
 
@@ -208,15 +212,15 @@ impl Unallocated {
     pub(crate) fn collect(&mut self, claims: &PodClaims, states: &[ClaimState], allocatable: &[i64]) {
         self.specs.clear();
         self.places.clear();
-        for (place, claim) in claims.all.iter().enumerate() {
+        for (index, claim) in claims.all.iter().enumerate() {
             let needs_devices = match claim.kind {
                 ClaimKind::Own => true,
-                ClaimKind::Shared(number) => states[number as usize].held.is_none(),
+                ClaimKind::Shared(claim_index) => states[claim_index as usize].held.is_none(),
                 ClaimKind::Extended(resource) => is_class_backed(allocatable, resource),
             };
             if needs_devices {
                 self.specs.push(claim.spec);
-                self.places.push(place);
+                self.places.push(index);
             }
         }
     }
@@ -231,7 +235,7 @@ impl PodClaims {
     /// Returns the shared claims, each with the index of its ResourceClaim.
     pub(crate) fn shared(&self) -> impl Iterator<Item = (&PodClaim, usize)> {
         self.all.iter().filter_map(|claim| match claim.kind {
-            ClaimKind::Shared(number) => Some((claim, number as usize)),
+            ClaimKind::Shared(claim_index) => Some((claim, claim_index as usize)),
             ClaimKind::Own | ClaimKind::Extended(_) => None,
         })
     }
@@ -245,16 +249,16 @@ impl PodClaims {
 
 impl PodClaim {
     /// Prefixes a message with the claim's name.
-    pub(crate) fn describe(&self, names: &Names, what: impl std::fmt::Display) -> String {
+    pub(crate) fn describe(&self, names: &Names, message: impl std::fmt::Display) -> String {
         let kind = if matches!(self.kind, ClaimKind::Extended(_)) { "extended resource" } else { "claim" };
-        format!("{kind} {}: {what}", names.text(self.name))
+        format!("{kind} {}: {message}", names.text(self.name))
     }
 }
 
 impl Devices {
     /// Returns the devices that each request of a claim selects.
     pub(crate) fn selects(&self, spec: ClaimSpecId) -> Arc<[SelectedDevices]> {
-        let sum_up = |selected: &[DeviceId]| {
+        let summarize = |selected: &[DeviceId]| {
             let mut selects = SelectedDevices { drivers: BTreeSet::new(), non_local: None, nodes: self.nodes.clone() };
             selects.nodes.clear();
             for (id, device) in selected.iter().map(|id| (*id, self.inventory.device(*id))) {
@@ -268,9 +272,10 @@ impl Devices {
             }
             selects
         };
-        let mut known = self.selects.lock().unwrap_or_else(PoisonError::into_inner);
-        let all = || self.inventory.selected(&self.catalog, spec).iter().map(|one| sum_up(&one.devices)).collect();
-        Arc::clone(known.entry(spec).or_insert_with(all))
+        let mut cache = self.selects.lock().unwrap_or_else(PoisonError::into_inner);
+        let compute =
+            || self.inventory.selected(&self.catalog, spec).iter().map(|one| summarize(&one.devices)).collect();
+        Arc::clone(cache.entry(spec).or_insert_with(compute))
     }
 
     /// Returns the nodes whose local devices could satisfy `pod_claims[claims]` with no devices allocated.
@@ -278,9 +283,9 @@ impl Devices {
         self.capable[claims as usize].get_or_init(|| {
             let specs: Vec<ClaimSpecId> = self.pod_claims[claims as usize].all.iter().map(|claim| claim.spec).collect();
             let mut nodes = self.nodes.clone();
-            let lacks =
+            let cannot_allocate =
                 |node: &NodeId| self.inventory.allocate(&self.catalog, &self.unused, node.raw(), &specs).is_err();
-            self.nodes.iter().filter(lacks).for_each(|node| nodes.remove(node));
+            self.nodes.iter().filter(cannot_allocate).for_each(|node| nodes.remove(node));
             nodes
         })
     }
@@ -289,8 +294,8 @@ impl Devices {
     pub(crate) fn failing(&self, claims: u32, selection: &Selection) -> &NodeSet {
         self.failing[claims as usize].get_or_init(|| {
             let mut nodes = selection.none();
-            let all = self.pod_claims[claims as usize].all.iter();
-            for device in all.flat_map(|claim| self.inventory.selector_failures(&self.catalog, claim.spec)) {
+            let pod_claims = self.pod_claims[claims as usize].all.iter();
+            for device in pod_claims.flat_map(|claim| self.inventory.selector_failures(&self.catalog, claim.spec)) {
                 let Some(node) = self.inventory.device(device).node else { return selection.all() };
                 nodes.insert(NodeId::from_raw(node));
             }
@@ -306,16 +311,16 @@ impl Devices {
         states: &[ClaimState],
         reaches: impl Fn(&Reachable) -> bool,
     ) -> Option<String> {
-        claims.shared().find_map(|(claim, number)| {
-            let (state, name) = (&states[number], names.text(self.claim_names[number]));
-            let what = if state.reservations >= MAX_RESERVATIONS {
+        claims.shared().find_map(|(claim, claim_index)| {
+            let (state, name) = (&states[claim_index], names.text(self.claim_names[claim_index]));
+            let message = if state.reservations >= MAX_RESERVATIONS {
                 format!("ResourceClaim {name} is already reserved for the maximum of {MAX_RESERVATIONS} pods")
             } else if state.held.as_ref()?.reach.as_ref().is_some_and(|reach| !reaches(reach)) {
                 format!("ResourceClaim {name} is already allocated to devices that the node cannot access")
             } else {
                 return None;
             };
-            Some(claim.describe(names, what))
+            Some(claim.describe(names, message))
         })
     }
 
@@ -327,17 +332,18 @@ impl Devices {
         (claims, unallocated): (&PodClaims, &Unallocated),
         refusal: AllocationError,
     ) -> String {
-        let what = inventory.explain(&self.catalog, usage, node, &unallocated.specs, refusal);
+        let message = inventory.explain(&self.catalog, usage, node, &unallocated.specs, refusal);
         match unallocated.places.get(refusal.claim()) {
-            Some(place) => claims.all[*place].describe(names, what),
-            None => what,
+            Some(index) => claims.all[*index].describe(names, message),
+            None => message,
         }
     }
 
     /// Converts the node selector term of a simulated allocation.
     pub(crate) fn term(&self, term: &objects::NodeTerm) -> NodeTerm {
-        let known =
-            |all: &[objects::Expression]| all.iter().filter_map(|one| self.expressions.get(one)).cloned().collect();
-        NodeTerm { expressions: known(&term.match_expressions), fields: known(&term.match_fields) }
+        let interned = |source_expressions: &[objects::Expression]| {
+            source_expressions.iter().filter_map(|one| self.expressions.get(one)).cloned().collect()
+        };
+        NodeTerm { expressions: interned(&term.match_expressions), fields: interned(&term.match_fields) }
     }
 }

@@ -92,8 +92,8 @@ pub(crate) type Labels = Box<[(Name, Name)]>;
 
 /// Returns the value of a label.
 pub(crate) fn value_of(labels: &[(Name, Name)], key: Name) -> Option<Name> {
-    let place = labels.binary_search_by_key(&key, |(key, _)| *key).ok()?;
-    Some(labels[place].1)
+    let index = labels.binary_search_by_key(&key, |(key, _)| *key).ok()?;
+    Some(labels[index].1)
 }
 
 /// Interns and sorts labels.
@@ -109,10 +109,11 @@ pub(crate) struct LabelSelector(pub(crate) Box<[Expression]>);
 
 impl LabelSelector {
     pub(crate) fn from_object(names: &mut Names, selector: &objects::LabelSelector) -> Self {
-        let mut all: Vec<_> =
+        let mut expressions: Vec<_> =
             selector.match_labels.iter().map(|(key, value)| Expression::equals(names, key, value)).collect();
-        all.extend(selector.match_expressions.iter().map(|expression| Expression::from_object(names, expression)));
-        Self::all_of(all)
+        expressions
+            .extend(selector.match_expressions.iter().map(|expression| Expression::from_object(names, expression)));
+        Self::all_of(expressions)
     }
 
     /// Creates a selector in canonical order, so that equivalent selectors compare equal.

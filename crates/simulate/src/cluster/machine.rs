@@ -49,29 +49,31 @@ impl Machine {
     /// Copies the devices of a reference node. `nodes[0]` has its slices, and the other entries have those of its peers.
     pub(crate) fn from_reference_node(catalog: &mut Catalog, origin: Origin, nodes: &[Vec<ResourceSliceSpec>]) -> Self {
         let (mut slices, peers) =
-            nodes.split_first().map_or((Vec::new(), &[][..]), |(own, peers)| (own.clone(), peers));
-        let mut places: HashMap<String, usize> = HashMap::new();
+            nodes.split_first().map_or((Vec::new(), &[][..]), |(reference, peers)| (reference.clone(), peers));
+        let mut next_position_by_driver: HashMap<String, usize> = HashMap::new();
         for slice in &mut slices {
             for device in &mut slice.devices {
-                let place = places.entry(slice.driver.clone()).or_default();
-                let others: Vec<Option<&Device>> =
-                    peers.iter().map(|peer| counterpart(peer, &slice.driver, &device.name, *place)).collect();
-                *place += 1;
-                let shown = others.iter().flatten().find(|one| one.name == device.name && one.inferred_by.is_none());
-                if let Some(shown) = shown.filter(|_| device.inferred_by.is_some()) {
-                    *device = Device { inferred_by: device.inferred_by.take(), ..(*shown).clone() };
+                let position = next_position_by_driver.entry(slice.driver.clone()).or_default();
+                let peer_devices: Vec<Option<&Device>> =
+                    peers.iter().map(|peer| counterpart(peer, &slice.driver, &device.name, *position)).collect();
+                *position += 1;
+                let published =
+                    peer_devices.iter().flatten().find(|one| one.name == device.name && one.inferred_by.is_none());
+                if let Some(published) = published.filter(|_| device.inferred_by.is_some()) {
+                    *device = Device { inferred_by: device.inferred_by.take(), ..(*published).clone() };
                 }
                 // A taint that only some peers have indicates a fault in that device, so a new node does not get it.
-                let is_of_all = |taint: &_| others.iter().all(|one| one.is_some_and(|one| one.taints.contains(taint)));
-                device.taints.retain(|taint| !others.is_empty() && is_of_all(taint));
+                let is_on_all_peers =
+                    |taint: &_| peer_devices.iter().all(|one| one.is_some_and(|one| one.taints.contains(taint)));
+                device.taints.retain(|taint| !peer_devices.is_empty() && is_on_all_peers(taint));
             }
         }
         Self::new(catalog, origin, slices, identifying_attributes(nodes))
     }
 
     /// Creates a machine from the ResourceSlices configured for an instance type.
-    pub(crate) fn from_instance_type(catalog: &mut Catalog, given: &[ResourceSliceSpec]) -> Self {
-        let slices = with_slice_counts(given);
+    pub(crate) fn from_instance_type(catalog: &mut Catalog, configured: &[ResourceSliceSpec]) -> Self {
+        let slices = with_slice_counts(configured);
         let identifying = identifying_attributes(std::slice::from_ref(&slices));
         Self::new(catalog, Origin::InstanceType, slices, identifying)
     }
@@ -88,8 +90,9 @@ impl Machine {
             slice.pool.name.push_str(NEW_NODE_SUFFIX);
             for device in &mut slice.devices {
                 (device.node_name, device.node_selector, device.all_nodes) = (String::new(), None, false);
-                let own = device.attributes.iter_mut().filter(|(name, _)| identifying.contains(attribute_id(name)));
-                own.for_each(|(_, value)| make_unique(value));
+                let unique_attributes =
+                    device.attributes.iter_mut().filter(|(name, _)| identifying.contains(attribute_id(name)));
+                unique_attributes.for_each(|(_, value)| make_unique(value));
             }
         }
         let inventory =
@@ -102,19 +105,19 @@ impl Machine {
         let pool = pool.strip_suffix(NEW_NODE_SUFFIX).unwrap_or(pool);
         match &self.origin {
             _ if pool.is_empty() => node.to_owned(),
-            Origin::Node(model, _) if pool.contains(model) => pool.replacen(model, node, 1),
+            Origin::Node(reference, _) if pool.contains(reference) => pool.replacen(reference, node, 1),
             _ => format!("{node}/{pool}"),
         }
     }
 }
 
 /// Returns configured ResourceSlices with `resourceSliceCount` computed where it is unset.
-pub(crate) fn with_slice_counts(given: &[ResourceSliceSpec]) -> Vec<ResourceSliceSpec> {
-    let mut slices = given.to_vec();
+pub(crate) fn with_slice_counts(configured: &[ResourceSliceSpec]) -> Vec<ResourceSliceSpec> {
+    let mut slices = configured.to_vec();
     for slice in &mut slices {
-        let of_pool =
-            given.iter().filter(|other| (&other.driver, &other.pool.name) == (&slice.driver, &slice.pool.name));
-        slice.pool.resource_slice_count.get_or_insert(of_pool.count() as i64);
+        let pool_slices =
+            configured.iter().filter(|other| (&other.driver, &other.pool.name) == (&slice.driver, &slice.pool.name));
+        slice.pool.resource_slice_count.get_or_insert(pool_slices.count() as i64);
     }
     slices
 }
@@ -125,10 +128,13 @@ pub(crate) fn reference_pool_name(pool: &str) -> &str {
 }
 
 /// Finds a peer's device with the same name, or otherwise the one at the same position for the driver.
-fn counterpart<'a>(slices: &'a [ResourceSliceSpec], driver: &str, name: &str, place: usize) -> Option<&'a Device> {
+fn counterpart<'a>(slices: &'a [ResourceSliceSpec], driver: &str, name: &str, position: usize) -> Option<&'a Device> {
     let devices = || slices.iter().filter(|slice| slice.driver == driver).flat_map(|slice| &slice.devices);
-    let there = devices().nth(place);
-    there.filter(|device| device.name == name).or_else(|| devices().find(|device| device.name == name)).or(there)
+    let at_position = devices().nth(position);
+    at_position
+        .filter(|device| device.name == name)
+        .or_else(|| devices().find(|device| device.name == name))
+        .or(at_position)
 }
 
 /// Returns an attribute's name without its domain.
@@ -145,14 +151,15 @@ fn identifying_attributes(nodes: &[Vec<ResourceSliceSpec>]) -> BTreeSet<String> 
         *count += 1;
         values.insert(value);
     }
-    let are_several = nodes.iter().filter(|slices| slices.iter().any(|slice| !slice.devices.is_empty())).count() > 1;
-    let own = seen.into_iter().filter(|(name, (count, values))| {
+    let has_several_nodes =
+        nodes.iter().filter(|slices| slices.iter().any(|slice| !slice.devices.is_empty())).count() > 1;
+    let identifying = seen.into_iter().filter(|(name, (count, values))| {
         let name = name.to_lowercase().replace('_', "");
         name == "mac"
             || IDENTIFYING.iter().any(|word| name.contains(word))
-            || (are_several && *count >= MIN_DEVICES_TO_COMPARE && values.len() == *count)
+            || (has_several_nodes && *count >= MIN_DEVICES_TO_COMPARE && values.len() == *count)
     });
-    own.map(|(name, _)| name.to_owned()).collect()
+    identifying.map(|(name, _)| name.to_owned()).collect()
 }
 
 /// Replaces a value with one that no existing device has. Equal values remain equal, because the partitions of a device
@@ -160,12 +167,12 @@ fn identifying_attributes(nodes: &[Vec<ResourceSliceSpec>]) -> BTreeSet<String> 
 fn make_unique(value: &mut DeviceAttribute) {
     for text in value.string.iter_mut().chain(&mut value.strings) {
         // Keep a type prefix such as `GPU-` or `MIG-`. Encode the rest in letters that are not hexadecimal digits.
-        let kind = text
+        let prefix_len = text
             .find('-')
             .filter(|end| text[..*end].bytes().all(|byte| byte.is_ascii_uppercase()))
             .map_or(0, |end| end + 1);
-        let rest = text.split_off(kind);
-        text.extend(rest.bytes().flat_map(|byte| [byte >> 4, byte & 15]).map(|half| char::from(b'g' + half)));
+        let rest = text.split_off(prefix_len);
+        text.extend(rest.bytes().flat_map(|byte| [byte >> 4, byte & 15]).map(|nibble| char::from(b'g' + nibble)));
     }
     value.int.iter_mut().chain(&mut value.ints).for_each(|number| *number = !*number);
 }

@@ -68,13 +68,13 @@ pub(crate) struct Template {
 
 impl Template {
     pub(crate) fn new(pool: PoolId, requirements: Requirements, taints: Box<[Taint]>) -> Self {
-        let (types, carried, limits) = (Vec::new(), Vec::new(), Vec::new());
+        let (types, daemon_overheads, limits) = (Vec::new(), Vec::new(), Vec::new());
         Self {
             pool,
             requirements,
             taints,
             types,
-            overheads: carried,
+            overheads: daemon_overheads,
             is_node_group: false,
             node_name_labels: Vec::new(),
             limits,
@@ -95,35 +95,41 @@ impl Offers {
 
     /// Converts a pod's expressions into requirements for a new node.
     pub(crate) fn requirements(&self, names: &Names, expressions: &[Expression]) -> Requirements {
-        let mut all = Requirements::default();
+        let mut combined = Requirements::default();
         for expression in expressions {
-            all.add(names, self.normalize(expression.key), &Requirement::from_expression(expression));
+            combined.add(names, self.normalize(expression.key), &Requirement::from_expression(expression));
         }
-        all
+        combined
     }
 
     /// Returns whether a node of this template and type can match all of the expressions.
-    pub(crate) fn can_match(&self, names: &Names, template: &Template, one: &OfferedType, term: &[Expression]) -> bool {
-        let asked = self.requirements(names, term);
-        template.requirements.is_compatible(names, &asked, |key| self.well_known.contains(&key))
-            && one.requirements.intersects(names, &asked)
+    pub(crate) fn can_match(
+        &self,
+        names: &Names,
+        template: &Template,
+        instance_type: &OfferedType,
+        term: &[Expression],
+    ) -> bool {
+        let required = self.requirements(names, term);
+        template.requirements.is_compatible(names, &required, |key| self.well_known.contains(&key))
+            && instance_type.requirements.intersects(names, &required)
     }
 
     /// Returns the values that a label can have on new nodes, in the pools whose taints are tolerated.
     pub(crate) fn values_of(&self, names: &Names, key: Name, tolerations: Option<&[Toleration]>) -> Vec<Name> {
-        let is_open = |template: &&Template| {
+        let is_tolerated = |template: &&Template| {
             tolerations
                 .is_none_or(|tolerations| template.taints.iter().all(|taint| taint.is_tolerated(names, tolerations)))
         };
         let mut values = Vec::new();
-        for template in self.templates.iter().filter(is_open) {
-            let of_pool = template.requirements.get_or_exists(key);
-            if of_pool.is_listed() {
-                values.extend_from_slice(of_pool.values());
+        for template in self.templates.iter().filter(is_tolerated) {
+            let pool_requirement = template.requirements.get_or_exists(key);
+            if pool_requirement.is_listed() {
+                values.extend_from_slice(pool_requirement.values());
             }
-            for (number, _) in &template.types {
-                if let Some(of_type) = self.types[*number as usize].requirements.get(key) {
-                    let both = of_type.intersection(names, &of_pool);
+            for (type_index, _) in &template.types {
+                if let Some(type_requirement) = self.types[*type_index as usize].requirements.get(key) {
+                    let both = type_requirement.intersection(names, &pool_requirement);
                     values.extend_from_slice(if both.is_listed() { both.values() } else { &[] });
                 }
             }

@@ -55,13 +55,13 @@ impl DaemonOverhead {
 
     /// Returns whether the overhead fits within these allocatable resources.
     pub(crate) fn fits_into(&self, allocatable: &[i64]) -> bool {
-        self.requests.iter().zip(allocatable).all(|(taken, has)| taken <= has)
+        self.requests.iter().zip(allocatable).all(|(requested, available)| requested <= available)
     }
 
     pub(crate) fn add(&mut self, shape: &Shape) {
         for (resource, amount) in &shape.requests {
-            let taken = &mut self.requests[resource.0 as usize];
-            *taken = taken.saturating_add(*amount);
+            let requested = &mut self.requests[resource.0 as usize];
+            *requested = requested.saturating_add(*amount);
         }
         self.ports.extend(shape.ports.iter().cloned());
     }

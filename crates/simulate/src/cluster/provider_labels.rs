@@ -57,11 +57,11 @@ pub(crate) fn derive_value(key: &str, name: &str, capacity: &Resources) -> Optio
             name.split_once(['.', '-']).map_or(name.get(..1), |(first, _)| Some(first))
         }
         "karpenter.kwok.sh/instance-size" => {
-            let is_as_on_aws = |size: &&str| {
+            let is_aws_size = |size: &&str| {
                 let size = size.trim_start_matches(is_digit);
                 !name.contains('-') && ["nano", "micro", "small", "medium", "large", "xlarge", "metal"].contains(&size)
             };
-            return size.filter(is_as_on_aws).map(str::to_owned).or_else(cpu);
+            return size.filter(is_aws_size).map(str::to_owned).or_else(cpu);
         }
         "karpenter.kwok.sh/instance-memory" => {
             let mebibytes = mebibytes?;

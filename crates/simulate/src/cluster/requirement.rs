@@ -188,8 +188,8 @@ pub(crate) struct Requirements(Vec<(Name, Requirement)>);
 
 impl Requirements {
     pub(crate) fn get(&self, key: Name) -> Option<&Requirement> {
-        let place = self.0.binary_search_by_key(&key, |(key, _)| *key).ok()?;
-        Some(&self.0[place].1)
+        let index = self.0.binary_search_by_key(&key, |(key, _)| *key).ok()?;
+        Some(&self.0[index].1)
     }
 
     /// Returns a label's requirement, or [`Requirement::EXISTS`] if it has none.
@@ -204,8 +204,8 @@ impl Requirements {
     /// Intersects a label's requirement with another.
     pub(crate) fn add(&mut self, names: &Names, key: Name, requirement: &Requirement) {
         match self.0.binary_search_by_key(&key, |(key, _)| *key) {
-            Ok(place) => self.0[place].1 = requirement.intersection(names, &self.0[place].1),
-            Err(place) => self.0.insert(place, (key, requirement.clone())),
+            Ok(index) => self.0[index].1 = requirement.intersection(names, &self.0[index].1),
+            Err(index) => self.0.insert(index, (key, requirement.clone())),
         }
     }
 
@@ -224,9 +224,10 @@ impl Requirements {
 
     /// Returns whether both sets of requirements can be satisfied for every label that they share.
     pub(crate) fn intersects(&self, names: &Names, others: &Self) -> bool {
-        let (few, many) = if self.0.len() <= others.0.len() { (self, others) } else { (others, self) };
-        few.iter().all(|(key, one)| {
-            many.get(key)
+        let (smaller, larger) = if self.0.len() <= others.0.len() { (self, others) } else { (others, self) };
+        smaller.iter().all(|(key, one)| {
+            larger
+                .get(key)
                 .is_none_or(|other| one.intersects(names, other) || (one.allows_missing() && other.allows_missing()))
         })
     }

@@ -43,10 +43,10 @@ pub(crate) struct NodeTerm {
 
 impl NodeTerm {
     pub(crate) fn from_object(names: &mut Names, term: &objects::NodeTerm) -> Self {
-        let mut all = |expressions: &[objects::Expression]| {
+        let mut convert = |expressions: &[objects::Expression]| {
             expressions.iter().map(|expression| Expression::from_object(names, expression)).collect()
         };
-        Self { expressions: all(&term.match_expressions), fields: all(&term.match_fields) }
+        Self { expressions: convert(&term.match_expressions), fields: convert(&term.match_fields) }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -55,8 +55,9 @@ impl NodeTerm {
 
     /// Returns whether a new node could match, which is not the case if the term selects nodes by name.
     pub(crate) fn allows_new_nodes(&self, names: &Names) -> bool {
-        let of_name = self.expressions.iter().filter(|one| names.text(one.key) == HOSTNAME).chain(&self.fields);
-        !self.is_empty() && of_name.into_iter().all(|one| one.operator != Operator::In)
+        let name_expressions =
+            self.expressions.iter().filter(|one| names.text(one.key) == HOSTNAME).chain(&self.fields);
+        !self.is_empty() && name_expressions.into_iter().all(|one| one.operator != Operator::In)
     }
 }
 
@@ -176,9 +177,14 @@ impl Shape {
                 .map(|constraint| Spread::from_object(names, constraint, pod_labels))
                 .collect(),
             affinity: pod_terms(names, &affinity.pod_affinity.required, namespace, pod_labels),
-            preferred_affinity: soft_terms(names, &affinity.pod_affinity.preferred, namespace, pod_labels),
+            preferred_affinity: preferred_pod_terms(names, &affinity.pod_affinity.preferred, namespace, pod_labels),
             anti_affinity: pod_terms(names, &affinity.pod_anti_affinity.required, namespace, pod_labels),
-            preferred_anti_affinity: soft_terms(names, &affinity.pod_anti_affinity.preferred, namespace, pod_labels),
+            preferred_anti_affinity: preferred_pod_terms(
+                names,
+                &affinity.pod_anti_affinity.preferred,
+                namespace,
+                pod_labels,
+            ),
             ports: ports(names, spec),
             namespace,
             labels,
@@ -193,7 +199,7 @@ fn pod_terms(names: &mut Names, terms: &[objects::PodTerm], namespace: Name, lab
     terms.iter().map(|term| PodTerm::from_object(names, term, namespace, labels)).collect()
 }
 
-fn soft_terms(
+fn preferred_pod_terms(
     names: &mut Names,
     soft_terms: &[objects::PreferredPodTerm],
     namespace: Name,
@@ -225,16 +231,16 @@ fn selector(
     names: &mut Names,
     selector: Option<&objects::LabelSelector>,
     labels: &PodLabels,
-    same: &[String],
-    other: &[String],
+    match_keys: &[String],
+    mismatch_keys: &[String],
 ) -> Option<LabelSelector> {
-    let mut all = LabelSelector::from_object(names, selector?).0.into_vec();
-    for (keys, operator) in [(same, "In"), (other, "NotIn")] {
+    let mut expressions = LabelSelector::from_object(names, selector?).0.into_vec();
+    for (keys, operator) in [(match_keys, "In"), (mismatch_keys, "NotIn")] {
         for (key, value) in keys.iter().filter_map(|key| labels.get_key_value(key)) {
-            all.push(Expression::new(names, key, operator, std::slice::from_ref(value)));
+            expressions.push(Expression::new(names, key, operator, std::slice::from_ref(value)));
         }
     }
-    Some(LabelSelector::all_of(all))
+    Some(LabelSelector::all_of(expressions))
 }
 
 impl Spread {
@@ -258,7 +264,7 @@ impl PodTerm {
             namespaces.push(namespace);
         }
         namespaces.sort_unstable();
-        let of_labels = (&*term.match_label_keys, &*term.mismatch_label_keys);
+        let label_keys = (&*term.match_label_keys, &*term.mismatch_label_keys);
         Self {
             key: names.intern(&term.topology_key),
             selector: PodSelector {
@@ -267,7 +273,7 @@ impl PodTerm {
                     .namespace_selector
                     .as_ref()
                     .map(|selector| LabelSelector::from_object(names, selector)),
-                labels: selector(names, term.label_selector.as_ref(), labels, of_labels.0, of_labels.1),
+                labels: selector(names, term.label_selector.as_ref(), labels, label_keys.0, label_keys.1),
             },
         }
     }

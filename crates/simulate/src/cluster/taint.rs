@@ -34,8 +34,8 @@ impl Taint {
     /// Returns whether any toleration matches (`k8s.io/api/core/v1/toleration.go`, `ToleratesTaint`).
     pub(crate) fn is_tolerated(self, names: &Names, tolerations: &[Toleration]) -> bool {
         tolerations.iter().any(|toleration| {
-            let is_for = |asked: Name, has: Name| !asked.is_some() || asked == has;
-            is_for(toleration.effect, self.effect) && is_for(toleration.key, self.key) && {
+            let matches_field = |tolerated: Name, actual: Name| !tolerated.is_some() || tolerated == actual;
+            matches_field(toleration.effect, self.effect) && matches_field(toleration.key, self.key) && {
                 let numbers = || {
                     let number = |name| names.text(name).parse::<i64>().ok();
                     number(self.value).zip(number(toleration.value))

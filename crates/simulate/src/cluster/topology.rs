@@ -22,18 +22,18 @@ pub(crate) struct Counts(Vec<(Name, i32)>);
 
 impl Counts {
     pub(crate) fn get(&self, value: Name) -> i32 {
-        self.0.binary_search_by_key(&value, |(value, _)| *value).map_or(0, |place| self.0[place].1)
+        self.0.binary_search_by_key(&value, |(value, _)| *value).map_or(0, |index| self.0[index].1)
     }
 
-    pub(crate) fn add(&mut self, value: Name, more: i32) {
+    pub(crate) fn add(&mut self, value: Name, delta: i32) {
         match self.0.binary_search_by_key(&value, |(value, _)| *value) {
-            Ok(place) => {
-                self.0[place].1 += more;
-                if self.0[place].1 == 0 {
-                    self.0.remove(place);
+            Ok(index) => {
+                self.0[index].1 += delta;
+                if self.0[index].1 == 0 {
+                    self.0.remove(index);
                 }
             }
-            Err(place) => self.0.insert(place, (value, more)),
+            Err(index) => self.0.insert(index, (value, delta)),
         }
     }
 
@@ -115,17 +115,17 @@ const MAX_DOMAIN_SETS: usize = 32;
 impl Domains {
     /// Removes the nodes that have this value from a set.
     pub(crate) fn subtract(&self, set: &mut NodeSet, value: Name) {
-        let Ok(place) = self.values.binary_search_by_key(&value, |domain| domain.value) else { return };
-        match self.sets.get(place) {
+        let Ok(index) = self.values.binary_search_by_key(&value, |domain| domain.value) else { return };
+        match self.sets.get(index) {
             Some(nodes) => set.subtract(nodes),
-            None => self.values[place].nodes.iter().for_each(|node| set.remove(*node)),
+            None => self.values[index].nodes.iter().for_each(|node| set.remove(*node)),
         }
     }
 
     /// Adds the nodes that have this value to a set.
     pub(crate) fn add(&self, set: &mut NodeSet, value: Name) {
-        let Ok(place) = self.values.binary_search_by_key(&value, |domain| domain.value) else { return };
-        self.values[place].nodes.iter().for_each(|node| set.insert(*node));
+        let Ok(index) = self.values.binary_search_by_key(&value, |domain| domain.value) else { return };
+        self.values[index].nodes.iter().for_each(|node| set.insert(*node));
     }
 }
 
@@ -185,14 +185,14 @@ struct Lookups {
 }
 
 fn intern_with<K: Hash + Eq + Clone, V>(
-    known: &mut HashMap<K, u32>,
-    all: &mut Vec<V>,
+    indexes: &mut HashMap<K, u32>,
+    items: &mut Vec<V>,
     key: K,
     make: impl FnOnce(&K) -> V,
 ) -> u32 {
-    *known.entry(key).or_insert_with_key(|key| {
-        all.push(make(key));
-        all.len() as u32 - 1
+    *indexes.entry(key).or_insert_with_key(|key| {
+        items.push(make(key));
+        items.len() as u32 - 1
     })
 }
 
@@ -201,30 +201,30 @@ impl TopologyBuilder<'_> {
         &self,
         shapes: &[std::sync::Arc<Shape>],
         pods: &IdVec<PodId, Pod>,
-        is_lifted: impl Fn(&Pod) -> bool,
+        must_move: impl Fn(&Pod) -> bool,
     ) -> Topology {
         let mut topology = Topology::default();
-        let mut known = Lookups::default();
+        let mut lookups = Lookups::default();
         // Filter 0 accepts all nodes.
-        known.filters.insert((Box::default(), None, None), 0);
-        known.counted.push(NodeSet::all(self.nodes.len()));
-        known.tolerations.push(None);
+        lookups.filters.insert((Box::default(), None, None), 0);
+        lookups.counted.push(NodeSet::all(self.nodes.len()));
+        lookups.tolerations.push(None);
         for shape in shapes {
-            let rules = self.rules(&mut topology, &mut known, shape);
+            let rules = self.rules(&mut topology, &mut lookups, shape);
             topology.rules.push(rules);
         }
-        self.select(&mut topology, shapes);
+        self.assign_groups_to_shapes(&mut topology, shapes);
         topology.counts = vec![Counts::default(); topology.groups.len()];
-        for pod in pods.iter().filter(|pod| !is_lifted(pod)) {
+        for pod in pods.iter().filter(|pod| !must_move(pod)) {
             let Some(node) = pod.node else { continue };
             let Topology { rules, groups, counts, domains } = &mut topology;
             let rules = &rules[pod.shape as usize];
             for group in rules.counted_in.iter().chain(&rules.repels) {
-                let of = &groups[*group as usize];
-                let domains = &domains[of.domains as usize];
-                let counts_still = !pod.is_terminating || of.kind.counts_terminating();
+                let group_info = &groups[*group as usize];
+                let domains = &domains[group_info.domains as usize];
+                let is_counted = !pod.is_terminating || group_info.kind.counts_terminating();
                 let value = domains.node_values[node];
-                if counts_still && value.is_some() && domains.counted.contains(node) {
+                if is_counted && value.is_some() && domains.counted.contains(node) {
                     counts[*group as usize].add(value, 1);
                 }
             }
@@ -232,15 +232,15 @@ impl TopologyBuilder<'_> {
         topology
     }
 
-    fn rules(&self, topology: &mut Topology, known: &mut Lookups, shape: &Shape) -> Rules {
-        let filters: Vec<u32> = shape.spread.iter().map(|constraint| self.filter(known, shape, constraint)).collect();
-        let Lookups { groups: groups_known, domains: domains_known, counted, tolerations, .. } = known;
+    fn rules(&self, topology: &mut Topology, lookups: &mut Lookups, shape: &Shape) -> Rules {
+        let filters: Vec<u32> = shape.spread.iter().map(|constraint| self.filter(lookups, shape, constraint)).collect();
+        let Lookups { groups: group_indexes, domains: domain_indexes, counted, tolerations, .. } = lookups;
         let mut group = |kind, key, selectors: Box<[PodSelector]>, filter: u32| {
             let Topology { groups, domains, .. } = &mut *topology;
-            let domains = intern_with(domains_known, domains, (key, filter), |(key, filter)| {
+            let domains = intern_with(domain_indexes, domains, (key, filter), |(key, filter)| {
                 self.domains(*key, &counted[*filter as usize], tolerations[*filter as usize].as_deref())
             });
-            intern_with(groups_known, groups, (kind, domains, selectors), |(kind, domains, selectors)| Group {
+            intern_with(group_indexes, groups, (kind, domains, selectors), |(kind, domains, selectors)| Group {
                 kind: *kind,
                 domains: *domains,
                 selectors: selectors.clone(),
@@ -262,10 +262,10 @@ impl TopologyBuilder<'_> {
         };
         if let [_, _, ..] = &*shape.affinity {
             // kube-scheduler requires a single pod to match all terms (`interpodaffinity/filtering.go`).
-            let all: Box<[PodSelector]> = shape.affinity.iter().map(|term| term.selector.clone()).collect();
-            rules
-                .affinity
-                .extend(shape.affinity.iter().map(|term| group(GroupKind::Affinity, term.key, all.clone(), 0)));
+            let all_selectors: Box<[PodSelector]> = shape.affinity.iter().map(|term| term.selector.clone()).collect();
+            rules.affinity.extend(
+                shape.affinity.iter().map(|term| group(GroupKind::Affinity, term.key, all_selectors.clone(), 0)),
+            );
         }
         for (constraint, filter) in shape.spread.iter().zip(filters) {
             let kind = GroupKind::Spread { max_skew: constraint.max_skew, min_domains: constraint.min_domains };
@@ -280,16 +280,16 @@ impl TopologyBuilder<'_> {
     }
 
     /// Returns the index of the filter that selects a constraint's eligible nodes.
-    fn filter(&self, known: &mut Lookups, shape: &Shape, constraint: &Spread) -> u32 {
+    fn filter(&self, lookups: &mut Lookups, shape: &Shape, constraint: &Spread) -> u32 {
         let (selector, terms) = if constraint.honors_affinity {
             (shape.node_selector.clone(), shape.required_terms.clone())
         } else {
             (Box::default(), None)
         };
         let tolerations = constraint.honors_taints.then(|| shape.tolerations.clone());
-        let number = intern_with(
-            &mut known.filters,
-            &mut known.counted,
+        let filter_index = intern_with(
+            &mut lookups.filters,
+            &mut lookups.counted,
             (selector, terms, tolerations.clone()),
             |(_, _, tolerations)| {
                 let mut set = NodeSet::all(self.nodes.len());
@@ -302,8 +302,8 @@ impl TopologyBuilder<'_> {
                 set
             },
         );
-        known.tolerations.resize(known.counted.len(), tolerations);
-        number
+        lookups.tolerations.resize(lookups.counted.len(), tolerations);
+        filter_index
     }
 
     fn domains(&self, key: Name, counted: &NodeSet, tolerations: Option<&[Toleration]>) -> Domains {
@@ -312,23 +312,23 @@ impl TopologyBuilder<'_> {
             // The kubelet may not have set the hostname label yet.
             node.label(key).unwrap_or(if is_host { node.name } else { Name::NONE })
         };
-        let of_node: IdBox<NodeId, Name> = self.nodes.iter().map(value).collect();
-        let mut pairs: Vec<(Name, NodeId)> = counted.iter().map(|node| (of_node[node], node)).collect();
+        let value_by_node: IdBox<NodeId, Name> = self.nodes.iter().map(value).collect();
+        let mut pairs: Vec<(Name, NodeId)> = counted.iter().map(|node| (value_by_node[node], node)).collect();
         pairs.retain(|(value, _)| value.is_some());
         pairs.sort_unstable();
         let mut values: Vec<Domain> = pairs
             .chunk_by(|one, other| one.0 == other.0)
-            .map(|alike| Domain {
-                value: alike[0].0,
-                nodes: alike.iter().map(|(_, node)| *node).collect(),
+            .map(|same_value| Domain {
+                value: same_value[0].0,
+                nodes: same_value.iter().map(|(_, node)| *node).collect(),
                 is_offered: false,
             })
             .collect();
         let offered = if is_host { Vec::new() } else { self.offers.values_of(self.names, key, tolerations) };
         for value in offered {
             match values.binary_search_by_key(&value, |domain| domain.value) {
-                Ok(place) => values[place].is_offered = true,
-                Err(place) => values.insert(place, Domain { value, nodes: Box::default(), is_offered: true }),
+                Ok(index) => values[index].is_offered = true,
+                Err(index) => values.insert(index, Domain { value, nodes: Box::default(), is_offered: true }),
             }
         }
         let set = |domain: &Domain| {
@@ -336,33 +336,43 @@ impl TopologyBuilder<'_> {
             domain.nodes.iter().for_each(|node| set.insert(*node));
             set
         };
-        let labelled = NodeSet::from_fn(self.nodes.len(), |node| of_node[node].is_some());
+        let labeled_nodes = NodeSet::from_fn(self.nodes.len(), |node| value_by_node[node].is_some());
         let sets = if values.len() <= MAX_DOMAIN_SETS { values.iter().map(set).collect() } else { Vec::new() };
-        Domains { key, is_host, node_values: of_node, counted: counted.clone(), labeled: labelled, values, sets }
+        Domains {
+            key,
+            is_host,
+            node_values: value_by_node,
+            counted: counted.clone(),
+            labeled: labeled_nodes,
+            values,
+            sets,
+        }
     }
 
     /// Finds for each shape the groups that select it.
-    fn select(&self, topology: &mut Topology, shapes: &[std::sync::Arc<Shape>]) {
+    fn assign_groups_to_shapes(&self, topology: &mut Topology, shapes: &[std::sync::Arc<Shape>]) {
         // Most rules apply to a single namespace.
-        let mut of_namespace: HashMap<Name, Vec<u32>> = HashMap::new();
-        let mut of_any = Vec::new();
-        for (number, group) in topology.groups.iter().enumerate() {
+        let mut groups_by_namespace: HashMap<Name, Vec<u32>> = HashMap::new();
+        let mut cross_namespace_groups = Vec::new();
+        for (group_index, group) in topology.groups.iter().enumerate() {
             match &*group.selectors {
                 [PodSelector { namespaces, namespace_selector: None, .. }, ..] => {
                     for namespace in namespaces {
-                        of_namespace.entry(*namespace).or_default().push(number as u32);
+                        groups_by_namespace.entry(*namespace).or_default().push(group_index as u32);
                     }
                 }
-                _ => of_any.push(number as u32),
+                _ => cross_namespace_groups.push(group_index as u32),
             }
         }
         for (shape, rules) in shapes.iter().zip(&mut topology.rules) {
-            for number in of_namespace.get(&shape.namespace).into_iter().flatten().chain(&of_any) {
-                let group = &topology.groups[*number as usize];
+            for group_index in
+                groups_by_namespace.get(&shape.namespace).into_iter().flatten().chain(&cross_namespace_groups)
+            {
+                let group = &topology.groups[*group_index as usize];
                 if group.selectors.iter().all(|selector| self.selects(group.kind, selector, shape)) {
                     match group.kind {
-                        GroupKind::InverseAntiAffinity => rules.repelled_by.push(*number),
-                        _ => rules.counted_in.push(*number),
+                        GroupKind::InverseAntiAffinity => rules.repelled_by.push(*group_index),
+                        _ => rules.counted_in.push(*group_index),
                     }
                 }
             }
@@ -370,16 +380,17 @@ impl TopologyBuilder<'_> {
     }
 
     fn selects(&self, kind: GroupKind, selector: &PodSelector, shape: &Shape) -> bool {
-        let of_labels = |selector: &LabelSelector| match self.namespaces.get(&shape.namespace) {
+        let matches_namespace = |selector: &LabelSelector| match self.namespaces.get(&shape.namespace) {
             Some(labels) => selector.matches(self.names, labels),
             // If the Namespace was not read, only its name is known. To be conservative, assume that other labels match
             // for anti-affinity but not for affinity.
-            None => selector.0.iter().all(|one| match self.names.text(one.key) {
-                "kubernetes.io/metadata.name" => one.matches(self.names, Some(shape.namespace)),
+            None => selector.0.iter().all(|expression| match self.names.text(expression.key) {
+                "kubernetes.io/metadata.name" => expression.matches(self.names, Some(shape.namespace)),
                 _ => kind != GroupKind::Affinity,
             }),
         };
-        (selector.namespaces.contains(&shape.namespace) || selector.namespace_selector.as_ref().is_some_and(of_labels))
+        (selector.namespaces.contains(&shape.namespace)
+            || selector.namespace_selector.as_ref().is_some_and(matches_namespace))
             && selector.labels.as_ref().is_some_and(|labels| labels.matches(self.names, &shape.labels))
     }
 }

@@ -83,10 +83,10 @@ impl Inventory {
         node: u32,
         claims: &[ClaimSpecId],
     ) -> Result<Vec<Allocation>, AllocationError> {
-        let question = AllocationQuery { inventory: self, catalog, usage, node, claims };
-        question.check()?;
-        question.check_device_counts()?;
-        Search::new(question, None).run()
+        let query = AllocationQuery { inventory: self, catalog, usage, node, claims };
+        query.check()?;
+        query.check_device_counts()?;
+        Search::new(query, None).run()
     }
 }
 
@@ -98,16 +98,16 @@ impl AllocationQuery<'_> {
             return Err(AllocationError::new(claim, 0, Cause::InvalidClaim));
         }
         let claims = self.claims.iter().map(|spec| self.catalog.get(*spec)).enumerate();
-        for (place, claim) in claims.filter(|(_, claim)| claim.asks_for_all) {
+        for (claim_index, claim) in claims.filter(|(_, claim)| claim.asks_for_all) {
             let mut results = 0;
-            for (request, asked) in claim.requests.iter().enumerate() {
-                let refusal = |cause| AllocationError::new(place, request, cause);
-                let mut least = usize::MAX;
-                for alternative in &asked.alternatives {
-                    least =
-                        least.min(alternative.count.map_or_else(|| self.count_all(alternative), Ok).map_err(refusal)?);
+            for (request_index, compiled_request) in claim.requests.iter().enumerate() {
+                let refusal = |cause| AllocationError::new(claim_index, request_index, cause);
+                let mut min_count = usize::MAX;
+                for alternative in &compiled_request.alternatives {
+                    min_count = min_count
+                        .min(alternative.count.map_or_else(|| self.count_all(alternative), Ok).map_err(refusal)?);
                 }
-                results = least.saturating_add(results);
+                results = min_count.saturating_add(results);
                 if results > MAX_RESULTS {
                     return Err(refusal(Cause::TooManyResults));
                 }
@@ -116,53 +116,58 @@ impl AllocationQuery<'_> {
         Ok(())
     }
 
-    fn count_all(&self, asked: &Alternative) -> Result<usize, Cause> {
+    fn count_all(&self, alternative: &Alternative) -> Result<usize, Cause> {
         if self.inventory.nodes[self.node as usize].unusable.is_some() {
             return Err(Cause::AllOfUnusablePool);
         }
-        self.inventory.visible_devices(self.node).try_fold(0, |count, device| match self.verdict(asked, device) {
-            Verdict::Fails => Err(Cause::SelectorFails { filter: asked.filter, device }),
-            verdict => Ok(count + usize::from(verdict == Verdict::Matches && self.is_large_enough(asked, device))),
+        self.inventory.visible_devices(self.node).try_fold(0, |count, device| match self.verdict(alternative, device) {
+            Verdict::Fails => Err(Cause::SelectorFails { filter: alternative.filter, device }),
+            verdict => {
+                Ok(count + usize::from(verdict == Verdict::Matches && self.is_large_enough(alternative, device)))
+            }
         })
     }
 
     /// Returns the devices that `All` selects: those that match and have enough total capacity, whether free or not.
-    pub(super) fn all_matching(&self, asked: &Alternative) -> impl Iterator<Item = DeviceId> {
-        let seen = self.inventory.visible_devices(self.node);
-        seen.filter(move |id| self.verdict(asked, *id) == Verdict::Matches && self.is_large_enough(asked, *id))
+    pub(super) fn all_matching(&self, alternative: &Alternative) -> impl Iterator<Item = DeviceId> {
+        let visible = self.inventory.visible_devices(self.node);
+        visible.filter(move |id| {
+            self.verdict(alternative, *id) == Verdict::Matches && self.is_large_enough(alternative, *id)
+        })
     }
 
-    fn is_large_enough(&self, asked: &Alternative, id: DeviceId) -> bool {
+    fn is_large_enough(&self, alternative: &Alternative, id: DeviceId) -> bool {
         let device = self.inventory.get(id);
-        capacity_obstacle(self.catalog, asked, device, |place| to_milli_i128(device.capacity[place].1.value)).is_none()
+        capacity_obstacle(self.catalog, alternative, device, |index| to_milli_i128(device.capacity[index].1.value))
+            .is_none()
     }
 
     #[inline]
-    pub(super) fn verdict(&self, asked: &Alternative, device: DeviceId) -> Verdict {
-        self.inventory.verdict(self.catalog, asked, device, self.node)
+    pub(super) fn verdict(&self, alternative: &Alternative, device: DeviceId) -> Verdict {
+        self.inventory.verdict(self.catalog, alternative, device, self.node)
     }
 
     #[inline]
-    fn is_available(&self, asked: &Alternative, device: DeviceId) -> bool {
-        self.usage.obstacle(self.inventory, self.catalog, asked, device).is_none()
+    fn is_available(&self, alternative: &Alternative, device: DeviceId) -> bool {
+        self.usage.obstacle(self.inventory, self.catalog, alternative, device).is_none()
     }
 
     /// Visits each device that is available to this request in isolation, and each device on which its selectors fail.
     #[inline]
-    pub(super) fn candidates(&self, asked: &Alternative, mut show: impl FnMut(DeviceId, Verdict)) {
+    pub(super) fn candidates(&self, alternative: &Alternative, mut visit: impl FnMut(DeviceId, Verdict)) {
         for run in &self.inventory.nodes[self.node as usize].runs {
             let next = |from: u32| {
-                if asked.admin_access {
+                if alternative.admin_access {
                     (from < run.end).then_some(from)
                 } else {
                     self.usage.first_untaken(from..run.end)
                 }
             };
             for device in std::iter::successors(next(run.start), |device| next(device + 1)).map(DeviceId) {
-                match self.verdict(asked, device) {
+                match self.verdict(alternative, device) {
                     Verdict::NoMatch => {}
-                    Verdict::Matches if !self.is_available(asked, device) => {}
-                    verdict => show(device, verdict),
+                    Verdict::Matches if !self.is_available(alternative, device) => {}
+                    verdict => visit(device, verdict),
                 }
             }
         }
@@ -172,9 +177,9 @@ impl AllocationQuery<'_> {
     #[inline]
     fn check_device_counts(&self) -> Result<(), AllocationError> {
         for (claim, spec) in self.claims.iter().enumerate() {
-            for (request, asked) in self.catalog.get(*spec).requests.iter().enumerate() {
+            for (request_index, compiled_request) in self.catalog.get(*spec).requests.iter().enumerate() {
                 let mut has_enough = false;
-                for alternative in &asked.alternatives {
+                for alternative in &compiled_request.alternatives {
                     let (mut available, mut may_fail) = (0, false);
                     self.candidates(alternative, |_, verdict| {
                         available += 1;
@@ -190,7 +195,7 @@ impl AllocationQuery<'_> {
                         && available >= alternative.count.unwrap_or_else(|| self.all_matching(alternative).count());
                 }
                 if !has_enough {
-                    return Err(AllocationError::new(claim, request, Cause::TooFew));
+                    return Err(AllocationError::new(claim, request_index, Cause::TooFew));
                 }
             }
         }

@@ -45,15 +45,19 @@ pub enum Reach {
 impl Allocation {
     /// Returns the allocated devices in request order.
     pub fn results(&self) -> impl Iterator<Item = Allocated<'_>> {
-        let holds = self.entries.iter();
-        holds.map(|hold| Allocated { request: &hold.request, device: hold.device, admin_access: hold.admin_access })
+        let entries = self.entries.iter();
+        entries.map(|entry| Allocated {
+            request: &entry.request,
+            device: entry.device,
+            admin_access: entry.admin_access,
+        })
     }
 }
 
 impl Inventory {
     /// Converts the allocation of an existing claim. Skips devices that are not in the inventory.
     pub fn allocation(&self, live: &AllocationResult) -> Allocation {
-        let holds = live.devices.results.iter().filter_map(|result| {
+        let entries = live.devices.results.iter().filter_map(|result| {
             let device = self.find(&result.driver, &result.pool, &result.device)?;
             let amounts = self.get(device).capacity.iter().map(|(name, _)| result.consumed_capacity.get(name));
             let is_share = result.share_id.is_some() && self.has_shares;
@@ -65,15 +69,15 @@ impl Inventory {
                 share,
             })
         });
-        Allocation { entries: holds.collect(), node: None }
+        Allocation { entries: entries.collect(), node: None }
     }
 
     /// Returns the `nodeSelector` of an allocation from [`Self::allocate`].
     pub fn reach(&self, allocation: &Allocation) -> Reach {
-        let mut all = NodeTerm::default();
-        for device in allocation.entries.iter().map(|hold| self.get(hold.device)) {
+        let mut combined = NodeTerm::default();
+        for device in allocation.entries.iter().map(|entry| self.get(entry.device)) {
             let terms = match device.place {
-                NodeAccess::Selected(number) => &*self.selections[number as usize].selector.node_selector_terms,
+                NodeAccess::Selected(index) => &*self.selections[index as usize].selector.node_selector_terms,
                 _ => &[],
             };
             // The API allows one term per slice. With several, the matching term is unknown, so bind to the node.
@@ -82,21 +86,21 @@ impl Inventory {
                 return Reach::Node(node);
             }
             if let [term] = terms {
-                extend_unique(&mut all.match_expressions, &term.match_expressions);
-                extend_unique(&mut all.match_fields, &term.match_fields);
+                extend_unique(&mut combined.match_expressions, &term.match_expressions);
+                extend_unique(&mut combined.match_fields, &term.match_fields);
             }
         }
-        if all == NodeTerm::default() {
+        if combined == NodeTerm::default() {
             return Reach::Everywhere;
         }
-        Reach::Selector(NodeSelector { node_selector_terms: vec![all] })
+        Reach::Selector(NodeSelector { node_selector_terms: vec![combined] })
     }
 }
 
-fn extend_unique(all: &mut Vec<Expression>, more: &[Expression]) {
+fn extend_unique(target: &mut Vec<Expression>, more: &[Expression]) {
     for expression in more {
-        if !all.contains(expression) {
-            all.push(expression.clone());
+        if !target.contains(expression) {
+            target.push(expression.clone());
         }
     }
 }

@@ -5,18 +5,22 @@ use crate::quantity::Quantity;
 
 /// Returns the requested amount, rounded up according to the `requestPolicy`, or `None` if the policy does not allow
 /// it. A request without an amount consumes the policy's default, or the full capacity if there is none.
-pub(super) fn consumed(capacity: &DeviceCapacity, asked: Option<Quantity>, is_fractional: bool) -> Option<Quantity> {
-    let amount = match (&capacity.request_policy, asked) {
-        (None, asked) => asked.unwrap_or(capacity.value),
+pub(super) fn consumed(
+    capacity: &DeviceCapacity,
+    requested: Option<Quantity>,
+    is_fractional: bool,
+) -> Option<Quantity> {
+    let amount = match (&capacity.request_policy, requested) {
+        (None, explicit) => explicit.unwrap_or(capacity.value),
         (Some(policy), None) if policy.default.is_some() => policy.default?,
         (Some(policy), _) => {
-            let wanted = asked.unwrap_or(capacity.value);
-            let (amount, most) = match &policy.valid_range {
+            let wanted = requested.unwrap_or(capacity.value);
+            let (amount, max) = match &policy.valid_range {
                 Some(range) => (next_step(range, wanted, is_fractional)?, range.max),
                 None if policy.valid_values.is_empty() => (wanted, None),
                 None => (*policy.valid_values.iter().find(|valid| **valid >= wanted)?, None),
             };
-            let is_valid = most.is_none_or(|most| amount <= most) && (asked.is_some() || amount == wanted);
+            let is_valid = max.is_none_or(|limit| amount <= limit) && (requested.is_some() || amount == wanted);
             is_valid.then_some(amount)?
         }
     };

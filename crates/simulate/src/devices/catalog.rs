@@ -56,10 +56,10 @@ impl Catalog {
         if let Some(known) = self.specs.get(spec) {
             return *known;
         }
-        let number = ClaimSpecId(self.claims.len() as u32);
+        let id = ClaimSpecId(self.claims.len() as u32);
         self.claims.push(Claim::new(spec, self.features, &self.classes, &mut self.selectors));
-        self.specs.insert(spec.clone(), number);
-        number
+        self.specs.insert(spec.clone(), id);
+        id
     }
 
     /// Returns the reason why the claim cannot be allocated on any node, if there is one.

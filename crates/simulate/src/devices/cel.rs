@@ -108,13 +108,13 @@ impl Program {
     /// Returns whether the selector matches a device, and which fields the result depends on.
     pub(super) fn evaluate(&self, device: &Kind) -> (Result<bool, Failure>, Reads) {
         let mut evaluation = Evaluation::new(device);
-        let answer = match evaluation.eval(&self.0) {
+        let result = match evaluation.eval(&self.0) {
             _ if evaluation.budget.is_spent() => Err(Failure::TooCostly),
-            Ok(Value::Bool(holds)) => Ok(holds),
+            Ok(Value::Bool(is_match)) => Ok(is_match),
             Ok(_) => Err(Failure::Other("expression does not evaluate to a bool")),
             Err(failure) => Err(failure),
         };
-        (answer, evaluation.reads)
+        (result, evaluation.reads)
     }
 }
 

@@ -98,13 +98,15 @@ impl Alternative {
 
     /// Returns whether the request tolerates a taint, as `resourceclaim.ToleratesTaint` does.
     pub(super) fn tolerates(&self, taint: &DeviceTaint) -> bool {
-        let is_for = |asked: &str, has: &str| asked.is_empty() || asked == has;
+        let field_matches = |tolerated: &str, actual: &str| tolerated.is_empty() || tolerated == actual;
         self.tolerations.iter().any(|toleration| {
-            let takes_value = match &*toleration.operator {
+            let value_matches = match &*toleration.operator {
                 "" | "Equal" => toleration.value == taint.value,
                 operator => operator == "Exists",
             };
-            takes_value && is_for(&toleration.key, &taint.key) && is_for(&toleration.effect, &taint.effect)
+            value_matches
+                && field_matches(&toleration.key, &taint.key)
+                && field_matches(&toleration.effect, &taint.effect)
         })
     }
 }
@@ -116,24 +118,24 @@ impl Claim {
         classes: &BTreeMap<String, Vec<DeviceSelector>>,
         selectors: &mut Selectors,
     ) -> Self {
-        let written = &spec.devices.constraints;
-        let constraints = &written[..written.len().min(MAX_CONSTRAINTS)];
-        let mut reader = ClaimCompiler { features, classes, selectors, constraints, fault: None };
-        let requests: Vec<_> = spec.devices.requests.iter().map(|request| reader.request(request)).collect();
+        let declared = &spec.devices.constraints;
+        let constraints = &declared[..declared.len().min(MAX_CONSTRAINTS)];
+        let mut compiler = ClaimCompiler { features, classes, selectors, constraints, fault: None };
+        let requests: Vec<_> = spec.devices.requests.iter().map(|request| compiler.request(request)).collect();
         let least = |request: &Request| request.alternatives.iter().map(|one| one.count.unwrap_or(0)).min();
         let least = requests.iter().filter_map(least).fold(0, usize::saturating_add);
         if least > MAX_RESULTS {
-            reader.record_error(format!("requests {least} devices, but the limit is {MAX_RESULTS} per claim"));
+            compiler.record_error(format!("requests {least} devices, but the limit is {MAX_RESULTS} per claim"));
         }
-        if written.len() > MAX_CONSTRAINTS {
-            reader.record_error(format!(
+        if declared.len() > MAX_CONSTRAINTS {
+            compiler.record_error(format!(
                 "has {} constraints, but the limit is {MAX_CONSTRAINTS} per claim",
-                written.len()
+                declared.len()
             ));
         }
-        let constraints = constraints.iter().map(|constraint| reader.constraint(constraint)).collect();
+        let constraints = constraints.iter().map(|constraint| compiler.constraint(constraint)).collect();
         let asks_for_all = requests.iter().flat_map(|request| &request.alternatives).any(|one| one.count.is_none());
-        Self { requests, constraints, fault: reader.fault, asks_for_all }
+        Self { requests, constraints, fault: compiler.fault, asks_for_all }
     }
 
     pub(super) fn alternatives(&self) -> impl Iterator<Item = &Alternative> {
@@ -151,8 +153,8 @@ struct ClaimCompiler<'a> {
 }
 
 impl ClaimCompiler<'_> {
-    fn record_error(&mut self, what: String) {
-        self.fault.get_or_insert(ClaimError::Other(what));
+    fn record_error(&mut self, message: String) {
+        self.fault.get_or_insert(ClaimError::Other(message));
     }
 
     fn require_gate(&mut self, request: &str, gate: &'static str, is_on: bool) {
@@ -169,18 +171,19 @@ impl ClaimCompiler<'_> {
                 self.record_error(format!("request {name} must set either exactly or firstAvailable"));
                 Vec::new()
             }
-            (_, several) => {
+            (_, subrequests) => {
                 self.require_gate(name, "DRAPrioritizedList", self.features.prioritized_list);
-                let each =
-                    |one: &DeviceSubRequest| self.alternative(name, &format!("{name}/{}", one.name), &exactly(one));
-                several.iter().filter_map(each).collect()
+                let compile_subrequest = |subrequest: &DeviceSubRequest| {
+                    self.alternative(name, &format!("{name}/{}", subrequest.name), &exactly(subrequest))
+                };
+                subrequests.iter().filter_map(compile_subrequest).collect()
             }
         };
         Request { name: name.clone(), alternatives }
     }
 
     /// Compiles one alternative. Returns `None` if its DeviceClass is missing or a selector is invalid.
-    fn alternative(&mut self, main: &str, name: &str, request: &ExactDeviceRequest) -> Option<Alternative> {
+    fn alternative(&mut self, request_name: &str, name: &str, request: &ExactDeviceRequest) -> Option<Alternative> {
         // Without the feature gate, even `adminAccess: false` is rejected.
         if request.admin_access.is_some() {
             self.require_gate(name, "DRAAdminAccess", self.features.admin_access);
@@ -202,20 +205,20 @@ impl ClaimCompiler<'_> {
             }
         };
         let class = &request.device_class_name;
-        let Some(of_class) = self.classes.get(class) else {
+        let Some(class_selectors) = self.classes.get(class) else {
             self.fault.get_or_insert(ClaimError::ClassNotFound { class: class.clone() });
             return None;
         };
-        let mut selectors = self.compile(of_class, "DeviceClass", class)?;
+        let mut selectors = self.compile(class_selectors, "DeviceClass", class)?;
         selectors.append(&mut self.compile(&request.selectors, "request", name)?);
-        let holds = |place: &usize| {
-            let named = &self.constraints[*place].requests;
-            named.is_empty() || named.iter().any(|named| named == main || named == name)
+        let applies = |index: &usize| {
+            let named = &self.constraints[*index].requests;
+            named.is_empty() || named.iter().any(|named| named == request_name || named == name)
         };
         Some(Alternative {
             name: name.into(),
             class: class.clone(),
-            constraints: (0..self.constraints.len()).filter(holds).collect(),
+            constraints: (0..self.constraints.len()).filter(applies).collect(),
             filter: self.selectors.filter(selectors),
             count,
             admin_access: request.admin_access == Some(true),
@@ -224,18 +227,18 @@ impl ClaimCompiler<'_> {
         })
     }
 
-    fn compile(&mut self, selectors: &[DeviceSelector], whose: &str, name: &str) -> Option<Vec<u32>> {
-        let each = selectors.iter().map(|selector| {
+    fn compile(&mut self, selectors: &[DeviceSelector], owner_kind: &str, name: &str) -> Option<Vec<u32>> {
+        let ids = selectors.iter().map(|selector| {
             let compiled = selector.cel.as_ref().map(|cel| self.selectors.intern(&cel.expression));
             let problem = match compiled {
-                Some((number, None)) => return Some(number),
+                Some((id, None)) => return Some(id),
                 Some((_, Some(problem))) => problem.to_owned(),
                 None => "the cel field is missing".to_owned(),
             };
-            self.fault.get_or_insert(ClaimError::InvalidSelector { owner: format!("{whose} {name}"), problem });
+            self.fault.get_or_insert(ClaimError::InvalidSelector { owner: format!("{owner_kind} {name}"), problem });
             None
         });
-        each.collect()
+        ids.collect()
     }
 
     fn constraint(&mut self, constraint: &DeviceConstraint) -> Constraint {

@@ -22,7 +22,7 @@ impl Inventory {
         claims: &[ClaimSpecId],
         refusal: AllocationError,
     ) -> String {
-        let question = AllocationQuery { inventory: self, catalog, usage, node, claims };
+        let query = AllocationQuery { inventory: self, catalog, usage, node, claims };
         let Some(claim) = claims.get(refusal.claim()).map(|spec| catalog.get(*spec)) else { return String::new() };
         if let Some(fault) = &claim.fault {
             return fault.to_string();
@@ -30,19 +30,20 @@ impl Inventory {
         let Some(request) = claim.requests.get(refusal.request as usize) else { return String::new() };
         let name = &request.name;
         match refusal.cause {
-            Cause::TooFew | Cause::InvalidClaim => question.too_few(claim, request),
-            Cause::NoCombination => question.no_combination(refusal.claim(), claim, request),
+            Cause::TooFew | Cause::InvalidClaim => query.too_few(claim, request),
+            Cause::NoCombination => query.no_combination(refusal.claim(), claim, request),
             Cause::SelectorFails { filter, device } => {
-                let (expression, how) = catalog.selectors.failure(filter, self.get(device).kind).unwrap_or_default();
-                format!("selector `{}` failed on device {}: {how}", quoted(expression), question.name(device))
+                let (expression, problem) =
+                    catalog.selectors.failure(filter, self.get(device).kind).unwrap_or_default();
+                format!("selector `{}` failed on device {}: {problem}", quoted(expression), query.name(device))
             }
             Cause::AllOfUnusablePool => {
-                let pool = self.nodes[node as usize].unusable.map(|pool| question.unusable(pool)).unwrap_or_default();
+                let pool = self.nodes[node as usize].unusable.map(|pool| query.unusable(pool)).unwrap_or_default();
                 format!("request {name} has allocationMode All, but {pool}")
             }
             Cause::AllBreakConstraint(device) => format!(
                 "request {name} has allocationMode All, but device {} does not satisfy {}",
-                question.name(device),
+                query.name(device),
                 describe_constraints(&claim.constraints)
             ),
             Cause::TooManyResults => {
@@ -71,60 +72,78 @@ impl AllocationQuery<'_> {
     }
 
     fn too_few(&self, claim: &Claim, request: &Request) -> String {
-        let is_alone = claim.alternatives().count() == 1;
-        request.alternatives.iter().map(|asked| self.shortage(asked, is_alone)).collect::<Vec<_>>().join("; ")
+        let is_only_request = claim.alternatives().count() == 1;
+        request
+            .alternatives
+            .iter()
+            .map(|alternative| self.shortage(alternative, is_only_request))
+            .collect::<Vec<_>>()
+            .join("; ")
     }
 
     /// Describes how many devices are free, how many the request needs, and why the others are unavailable.
-    fn shortage(&self, asked: &Alternative, is_alone: bool) -> String {
-        let seen = self.inventory.visible_devices(self.node);
-        let matching: Vec<_> = seen.filter(|device| self.verdict(asked, *device) == Verdict::Matches).collect();
-        let withheld = self.exclusion_reason(asked);
+    fn shortage(&self, alternative: &Alternative, is_only_request: bool) -> String {
+        let visible = self.inventory.visible_devices(self.node);
+        let matching: Vec<_> =
+            visible.filter(|device| self.verdict(alternative, *device) == Verdict::Matches).collect();
+        let exclusion = self.exclusion_reason(alternative);
         if matching.is_empty() {
-            return withheld
-                .unwrap_or_else(|| format!("no device matches request {} (DeviceClass {})", asked.name, asked.class));
+            return exclusion.unwrap_or_else(|| {
+                format!("no device matches request {} (DeviceClass {})", alternative.name, alternative.class)
+            });
         }
-        let mut hindered: BTreeMap<String, usize> = BTreeMap::new();
+        let mut obstacle_counts: BTreeMap<String, usize> = BTreeMap::new();
         let mut free = 0;
         for device in &matching {
-            match self.usage.obstacle(self.inventory, self.catalog, asked, *device) {
+            match self.usage.obstacle(self.inventory, self.catalog, alternative, *device) {
                 Some(Obstacle::Taken) => {}
-                Some(obstacle) => *hindered.entry(self.describe_obstacle(asked, *device, obstacle)).or_default() += 1,
+                Some(obstacle) => {
+                    *obstacle_counts.entry(self.describe_obstacle(alternative, *device, obstacle)).or_default() += 1;
+                }
                 None => free += 1,
             }
         }
-        let needed = match asked.count {
+        let needed = match alternative.count {
             Some(count) => format!("{count} {}", if count == 1 { "is" } else { "are" }),
             None => "all are".to_owned(),
         };
-        let whose = if is_alone { String::new() } else { format!("request {}: ", asked.name) };
+        let prefix = if is_only_request { String::new() } else { format!("request {}: ", alternative.name) };
         let devices = if matching.len() == 1 { "device" } else { "devices" };
         let are = if free == 1 || matching.len() == 1 { "is" } else { "are" };
-        let counts = format!("{whose}{free} of {} {devices} {are} free, {needed} needed", matching.len());
-        let hindered =
-            hindered.iter().map(|(what, count)| format!("{count} {} {what}", if *count == 1 { "has" } else { "have" }));
-        let notes: Vec<_> = hindered.chain(withheld).collect();
+        let counts = format!("{prefix}{free} of {} {devices} {are} free, {needed} needed", matching.len());
+        let obstacle_notes = obstacle_counts
+            .iter()
+            .map(|(what, count)| format!("{count} {} {what}", if *count == 1 { "has" } else { "have" }));
+        let notes: Vec<_> = obstacle_notes.chain(exclusion).collect();
         if notes.is_empty() { counts } else { format!("{counts} ({})", notes.join("; ")) }
     }
 
     /// Describes an obstacle as a phrase that completes "the device has".
-    fn describe_obstacle(&self, asked: &Alternative, id: DeviceId, obstacle: Obstacle) -> String {
+    fn describe_obstacle(&self, alternative: &Alternative, id: DeviceId, obstacle: Obstacle) -> String {
         let device = self.inventory.get(id);
         match obstacle {
             Obstacle::Taken => "an existing allocation".to_owned(),
-            Obstacle::Taint(place) => {
-                let taint = &device.taints[place];
+            Obstacle::Taint(taint_index) => {
+                let taint = &device.taints[taint_index];
                 let equals = if taint.value.is_empty() { "" } else { "=" };
                 format!("untolerated taint {}{equals}{}:{}", taint.key, taint.value, taint.effect)
             }
             Obstacle::NoCapacity => {
-                let missing = asked.capacity.keys().find(|name| device.capacity.iter().all(|(has, _)| has != *name));
+                let missing = alternative
+                    .capacity
+                    .keys()
+                    .find(|name| device.capacity.iter().all(|(present, _)| present != *name));
                 format!("no capacity named {}", missing.map_or("", String::as_str))
             }
-            Obstacle::Policy(place) => {
-                format!("a requestPolicy that does not allow the requested amount of {}", device.capacity[place].0)
+            Obstacle::Policy(policy_index) => {
+                format!(
+                    "a requestPolicy that does not allow the requested amount of {}",
+                    device.capacity[policy_index].0
+                )
             }
-            Obstacle::Capacity(place) => format!("insufficient {} capacity", device.capacity[place].0),
+            Obstacle::Capacity(capacity_index) => {
+                format!("insufficient {} capacity", device.capacity[capacity_index].0)
+            }
             Obstacle::Counter(counter) => {
                 let counter = &self.inventory.counters[counter as usize];
                 format!("insufficient {} in shared counter set {}", counter.name, counter.set)
@@ -137,7 +156,7 @@ impl AllocationQuery<'_> {
     }
 
     /// Explains why a matching device on the node is excluded from the search, if one is.
-    fn exclusion_reason(&self, asked: &Alternative) -> Option<String> {
+    fn exclusion_reason(&self, alternative: &Alternative) -> Option<String> {
         let inventory = self.inventory;
         let features = self.catalog.features;
         let unusable = inventory.nodes[self.node as usize].unusable;
@@ -146,15 +165,15 @@ impl AllocationQuery<'_> {
         }
         let is_selected = |id: &DeviceId| {
             inventory.is_on(*id, self.node)
-                && self.catalog.selectors.verdict(asked.filter, inventory.get(*id).kind) == Verdict::Matches
+                && self.catalog.selectors.verdict(alternative.filter, inventory.get(*id).kind) == Verdict::Matches
         };
-        let is_seen = |id: DeviceId| inventory.nodes[self.node as usize].runs.iter().any(|run| run.contains(&id.0));
+        let is_visible = |id: DeviceId| inventory.nodes[self.node as usize].runs.iter().any(|run| run.contains(&id.0));
         inventory.devices().filter(is_selected).find_map(|id| {
             let device = inventory.get(id);
             if inventory.pools[device.pool as usize].unusable.is_some() {
                 return Some(self.unusable(device.pool));
             }
-            let gate = match (device.is_hidden, is_seen(id)) {
+            let gate = match (device.is_hidden, is_visible(id)) {
                 (true, _) => "DRADeviceBindingConditions",
                 (_, false) => "DRAPartitionableDevices",
                 _ => return None,
@@ -164,11 +183,12 @@ impl AllocationQuery<'_> {
     }
 
     /// Explains why requests that each fit alone do not fit together. Searches without each constraint to find the cause.
-    fn no_combination(&self, place: usize, claim: &Claim, request: &Request) -> String {
-        let all = claim.constraints.len();
-        let each = (0..all).map(|one| one..one + 1).chain((all > 1).then_some(0..all));
-        for waived in each {
-            if Search::new(*self, Some((place, waived.clone()))).run().is_ok() {
+    fn no_combination(&self, claim_index: usize, claim: &Claim, request: &Request) -> String {
+        let constraint_count = claim.constraints.len();
+        let waivers =
+            (0..constraint_count).map(|one| one..one + 1).chain((constraint_count > 1).then_some(0..constraint_count));
+        for waived in waivers {
+            if Search::new(*self, Some((claim_index, waived.clone()))).run().is_ok() {
                 return format!(
                     "enough devices are free, but too few of them satisfy {}",
                     describe_constraints(&claim.constraints[waived])
@@ -176,10 +196,10 @@ impl AllocationQuery<'_> {
             }
         }
         let mut free = Vec::new();
-        for asked in &request.alternatives {
+        for alternative in &request.alternatives {
             let before = free.len();
-            self.candidates(asked, |device, _| free.push(device));
-            if free.len() - before < asked.count.unwrap_or_else(|| self.all_matching(asked).count()) {
+            self.candidates(alternative, |device, _| free.push(device));
+            if free.len() - before < alternative.count.unwrap_or_else(|| self.all_matching(alternative).count()) {
                 free.truncate(before);
             }
         }
@@ -191,15 +211,16 @@ impl AllocationQuery<'_> {
         let devices = || free.iter().map(|device| self.inventory.get(*device));
         let requests: usize = self.claims.iter().map(|spec| self.catalog.get(*spec).requests.len()).sum();
         let has_counters = devices().any(|device| !device.counters.is_empty());
-        let count = |asked: &Alternative| asked.count.unwrap_or_else(|| self.all_matching(asked).count());
-        let most = claim.requests.iter().filter_map(|request| request.alternatives.iter().map(count).max());
-        let most = most.fold(0, usize::saturating_add);
+        let count =
+            |subrequest: &Alternative| subrequest.count.unwrap_or_else(|| self.all_matching(subrequest).count());
+        let max_counts = claim.requests.iter().filter_map(|request| request.alternatives.iter().map(count).max());
+        let max_total = max_counts.fold(0, usize::saturating_add);
         let limits = [
             (requests > 1, "the pod's other requests"),
             (has_counters, "shared counters"),
             (requests > 1 && devices().any(|device| device.is_shared), "device capacity"),
-            (all > 0, "the claim's constraints"),
-            (most > MAX_RESULTS, "the device limit per claim"),
+            (constraint_count > 0, "the claim's constraints"),
+            (max_total > MAX_RESULTS, "the device limit per claim"),
         ];
         let limits: Vec<_> = limits.into_iter().filter_map(|(applies, what)| applies.then_some(what)).collect();
         let are = if free.len() == 1 { "device is" } else { "devices are" };
@@ -213,11 +234,11 @@ impl AllocationQuery<'_> {
 }
 
 fn describe_constraints(constraints: &[Constraint]) -> String {
-    let each = constraints.iter().map(|Constraint { is_distinct, domain, id }| {
+    let descriptions = constraints.iter().map(|Constraint { is_distinct, domain, id }| {
         format!("{} {domain}/{id}", if *is_distinct { "distinctAttribute" } else { "matchAttribute" })
     });
     let plural = if constraints.len() == 1 { "" } else { "s" };
-    format!("constraint{plural} {}", each.collect::<Vec<_>>().join(" and "))
+    format!("constraint{plural} {}", descriptions.collect::<Vec<_>>().join(" and "))
 }
 
 fn quoted(expression: &str) -> String {

@@ -136,8 +136,8 @@ impl Inventory {
     /// Returns whether the node can access the device.
     pub fn is_on(&self, device: DeviceId, node: u32) -> bool {
         match self.get(device).place {
-            NodeAccess::Local(own) => own == Some(node),
-            NodeAccess::Selected(number) => self.selections[number as usize].nodes.binary_search(&node).is_ok(),
+            NodeAccess::Local(local_node) => local_node == Some(node),
+            NodeAccess::Selected(index) => self.selections[index as usize].nodes.binary_search(&node).is_ok(),
             NodeAccess::Everywhere => true,
             NodeAccess::Nowhere => false,
         }

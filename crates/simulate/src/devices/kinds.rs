@@ -49,7 +49,7 @@ pub(super) struct Kind {
 impl Kind {
     /// Looks up a field. A qualified name takes precedence over an unqualified one.
     pub(super) fn field(&self, table: Table, domain: &str, id: &str) -> Option<&Field> {
-        let named = self.fields(table).filter(|(of, field)| *field.id == *id && ***of == *domain);
+        let named = self.fields(table).filter(|(field_domain, field)| *field.id == *id && ***field_domain == *domain);
         named.map(|(_, field)| field).max_by_key(|field| field.domain.is_some())
     }
 
@@ -80,10 +80,10 @@ impl Member {
         if !list.is_empty() {
             return (list.into(), true);
         }
-        let one = (attribute.int.map(Self::Int).or(attribute.bool.map(Self::Bool)))
+        let scalar = (attribute.int.map(Self::Int).or(attribute.bool.map(Self::Bool)))
             .or_else(|| attribute.string.as_deref().map(|text| Self::String(text.into())))
             .or_else(|| attribute.version.as_deref().map(|text| Self::Version(text.into())));
-        (one.into_iter().collect(), false)
+        (scalar.into_iter().collect(), false)
     }
 
     fn value(&self) -> Option<Value> {
@@ -117,18 +117,18 @@ pub(super) struct Kinds {
 impl Kinds {
     /// Adds a device's kind and returns its index. `similar` is a device that probably has the same fields, with its
     /// kind. Its fields are reused if they are equal, because comparing fields is cheaper than looking them up.
-    pub(super) fn add(&mut self, driver: &Arc<str>, device: &Device, like: Option<(&Device, u32)>) -> u32 {
+    pub(super) fn add(&mut self, driver: &Arc<str>, device: &Device, similar: Option<(&Device, u32)>) -> u32 {
         let mut fields = Vec::with_capacity(device.attributes.len() + device.capacity.len());
-        let mut others = like
+        let mut others = similar
             .iter()
             .flat_map(|(like, kind)| like.attributes.iter().zip(0..).map(|(one, place)| (one, *kind as usize, place)));
-        for own @ (name, attribute) in &device.attributes {
+        for entry @ (name, attribute) in &device.attributes {
             fields.push(match others.next() {
-                Some((other, kind, place)) if other == own => Arc::clone(&self.all[kind].fields[place]),
+                Some((other, kind, place)) if other == entry => Arc::clone(&self.all[kind].fields[place]),
                 _ => self.attribute(name, attribute),
             });
         }
-        match like.filter(|(like, _)| like.capacity == device.capacity) {
+        match similar.filter(|(like, _)| like.capacity == device.capacity) {
             Some((like, kind)) => fields.extend_from_slice(&self.all[kind as usize].fields[like.attributes.len()..]),
             None => fields.extend(device.capacity.iter().map(|(name, capacity)| self.capacity(name, capacity.value))),
         }
@@ -138,15 +138,15 @@ impl Kinds {
             inferred_by: device.inferred_by.clone(),
             fields: fields.into(),
         };
-        like.map(|(_, like)| like).filter(|like| self.all[*like as usize] == kind).unwrap_or_else(|| {
+        similar.map(|(_, like)| like).filter(|like| self.all[*like as usize] == kind).unwrap_or_else(|| {
             self.all.push(kind);
             self.all.len() as u32 - 1
         })
     }
 
     fn attribute(&mut self, name: &str, attribute: &DeviceAttribute) -> Arc<Field> {
-        let place = self.name(name);
-        let FieldsByValue { domain, id, attributes, .. } = &mut self.named[place];
+        let index = self.name(name);
+        let FieldsByValue { domain, id, attributes, .. } = &mut self.named[index];
         Arc::clone(attributes.entry(Member::all_of(attribute)).or_insert_with_key(|(members, is_list)| {
             let value = if *is_list {
                 members.iter().map(Member::value).collect::<Option<_>>().map(Value::List)
@@ -168,8 +168,8 @@ impl Kinds {
     }
 
     fn capacity(&mut self, name: &str, amount: Quantity) -> Arc<Field> {
-        let place = self.name(name);
-        let FieldsByValue { domain, id, capacities, .. } = &mut self.named[place];
+        let index = self.name(name);
+        let FieldsByValue { domain, id, capacities, .. } = &mut self.named[index];
         Arc::clone(capacities.entry(amount).or_insert_with(|| {
             self.fields += 1;
             let (domain, id, value) = (domain.clone(), Arc::clone(id), Some(Value::Quantity(amount)));

@@ -33,14 +33,14 @@ pub(super) struct NodeAccessResolver<'a> {
     by_name: HashMap<&'a str, u32>,
     /// A label index for the keys that selectors use. It avoids quadratic work if each node has its own selector.
     by_label: HashMap<&'a str, HashMap<&'a str, Vec<u32>>>,
-    numbers: HashMap<&'a NodeSelector, u32>,
+    selection_ids: HashMap<&'a NodeSelector, u32>,
     pub(super) selections: Vec<Selection>,
 }
 
 impl<'a> NodeAccessResolver<'a> {
     pub(super) fn new(nodes: &'a [Node<'a>]) -> Self {
         let by_name = nodes.iter().map(|(name, _)| *name).zip(0..).collect();
-        Self { nodes, by_name, by_label: HashMap::new(), numbers: HashMap::new(), selections: Vec::new() }
+        Self { nodes, by_name, by_label: HashMap::new(), selection_ids: HashMap::new(), selections: Vec::new() }
     }
 
     pub(super) fn find(&mut self, node_name: &str, all_nodes: bool, selector: Option<&'a NodeSelector>) -> NodeAccess {
@@ -53,17 +53,17 @@ impl<'a> NodeAccessResolver<'a> {
     }
 
     /// Appends the nodes that `access` selects.
-    pub(super) fn list(&self, place: NodeAccess, nodes: &mut Vec<u32>) {
-        match place {
+    pub(super) fn list(&self, access: NodeAccess, nodes: &mut Vec<u32>) {
+        match access {
             NodeAccess::Local(node) => nodes.extend(node),
-            NodeAccess::Selected(number) => nodes.extend(&self.selections[number as usize].nodes),
+            NodeAccess::Selected(index) => nodes.extend(&self.selections[index as usize].nodes),
             NodeAccess::Everywhere => nodes.extend(0..self.nodes.len() as u32),
             NodeAccess::Nowhere => {}
         }
     }
 
     fn select(&mut self, selector: &'a NodeSelector) -> u32 {
-        if let Some(known) = self.numbers.get(selector) {
+        if let Some(known) = self.selection_ids.get(selector) {
             return *known;
         }
         let mut nodes = Vec::new();
@@ -73,10 +73,10 @@ impl<'a> NodeAccessResolver<'a> {
         }
         nodes.sort_unstable();
         nodes.dedup();
-        let number = self.selections.len() as u32;
+        let id = self.selections.len() as u32;
         self.selections.push(Selection { selector: selector.clone(), nodes });
-        self.numbers.insert(selector, number);
-        number
+        self.selection_ids.insert(selector, id);
+        id
     }
 
     /// Returns a superset of the nodes that match a term.

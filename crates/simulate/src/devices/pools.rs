@@ -55,7 +55,7 @@ impl Inventory {
         let mut builder = Builder {
             catalog,
             inventory: Self { nodes: vec![NodeDevices::default(); nodes.len()], has_shares, ..Self::default() },
-            places: NodeAccessResolver::new(nodes),
+            resolver: NodeAccessResolver::new(nodes),
             last_runs: vec![Vec::new(); nodes.len()],
             deferred_pool: vec![None; nodes.len()],
             previous_devices: (&[], 0),
@@ -65,9 +65,9 @@ impl Inventory {
             let newest = pool.partition_point(|slice| slice.pool.generation == pool[0].pool.generation);
             builder.add_pool(&pool[..newest]);
         }
-        let Builder { mut inventory, places, last_runs, .. } = builder;
-        for (view, last) in inventory.nodes.iter_mut().zip(last_runs) {
-            view.runs.extend(last);
+        let Builder { mut inventory, resolver: places, last_runs, .. } = builder;
+        for (node_devices, last) in inventory.nodes.iter_mut().zip(last_runs) {
+            node_devices.runs.extend(last);
         }
         inventory.selections = places.selections;
         catalog.selectors.grow();
@@ -78,7 +78,7 @@ impl Inventory {
 struct Builder<'a> {
     catalog: &'a mut Catalog,
     inventory: Inventory,
-    places: NodeAccessResolver<'a>,
+    resolver: NodeAccessResolver<'a>,
     /// For each node, the devices of pools with binding conditions, which are tried last.
     last_runs: Vec<Vec<Range<u32>>>,
     /// For each node, the most recently added pool with binding conditions.
@@ -89,7 +89,7 @@ struct Builder<'a> {
 
 /// The state of the pool that is being built.
 struct PoolState<'a> {
-    number: u32,
+    index: u32,
     driver: Arc<str>,
     /// Counter indexes by set and name.
     counters: BTreeMap<&'a str, BTreeMap<&'a str, u32>>,
@@ -103,10 +103,11 @@ impl<'a> Builder<'a> {
     /// Adds a pool from the slices of its newest generation.
     fn add_pool(&mut self, slices: &[&'a ResourceSliceSpec]) {
         let Some(first) = slices.first() else { return };
-        let known = self.inventory.pools.last().map(|pool| &pool.driver).filter(|driver| ***driver == *first.driver);
+        let previous_driver =
+            self.inventory.pools.last().map(|pool| &pool.driver).filter(|driver| ***driver == *first.driver);
         let mut pool = PoolState {
-            number: self.inventory.pools.len() as u32,
-            driver: known.map_or_else(|| first.driver.as_str().into(), Arc::clone),
+            index: self.inventory.pools.len() as u32,
+            driver: previous_driver.map_or_else(|| first.driver.as_str().into(), Arc::clone),
             counters: BTreeMap::new(),
             rules: self.rules(first),
             invalid: None,
@@ -122,29 +123,31 @@ impl<'a> Builder<'a> {
         } else {
             Some(PoolError::Incomplete { slices: slices.len(), expected })
         };
-        self.attach_to_nodes(pool.number, slices, &runs, unusable.is_none());
+        self.attach_to_nodes(pool.index, slices, &runs, unusable.is_none());
         self.inventory.pools.push(Pool { driver: pool.driver, name: first.pool.name.clone(), devices, unusable });
     }
 
     fn rules(&self, slice: &ResourceSliceSpec) -> Vec<(Option<String>, DeviceTaint)> {
-        let is = |asked: &Option<String>, has: &str| asked.as_ref().is_none_or(|asked| asked == has);
+        let field_matches =
+            |selector: &Option<String>, actual: &str| selector.as_ref().is_none_or(|asked| asked == actual);
         let rules = self.catalog.rules.iter().filter_map(|rule| {
             let DeviceTaintSelector { driver, pool, device } = rule.device_selector.as_ref()?;
-            (is(driver, &slice.driver) && is(pool, &slice.pool.name)).then(|| (device.clone(), rule.taint.clone()))
+            (field_matches(driver, &slice.driver) && field_matches(pool, &slice.pool.name))
+                .then(|| (device.clone(), rule.taint.clone()))
         });
         rules.collect()
     }
 
     fn add_counters(&mut self, pool: &mut PoolState<'a>, slices: &[&'a ResourceSliceSpec]) {
-        let is_on = self.catalog.features.partitionable_devices;
-        for set in slices.iter().filter(|_| is_on).flat_map(|slice| &slice.shared_counters) {
-            let all = &mut self.inventory.counters;
-            let numbers = set.counters.keys().map(String::as_str).zip(all.len() as u32..).collect();
+        let is_enabled = self.catalog.features.partitionable_devices;
+        for set in slices.iter().filter(|_| is_enabled).flat_map(|slice| &slice.shared_counters) {
+            let counters = &mut self.inventory.counters;
+            let indices = set.counters.keys().map(String::as_str).zip(counters.len() as u32..).collect();
             let set_name: Arc<str> = set.name.as_str().into();
             for (name, counter) in &set.counters {
-                all.push(Counter { set: Arc::clone(&set_name), name: name.clone(), value: counter.value });
+                counters.push(Counter { set: Arc::clone(&set_name), name: name.clone(), value: counter.value });
             }
-            if pool.counters.insert(&set.name, numbers).is_some() {
+            if pool.counters.insert(&set.name, indices).is_some() {
                 pool.invalid.get_or_insert_with(|| format!("duplicate counter set name {}", set.name));
             }
         }
@@ -153,56 +156,61 @@ impl<'a> Builder<'a> {
     /// Adds a slice's devices. Returns their index range and the node selections that make the slice visible.
     fn add_slice(&mut self, pool: &mut PoolState<'a>, slice: &'a ResourceSliceSpec) -> (Range<u32>, Vec<NodeAccess>) {
         let start = self.inventory.devices.len() as u32;
-        let of_slice = self.places.find(&slice.node_name, slice.all_nodes, slice.node_selector.as_ref());
-        let mut places = vec![of_slice];
+        let slice_access = self.resolver.find(&slice.node_name, slice.all_nodes, slice.node_selector.as_ref());
+        let mut accesses = vec![slice_access];
         for (index, device) in slice.devices.iter().enumerate() {
-            let place = if slice.per_device_node_selection {
-                self.places.find(&device.node_name, device.all_nodes, device.node_selector.as_ref())
+            let access = if slice.per_device_node_selection {
+                self.resolver.find(&device.node_name, device.all_nodes, device.node_selector.as_ref())
             } else {
-                of_slice
+                slice_access
             };
-            if !places.contains(&place) {
-                places.push(place);
+            if !accesses.contains(&access) {
+                accesses.push(access);
             }
-            let like = self.previous_devices.0.get(index).map(|like| (like, self.previous_devices.1 + index));
-            self.add_device(pool, device, place, like);
+            let similar = self.previous_devices.0.get(index).map(|like| (like, self.previous_devices.1 + index));
+            self.add_device(pool, device, access, similar);
         }
         if !slice.devices.is_empty() {
             self.previous_devices = (&slice.devices, start as usize);
         }
         let needs_gate = slice.per_device_node_selection || !slice.shared_counters.is_empty();
         if needs_gate && !self.catalog.features.partitionable_devices {
-            places.clear();
+            accesses.clear();
         }
-        (start..self.inventory.devices.len() as u32, places)
+        (start..self.inventory.devices.len() as u32, accesses)
     }
 
     fn add_device(
         &mut self,
         pool: &mut PoolState<'a>,
         device: &objects::Device,
-        place: NodeAccess,
-        like: Option<(&objects::Device, usize)>,
+        access: NodeAccess,
+        similar: Option<(&objects::Device, usize)>,
     ) {
         let features = self.catalog.features;
-        let of_rules = pool.rules.iter().filter(|(name, _)| name.as_ref().is_none_or(|name| *name == device.name));
-        let taints = device.taints.iter().chain(of_rules.map(|(_, taint)| taint));
+        let matching_rules =
+            pool.rules.iter().filter(|(name, _)| name.as_ref().is_none_or(|name| *name == device.name));
+        let taints = device.taints.iter().chain(matching_rules.map(|(_, taint)| taint));
         let taints =
             taints.filter(|taint| features.device_taints && matches!(&*taint.effect, "NoSchedule" | "NoExecute"));
         let taints = taints.cloned().collect();
-        let like = like.map(|(like, number)| (like, &self.inventory.devices[number]));
-        let kind = self.catalog.selectors.kinds.add(&pool.driver, device, like.map(|(like, known)| (like, known.kind)));
-        let capacity: Arc<[_]> = match like.filter(|(like, _)| like.capacity == device.capacity) {
-            Some((_, known)) => Arc::clone(&known.capacity),
+        let similar_pair = similar.map(|(like, number)| (like, &self.inventory.devices[number]));
+        let kind = self.catalog.selectors.kinds.add(
+            &pool.driver,
+            device,
+            similar_pair.map(|(like, known)| (like, known.kind)),
+        );
+        let capacity: Arc<[_]> = match similar_pair.filter(|(like, _)| like.capacity == device.capacity) {
+            Some((_, existing)) => Arc::clone(&existing.capacity),
             None => device.capacity.clone().into_iter().filter(|_| features.consumable_capacity).collect(),
         };
         let first_capacity = self.inventory.capacities;
         self.inventory.capacities += capacity.len();
         self.inventory.devices.push(Device {
             name: device.name.as_str().into(),
-            pool: pool.number,
+            pool: pool.index,
             kind,
-            place,
+            place: access,
             binds_to_node: device.binds_to_node,
             is_shared: device.allow_multiple_allocations && features.consumable_capacity,
             is_hidden: !device.binding_conditions.is_empty() && !features.binding_conditions,
@@ -219,8 +227,8 @@ impl<'a> Builder<'a> {
         let name = |id: &DeviceId| &self.inventory.get(*id).name;
         let mut by_name: Vec<_> = devices.map(DeviceId).collect();
         by_name.sort_by_key(name);
-        if let Some([twice, _]) = by_name.windows(2).find(|pair| name(&pair[0]) == name(&pair[1])) {
-            pool.invalid.get_or_insert_with(|| format!("duplicate device name {}", name(twice)));
+        if let Some([duplicate, _]) = by_name.windows(2).find(|pair| name(&pair[0]) == name(&pair[1])) {
+            pool.invalid.get_or_insert_with(|| format!("duplicate device name {}", name(duplicate)));
         }
         self.inventory.by_name.append(&mut by_name);
     }
@@ -233,10 +241,10 @@ impl<'a> Builder<'a> {
         runs: &[(Range<u32>, Vec<NodeAccess>)],
         is_usable: bool,
     ) {
-        let nodes_of = |places: &[NodeAccess]| {
+        let nodes_of = |accesses: &[NodeAccess]| {
             let mut nodes = Vec::new();
-            for place in places {
-                self.places.list(*place, &mut nodes);
+            for access in accesses {
+                self.resolver.list(*access, &mut nodes);
             }
             nodes.sort_unstable();
             nodes.dedup();
@@ -249,13 +257,16 @@ impl<'a> Builder<'a> {
         }
         for (run, places) in runs {
             for node in nodes_of(places) {
-                let view = &mut self.inventory.nodes[node];
+                let node_devices = &mut self.inventory.nodes[node];
                 if !is_usable {
-                    view.unusable.get_or_insert(pool);
+                    node_devices.unusable.get_or_insert(pool);
                     continue;
                 }
-                let runs =
-                    if self.deferred_pool[node] == Some(pool) { &mut self.last_runs[node] } else { &mut view.runs };
+                let runs = if self.deferred_pool[node] == Some(pool) {
+                    &mut self.last_runs[node]
+                } else {
+                    &mut node_devices.runs
+                };
                 match runs.last_mut() {
                     Some(last) if last.end == run.start => last.end = run.end,
                     _ if run.is_empty() => {}
@@ -269,26 +280,26 @@ impl<'a> Builder<'a> {
 impl PoolState<'_> {
     /// Returns the amount that a device consumes of each counter.
     fn consumption(&mut self, device: &objects::Device) -> Box<[(u32, Quantity)]> {
-        let mut taken: BTreeMap<u32, Quantity> = BTreeMap::new();
-        let mut wrong = |what: String| {
-            self.invalid.get_or_insert_with(|| format!("device {} {what}", device.name));
+        let mut consumed: BTreeMap<u32, Quantity> = BTreeMap::new();
+        let mut mark_invalid = |problem: String| {
+            self.invalid.get_or_insert_with(|| format!("device {} {problem}", device.name));
         };
         for consumption in &device.consumes_counters {
             let set = &consumption.counter_set;
             if !consumption.compatibility_groups.is_empty() {
-                wrong("has compatibilityGroups, which Belay does not simulate".to_owned());
+                mark_invalid("has compatibilityGroups, which Belay does not simulate".to_owned());
             }
-            let Some(numbers) = self.counters.get(&**set) else {
-                wrong(format!("references counter set {set}, which is not in the pool"));
+            let Some(indices) = self.counters.get(&**set) else {
+                mark_invalid(format!("references counter set {set}, which is not in the pool"));
                 continue;
             };
             for (name, counter) in &consumption.counters {
-                match numbers.get(&**name) {
-                    Some(number) => *taken.entry(*number).or_default() += counter.value.max(Quantity::ZERO),
-                    None => wrong(format!("references counter {name}, which is not in counter set {set}")),
+                match indices.get(&**name) {
+                    Some(index) => *consumed.entry(*index).or_default() += counter.value.max(Quantity::ZERO),
+                    None => mark_invalid(format!("references counter {name}, which is not in counter set {set}")),
                 }
             }
         }
-        taken.into_iter().collect()
+        consumed.into_iter().collect()
     }
 }

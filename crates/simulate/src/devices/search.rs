@@ -93,20 +93,22 @@ pub(super) struct Search<'a> {
 
 impl<'a> Search<'a> {
     /// Creates a search. `waived` lists constraints of one claim to ignore, to test whether they block the allocation.
-    pub(super) fn new(question: AllocationQuery<'a>, waived: Option<(usize, Range<usize>)>) -> Self {
+    pub(super) fn new(query: AllocationQuery<'a>, waived: Option<(usize, Range<usize>)>) -> Self {
         let (mut demands, mut choices, mut candidates) = (Vec::new(), Vec::new(), Vec::with_capacity(16));
-        for (claim, spec) in question.claims.iter().enumerate() {
-            let of_claim = question.catalog.get(*spec);
+        for (claim, spec) in query.claims.iter().enumerate() {
+            let compiled_claim = query.catalog.get(*spec);
             // One request more than the device limit is enough to reach that limit.
-            for (request, asked) in of_claim.requests.iter().enumerate().take(MAX_DEVICES + 1 - demands.len()) {
+            for (request, compiled_request) in
+                compiled_claim.requests.iter().enumerate().take(MAX_DEVICES + 1 - demands.len())
+            {
                 let first_choice = choices.len();
-                for asked in &asked.alternatives {
+                for alternative in &compiled_request.alternatives {
                     let first = candidates.len();
-                    collect_candidates(&question, asked, &mut candidates);
-                    let count = asked.count.unwrap_or(candidates.len() - first);
-                    let constraints = &of_claim.constraints;
+                    collect_candidates(&query, alternative, &mut candidates);
+                    let count = alternative.count.unwrap_or(candidates.len() - first);
+                    let constraints = &compiled_claim.constraints;
                     choices.push(Choice {
-                        alternative: asked,
+                        alternative,
                         claim,
                         constraints,
                         count,
@@ -122,18 +124,8 @@ impl<'a> Search<'a> {
                 break;
             }
         }
-        let (picks, steps) = (Picks::new(question, waived), candidates.len());
-        Self {
-            query: question,
-            demands,
-            choices,
-            candidates,
-            picks,
-            is_first_attempt: true,
-            pruning: None,
-            furthest: 0,
-            steps,
-        }
+        let (picks, steps) = (Picks::new(query, waived), candidates.len());
+        Self { query, demands, choices, candidates, picks, is_first_attempt: true, pruning: None, furthest: 0, steps }
     }
 
     pub(super) fn run(mut self) -> Result<Vec<Allocation>, AllocationError> {
@@ -174,8 +166,8 @@ impl<'a> Search<'a> {
         let Some(Demand { claim, choices, .. }) = self.demands.get(demand) else { return Ok(()) };
         let (claim, choices) = (*claim, choices.clone());
         self.furthest = self.furthest.max(demand);
-        let situation = self.state_key(demand);
-        if self.has_failed(situation.as_ref()) {
+        let state = self.state_key(demand);
+        if self.has_failed(state.as_ref()) {
             return Err(Stop::DeadEnd);
         }
         let mut stop = Stop::TooManyResults;
@@ -193,50 +185,50 @@ impl<'a> Search<'a> {
                 done => return done,
             }
         }
-        self.note_failure(situation);
+        self.note_failure(state);
         let begins_claim = self.demands[demand].request == 0;
         Err(if begins_claim { Stop::DeadEnd } else { stop })
     }
 
     /// Picks the remaining devices of a choice, then satisfies the following requests.
-    fn pick(&mut self, at: Position) -> Result<(), Stop> {
-        let Choice { alternative: asked, count, ref candidates, .. } = self.choices[at.choice];
-        if at.picked == count {
-            return self.satisfy(at.demand + 1);
+    fn pick(&mut self, position: Position) -> Result<(), Stop> {
+        let Choice { alternative, count, ref candidates, .. } = self.choices[position.choice];
+        if position.picked == count {
+            return self.satisfy(position.demand + 1);
         }
         if self.picks.len() == MAX_DEVICES {
-            return self.refuse(at.demand, Cause::TooManyDevices);
+            return self.refuse(position.demand, Cause::TooManyDevices);
         }
-        let is_for_all = asked.count.is_none();
-        let end = if is_for_all { at.from + 1 } else { candidates.end };
-        if !self.is_promising(at) {
+        let is_for_all = alternative.count.is_none();
+        let end = if is_for_all { position.from + 1 } else { candidates.end };
+        if !self.is_promising(position) {
             return Err(Stop::DeadEnd);
         }
         let mut tried = Vec::new();
-        for place in at.from..end {
+        for index in position.from..end {
             self.steps += 1;
             if self.steps > MAX_STEPS {
                 return self.refuse(self.furthest, Cause::TooManySteps);
             }
-            let Candidate { device, availability } = self.candidates[place];
-            let choice = &self.choices[at.choice];
+            let Candidate { device, availability } = self.candidates[index];
+            let choice = &self.choices[position.choice];
             match (availability, self.picks.fit(choice, device)) {
                 (Availability::Unavailable, _) | (_, Fit::InUse) => continue,
                 (Availability::Fails, _) => {
-                    return self.refuse(at.demand, Cause::SelectorFails { filter: asked.filter, device });
+                    return self.refuse(position.demand, Cause::SelectorFails { filter: alternative.filter, device });
                 }
                 (_, Fit::BreaksConstraint) if is_for_all => {
-                    return self.refuse(at.demand, Cause::AllBreakConstraint(device));
+                    return self.refuse(position.demand, Cause::AllBreakConstraint(device));
                 }
                 (Availability::Full, _) | (_, Fit::BreaksConstraint | Fit::TooLittleLeft) => continue,
                 (_, Fit::Fits) => {}
             }
-            let likeness = self.equivalence_class(device);
-            if likeness.is_some_and(|likeness| tried.contains(&likeness)) {
+            let class = self.equivalence_class(device);
+            if class.is_some_and(|likeness| tried.contains(&likeness)) {
                 continue;
             }
-            self.picks.push(choice, at.choice, device);
-            match self.pick(Position { picked: at.picked + 1, from: place + 1, ..at }) {
+            self.picks.push(choice, position.choice, device);
+            match self.pick(Position { picked: position.picked + 1, from: index + 1, ..position }) {
                 Err(Stop::DeadEnd) if self.is_first_attempt => return Err(Stop::FirstAttempt),
                 Err(Stop::DeadEnd) => self.picks.pop(),
                 Err(Stop::TooManyResults) => {
@@ -245,22 +237,22 @@ impl<'a> Search<'a> {
                 }
                 done => return done,
             }
-            tried.extend(likeness);
+            tried.extend(class);
         }
         Err(Stop::DeadEnd)
     }
 }
 
 /// Appends the candidates of a choice.
-fn collect_candidates(question: &AllocationQuery<'_>, asked: &Alternative, candidates: &mut Vec<Candidate>) {
-    if asked.count.is_some() {
-        question.candidates(asked, |device, verdict| {
+fn collect_candidates(query: &AllocationQuery<'_>, alternative: &Alternative, candidates: &mut Vec<Candidate>) {
+    if alternative.count.is_some() {
+        query.candidates(alternative, |device, verdict| {
             let availability = if verdict == Verdict::Fails { Availability::Fails } else { Availability::Available };
             candidates.push(Candidate { device, availability });
         });
     } else {
-        candidates.extend(question.all_matching(asked).map(|device| {
-            let availability = match question.usage.obstacle(question.inventory, question.catalog, asked, device) {
+        candidates.extend(query.all_matching(alternative).map(|device| {
+            let availability = match query.usage.obstacle(query.inventory, query.catalog, alternative, device) {
                 None => Availability::Available,
                 Some(Obstacle::Capacity(_)) => Availability::Full,
                 Some(_) => Availability::Unavailable,

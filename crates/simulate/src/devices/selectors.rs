@@ -46,8 +46,8 @@ struct Memo {
 type CacheKey = (Arc<str>, bool, Vec<u32>);
 
 impl Memo {
-    fn recall(&mut self, kinds: &[Kind], number: u32) -> Option<Verdict> {
-        let kind = &kinds[number as usize];
+    fn recall(&mut self, kinds: &[Kind], kind_index: u32) -> Option<Verdict> {
+        let kind = &kinds[kind_index as usize];
         let is_alike = |other: &Kind| {
             let is_same = |FieldRead { table, domain, id }: &FieldRead| {
                 kind.field(*table, domain, id) == other.field(*table, domain, id)
@@ -57,15 +57,15 @@ impl Memo {
                 && self.reads.iter().all(is_same)
         };
         if !self.last.is_some_and(|(last, _)| is_alike(&kinds[last as usize])) {
-            self.last = self.verdicts.get(&self.cache_key(kind)).map(|verdict| (number, *verdict));
+            self.last = self.verdicts.get(&self.cache_key(kind)).map(|verdict| (kind_index, *verdict));
         }
         self.last.map(|(_, verdict)| verdict)
     }
 
     fn cache_key(&self, kind: &Kind) -> CacheKey {
         let fields = self.reads.iter().map(|read| kind.field(read.table, &read.domain, &read.id));
-        let numbers = fields.map(|field| field.map_or(0, |field| field.number));
-        (Arc::clone(&kind.driver), kind.allow_multiple_allocations, numbers.collect())
+        let field_ids = fields.map(|field| field.map_or(0, |field| field.number));
+        (Arc::clone(&kind.driver), kind.allow_multiple_allocations, field_ids.collect())
     }
 
     fn remember(&mut self, kind: &Kind, mut reads: Reads, verdict: Verdict) {
@@ -97,26 +97,26 @@ struct Filter {
 pub(super) struct Selectors {
     pub(super) kinds: Kinds,
     compiled: Vec<Selector>,
-    numbers: HashMap<String, u32>,
+    selector_ids: HashMap<String, u32>,
     filters: Vec<Filter>,
-    filter_numbers: HashMap<Vec<u32>, u32>,
+    filter_ids: HashMap<Vec<u32>, u32>,
     pub(super) evaluations: AtomicU64,
 }
 
 impl Selectors {
     /// Compiles an expression once. Returns its ID and the compile error, if any.
     pub(super) fn intern(&mut self, expression: &str) -> (u32, Option<&str>) {
-        let number = *self.numbers.entry(expression.to_owned()).or_insert_with(|| {
+        let id = *self.selector_ids.entry(expression.to_owned()).or_insert_with(|| {
             let program = Program::compile(expression);
             self.compiled.push(Selector { expression: expression.to_owned(), program, memo: Mutex::default() });
             self.compiled.len() as u32 - 1
         });
-        (number, self.compiled[number as usize].program.as_ref().err().map(String::as_str))
+        (id, self.compiled[id as usize].program.as_ref().err().map(String::as_str))
     }
 
     /// Returns the ID of the filter that combines these selectors.
     pub(super) fn filter(&mut self, selectors: Vec<u32>) -> u32 {
-        *self.filter_numbers.entry(selectors).or_insert_with_key(|selectors| {
+        *self.filter_ids.entry(selectors).or_insert_with_key(|selectors| {
             self.filters.push(Filter { selectors: selectors.clone(), verdicts: OnceLock::new() });
             self.filters.len() as u32 - 1
         })
@@ -134,7 +134,7 @@ impl Selectors {
     }
 
     fn in_filter(&self, filter: u32) -> impl Iterator<Item = &Selector> {
-        self.filters[filter as usize].selectors.iter().map(|number| &self.compiled[*number as usize])
+        self.filters[filter as usize].selectors.iter().map(|id| &self.compiled[*id as usize])
     }
 
     /// Returns the verdict of the first selector that does not match, or `Matches` if all match.
@@ -151,16 +151,16 @@ impl Selectors {
 
     #[cold]
     fn first_verdict(&self, filter: u32, kind: u32) -> Verdict {
-        let mut each = self.in_filter(filter).map(|selector| self.selector_verdict(selector, kind));
-        let verdict = each.find(|verdict| *verdict != Verdict::Matches).unwrap_or(Verdict::Matches);
-        let unasked = || self.kinds.all.iter().map(|_| AtomicU8::default()).collect();
-        self.filters[filter as usize].verdicts.get_or_init(unasked)[kind as usize].store(verdict as u8, Relaxed);
+        let mut verdicts = self.in_filter(filter).map(|selector| self.selector_verdict(selector, kind));
+        let verdict = verdicts.find(|verdict| *verdict != Verdict::Matches).unwrap_or(Verdict::Matches);
+        let empty_cache = || self.kinds.all.iter().map(|_| AtomicU8::default()).collect();
+        self.filters[filter as usize].verdicts.get_or_init(empty_cache)[kind as usize].store(verdict as u8, Relaxed);
         verdict
     }
 
     fn selector_verdict(&self, selector: &Selector, kind: u32) -> Verdict {
         match &self.kinds.all[kind as usize].inferred_by {
-            Some(held) if held.contains(&selector.expression) => Verdict::Matches,
+            Some(known_matches) if known_matches.contains(&selector.expression) => Verdict::Matches,
             Some(_) if self.evaluate(selector, kind) == Verdict::Matches => Verdict::Matches,
             Some(_) => Verdict::NoMatch,
             None => self.evaluate(selector, kind),
@@ -170,13 +170,14 @@ impl Selectors {
     fn evaluate(&self, selector: &Selector, kind: u32) -> Verdict {
         let Ok(program) = &selector.program else { return Verdict::Fails };
         let mut memo = selector.memo.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = memo.recall(&self.kinds.all, kind) {
-            return known;
+        if let Some(cached) = memo.recall(&self.kinds.all, kind) {
+            return cached;
         }
         let kind = &self.kinds.all[kind as usize];
         self.evaluations.fetch_add(1, Relaxed);
-        let (answer, reads) = program.evaluate(kind);
-        let verdict = answer.map_or(Verdict::Fails, |holds| if holds { Verdict::Matches } else { Verdict::NoMatch });
+        let (result, reads) = program.evaluate(kind);
+        let verdict =
+            result.map_or(Verdict::Fails, |is_match| if is_match { Verdict::Matches } else { Verdict::NoMatch });
         memo.remember(kind, reads, verdict);
         verdict
     }

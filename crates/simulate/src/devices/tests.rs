@@ -18,8 +18,8 @@ fn read<T: DeserializeOwned>(json: Value) -> T {
 }
 
 /// Adds fields to a JSON object.
-fn with(mut object: Value, more: Value) -> Value {
-    object.as_object_mut().unwrap().extend(read::<serde_json::Map<_, _>>(more));
+fn with(mut object: Value, extra_fields: Value) -> Value {
+    object.as_object_mut().unwrap().extend(read::<serde_json::Map<_, _>>(extra_fields));
     object
 }
 
@@ -54,8 +54,8 @@ fn selecting(expression: &str) -> Value {
     claim(json!({"selectors": [{"cel": {"expression": expression}}]}))
 }
 
-fn constrained(claim: Value, how: &str, attribute: &str) -> Value {
-    with(claim, json!({"constraints": [{how: format!("gpu.io/{attribute}")}]}))
+fn constrained(claim: Value, constraint_type: &str, attribute: &str) -> Value {
+    with(claim, json!({"constraints": [{constraint_type: format!("gpu.io/{attribute}")}]}))
 }
 
 struct World {

@@ -79,36 +79,36 @@ impl Usage {
     /// Returns the remaining capacities of a device that allows multiple allocations. Empty for other devices.
     pub fn remaining_capacity(&self, inventory: &Inventory, id: DeviceId) -> BTreeMap<String, Quantity> {
         let device = inventory.get(id);
-        let left = device.capacity.iter().enumerate().filter(|_| device.is_shared).map(|(place, (name, _))| {
-            let left = if self.is_taken(id) { 0 } else { self.capacity_left(device, place) };
+        let left = device.capacity.iter().enumerate().filter(|_| device.is_shared).map(|(index, (name, _))| {
+            let left = if self.is_taken(id) { 0 } else { self.capacity_left(device, index) };
             (name.clone(), Quantity::from_milli(left.clamp(0, i64::MAX.into()) as i64))
         });
         left.collect()
     }
 
-    fn change(&mut self, inventory: &Inventory, allocation: &Allocation, by: i32) {
-        for hold in allocation.entries.iter().filter(|hold| !hold.admin_access) {
-            let (device, place) = (inventory.get(hold.device), hold.device.0 as usize);
-            let was_free = self.is_free(hold.device);
-            match &hold.share {
+    fn change(&mut self, inventory: &Inventory, allocation: &Allocation, delta: i32) {
+        for entry in allocation.entries.iter().filter(|hold| !hold.admin_access) {
+            let (device, index) = (inventory.get(entry.device), entry.device.0 as usize);
+            let was_free = self.is_free(entry.device);
+            match &entry.share {
                 Some(share) => {
-                    self.holders[place].shares += by;
+                    self.holders[index].shares += delta;
                     for (consumed, amount) in self.consumed[device.first_capacity..].iter_mut().zip(share) {
-                        *consumed += i128::from(by) * to_milli_i128(*amount);
+                        *consumed += i128::from(delta) * to_milli_i128(*amount);
                     }
                 }
                 None => {
-                    self.holders[place].exclusive += by;
-                    let word = &mut self.taken[place / 64];
-                    *word = *word & !(1 << (place % 64)) | u64::from(self.holders[place].exclusive > 0) << (place % 64);
+                    self.holders[index].exclusive += delta;
+                    let word = &mut self.taken[index / 64];
+                    *word = *word & !(1 << (index % 64)) | u64::from(self.holders[index].exclusive > 0) << (index % 64);
                 }
             }
             // A device consumes its counters once, regardless of how many claims use it.
-            let more = i128::from(was_free) - i128::from(self.is_free(hold.device));
+            let usage_change = i128::from(was_free) - i128::from(self.is_free(entry.device));
             for (counter, amount) in &device.counters {
                 let left = &mut self.counters[*counter as usize];
                 let was_overdrawn = *left < 0;
-                *left -= more * to_milli_i128(*amount);
+                *left -= usage_change * to_milli_i128(*amount);
                 self.overdrawn[device.pool as usize] += i32::from(*left < 0) - i32::from(was_overdrawn);
             }
         }
@@ -131,8 +131,8 @@ impl Usage {
         None
     }
 
-    pub(super) fn capacity_left(&self, device: &Device, place: usize) -> i128 {
-        to_milli_i128(device.capacity[place].1.value) - self.consumed[device.first_capacity + place]
+    pub(super) fn capacity_left(&self, device: &Device, index: usize) -> i128 {
+        to_milli_i128(device.capacity[index].1.value) - self.consumed[device.first_capacity + index]
     }
 
     pub(super) fn counter_left(&self, counter: u32) -> i128 {
@@ -150,20 +150,20 @@ impl Usage {
         &self,
         inventory: &Inventory,
         catalog: &Catalog,
-        asked: &Alternative,
+        alternative: &Alternative,
         id: DeviceId,
     ) -> Option<Obstacle> {
         let device = inventory.get(id);
-        if !asked.admin_access && self.is_taken(id) {
+        if !alternative.admin_access && self.is_taken(id) {
             return Some(Obstacle::Taken);
         }
-        if let Some(taint) = device.taints.iter().position(|taint| !asked.tolerates(taint)) {
+        if let Some(taint) = device.taints.iter().position(|taint| !alternative.tolerates(taint)) {
             return Some(Obstacle::Taint(taint));
         }
         if device.needs_counters_gate {
             return Some(Obstacle::CountersGateDisabled);
         }
-        if !device.counters.is_empty() && !asked.admin_access && !self.has_consumed_counters(device, id) {
+        if !device.counters.is_empty() && !alternative.admin_access && !self.has_consumed_counters(device, id) {
             let is_short = |(counter, amount): &&(u32, Quantity)| self.counter_left(*counter) < to_milli_i128(*amount);
             if let Some((counter, _)) = device.counters.iter().find(is_short) {
                 return Some(Obstacle::Counter(*counter));
@@ -172,10 +172,10 @@ impl Usage {
                 return Some(Obstacle::Overdrawn);
             }
         }
-        if !device.is_shared && asked.capacity.is_empty() && self.is_free(id) {
+        if !device.is_shared && alternative.capacity.is_empty() && self.is_free(id) {
             return None;
         }
-        capacity_obstacle(catalog, asked, device, |place| self.capacity_left(device, place))
+        capacity_obstacle(catalog, alternative, device, |index| self.capacity_left(device, index))
     }
 }
 
@@ -186,28 +186,30 @@ pub(super) fn to_milli_i128(amount: Quantity) -> i128 {
 /// Returns the amount that a request consumes of each of a device's capacities.
 pub(super) fn amounts(
     catalog: &Catalog,
-    asked: &Alternative,
+    alternative: &Alternative,
     device: &Device,
 ) -> impl Iterator<Item = Option<Quantity>> {
     let is_fractional = catalog.features.fractional_capacity_range;
     let capacities = device.capacity.iter();
-    capacities.map(move |(name, has)| capacity::consumed(has, asked.capacity.get(name).copied(), is_fractional))
+    capacities.map(move |(name, device_capacity)| {
+        capacity::consumed(device_capacity, alternative.capacity.get(name).copied(), is_fractional)
+    })
 }
 
 /// Returns why a device lacks the capacity for a request, if it does. `remaining` returns the unallocated amount of the
 /// capacity at an index.
 pub(super) fn capacity_obstacle(
     catalog: &Catalog,
-    asked: &Alternative,
+    alternative: &Alternative,
     device: &Device,
-    left: impl Fn(usize) -> i128,
+    remaining: impl Fn(usize) -> i128,
 ) -> Option<Obstacle> {
     // Compare names literally. Upstream does not qualify a short name with the driver's domain here.
-    if !asked.capacity.keys().all(|name| device.capacity.iter().any(|(has, _)| has == name)) {
+    if !alternative.capacity.keys().all(|name| device.capacity.iter().any(|(present, _)| present == name)) {
         return Some(Obstacle::NoCapacity);
     }
-    amounts(catalog, asked, device).enumerate().find_map(|(place, amount)| match amount {
-        Some(amount) => (to_milli_i128(amount) > left(place)).then_some(Obstacle::Capacity(place)),
-        None => Some(Obstacle::Policy(place)),
+    amounts(catalog, alternative, device).enumerate().find_map(|(index, amount)| match amount {
+        Some(amount) => (to_milli_i128(amount) > remaining(index)).then_some(Obstacle::Capacity(index)),
+        None => Some(Obstacle::Policy(index)),
     })
 }

@@ -20,32 +20,32 @@ struct NamedNode<'a> {
     node: &'a NewNode,
     pool: &'a str,
     /// The cheapest instance type, as an entry of `NewNode::types`. The report lists the devices of this type.
-    kind: Option<(u32, u32)>,
-    told: FreshNode,
+    cheapest_type: Option<(u32, u32)>,
+    entry: FreshNode,
 }
 
 pub(super) fn describe(
     cluster: &Cluster,
     scheduler: &Scheduler<'_>,
     queue: &[PodId],
-    answers: &HashMap<PodId, PodResult>,
+    results: &HashMap<PodId, PodResult>,
 ) -> FitReport {
     let mut counts: HashMap<PoolId, usize> = HashMap::new();
-    let fresh: Vec<NamedNode<'_>> =
+    let new_nodes: Vec<NamedNode<'_>> =
         scheduler.new_nodes.iter().map(|node| name_new_node(cluster, node, &mut counts)).collect();
     let grants: HashMap<PodId, &Grant> = scheduler.grants().iter().map(|(pod, grant)| (*pod, grant)).collect();
-    let mut unpredictable = unpredictable_daemons(cluster, scheduler, &fresh, answers);
-    let asked = queue.iter().filter(|pod| cluster.pods[**pod].fit_target == FitTarget::Yes);
-    let pods = asked.filter_map(|number| {
-        let (answer, pod) = (answers.get(number)?, cluster.pod_name(*number));
-        let on = answer.placement.map(|seat| match seat {
+    let mut unpredictable = unpredictable_daemons(cluster, scheduler, &new_nodes, results);
+    let reported = queue.iter().filter(|pod| cluster.pods[**pod].fit_target == FitTarget::Yes);
+    let pods = reported.filter_map(|pod_id| {
+        let (result, pod) = (results.get(pod_id)?, cluster.pod_name(*pod_id));
+        let on = result.placement.map(|placement| match placement {
             Placement::Node(node) => cluster.node_name(node).to_owned(),
-            Placement::NewNode(node) => fresh[node].told.name.clone(),
+            Placement::NewNode(node) => new_nodes[node].entry.name.clone(),
         });
-        let mut because = answer.node_refusals.to_vec();
-        for (pool, off) in &*answer.pool_refusals {
+        let mut because = result.node_refusals.to_vec();
+        for (pool, refusal) in &*result.pool_refusals {
             let pool = cluster.pool_name(*pool);
-            let (reason, message) = match off {
+            let (reason, message) = match refusal {
                 PoolRefusal::Certain(why) => (why.reason, why.message.clone()),
                 PoolRefusal::Unpredictable(uncertainty) => {
                     unpredictable.insert(output::unpredictable(&cluster.names, pod.clone(), Some(pool), uncertainty));
@@ -54,10 +54,10 @@ pub(super) fn describe(
             };
             because.push(Because { reason, nodes: None, example: None, node_pool: Some(pool.to_owned()), message });
         }
-        let bound = cluster.pods[*number].node.is_some();
-        let devices = match grants.get(number) {
-            Some(grant) => granted_devices(cluster, *number, grant, &fresh, answers),
-            None if bound => bound_pod_devices(cluster, *number),
+        let bound = cluster.pods[*pod_id].node.is_some();
+        let devices = match grants.get(pod_id) {
+            Some(grant) => granted_devices(cluster, *pod_id, grant, &new_nodes, results),
+            None if bound => bound_pod_devices(cluster, *pod_id),
             None => Vec::new(),
         };
         let (because, pending_because) = if on.is_some() { (Vec::new(), because) } else { (because, Vec::new()) };
@@ -66,25 +66,27 @@ pub(super) fn describe(
     let pods: Vec<PodFit> = pods.collect();
     FitReport {
         pods,
-        fresh_nodes: group_by_pool(fresh),
+        fresh_nodes: group_by_pool(new_nodes),
         unpredictable: unpredictable.into_iter().collect(),
         unread: unread::unread(cluster, QueryKind::Fit),
     }
 }
 
 fn name_new_node<'a>(cluster: &'a Cluster, node: &'a NewNode, counts: &mut HashMap<PoolId, usize>) -> NamedNode<'a> {
-    let number = cluster.offers.templates[node.template as usize].pool;
-    let (pool, count) = (cluster.pool_name(number), counts.entry(number).or_default());
+    let pool_id = cluster.offers.templates[node.template as usize].pool;
+    let (pool, count) = (cluster.pool_name(pool_id), counts.entry(pool_id).or_default());
     *count += 1;
-    let mut types: Vec<u32> = node.types.iter().map(|(number, _)| *number).collect();
+    let mut types: Vec<u32> = node.types.iter().map(|(type_id, _)| *type_id).collect();
     price::sort_by_price(cluster, &node.requirements, &mut types);
     let mut zones = BTreeSet::new();
     let mut instance_types: Vec<String> = Vec::new();
-    for one in types.iter().map(|number| &cluster.offers.types[*number as usize]) {
-        instance_types.push(cluster.text(one.name).to_owned());
+    for instance_type in types.iter().map(|id| &cluster.offers.types[*id as usize]) {
+        instance_types.push(cluster.text(instance_type.name).to_owned());
         let Some(key) = cluster.names.find(ZONE) else { continue };
-        let of_offers = one.offers_for(cluster, &node.requirements).map(|offer| offer.requirements.get(key));
-        let possible = of_offers.filter_map(|zones| zones.or(one.requirements.get(key))).flat_map(Requirement::values);
+        let offer_zones =
+            instance_type.offers_for(cluster, &node.requirements).map(|offer| offer.requirements.get(key));
+        let possible =
+            offer_zones.filter_map(|zones| zones.or(instance_type.requirements.get(key))).flat_map(Requirement::values);
         let allowed = node.requirements.get_or_exists(key);
         zones.extend(
             possible.filter(|zone| allowed.allows(&cluster.names, **zone)).map(|zone| cluster.text(*zone).to_owned()),
@@ -93,18 +95,18 @@ fn name_new_node<'a>(cluster: &'a Cluster, node: &'a NewNode, counts: &mut HashM
     // A node group has one type per zone. The type has no name if the nodes have no instance type label.
     instance_types.dedup();
     instance_types.retain(|name| !name.is_empty());
-    let kind = node.types.iter().copied().find(|(number, _)| Some(number) == types.first());
-    let told =
+    let cheapest_type = node.types.iter().copied().find(|(index, _)| Some(index) == types.first());
+    let entry =
         FreshNode { name: output::new_node_name(pool, *count), zones: zones.into_iter().collect(), instance_types };
-    NamedNode { node, pool, kind, told }
+    NamedNode { node, pool, cheapest_type, entry }
 }
 
-fn group_by_pool(fresh: Vec<NamedNode<'_>>) -> Vec<FreshNodes> {
+fn group_by_pool(new_nodes: Vec<NamedNode<'_>>) -> Vec<FreshNodes> {
     let mut pools: BTreeMap<&str, Vec<FreshNode>> = BTreeMap::new();
-    for named in fresh {
-        pools.entry(named.pool).or_default().push(named.told);
+    for named in new_nodes {
+        pools.entry(named.pool).or_default().push(named.entry);
     }
-    let summed = |(pool, nodes): (&str, Vec<FreshNode>)| {
+    let summarize_pool = |(pool, nodes): (&str, Vec<FreshNode>)| {
         let mut counts: HashMap<&String, usize> = HashMap::new();
         let mut types: Vec<&String> = nodes.iter().flat_map(|node| &node.instance_types).collect();
         types.retain(|name| *counts.entry(name).and_modify(|count| *count += 1).or_insert(1) == 1);
@@ -115,7 +117,7 @@ fn group_by_pool(fresh: Vec<NamedNode<'_>>) -> Vec<FreshNodes> {
         let (zones, instance_types) = (zones.into_iter().cloned().collect(), types.into_iter().cloned().collect());
         FreshNodes { node_pool: pool.to_owned(), count: nodes.len(), zones, instance_types, nodes }
     };
-    pools.into_iter().map(summed).collect()
+    pools.into_iter().map(summarize_pool).collect()
 }
 
 /// Collects what cannot be predicted about the DaemonSet pods and devices of new nodes. It covers the nodes that are
@@ -123,28 +125,31 @@ fn group_by_pool(fresh: Vec<NamedNode<'_>>) -> Vec<FreshNodes> {
 fn unpredictable_daemons(
     cluster: &Cluster,
     scheduler: &Scheduler<'_>,
-    fresh: &[NamedNode<'_>],
-    answers: &HashMap<PodId, PodResult>,
+    new_nodes: &[NamedNode<'_>],
+    results: &HashMap<PodId, PodResult>,
 ) -> BTreeSet<Unpredictable> {
-    let mut carried: BTreeSet<(u32, u32)> =
-        fresh.iter().filter_map(|named| Some((named.node.template, named.kind?.1))).collect();
-    let lacks_devices = |off: &PoolRefusal| !matches!(off, PoolRefusal::Certain(why) if why.reason != Reason::Devices);
-    let pool_refusals = answers.values().flat_map(|answer| &*answer.pool_refusals);
+    let mut overhead_ids: BTreeSet<(u32, u32)> =
+        new_nodes.iter().filter_map(|named| Some((named.node.template, named.cheapest_type?.1))).collect();
+    let lacks_devices =
+        |refusal: &PoolRefusal| !matches!(refusal, PoolRefusal::Certain(why) if why.reason != Reason::Devices);
+    let pool_refusals = results.values().flat_map(|answer| &*answer.pool_refusals);
     let lacking: BTreeSet<PoolId> =
-        pool_refusals.filter(|(_, off)| lacks_devices(off)).map(|(pool, _)| *pool).collect();
-    for (number, template) in
+        pool_refusals.filter(|(_, pool_refusal)| lacks_devices(pool_refusal)).map(|(pool, _)| *pool).collect();
+    for (template_id, template) in
         (0..).zip(&cluster.offers.templates).filter(|(_, template)| lacking.contains(&template.pool))
     {
-        let has_devices = |(_, carried): &&(u32, u32)| !template.overheads[*carried as usize].machine.slices.is_empty();
-        carried.extend(template.types.iter().filter(has_devices).map(|(_, carried)| (number, *carried)));
+        let has_devices =
+            |(_, overhead_id): &&(u32, u32)| !template.overheads[*overhead_id as usize].machine.slices.is_empty();
+        overhead_ids
+            .extend(template.types.iter().filter(has_devices).map(|(_, overhead_ids)| (template_id, *overhead_ids)));
     }
     let pool = |template: u32| cluster.pool_name(cluster.offers.templates[template as usize].pool);
-    let mut all = BTreeSet::new();
-    for (template, number) in carried {
-        let carried = &cluster.offers.templates[template as usize].overheads[number as usize];
-        all.extend(output::all_unpredictable(&cluster.names, Some(pool(template)), carried));
+    let mut unpredictable = BTreeSet::new();
+    for (template, overhead_index) in overhead_ids {
+        let overhead = &cluster.offers.templates[template as usize].overheads[overhead_index as usize];
+        unpredictable.extend(output::all_unpredictable(&cluster.names, Some(pool(template)), overhead));
     }
-    all.extend(scheduler.unreserved.iter().map(|(template, daemon, claim)| Unpredictable {
+    unpredictable.extend(scheduler.unreserved.iter().map(|(template, daemon, claim)| Unpredictable {
         pod: Some(daemon.full_name(&cluster.names)),
         claim: Some(cluster.text(*claim).to_owned()),
         node_pool: Some(pool(*template).to_owned()),
@@ -154,7 +159,7 @@ fn unpredictable_daemons(
             cluster.text(*claim)
         ),
     }));
-    all
+    unpredictable
 }
 
 /// Returns the devices that the simulation allocated to a pod.
@@ -162,32 +167,32 @@ fn granted_devices(
     cluster: &Cluster,
     pod: PodId,
     grant: &Grant,
-    fresh: &[NamedNode<'_>],
-    answers: &HashMap<PodId, PodResult>,
+    new_nodes: &[NamedNode<'_>],
+    results: &HashMap<PodId, PodResult>,
 ) -> Vec<AllocatedDevice> {
-    let claims = cluster.pods[pod].devices.iter().flat_map(|number| &cluster.devices.pod_claims[*number as usize].all);
-    let of_claims = claims.zip(grant).filter_map(|(claim, held)| match &held.as_ref()?.devices {
+    let claims = cluster.pods[pod].devices.iter().flat_map(|index| &cluster.devices.pod_claims[*index as usize].all);
+    let per_claim = claims.zip(grant).filter_map(|(claim, held)| match &held.as_ref()?.devices {
         AllocatedDevices::Live(allocation) => Some(allocated(cluster, claim.name, allocation, None)),
         AllocatedDevices::OnNewNode { pod, place } => {
-            let Placement::NewNode(node) = answers.get(pod)?.placement? else { return None };
-            let NamedNode { node, kind, told, .. } = &fresh[node];
-            let on = (&*node.daemon_overhead(cluster, (*kind)?).machine, &*told.name);
-            Some(allocated(cluster, claim.name, node.allocation((*kind)?, *pod, *place)?, Some(on)))
+            let Placement::NewNode(node) = results.get(pod)?.placement? else { return None };
+            let NamedNode { node, cheapest_type: kind, entry: told, .. } = &new_nodes[node];
+            let machine_and_name = (&*node.daemon_overhead(cluster, (*kind)?).machine, &*told.name);
+            Some(allocated(cluster, claim.name, node.allocation((*kind)?, *pod, *place)?, Some(machine_and_name)))
         }
     });
-    of_claims.flatten().collect()
+    per_claim.flatten().collect()
 }
 
 /// Returns the devices that are allocated to a bound pod.
 fn bound_pod_devices(cluster: &Cluster, pod: PodId) -> Vec<AllocatedDevice> {
     let (pod, devices) = (&cluster.pods[pod], &cluster.devices);
-    let of_claims = pod.reserved_claims.iter().filter_map(|number| {
-        let name = devices.claim_names[*number as usize];
+    let per_claim = pod.reserved_claims.iter().filter_map(|claim_id| {
+        let name = devices.claim_names[*claim_id as usize];
         let named = pod.claim_names.iter().find(|named| named.claim == name && named.name.is_some());
-        let AllocatedDevices::Live(allocation) = &devices.claims[*number as usize].held.as_ref()?.devices else {
+        let AllocatedDevices::Live(allocation) = &devices.claims[*claim_id as usize].held.as_ref()?.devices else {
             return None;
         };
         Some(allocated(cluster, named.map_or(name, |named| named.name), allocation, None))
     });
-    of_claims.flatten().collect()
+    per_claim.flatten().collect()
 }

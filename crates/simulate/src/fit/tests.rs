@@ -22,12 +22,12 @@ fn fresh(report: &FitReport) -> Vec<(&str, usize)> {
 
 /// Returns why the last pod does not fit: each reason with its node count or pool.
 fn because(report: &FitReport) -> Vec<String> {
-    let word = |one: &Because| match (&one.node_pool, one.nodes) {
-        (Some(pool), _) => format!("{} {pool}", one.reason.as_str()),
-        (None, Some(nodes)) => format!("{} {nodes}", one.reason.as_str()),
-        (None, None) => one.reason.as_str().to_owned(),
+    let summarize = |cause: &Because| match (&cause.node_pool, cause.nodes) {
+        (Some(pool), _) => format!("{} {pool}", cause.reason.as_str()),
+        (None, Some(nodes)) => format!("{} {nodes}", cause.reason.as_str()),
+        (None, None) => cause.reason.as_str().to_owned(),
     };
-    report.pods.last().unwrap().because.iter().map(word).collect()
+    report.pods.last().unwrap().because.iter().map(summarize).collect()
 }
 
 /// Creates nodes without a pool, so that no new node can be launched.
@@ -86,10 +86,11 @@ fn blocked_pod_reports_reason_and_uses_no_capacity() {
         (json!({"resourceClaims": [{"name": "gpu"}]}), "ClaimNotFound"),
         (json!({"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "gone"}}]}), "VolumeNotFound"),
     ];
-    for (over, reason) in table {
-        let scene = Scene::default().group_node("a", "general", &json!({})).pending("web", 1, "4", &spec(over.clone()));
-        assert_eq!(because(&scene.fit()), [reason], "{over}");
-        assert_eq!(places(&scene.pending("worker", 1, "4", &json!({})).fit()), ["-", "a"], "{over}");
+    for (overrides, reason) in table {
+        let scene =
+            Scene::default().group_node("a", "general", &json!({})).pending("web", 1, "4", &spec(overrides.clone()));
+        assert_eq!(because(&scene.fit()), [reason], "{overrides}");
+        assert_eq!(places(&scene.pending("worker", 1, "4", &json!({})).fit()), ["-", "a"], "{overrides}");
     }
 }
 
@@ -157,9 +158,9 @@ fn manifest_priority_comes_from_priority_class() {
 
 #[test]
 fn missing_or_pending_daemon_pod_is_reserved_once_if_it_fits() {
-    let its_node = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["a"]}]});
+    let node_term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["a"]}]});
     let pinned = spec(json!({"nodeName": "", "affinity": {"nodeAffinity":
-        {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [its_node]}}}}));
+        {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [node_term]}}}}));
     let scene =
         |cpu| fixed(&["a"]).daemon_set("agent", cpu, &json!({})).pending("web", 3, "1", &spec(json!({"priority": 9})));
     assert_eq!(places(&scene("2").fit()), ["a", "a", "-"]);
@@ -183,13 +184,13 @@ fn manifest_daemon_set_replaces_its_pod_on_each_eligible_node() {
 
 #[test]
 fn preferred_affinity_is_best_effort_on_existing_nodes() {
-    let wish =
+    let node_term =
         |key: &str, value: &str| json!({"matchExpressions": [{"key": key, "operator": "In", "values": [value]}]});
-    let affinity = |wished: &str| {
+    let affinity = |preferred_node: &str| {
         spec(json!({"affinity": {"nodeAffinity": {
             "requiredDuringSchedulingIgnoredDuringExecution":
-                {"nodeSelectorTerms": [wish("topology.kubernetes.io/zone", "a"), wish("other", "x")]},
-            "preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "preference": wish("kubernetes.io/hostname", wished)}],
+                {"nodeSelectorTerms": [node_term("topology.kubernetes.io/zone", "a"), node_term("other", "x")]},
+            "preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "preference": node_term("kubernetes.io/hostname", preferred_node)}],
         }}}))
     };
     assert_eq!(places(&fixed(&["a", "b"]).pending("web", 1, "1", &affinity("b")).fit()), ["b"]);

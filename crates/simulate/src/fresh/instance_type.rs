@@ -30,9 +30,13 @@ impl InstanceType {
     pub(crate) fn set_offerings(&mut self, offerings: &[((&str, &str), ReportedOffering)]) {
         self.requirements.retain(|one| one.key != ZONE && one.key != CAPACITY_TYPE);
         self.requirements.push(Requirement::one_of(ZONE, offerings.iter().map(|((zone, _), _)| *zone)));
-        self.requirements.push(Requirement::one_of(CAPACITY_TYPE, offerings.iter().map(|((_, paid), _)| *paid)));
-        let offerings = offerings.iter().map(|((zone, paid), offering)| Offering {
-            requirements: vec![Requirement::one_of(ZONE, [*zone]), Requirement::one_of(CAPACITY_TYPE, [*paid])],
+        self.requirements
+            .push(Requirement::one_of(CAPACITY_TYPE, offerings.iter().map(|((_, capacity_type), _)| *capacity_type)));
+        let offerings = offerings.iter().map(|((zone, offered_capacity_type), offering)| Offering {
+            requirements: vec![
+                Requirement::one_of(ZONE, [*zone]),
+                Requirement::one_of(CAPACITY_TYPE, [*offered_capacity_type]),
+            ],
             price: offering.price,
             is_available: offering.available,
         });

@@ -32,24 +32,24 @@ pub(crate) struct ClaimingPod<'a> {
 impl NewNode {
     /// Allocates the pod's devices, and narrows the node to the instance types that can provide them.
     pub(crate) fn with_claims(mut self, cluster: &Cluster, claiming: ClaimingPod<'_>) -> Result<Self, NewNodeError> {
-        let mut given = Vec::new();
-        for kind in self.representative_types() {
-            if let (unallocated, Ok(allocations)) = self.allocate(cluster, claiming, kind) {
-                let carried = self.daemon_overhead(cluster, kind);
-                let mut all = self
-                    .granted_devices(kind.1)
+        let mut granted_by_overhead = Vec::new();
+        for type_entry in self.representative_types() {
+            if let (unallocated, Ok(allocations)) = self.allocate(cluster, claiming, type_entry) {
+                let overhead = self.daemon_overhead(cluster, type_entry);
+                let mut granted = self
+                    .granted_devices(type_entry.1)
                     .cloned()
-                    .unwrap_or_else(|| GrantedDevices { usage: carried.usage.clone(), allocations: Vec::new() });
-                for (place, allocation) in unallocated.places.into_iter().zip(allocations) {
-                    all.usage.take(&carried.machine.inventory, &allocation);
-                    all.allocations.push((claiming.pod, place, Arc::new(allocation)));
+                    .unwrap_or_else(|| GrantedDevices { usage: overhead.usage.clone(), allocations: Vec::new() });
+                for (claim_index, allocation) in unallocated.places.into_iter().zip(allocations) {
+                    granted.usage.take(&overhead.machine.inventory, &allocation);
+                    granted.allocations.push((claiming.pod, claim_index, Arc::new(allocation)));
                 }
-                given.push((kind.1, Arc::new(all)));
+                granted_by_overhead.push((type_entry.1, Arc::new(granted)));
             }
         }
-        self.devices = given;
-        self.types.retain(|(_, carried)| self.devices.iter().any(|(other, _)| other == carried));
-        let types = self.types.iter().map(|(number, _)| *number);
+        self.devices = granted_by_overhead;
+        self.types.retain(|(_, overhead_id)| self.devices.iter().any(|(other, _)| other == overhead_id));
+        let types = self.types.iter().map(|(type_id, _)| *type_id);
         if self.types.is_empty() || !satisfies_min_values(cluster, &self.requirements, &types) {
             return Err(NewNodeError::Devices);
         }
@@ -65,26 +65,26 @@ impl NewNode {
     /// otherwise describes what the machine with the most devices lacks.
     pub(crate) fn why_no_devices(&self, cluster: &Cluster, claiming: ClaimingPod<'_>) -> Result<String, Uncertainty> {
         let (names, devices) = (&cluster.names, &cluster.devices);
-        let mut kinds = self.representative_types();
-        kinds.sort_by_key(|kind| {
+        let mut type_entries = self.representative_types();
+        type_entries.sort_by_key(|kind| {
             std::cmp::Reverse(self.daemon_overhead(cluster, *kind).machine.inventory.devices().count())
         });
         // If the devices of some types are known, ignore the other types, which the pool has never needed.
         let is_known = |kind: &(u32, u32)| self.daemon_overhead(cluster, *kind).machine.origin != Origin::Unknown;
-        if kinds.iter().any(is_known) {
-            kinds.retain(is_known);
+        if type_entries.iter().any(is_known) {
+            type_entries.retain(is_known);
         }
         let mut first = None;
-        for kind in kinds {
-            let (unallocated, Err(refusal)) = self.allocate(cluster, claiming, kind) else { continue };
-            let machine = &*self.daemon_overhead(cluster, kind).machine;
+        for type_entry in type_entries {
+            let (unallocated, Err(refusal)) = self.allocate(cluster, claiming, type_entry) else { continue };
+            let machine = &*self.daemon_overhead(cluster, type_entry).machine;
             if let Some(uncertainty) =
                 (UncertaintyCheck { names, devices, machine }).uncertainty(claiming.claims, &unallocated, refusal)
             {
                 return Err(uncertainty);
             }
-            let on = (&machine.inventory, self.usage(cluster, kind), Machine::NODE);
-            first.get_or_insert_with(|| devices.explain(names, on, (claiming.claims, &unallocated), refusal));
+            let node_devices = (&machine.inventory, self.usage(cluster, type_entry), Machine::NODE);
+            first.get_or_insert_with(|| devices.explain(names, node_devices, (claiming.claims, &unallocated), refusal));
         }
         Ok(first.unwrap_or_else(|| {
             "too few instance types have the requested devices to satisfy the NodePool's minValues".to_owned()
@@ -92,43 +92,50 @@ impl NewNode {
     }
 
     /// Returns the devices allocated to a pod's claim if the node has this instance type.
-    pub(crate) fn allocation(&self, (_, carried): (u32, u32), pod: PodId, place: usize) -> Option<&Allocation> {
-        let mut all = self.granted_devices(carried)?.allocations.iter();
-        all.find(|(one, other, _)| (*one, *other) == (pod, place)).map(|(_, _, allocation)| &**allocation)
+    pub(crate) fn allocation(
+        &self,
+        (_, overhead_id): (u32, u32),
+        pod: PodId,
+        claim_index: usize,
+    ) -> Option<&Allocation> {
+        let mut all = self.granted_devices(overhead_id)?.allocations.iter();
+        all.find(|(one, other, _)| (*one, *other) == (pod, claim_index)).map(|(_, _, allocation)| &**allocation)
     }
 
     /// Returns the node's DaemonSet overhead if it has this instance type.
-    pub(crate) fn daemon_overhead<'a>(&self, cluster: &'a Cluster, (_, carried): (u32, u32)) -> &'a DaemonOverhead {
-        &cluster.offers.templates[self.template as usize].overheads[carried as usize]
+    pub(crate) fn daemon_overhead<'a>(&self, cluster: &'a Cluster, (_, overhead_id): (u32, u32)) -> &'a DaemonOverhead {
+        &cluster.offers.templates[self.template as usize].overheads[overhead_id as usize]
     }
 
     /// Returns one instance type for each distinct DaemonSet overhead.
     fn representative_types(&self) -> Vec<(u32, u32)> {
-        let mut kinds = self.types.clone();
-        kinds.sort_by_key(|(_, carried)| *carried);
-        kinds.dedup_by_key(|(_, carried)| *carried);
-        kinds
+        let mut type_entries = self.types.clone();
+        type_entries.sort_by_key(|(_, carried)| *carried);
+        type_entries.dedup_by_key(|(_, carried)| *carried);
+        type_entries
     }
 
-    fn granted_devices(&self, carried: u32) -> Option<&GrantedDevices> {
-        self.devices.iter().find(|(other, _)| *other == carried).map(|(_, given)| &**given)
+    fn granted_devices(&self, overhead_id: u32) -> Option<&GrantedDevices> {
+        self.devices.iter().find(|(other, _)| *other == overhead_id).map(|(_, granted)| &**granted)
     }
 
-    fn usage<'a>(&'a self, cluster: &'a Cluster, kind: (u32, u32)) -> &'a Usage {
-        self.granted_devices(kind.1).map_or(&self.daemon_overhead(cluster, kind).usage, |given| &given.usage)
+    fn usage<'a>(&'a self, cluster: &'a Cluster, type_entry: (u32, u32)) -> &'a Usage {
+        self.granted_devices(type_entry.1)
+            .map_or(&self.daemon_overhead(cluster, type_entry).usage, |granted| &granted.usage)
     }
 
     fn allocate(
         &self,
         cluster: &Cluster,
         claiming: ClaimingPod<'_>,
-        kind: (u32, u32),
+        type_entry: (u32, u32),
     ) -> (Unallocated, Result<Vec<Allocation>, devices::AllocationError>) {
         let mut unallocated = Unallocated::default();
-        let allocatable = &cluster.offers.types[kind.0 as usize].allocatable;
+        let allocatable = &cluster.offers.types[type_entry.0 as usize].allocatable;
         unallocated.collect(claiming.claims, claiming.states, allocatable);
-        let (inventory, usage) = (&self.daemon_overhead(cluster, kind).machine.inventory, self.usage(cluster, kind));
-        let found = inventory.allocate(&cluster.devices.catalog, usage, Machine::NODE, &unallocated.specs);
-        (unallocated, found)
+        let (inventory, usage) =
+            (&self.daemon_overhead(cluster, type_entry).machine.inventory, self.usage(cluster, type_entry));
+        let result = inventory.allocate(&cluster.devices.catalog, usage, Machine::NODE, &unallocated.specs);
+        (unallocated, result)
     }
 }

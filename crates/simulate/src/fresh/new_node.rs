@@ -51,8 +51,9 @@ impl LimitUsage {
         self.nodes += 1;
         self.capacity.resize(cluster.resources.len(), 0);
         for (resource, taken) in self.capacity.iter_mut().enumerate() {
-            let has = node.types.iter().map(|(number, _)| cluster.offers.types[*number as usize].capacity[resource]);
-            *taken = taken.saturating_add(has.max().unwrap_or_default());
+            let capacities =
+                node.types.iter().map(|(number, _)| cluster.offers.types[*number as usize].capacity[resource]);
+            *taken = taken.saturating_add(capacities.max().unwrap_or_default());
         }
     }
 }
@@ -101,26 +102,26 @@ impl NewNode {
         launched: &LimitUsage,
         name: Name,
     ) -> Result<Self, NewNodeError> {
-        let of = &cluster.offers.templates[template as usize];
-        let its: Vec<NodeId> =
-            removed.iter().copied().filter(|node| cluster.nodes[*node].pool == Some(of.pool)).collect();
-        if of.nodes_left.is_some_and(|left| left + its.len() as i64 <= launched.nodes) {
+        let node_template = &cluster.offers.templates[template as usize];
+        let removed_in_pool: Vec<NodeId> =
+            removed.iter().copied().filter(|node| cluster.nodes[*node].pool == Some(node_template.pool)).collect();
+        if node_template.nodes_left.is_some_and(|left| left + removed_in_pool.len() as i64 <= launched.nodes) {
             return Err(NewNodeError::PoolLimits);
         }
-        let left: Vec<(Resource, i64)> = of
+        let remaining_limits: Vec<(Resource, i64)> = node_template
             .limits
             .iter()
             .map(|(resource, left)| {
-                let back = its.iter().map(|node| cluster.capacity_of(*node)[resource.0 as usize]);
+                let freed = removed_in_pool.iter().map(|node| cluster.capacity_of(*node)[resource.0 as usize]);
                 let taken = launched.capacity.get(resource.0 as usize).copied().unwrap_or_default();
-                (*resource, back.fold(left.saturating_sub(taken), i64::saturating_add))
+                (*resource, freed.fold(left.saturating_sub(taken), i64::saturating_add))
             })
             .collect();
-        let is_within = |(number, _): &&(u32, u32)| {
-            let capacity = &cluster.offers.types[*number as usize].capacity;
-            left.iter().all(|(resource, left)| capacity[resource.0 as usize] <= *left)
+        let is_within = |(type_id, _): &&(u32, u32)| {
+            let capacity = &cluster.offers.types[*type_id as usize].capacity;
+            remaining_limits.iter().all(|(resource, left)| capacity[resource.0 as usize] <= *left)
         };
-        let types: Vec<(u32, u32)> = of.types.iter().filter(is_within).copied().collect();
+        let types: Vec<(u32, u32)> = node_template.types.iter().filter(is_within).copied().collect();
         if types.is_empty() {
             return Err(NewNodeError::PoolLimits);
         }
@@ -133,9 +134,9 @@ impl NewNode {
     }
 
     fn of_types(cluster: &Cluster, template: u32, types: Vec<(u32, u32)>, name: Name) -> Self {
-        let of = &cluster.offers.templates[template as usize];
-        let mut requirements = of.requirements.clone();
-        for key in cluster.host.iter().chain(&of.node_name_labels) {
+        let node_template = &cluster.offers.templates[template as usize];
+        let mut requirements = node_template.requirements.clone();
+        for key in cluster.host.iter().chain(&node_template.node_name_labels) {
             requirements.add(&cluster.names, *key, &Requirement::one_of(vec![name]));
         }
         let requests = vec![0; cluster.resources.len()];
@@ -144,54 +145,55 @@ impl NewNode {
 
     /// Narrows the node's labels to match a term. Returns `None` if they cannot match.
     pub(crate) fn matching(&self, cluster: &Cluster, term: &[Expression]) -> Option<Self> {
-        let (names, asked) = (&cluster.names, cluster.offers.requirements(&cluster.names, term));
-        if !self.requirements.is_compatible(names, &asked, |key| cluster.offers.well_known.contains(&key)) {
+        let (names, required) = (&cluster.names, cluster.offers.requirements(&cluster.names, term));
+        if !self.requirements.is_compatible(names, &required, |key| cluster.offers.well_known.contains(&key)) {
             return None;
         }
         let mut node = self.clone();
-        node.requirements.add_all(names, &asked);
+        node.requirements.add_all(names, &required);
         node.types
-            .retain(|(number, _)| cluster.offers.types[*number as usize].is_offered_for(cluster, &node.requirements));
+            .retain(|(type_id, _)| cluster.offers.types[*type_id as usize].is_offered_for(cluster, &node.requirements));
         (!node.types.is_empty()).then_some(node)
     }
 
     /// Returns the maximum remaining amount of each resource across the node's instance types.
     pub(crate) fn max_remaining(&self, cluster: &Cluster) -> Vec<i64> {
-        let mut most = vec![0; self.requests.len()];
-        for kind in &self.types {
-            let (has, carried) =
-                (&cluster.offers.types[kind.0 as usize].allocatable, self.daemon_overhead(cluster, *kind));
-            for (resource, most) in most.iter_mut().enumerate() {
-                *most = (*most).max(has[resource].saturating_sub(carried.requests[resource]) - self.requests[resource]);
+        let mut max = vec![0; self.requests.len()];
+        for type_entry in &self.types {
+            let (allocatable, overhead) =
+                (&cluster.offers.types[type_entry.0 as usize].allocatable, self.daemon_overhead(cluster, *type_entry));
+            for (resource, most) in max.iter_mut().enumerate() {
+                *most = (*most)
+                    .max(allocatable[resource].saturating_sub(overhead.requests[resource]) - self.requests[resource]);
             }
         }
-        most
+        max
     }
 
     /// Returns the node with one more pod. `narrow` restricts the labels to satisfy the pod's topology constraints.
     pub(crate) fn with_pod(
         &self,
         cluster: &Cluster,
-        asked: &PodRequirements<'_>,
+        pod: &PodRequirements<'_>,
         narrow: impl Fn(&Requirements) -> Option<Requirements>,
     ) -> Result<Self, NewNodeError> {
         let names = &cluster.names;
         let template = &cluster.offers.templates[self.template as usize];
-        let tolerations = &asked.shape.tolerations;
+        let tolerations = &pod.shape.tolerations;
         let tolerates = |taint: &crate::cluster::Taint| {
-            (asked.tolerates_prefer_no_schedule && taint.is_preference(names)) || taint.is_tolerated(names, tolerations)
+            (pod.tolerates_prefer_no_schedule && taint.is_preference(names)) || taint.is_tolerated(names, tolerations)
         };
         if !template.taints.iter().all(tolerates) {
             return Err(NewNodeError::Taints);
         }
         let is_known = |key| cluster.offers.well_known.contains(&key);
-        if !self.requirements.is_compatible(names, asked.requirements, is_known) {
+        if !self.requirements.is_compatible(names, pod.requirements, is_known) {
             return Err(NewNodeError::NodeAffinity);
         }
         let mut base = self.requirements.clone();
-        base.add_all(names, asked.requirements);
+        base.add_all(names, pod.requirements);
         let mut refusal = NewNodeError::VolumeAffinity;
-        for volumes in volume_alternatives(cluster, asked) {
+        for volumes in volume_alternatives(cluster, pod) {
             if !base.is_compatible(names, &volumes, is_known) {
                 continue;
             }
@@ -201,7 +203,7 @@ impl NewNode {
                 refusal = NewNodeError::Topology;
                 continue;
             };
-            match self.narrowed(cluster, asked.shape, narrowed) {
+            match self.narrowed(cluster, pod.shape, narrowed) {
                 Ok(node) => return Ok(node),
                 Err(other) => refusal = other,
             }
@@ -213,8 +215,8 @@ impl NewNode {
         let template = &cluster.offers.templates[self.template as usize];
         let mut requests = self.requests.clone();
         for (resource, amount) in &shape.requests {
-            let asked = &mut requests[resource.0 as usize];
-            *asked = asked.saturating_add(*amount);
+            let total = &mut requests[resource.0 as usize];
+            *total = total.saturating_add(*amount);
         }
         let conflicts =
             |ports: &[HostPort]| ports.iter().any(|one| shape.ports.iter().any(|port| port.conflicts_with(one)));
@@ -223,14 +225,15 @@ impl NewNode {
         {
             return Err(NewNodeError::HostPorts);
         }
-        let does = |(number, daemons): &&(u32, u32)| {
-            let (one, daemons) = (&cluster.offers.types[*number as usize], &template.overheads[*daemons as usize]);
-            let mut amounts = requests.iter().zip(&daemons.requests).zip(&one.allocatable);
-            amounts.all(|((asked, daemons), has)| asked.saturating_add(*daemons) <= *has)
+        let is_suitable = |(type_id, daemons): &&(u32, u32)| {
+            let (instance_type, daemons) =
+                (&cluster.offers.types[*type_id as usize], &template.overheads[*daemons as usize]);
+            let mut amounts = requests.iter().zip(&daemons.requests).zip(&instance_type.allocatable);
+            amounts.all(|((requested, daemons), allocatable)| requested.saturating_add(*daemons) <= *allocatable)
                 && !conflicts(&daemons.ports)
-                && one.is_offered_for(cluster, &requirements)
+                && instance_type.is_offered_for(cluster, &requirements)
         };
-        let types: Vec<(u32, u32)> = self.types.iter().filter(does).copied().collect();
+        let types: Vec<(u32, u32)> = self.types.iter().filter(is_suitable).copied().collect();
         if types.is_empty() || !satisfies_min_values(cluster, &requirements, &types.iter().map(|(number, _)| *number)) {
             return Err(NewNodeError::NoInstanceType);
         }
@@ -254,29 +257,29 @@ pub(crate) fn satisfies_min_values(
     types: &(impl Iterator<Item = u32> + Clone),
 ) -> bool {
     requirements.iter().all(|(key, requirement)| {
-        let Some(least) = requirement.min_values else { return true };
-        let values = types.clone().flat_map(|number| {
-            let of_type = cluster.offers.types[number as usize].requirements.get(key);
-            of_type.map_or(&[][..], |of_type| of_type.values()).iter().copied()
+        let Some(min_values) = requirement.min_values else { return true };
+        let values = types.clone().flat_map(|type_id| {
+            let type_requirement = cluster.offers.types[type_id as usize].requirements.get(key);
+            type_requirement.map_or(&[][..], |of_type| of_type.values()).iter().copied()
         });
         let values: BTreeSet<Name> = values.filter(|value| requirement.allows(&cluster.names, *value)).collect();
-        values.len() >= least as usize
+        values.len() >= min_values as usize
     })
 }
 
 /// Returns every compatible combination of one node affinity term per volume.
-fn volume_alternatives(cluster: &Cluster, asked: &PodRequirements<'_>) -> Vec<Requirements> {
-    let mut all = vec![Requirements::default()];
-    for terms in asked.volumes {
-        let both = all.iter().flat_map(|so_far| {
+fn volume_alternatives(cluster: &Cluster, pod: &PodRequirements<'_>) -> Vec<Requirements> {
+    let mut combinations = vec![Requirements::default()];
+    for terms in pod.volumes {
+        let extended = combinations.iter().flat_map(|so_far| {
             terms.iter().filter_map(|term| {
-                let of_volume = cluster.offers.requirements(&cluster.names, term);
-                let mut both = so_far.clone();
-                both.add_all(&cluster.names, &of_volume);
-                so_far.intersects(&cluster.names, &of_volume).then_some(both)
+                let volume_requirements = cluster.offers.requirements(&cluster.names, term);
+                let mut combined = so_far.clone();
+                combined.add_all(&cluster.names, &volume_requirements);
+                so_far.intersects(&cluster.names, &volume_requirements).then_some(combined)
             })
         });
-        all = both.collect();
+        combinations = extended.collect();
     }
-    all
+    combinations
 }

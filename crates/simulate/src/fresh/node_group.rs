@@ -17,25 +17,26 @@ impl Predictor<'_> {
     /// Builds a node group's template and adds one type per zone to `offers`. Returns `None` if the pool has no nodes.
     pub(super) fn node_group_template(&mut self, offers: &mut Offers, pool: PoolId) -> Option<Template> {
         let (nodes, host) = (self.nodes, self.names.intern(HOSTNAME));
-        let its = || nodes.iter_enumerated().filter(|(_, node)| node.pool == Some(pool));
-        let model = ReferenceNode::for_pool(self.names, nodes, pool)?;
-        let node = &nodes[model.node];
-        let static_pods = self.static_pods(&model);
-        let machine = self.machine(Some(&model), node.instance_type);
+        let pool_nodes = || nodes.iter_enumerated().filter(|(_, node)| node.pool == Some(pool));
+        let reference = ReferenceNode::for_pool(self.names, nodes, pool)?;
+        let node = &nodes[reference.node];
+        let static_pods = self.static_pods(&reference);
+        let machine = self.machine(Some(&reference), node.instance_type);
         let unnamed = self.names.intern("");
         let names = &*self.names;
-        let mut template = Template::new(pool, Requirements::default(), model.taints(names, nodes));
+        let mut template = Template::new(pool, Requirements::default(), reference.taints(names, nodes));
         template.is_node_group = true;
-        let zones: BTreeSet<_> = its().map(|(_, node)| (node.zone.map(|zone| names.text(zone)), node.zone)).collect();
+        let zones: BTreeSet<_> =
+            pool_nodes().map(|(_, node)| (node.zone.map(|zone| names.text(zone)), node.zone)).collect();
         let mut values: BTreeMap<Name, Vec<Name>> = offers.well_known.iter().map(|key| (*key, Vec::new())).collect();
         for (_, zone) in zones.into_iter().filter(|(_, zone)| zone.is_some() == node.zone.is_some()) {
-            let there = ReferenceNode::select(
+            let zone_reference = ReferenceNode::select(
                 names,
                 nodes,
-                its().filter(|(_, node)| node.zone == zone).map(|(number, _)| number),
+                pool_nodes().filter(|(_, node)| node.zone == zone).map(|(number, _)| number),
             );
-            let Some(there) = there.map(|there| &nodes[there.node]) else { continue };
-            let labels = in_zone(names, &model.labels(names, nodes, host_name(0)), &there.labels);
+            let Some(zone_node) = zone_reference.map(|there| &nodes[there.node]) else { continue };
+            let labels = in_zone(names, &reference.labels(names, nodes, host_name(0)), &zone_node.labels);
             let mut requirements = Requirements::default();
             for (key, value) in labels.iter().filter(|(_, value)| *value != host_name(0)) {
                 requirements.add(names, *key, &Requirement::one_of(vec![*value]));
@@ -43,17 +44,17 @@ impl Predictor<'_> {
             }
             template.node_name_labels =
                 labels.iter().filter(|(_, value)| *value == host_name(0)).map(|(key, _)| *key).collect();
-            let likeness = NewNodeSpec { name: host_name(0), labels, taints: template.taints.clone() };
-            let matches = |names: &Names, term: &[Expression]| likeness.matches(names, term);
-            let allocatable = &self.allocatable(&model);
+            let node_spec = NewNodeSpec { name: host_name(0), labels, taints: template.taints.clone() };
+            let matches = |names: &Names, term: &[Expression]| node_spec.matches(names, term);
+            let allocatable = &self.allocatable(&reference);
             let empty = EmptyNode { allocatable, machine: machine.clone(), matches: &matches };
-            let wanted = self.daemon_sets(&likeness, Some(&model));
+            let wanted = self.daemon_sets(&node_spec, Some(&reference));
             template.types.push((offers.types.len() as u32, template.overheads.len() as u32));
             template.overheads.push(self.place_daemons(&empty, &static_pods, &wanted));
             offers.types.push(OfferedType {
                 name: node.instance_type.unwrap_or(unnamed),
                 requirements,
-                capacity: self.capacities[model.node].clone(),
+                capacity: self.capacities[reference.node].clone(),
                 allocatable: allocatable.clone(),
                 offers: vec![Offer { requirements: Requirements::default(), price: node.price }],
             });
@@ -74,8 +75,8 @@ impl NewNodeSpec {
 }
 
 /// Returns the reference node's labels with the zone labels of another node.
-fn in_zone(names: &Names, model: &[(Name, Name)], other: &[(Name, Name)]) -> Labels {
-    model
+fn in_zone(names: &Names, reference: &[(Name, Name)], other: &[(Name, Name)]) -> Labels {
+    reference
         .iter()
         .map(|(key, value)| (*key, value_of(other, *key).filter(|_| is_zonal(names.text(*key))).unwrap_or(*value)))
         .collect()

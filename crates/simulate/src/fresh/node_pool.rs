@@ -27,49 +27,63 @@ const NODES: &str = "nodes";
 type OverheadKey = (Vec<bool>, *const Machine, Vec<bool>, Option<Name>);
 
 impl Predictor<'_> {
-    pub(super) fn node_pool_template(&mut self, offers: &Offers, number: PoolId, pool: &objects::NodePool) -> Template {
+    pub(super) fn node_pool_template(
+        &mut self,
+        offers: &Offers,
+        pool_id: PoolId,
+        pool: &objects::NodePool,
+    ) -> Template {
         let spec = &pool.spec.template.spec;
         let taints = spec.taints.iter().map(|taint| Taint::from_object(self.names, taint)).collect();
-        let mut template = Template::new(number, self.pool_requirements(pool), taints);
+        let mut template = Template::new(pool_id, self.pool_requirements(pool), taints);
         let (names, nodes) = (&*self.names, self.nodes);
-        let its: Vec<NodeId> =
-            nodes.iter_enumerated().filter(|(_, node)| node.pool == Some(number)).map(|(node, _)| node).collect();
-        let model = ReferenceNode::select(names, nodes, its.iter().copied());
-        let static_pods = model.map(|model| self.static_pods(&model)).unwrap_or_default();
-        let mut all: Vec<DaemonOverhead> = Vec::new();
-        let mut known: HashMap<OverheadKey, u32> = HashMap::new();
-        for (number, one) in (0..).zip(&offers.types) {
-            if !self.allows_type(offers, &template, one) {
+        let pool_nodes: Vec<NodeId> =
+            nodes.iter_enumerated().filter(|(_, node)| node.pool == Some(pool_id)).map(|(node, _)| node).collect();
+        let pool_reference = ReferenceNode::select(names, nodes, pool_nodes.iter().copied());
+        let static_pods = pool_reference.map(|model| self.static_pods(&model)).unwrap_or_default();
+        let mut overheads: Vec<DaemonOverhead> = Vec::new();
+        let mut overhead_ids: HashMap<OverheadKey, u32> = HashMap::new();
+        for (type_id, instance_type) in (0..).zip(&offers.types) {
+            if !self.allows_type(offers, &template, instance_type) {
                 continue;
             }
-            let of_type = its.iter().copied().filter(|node| nodes[*node].instance_type == Some(one.name));
-            let model = ReferenceNode::select(self.names, nodes, of_type);
-            let machine = self.machine(model.as_ref(), Some(one.name));
+            let same_type_nodes =
+                pool_nodes.iter().copied().filter(|node| nodes[*node].instance_type == Some(instance_type.name));
+            let type_reference = ReferenceNode::select(self.names, nodes, same_type_nodes);
+            let machine = self.machine(type_reference.as_ref(), Some(instance_type.name));
             // Assume that labels which an operator adds for a node's devices also apply to other types with that driver.
-            let is_akin =
+            let has_same_driver =
                 |node: &NodeId| self.published.has_driver_of(self.names.text(nodes[*node].name), &machine.slices);
-            let model = model.or_else(|| ReferenceNode::select(self.names, nodes, its.iter().copied().filter(is_akin)));
-            let wanted = self.possible_daemon_sets(offers, &template, one, model.as_ref());
-            let matches = |names: &Names, term: &[Expression]| offers.can_match(names, &template, one, term);
-            let empty = EmptyNode { allocatable: &one.allocatable, machine, matches: &matches };
-            let by_class =
-                self.devices.class_backed.iter().map(|resource| is_class_backed(&one.allocatable, *resource));
+            let reference = type_reference.or_else(|| {
+                ReferenceNode::select(self.names, nodes, pool_nodes.iter().copied().filter(has_same_driver))
+            });
+            let wanted = self.possible_daemon_sets(offers, &template, instance_type, reference.as_ref());
+            let matches = |names: &Names, term: &[Expression]| offers.can_match(names, &template, instance_type, term);
+            let empty = EmptyNode { allocatable: &instance_type.allocatable, machine, matches: &matches };
+            let class_backed =
+                self.devices.class_backed.iter().map(|resource| is_class_backed(&instance_type.allocatable, *resource));
             let mut claims =
                 self.daemons.iter().zip(&wanted).filter_map(|(daemon, is_wanted)| daemon.claims.filter(|_| *is_wanted));
-            let shares = claims.any(|claims| self.devices.pod_claims[claims as usize].shared().next().is_some());
-            let mut key = (wanted, Arc::as_ptr(&empty.machine), by_class.collect(), shares.then_some(one.name));
-            let holds = |carried: &DaemonOverhead| carried.fits_into(&one.allocatable);
-            let place = known.get(&key).copied().filter(|place| holds(&all[*place as usize]));
-            let place = place.unwrap_or_else(|| {
-                let carried = self.include_unfit_daemons(self.place_daemons(&empty, &static_pods, &key.0));
-                key.3 = key.3.or((!holds(&carried)).then_some(one.name));
-                all.push(carried);
-                *known.entry(key).or_insert(all.len() as u32 - 1)
+            let has_shared_claim =
+                claims.any(|claims| self.devices.pod_claims[claims as usize].shared().next().is_some());
+            let mut key = (
+                wanted,
+                Arc::as_ptr(&empty.machine),
+                class_backed.collect(),
+                has_shared_claim.then_some(instance_type.name),
+            );
+            let fits = |cached: &DaemonOverhead| cached.fits_into(&instance_type.allocatable);
+            let cached_id = overhead_ids.get(&key).copied().filter(|place| fits(&overheads[*place as usize]));
+            let overhead_id = cached_id.unwrap_or_else(|| {
+                let overhead = self.include_unfit_daemons(self.place_daemons(&empty, &static_pods, &key.0));
+                key.3 = key.3.or((!fits(&overhead)).then_some(instance_type.name));
+                overheads.push(overhead);
+                *overhead_ids.entry(key).or_insert(overheads.len() as u32 - 1)
             });
-            template.types.push((number, place));
+            template.types.push((type_id, overhead_id));
         }
-        template.overheads = all;
-        self.set_remaining_limits(&mut template, pool, &its);
+        template.overheads = overheads;
+        self.set_remaining_limits(&mut template, pool, &pool_nodes);
         template
     }
 
@@ -94,35 +108,38 @@ impl Predictor<'_> {
     }
 
     /// Adds the DaemonSet pods that do not fit, because Karpenter launches no type that is too small for all DaemonSets.
-    fn include_unfit_daemons(&self, mut carried: DaemonOverhead) -> DaemonOverhead {
-        let lacks_room = |outcome: &Outcome| matches!(outcome, Outcome::NoRoom(why) if why.reason != Reason::Devices);
-        let shapes = carried.pods.iter().filter(|(_, outcome)| lacks_room(outcome)).map(|(daemon, _)| daemon.shape);
+    fn include_unfit_daemons(&self, mut overhead: DaemonOverhead) -> DaemonOverhead {
+        let lacks_capacity =
+            |outcome: &Outcome| matches!(outcome, Outcome::NoRoom(why) if why.reason != Reason::Devices);
+        let shapes =
+            overhead.pods.iter().filter(|(_, outcome)| lacks_capacity(outcome)).map(|(daemon, _)| daemon.shape);
         for shape in shapes.collect::<Vec<_>>() {
-            carried.add(&self.shapes[shape as usize]);
+            overhead.add(&self.shapes[shape as usize]);
         }
-        carried
+        overhead
     }
 
     /// Sets the template's limits to the NodePool's limits minus the capacity of its existing nodes.
-    fn set_remaining_limits(&self, template: &mut Template, pool: &objects::NodePool, its: &[NodeId]) {
-        let nodes = || its.iter().filter(|node| !self.nodes[**node].is_deleting);
+    fn set_remaining_limits(&self, template: &mut Template, pool: &objects::NodePool, pool_nodes: &[NodeId]) {
+        let nodes = || pool_nodes.iter().filter(|node| !self.nodes[**node].is_deleting);
         let resources = || self.resources.iter().map(|name| self.names.text(*name));
         for (name, limit) in &pool.spec.limits {
             if name == NODES {
                 template.nodes_left = Some(limit.units() - nodes().count() as i64);
-            } else if let Some(place) = resources().position(|other| other == name) {
-                let used = nodes().map(|node| self.capacities[*node][place]).fold(0, i64::saturating_add);
-                template.limits.push((Resource(place as u16), limit.milli().saturating_sub(used)));
+            } else if let Some(index) = resources().position(|other| other == name) {
+                let used = nodes().map(|node| self.capacities[*node][index]).fold(0, i64::saturating_add);
+                template.limits.push((Resource(index as u16), limit.milli().saturating_sub(used)));
             }
         }
     }
 
-    fn allows_type(&self, offers: &Offers, template: &Template, one: &OfferedType) -> bool {
+    fn allows_type(&self, offers: &Offers, template: &Template, instance_type: &OfferedType) -> bool {
         let names = &*self.names;
         let is_allowed = |offer: &Offer| {
             template.requirements.is_compatible(names, &offer.requirements, |key| offers.well_known.contains(&key))
         };
-        template.requirements.intersects(names, &one.requirements) && one.offers.iter().any(is_allowed)
+        template.requirements.intersects(names, &instance_type.requirements)
+            && instance_type.offers.iter().any(is_allowed)
     }
 
     /// Returns, for each DaemonSet, whether it could run on this instance type (`scheduler.go`, `isDaemonPodCompatible`).
@@ -131,15 +148,16 @@ impl Predictor<'_> {
         &self,
         offers: &Offers,
         template: &Template,
-        one: &OfferedType,
-        model: Option<&ReferenceNode>,
+        instance_type: &OfferedType,
+        reference: Option<&ReferenceNode>,
     ) -> Vec<bool> {
         let (names, nodes) = (&*self.names, self.nodes);
-        let could_get = |daemon: &Shape| {
+        let could_run = |daemon: &Shape| {
             let tolerates =
                 |taint: &Taint| taint.is_preference(names) || taint.is_tolerated(names, &daemon.tolerations);
-            let fits =
-                |term: &[Expression]| offers.can_match(names, template, one, &[&daemon.node_selector, term].concat());
+            let fits = |term: &[Expression]| {
+                offers.can_match(names, template, instance_type, &[&daemon.node_selector, term].concat())
+            };
             let is_placed = match daemon.required_terms.as_deref() {
                 None | Some([]) => fits(&[]),
                 Some(terms) => terms.iter().any(|term| term.allows_new_nodes(names) && fits(&term.expressions)),
@@ -147,16 +165,17 @@ impl Predictor<'_> {
             template.taints.iter().all(tolerates) && is_placed
         };
         let mut wanted: Vec<bool> =
-            self.daemons.iter().map(|daemon| could_get(&self.shapes[daemon.shape as usize])).collect();
-        if let Some(model) = model.filter(|model| nodes[model.node].is_healthy()) {
+            self.daemons.iter().map(|daemon| could_run(&self.shapes[daemon.shape as usize])).collect();
+        if let Some(healthy) = reference.filter(|model| nodes[model.node].is_healthy()) {
             let name = super::host_name(0);
-            let mut labels = model.labels(names, nodes, name);
+            let mut labels = healthy.labels(names, nodes, name);
             for (key, value) in &mut labels {
-                let of_type = one.requirements.get(*key).filter(|of_type| !of_type.allows(names, *value));
-                *value = of_type.and_then(|of_type| of_type.values().first().copied()).unwrap_or(*value);
+                let type_requirement =
+                    instance_type.requirements.get(*key).filter(|of_type| !of_type.allows(names, *value));
+                *value = type_requirement.and_then(|of_type| of_type.values().first().copied()).unwrap_or(*value);
             }
-            let likeness = NewNodeSpec { name, labels, taints: template.taints.clone() };
-            wanted.iter_mut().zip(self.daemon_sets(&likeness, Some(model))).for_each(|(one, other)| *one |= other);
+            let node_spec = NewNodeSpec { name, labels, taints: template.taints.clone() };
+            wanted.iter_mut().zip(self.daemon_sets(&node_spec, Some(healthy))).for_each(|(one, other)| *one |= other);
         }
         wanted
     }

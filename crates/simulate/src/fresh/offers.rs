@@ -48,23 +48,23 @@ impl Predictor<'_> {
             ..Offers::default()
         };
         offers.types = types.iter().map(|one| self.instance_type(one)).collect();
-        let of_types = offers.types.iter().flat_map(|one| {
-            let of_offers = one.offers.iter().flat_map(|offer| offer.requirements.iter());
-            one.requirements.iter().chain(of_offers).map(|(key, _)| key)
+        let type_keys = offers.types.iter().flat_map(|one| {
+            let offer_requirements = one.offers.iter().flat_map(|offer| offer.requirements.iter());
+            one.requirements.iter().chain(offer_requirements).map(|(key, _)| key)
         });
-        offers.well_known.extend(of_types);
-        let mut open: Vec<(PoolId, &objects::NodePool)> = pools
+        offers.well_known.extend(type_keys);
+        let mut growable: Vec<(PoolId, &objects::NodePool)> = pools
             .iter_enumerated()
             .filter(|(_, pool)| pool.can_grow())
             .filter_map(|(number, pool)| Some((number, pool.object.as_deref()?)))
             .collect();
         // With equal weights, the later name sorts first (`pkg/utils/nodepool`, `OrderByWeight`).
-        open.sort_by(|(_, one), (_, other)| {
+        growable.sort_by(|(_, one), (_, other)| {
             (other.spec.weight, &other.metadata.name).cmp(&(one.spec.weight, &one.metadata.name))
         });
-        offers.is_no_pool_ready = open.is_empty() && pools.iter().any(|pool| pool.object.is_some());
-        for (number, pool) in open {
-            let template = self.node_pool_template(&offers, number, pool);
+        offers.is_no_pool_ready = growable.is_empty() && pools.iter().any(|pool| pool.object.is_some());
+        for (pool_id, pool) in growable {
+            let template = self.node_pool_template(&offers, pool_id, pool);
             offers.has_prefer_no_schedule_taints |= template.taints.iter().any(|taint| taint.is_preference(self.names));
             if template.types.is_empty() { &mut offers.without_types } else { &mut offers.templates }.push(template);
         }
@@ -72,10 +72,10 @@ impl Predictor<'_> {
             groups.iter().filter_map(|pool| self.node_group_template(&mut offers, *pool)).collect();
         // To minimize waste, prefer groups without devices, then the cheapest, then the smallest.
         let waste = |template: &Template| {
-            let one = template.types.first().map(|(number, _)| &offers.types[*number as usize]);
-            let price = one.and_then(|one| one.offers.first()?.price).unwrap_or(f64::MAX);
-            let has_devices = template.overheads.iter().any(|carried| !carried.machine.slices.is_empty());
-            (has_devices, price.to_bits(), one.map(|one| one.capacity.clone()))
+            let first_type = template.types.first().map(|(number, _)| &offers.types[*number as usize]);
+            let price = first_type.and_then(|one| one.offers.first()?.price).unwrap_or(f64::MAX);
+            let has_devices = template.overheads.iter().any(|overhead| !overhead.machine.slices.is_empty());
+            (has_devices, price.to_bits(), first_type.map(|one| one.capacity.clone()))
         };
         groups.sort_by_cached_key(waste);
         offers.templates.append(&mut groups);
@@ -88,24 +88,24 @@ impl Predictor<'_> {
     }
 
     pub(super) fn requirements(&mut self, requirements: &[objects::Requirement]) -> Requirements {
-        let mut all = Requirements::default();
-        for one in requirements {
-            let expression = Expression::new(self.names, &one.key, &one.operator, &one.values);
+        let mut combined = Requirements::default();
+        for source in requirements {
+            let expression = Expression::new(self.names, &source.key, &source.operator, &source.values);
             let mut requirement = Requirement::from_expression(&expression);
-            requirement.min_values = one.min_values;
-            all.add(self.names, expression.key, &requirement);
+            requirement.min_values = source.min_values;
+            combined.add(self.names, expression.key, &requirement);
         }
-        all
+        combined
     }
 
-    fn instance_type(&mut self, one: &InstanceType) -> OfferedType {
-        let offerings = one.offerings.iter().filter(|offering| offering.is_available);
-        let mut allocatable = self.amounts(one.allocatable.as_ref().unwrap_or(&one.capacity));
+    fn instance_type(&mut self, instance_type: &InstanceType) -> OfferedType {
+        let offerings = instance_type.offerings.iter().filter(|offering| offering.is_available);
+        let mut allocatable = self.amounts(instance_type.allocatable.as_ref().unwrap_or(&instance_type.capacity));
         mark_class_backed(&mut allocatable, self.devices);
         OfferedType {
-            name: self.names.intern(&one.name),
-            requirements: self.requirements(&one.requirements),
-            capacity: self.amounts(&one.capacity),
+            name: self.names.intern(&instance_type.name),
+            requirements: self.requirements(&instance_type.requirements),
+            capacity: self.amounts(&instance_type.capacity),
             allocatable,
             offers: offerings
                 .map(|offering| Offer {

@@ -76,49 +76,57 @@ impl<'a> Predictor<'a> {
     }
 
     /// Returns, for each DaemonSet, whether it would run a pod on the node.
-    pub(crate) fn daemon_sets(&self, likeness: &NewNodeSpec, model: Option<&ReferenceNode>) -> Vec<bool> {
-        let selection = Selection::new([(likeness.name, &*likeness.labels, &*likeness.taints)].into_iter());
-        let wants = |daemon: &Arc<Daemon>| match model.filter(|_| daemon.is_inferred) {
-            Some(model) => self.nodes[model.node].pods.iter().any(|pod| daemon.owns(&self.pods[*pod])),
+    pub(crate) fn daemon_sets(&self, node_spec: &NewNodeSpec, reference: Option<&ReferenceNode>) -> Vec<bool> {
+        let selection = Selection::new([(node_spec.name, &*node_spec.labels, &*node_spec.taints)].into_iter());
+        let wants = |daemon: &Arc<Daemon>| match reference.filter(|_| daemon.is_inferred) {
+            Some(reference_node) => {
+                self.nodes[reference_node.node].pods.iter().any(|pod| daemon.owns(&self.pods[*pod]))
+            }
             None => daemon.nodes(self.names, self.shapes, &selection).contains(NodeId::from_index(0)),
         };
         self.daemons.iter().map(wants).collect()
     }
 
     /// Returns the reference node's allocatable resources, assuming that all device plugin devices are healthy.
-    pub(crate) fn allocatable(&self, model: &ReferenceNode) -> Box<[i64]> {
-        let (has, capacity) = (&self.allocatables[model.node], &self.capacities[model.node]);
-        let amounts = self.resources.iter().zip(has.iter().zip(capacity));
+    pub(crate) fn allocatable(&self, reference: &ReferenceNode) -> Box<[i64]> {
+        let (allocatable, capacity) = (&self.allocatables[reference.node], &self.capacities[reference.node]);
+        let amounts = self.resources.iter().zip(allocatable.iter().zip(capacity));
         amounts
-            .map(|(name, (has, all))| if self.names.text(*name).contains('/') { *has.max(all) } else { *has })
+            .map(
+                |(name, (available, total))| {
+                    if self.names.text(*name).contains('/') { *available.max(total) } else { *available }
+                },
+            )
             .collect()
     }
 
     /// Returns a pool's static pods. They bypass the scheduler and are placed first.
-    pub(crate) fn static_pods(&mut self, model: &ReferenceNode) -> Vec<Arc<Daemon>> {
-        model.static_pods(self.names, self.nodes, self.pods).into_iter().map(Arc::new).collect()
+    pub(crate) fn static_pods(&mut self, reference: &ReferenceNode) -> Vec<Arc<Daemon>> {
+        reference.static_pods(self.names, self.nodes, self.pods).into_iter().map(Arc::new).collect()
     }
 
     /// Returns the devices of a new node. The sources, in order of precedence, are the reference node, the instance
     /// type's `resourceSlices`, and any existing node of that type.
-    pub(crate) fn machine(&mut self, model: Option<&ReferenceNode>, instance_type: Option<Name>) -> Arc<Machine> {
+    pub(crate) fn machine(&mut self, reference: Option<&ReferenceNode>, instance_type: Option<Name>) -> Arc<Machine> {
         let types = self.types;
-        let given = instance_type.and_then(|name| types.iter().find(|one| one.name == self.names.text(name)));
-        let given = given.map_or(&[][..], |one| &one.resource_slices);
-        if let Some(machine) = model.map(|model| self.machine_from_reference(model))
-            && (given.is_empty() || !machine.slices.is_empty())
+        let known_type = instance_type.and_then(|name| types.iter().find(|one| one.name == self.names.text(name)));
+        let type_slices = known_type.map_or(&[][..], |one| &one.resource_slices);
+        if let Some(machine) = reference.map(|model| self.machine_from_reference(model))
+            && (type_slices.is_empty() || !machine.slices.is_empty())
         {
             return Arc::new(machine);
         }
         let name = instance_type.unwrap_or(Name::NONE);
-        if let Some(known) = self.machines.get(&name) {
-            return Arc::clone(known);
+        if let Some(cached) = self.machines.get(&name) {
+            return Arc::clone(cached);
         }
-        let of_type =
+        let same_type_nodes =
             self.nodes.iter_enumerated().filter(|(_, node)| name.is_some() && node.instance_type == instance_type);
-        let machine = match ReferenceNode::select(self.names, self.nodes, of_type.map(|(number, _)| number)) {
-            _ if !given.is_empty() => Arc::new(Machine::from_instance_type(&mut self.devices.catalog, given)),
-            Some(model) => Arc::new(self.machine_from_reference(&model)),
+        let machine = match ReferenceNode::select(self.names, self.nodes, same_type_nodes.map(|(number, _)| number)) {
+            _ if !type_slices.is_empty() => {
+                Arc::new(Machine::from_instance_type(&mut self.devices.catalog, type_slices))
+            }
+            Some(same_type_reference) => Arc::new(self.machine_from_reference(&same_type_reference)),
             None => self.without_devices(),
         };
         self.machines.insert(name, Arc::clone(&machine));
@@ -127,33 +135,35 @@ impl<'a> Predictor<'a> {
 
     /// Returns a machine without devices. If any instance type lists devices, the others are known to have none.
     fn without_devices(&mut self) -> Arc<Machine> {
-        let is_told = self.types.iter().any(|one| !one.resource_slices.is_empty());
-        let origin = if is_told { Origin::InstanceType } else { Origin::Unknown };
+        let any_type_lists_devices = self.types.iter().any(|one| !one.resource_slices.is_empty());
+        let origin = if any_type_lists_devices { Origin::InstanceType } else { Origin::Unknown };
         let new = || Arc::new(Machine::from_reference_node(&mut self.devices.catalog, origin, &[]));
         Arc::clone(self.machines.entry(Name::NONE).or_insert_with(new))
     }
 
-    fn machine_from_reference(&mut self, model: &ReferenceNode) -> Machine {
+    fn machine_from_reference(&mut self, reference: &ReferenceNode) -> Machine {
         let node = |number: &NodeId| &self.nodes[*number];
-        let is_alike = |peer: &NodeId| node(peer).instance_type == node(&model.node).instance_type;
-        let peers: Vec<NodeId> = model.peers.iter().copied().filter(is_alike).collect();
+        let is_same_type = |peer: &NodeId| node(peer).instance_type == node(&reference.node).instance_type;
+        let peers: Vec<NodeId> = reference.peers.iter().copied().filter(is_same_type).collect();
         let name = |number: &NodeId| self.names.text(node(number).name);
         let mut slices: Vec<_> = peers.iter().map(|peer| self.published.slices_for_node(name(peer))).collect();
         // If all peers have a driver that the reference node lacks, assume that it has not started there yet.
-        if let [own, others @ ..] = &mut *slices
+        if let [reference_slices, others @ ..] = &mut *slices
             && let Some((next, first)) = peers.get(1).zip(others.first())
         {
-            let has = |slices: &[ResourceSliceSpec], driver: &str| slices.iter().any(|slice| slice.driver == driver);
+            let has_driver =
+                |slices: &[ResourceSliceSpec], driver: &str| slices.iter().any(|slice| slice.driver == driver);
             let is_late = |slice: &&ResourceSliceSpec| {
-                !has(own, &slice.driver) && others.iter().all(|other| has(other, &slice.driver))
+                !has_driver(reference_slices, &slice.driver)
+                    && others.iter().all(|other| has_driver(other, &slice.driver))
             };
             let mut late: Vec<_> = first.iter().filter(is_late).cloned().collect();
             for slice in &mut late {
-                slice.pool.name = slice.pool.name.replacen(name(next), name(&model.node), 1);
+                slice.pool.name = slice.pool.name.replacen(name(next), name(&reference.node), 1);
             }
-            own.append(&mut late);
+            reference_slices.append(&mut late);
         }
-        let origin = Origin::Node(self.names.text(node(&model.node).name).to_owned(), peers);
+        let origin = Origin::Node(self.names.text(node(&reference.node).name).to_owned(), peers);
         Machine::from_reference_node(&mut self.devices.catalog, origin, &slices)
     }
 
@@ -164,54 +174,56 @@ impl<'a> Predictor<'a> {
         static_pods: &[Arc<Daemon>],
         wanted: &[bool],
     ) -> DaemonOverhead {
-        let mut carried = DaemonOverhead {
+        let mut overhead = DaemonOverhead {
             requests: vec![0; self.resources.len()].into(),
             ports: Vec::new(),
             pods: Vec::new(),
             usage: Usage::new(&empty.machine.inventory),
             machine: Arc::clone(&empty.machine),
         };
-        let of_sets = self.daemons.iter().zip(wanted).filter(|(_, is_wanted)| **is_wanted).map(|(daemon, _)| daemon);
-        for daemon in static_pods.iter().chain(of_sets) {
+        let daemon_sets =
+            self.daemons.iter().zip(wanted).filter(|(_, is_wanted)| **is_wanted).map(|(daemon, _)| daemon);
+        for daemon in static_pods.iter().chain(daemon_sets) {
             let shape = &self.shapes[daemon.shape as usize];
-            let outcome = match (self.check_ports_and_resources(empty, &carried, shape), daemon.claims) {
+            let outcome = match (self.check_ports_and_resources(empty, &overhead, shape), daemon.claims) {
                 (Some(why), _) => Outcome::NoRoom(why),
                 (None, Some(claims)) => {
-                    self.allocate(empty, &mut carried.usage, &self.devices.pod_claims[claims as usize])
+                    self.allocate(empty, &mut overhead.usage, &self.devices.pod_claims[claims as usize])
                 }
                 (None, None) => self.static_claim(daemon).map_or(Outcome::Runs(Vec::new()), Outcome::Unpredictable),
             };
             if outcome.uses_resources() {
-                carried.add(shape);
+                overhead.add(shape);
             }
-            carried.pods.push((Arc::clone(daemon), outcome));
+            overhead.pods.push((Arc::clone(daemon), outcome));
         }
-        carried
+        overhead
     }
 
     fn check_ports_and_resources(
         &self,
         empty: &EmptyNode<'_>,
-        carried: &DaemonOverhead,
+        overhead: &DaemonOverhead,
         shape: &Shape,
     ) -> Option<ReasonDetail> {
-        if let Some(port) = shape.ports.iter().find(|port| carried.ports.iter().any(|other| port.conflicts_with(other)))
+        if let Some(port) =
+            shape.ports.iter().find(|port| overhead.ports.iter().any(|other| port.conflicts_with(other)))
         {
             let message = format!("host port {} is already in use", port.port);
             return Some(ReasonDetail { reason: Reason::HostPorts, message });
         }
         shape.requests.iter().find_map(|(resource, amount)| {
-            let place = resource.0 as usize;
-            let left = empty.allocatable[place].saturating_sub(carried.requests[place]);
-            let name = self.names.text(self.resources[place]);
-            let words = || {
+            let index = resource.0 as usize;
+            let available = empty.allocatable[index].saturating_sub(overhead.requests[index]);
+            let name = self.names.text(self.resources[index]);
+            let shortage = || {
                 format!(
                     "insufficient {name}: {} requested, {} available",
                     humanize(name, *amount),
-                    humanize(name, left)
+                    humanize(name, available)
                 )
             };
-            (*amount > left).then(|| ReasonDetail { reason: Reason::Resources, message: words() })
+            (*amount > available).then(|| ReasonDetail { reason: Reason::Resources, message: shortage() })
         })
     }
 
@@ -233,8 +245,9 @@ impl<'a> Predictor<'a> {
             return Outcome::NoRoom(ReasonDetail { reason: Reason::Devices, message });
         }
         if let Some((claim, _)) = claims.shared().find(|(_, number)| devices.claims[*number].held.is_none()) {
-            let what = "shared by all pods of the DaemonSet, so its allocation depends on which pod is scheduled first";
-            let why = ReasonDetail { reason: Reason::SharedClaim, message: claim.describe(names, what) };
+            let problem =
+                "shared by all pods of the DaemonSet, so its allocation depends on which pod is scheduled first";
+            let why = ReasonDetail { reason: Reason::SharedClaim, message: claim.describe(names, problem) };
             return Outcome::Unpredictable(Uncertainty { claim: claim.name, why });
         }
         let mut unallocated = Unallocated::default();

@@ -71,15 +71,15 @@ impl OfferedType {
     fn highest_price(&self, cluster: &Cluster, requirements: &Requirements) -> Option<f64> {
         let key = cluster.offers.capacity_type?;
         CAPACITY_TYPES.iter().find_map(|capacity_type| {
-            let is_of = |offer: &&Offer| {
-                let of = offer.requirements.get(key);
+            let has_capacity_type = |offer: &&Offer| {
+                let requirement = offer.requirements.get(key);
                 let wanted = cluster.names.find(capacity_type);
-                wanted.is_some_and(|wanted| of.is_some_and(|of| of.allows(&cluster.names, wanted)))
+                wanted.is_some_and(|wanted| requirement.is_some_and(|of| of.allows(&cluster.names, wanted)))
             };
-            let mut alike = self.offers_for(cluster, requirements).filter(is_of).peekable();
-            alike.peek()?;
+            let mut offers = self.offers_for(cluster, requirements).filter(has_capacity_type).peekable();
+            offers.peek()?;
             // An offer without a price could be the most expensive.
-            Some(alike.try_fold(0.0_f64, |most, offer| Some(most.max(offer.price?))))
+            Some(offers.try_fold(0.0_f64, |max, offer| Some(max.max(offer.price?))))
         })?
     }
 }
@@ -98,11 +98,11 @@ pub(crate) fn replace(
     let price: Option<f64> = nodes.clone().map(|node| node.price).sum();
     let price = price.ok_or(NoReplacement::UnknownPrice)? - if as_karpenter { 0.0 } else { PRICE_EPSILON };
     let [spot, on_demand] = ["spot", "on-demand"].map(|text| names.find(text));
-    let may_be = |of: &Requirements, value: Option<Name>| {
-        value.is_some_and(|value| of.get_or_exists(capacity_type).allows(names, value))
+    let may_be = |candidate: &Requirements, value: Option<Name>| {
+        value.is_some_and(|value| candidate.get_or_exists(capacity_type).allows(names, value))
     };
     let mut requirements = node.requirements.clone();
-    let mut types: Vec<u32> = node.types.iter().map(|(number, _)| *number).collect();
+    let mut types: Vec<u32> = node.types.iter().map(|(type_id, _)| *type_id).collect();
     sort_by_price(cluster, &requirements, &mut types);
     types.truncate(MAX_INSTANCE_TYPES);
     let only_spot = |requirements: &mut Requirements| {
@@ -130,7 +130,7 @@ pub(crate) fn replace(
     }
     if removed.len() > 1 {
         // Reusing a removed node's type equals deleting the other nodes, so require a lower price than that node's.
-        let same = types.iter().filter_map(|number| {
+        let same_type_prices = types.iter().filter_map(|number| {
             let name = cluster.offers.types[*number as usize].name;
             nodes
                 .clone()
@@ -138,8 +138,8 @@ pub(crate) fn replace(
                 .filter_map(|node| node.price)
                 .min_by(f64::total_cmp)
         });
-        if let Some(least) = same.min_by(f64::total_cmp) {
-            retain_cheaper_than(cluster, &requirements, &mut types, least).map_err(|_| NoReplacement::OwnType)?;
+        if let Some(min_price) = same_type_prices.min_by(f64::total_cmp) {
+            retain_cheaper_than(cluster, &requirements, &mut types, min_price).map_err(|_| NoReplacement::OwnType)?;
         }
     }
     let cheapest =
@@ -150,9 +150,9 @@ pub(crate) fn replace(
 
 /// Sorts instance types by price, then by name.
 pub(crate) fn sort_by_price(cluster: &Cluster, requirements: &Requirements, types: &mut Vec<u32>) {
-    let key = |number: u32| {
-        let one = &cluster.offers.types[number as usize];
-        (one.cheapest(cluster, requirements).unwrap_or(f64::MAX), cluster.text(one.name))
+    let key = |type_id: u32| {
+        let instance_type = &cluster.offers.types[type_id as usize];
+        (instance_type.cheapest(cluster, requirements).unwrap_or(f64::MAX), cluster.text(instance_type.name))
     };
     let mut keyed: Vec<_> = types.iter().map(|number| (key(*number), *number)).collect();
     keyed.sort_by(|((one, a), _), ((other, b), _)| one.total_cmp(other).then_with(|| a.cmp(b)));

@@ -35,12 +35,12 @@ impl<'a> PublishedDevices<'a> {
                 slices.push(slice);
             }
         }
-        let mut of_nodes: HashMap<&str, BTreeSet<PoolKey<'a>>> = HashMap::new();
+        let mut pools_by_node: HashMap<&str, BTreeSet<PoolKey<'a>>> = HashMap::new();
         let mut devices = HashSet::new();
         for (key, slice) in pools.iter().flat_map(|(key, slices)| slices.iter().map(|slice| (*key, *slice))) {
             let nodes = slice.devices.iter().map(|device| &device.node_name).chain([&slice.node_name]);
             for node in nodes.filter(|node| !node.is_empty()) {
-                of_nodes.entry(node).or_default().insert(key);
+                pools_by_node.entry(node).or_default().insert(key);
             }
             devices.extend(slice.devices.iter().map(|device| (key, &*device.name)));
         }
@@ -49,15 +49,15 @@ impl<'a> PublishedDevices<'a> {
             let Some((allocation, node)) = claim.status.allocation.as_ref().zip(node_of(claim)) else { continue };
             for result in &allocation.devices.results {
                 let key = (&*result.driver, &*result.pool);
-                let is_its = || of_nodes.get(node).is_some_and(|its| its.contains(&key));
+                let is_pool_on_node = || pools_by_node.get(node).is_some_and(|node_pools| node_pools.contains(&key));
                 // If the pool is incomplete, the device could be in a missing slice.
-                let could_be_hidden = pools.get(&key).is_none_or(|slices| is_its() && is_complete(slices));
+                let could_be_hidden = pools.get(&key).is_none_or(|slices| is_pool_on_node() && is_complete(slices));
                 if could_be_hidden && devices.insert((key, &result.device)) {
                     hidden.entry(node).or_default().push((claim, result));
                 }
             }
         }
-        Self { objects, pools, pools_by_node: of_nodes, hidden }
+        Self { objects, pools, pools_by_node, hidden }
     }
 
     /// Returns the slices that a node would publish with no other nodes and no allocations, sorted by driver and pool.
@@ -65,14 +65,14 @@ impl<'a> PublishedDevices<'a> {
         let mut pools: BTreeMap<PoolKey<'_>, Vec<ResourceSliceSpec>> = BTreeMap::new();
         for key in self.pools_by_node.get(node).into_iter().flatten() {
             let slices = &self.pools[key];
-            let mut its: Vec<ResourceSliceSpec> =
+            let mut local_slices: Vec<ResourceSliceSpec> =
                 slices.iter().filter_map(|slice| node_local_slice(slice, node)).collect();
             // Do not count other nodes' slices as missing.
-            let others = (slices.len() - its.len()) as i64;
-            for pool in its.iter_mut().map(|slice| &mut slice.pool) {
+            let others = (slices.len() - local_slices.len()) as i64;
+            for pool in local_slices.iter_mut().map(|slice| &mut slice.pool) {
                 pool.resource_slice_count = pool.resource_slice_count.map(|count| count - others);
             }
-            pools.insert(*key, its);
+            pools.insert(*key, local_slices);
         }
         for (claim, result) in self.hidden.get(node).into_iter().flatten() {
             let slices = pools.entry((&result.driver, &result.pool)).or_insert_with(|| {
@@ -96,14 +96,14 @@ impl<'a> PublishedDevices<'a> {
 
     /// Returns the selector expressions that the device allocated to this request is known to match.
     fn selectors(&self, claim: &ResourceClaim, request: &str) -> BTreeSet<String> {
-        let (main, alternative) = request.split_once('/').unwrap_or((request, ""));
-        let requests = claim.spec.devices.requests.iter().filter(|request| request.name == main);
-        let asked = requests.flat_map(|request| {
+        let (request_name, alternative) = request.split_once('/').unwrap_or((request, ""));
+        let requests = claim.spec.devices.requests.iter().filter(|request| request.name == request_name);
+        let classes_and_selectors = requests.flat_map(|request| {
             let exactly = request.exactly.iter().map(|one| (&one.device_class_name, &one.selectors));
-            let taken = request.first_available.iter().filter(|one| one.name == alternative);
-            exactly.chain(taken.map(|one| (&one.device_class_name, &one.selectors)))
+            let chosen = request.first_available.iter().filter(|one| one.name == alternative);
+            exactly.chain(chosen.map(|one| (&one.device_class_name, &one.selectors)))
         });
-        let selectors = asked.flat_map(|(class, selectors)| {
+        let selectors = classes_and_selectors.flat_map(|(class, selectors)| {
             self.objects.classes.get(class).into_iter().flat_map(|class| &class.spec.selectors).chain(selectors)
         });
         selectors.filter_map(|selector| Some(selector.cel.as_ref()?.expression.clone())).collect()
@@ -119,8 +119,9 @@ fn node_local_slice(slice: &ResourceSliceSpec, node: &str) -> Option<ResourceSli
     if !slice.node_name.is_empty() {
         return (slice.node_name == node).then(|| slice.clone());
     }
-    let its = slice.devices.iter().filter(|device| device.node_name == node);
-    let devices: Vec<Device> = its.map(|device| Device { node_name: String::new(), ..device.clone() }).collect();
+    let local_devices = slice.devices.iter().filter(|device| device.node_name == node);
+    let devices: Vec<Device> =
+        local_devices.map(|device| Device { node_name: String::new(), ..device.clone() }).collect();
     (!devices.is_empty() || !slice.shared_counters.is_empty()).then(|| ResourceSliceSpec {
         driver: slice.driver.clone(),
         pool: slice.pool.clone(),

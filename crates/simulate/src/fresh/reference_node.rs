@@ -78,17 +78,21 @@ impl ReferenceNode {
 
     /// Returns the reference node's labels, adjusted for a node called `name`.
     pub(crate) fn labels(&self, names: &Names, nodes: &IdVec<NodeId, Node>, name: Name) -> Labels {
-        let model = &nodes[self.node];
-        let is_its_name =
-            |key, value| (value == model.name && !is_zonal(names.text(key))) || names.text(key) == HOSTNAME;
-        model.labels.iter().map(|(key, value)| (*key, if is_its_name(*key, *value) { name } else { *value })).collect()
+        let reference = &nodes[self.node];
+        let is_node_name =
+            |key, value| (value == reference.name && !is_zonal(names.text(key))) || names.text(key) == HOSTNAME;
+        reference
+            .labels
+            .iter()
+            .map(|(key, value)| (*key, if is_node_name(*key, *value) { name } else { *value }))
+            .collect()
     }
 
     /// Returns the non-ephemeral taints that all peers have. A taint that some peers lack was added after launch.
     pub(crate) fn taints(&self, names: &Names, nodes: &IdVec<NodeId, Node>) -> Box<[Taint]> {
-        let is_of_all = |taint: &Taint| self.peers.iter().all(|peer| nodes[*peer].taints.contains(taint));
+        let is_on_all_peers = |taint: &Taint| self.peers.iter().all(|peer| nodes[*peer].taints.contains(taint));
         let taints = nodes[self.node].taints.iter().copied();
-        taints.filter(|taint| !taint.is_ephemeral(names) && is_of_all(taint)).collect()
+        taints.filter(|taint| !taint.is_ephemeral(names) && is_on_all_peers(taint)).collect()
     }
 
     /// Returns the reference node's static pods, plus any that all other peers have, because the reference node's
@@ -99,15 +103,15 @@ impl ReferenceNode {
         nodes: &IdVec<NodeId, Node>,
         pods: &IdVec<PodId, Pod>,
     ) -> Vec<Daemon> {
-        let mut found: BTreeMap<(&str, &str), (&Pod, usize)> = BTreeMap::new();
+        let mut counts: BTreeMap<(&str, &str), (&Pod, usize)> = BTreeMap::new();
         for node in self.peers.iter().map(|peer| &nodes[*peer]) {
             for pod in node.pods.iter().map(|pod| &pods[*pod]).filter(|pod| pod.is_static()) {
-                found.entry((names.text(pod.namespace), static_name(names, pod, node))).or_insert((pod, 0)).1 += 1;
+                counts.entry((names.text(pod.namespace), static_name(names, pod, node))).or_insert((pod, 0)).1 += 1;
             }
         }
-        found.retain(|_, (pod, count)| pod.node == Some(self.node) || *count + 1 == self.peers.len());
-        let found: Vec<(String, &Pod)> =
-            found.into_iter().map(|((_, name), (pod, _))| (name.to_owned(), pod)).collect();
+        counts.retain(|_, (pod, count)| pod.node == Some(self.node) || *count + 1 == self.peers.len());
+        let static_pods: Vec<(String, &Pod)> =
+            counts.into_iter().map(|((_, name), (pod, _))| (name.to_owned(), pod)).collect();
         let daemon = |(name, pod): (String, &Pod)| Daemon {
             namespace: pod.namespace,
             name: names.intern(&name),
@@ -118,7 +122,7 @@ impl ReferenceNode {
             claim_names: pod.claim_names.clone(),
             claims: None,
         };
-        found.into_iter().map(daemon).collect()
+        static_pods.into_iter().map(daemon).collect()
     }
 }
 

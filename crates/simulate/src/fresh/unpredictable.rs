@@ -33,8 +33,8 @@ impl UncertaintyCheck<'_> {
         refusal: AllocationError,
     ) -> Option<Uncertainty> {
         let mut first = None;
-        for (number, (spec, place)) in unallocated.specs.iter().zip(&unallocated.places).enumerate() {
-            let claim = &claims.all[*place];
+        for (index, (spec, claim_index)) in unallocated.specs.iter().zip(&unallocated.places).enumerate() {
+            let claim = &claims.all[*claim_index];
             let findings = match self.devices.catalog.fault(*spec) {
                 Some(fault @ ClaimError::InvalidSelector { .. }) => {
                     vec![Finding::Uncertainty(Reason::InvalidSelector, fault.to_string())]
@@ -43,7 +43,7 @@ impl UncertaintyCheck<'_> {
                     vec![Finding::Uncertainty(Reason::UnknownDevices, "the input contains no DeviceClasses".into())]
                 }
                 Some(_) => vec![Finding::Nothing],
-                None if refusal.is_limit_reached() && refusal.claim() == number => {
+                None if refusal.is_limit_reached() && refusal.claim() == index => {
                     vec![Finding::Uncertainty(
                         Reason::SearchLimit,
                         "device search stopped at its limit; a valid allocation may still exist".into(),
@@ -57,8 +57,8 @@ impl UncertaintyCheck<'_> {
                     Finding::Local => {}
                     // The failure is certain, regardless of the other requests.
                     Finding::Nothing => return None,
-                    Finding::Uncertainty(reason, what) => {
-                        let why = ReasonDetail { reason, message: claim.describe(self.names, what) };
+                    Finding::Uncertainty(reason, problem) => {
+                        let why = ReasonDetail { reason, message: claim.describe(self.names, problem) };
                         first = first.or(Some(Uncertainty { claim: claim.name, why }));
                     }
                 }
@@ -68,17 +68,28 @@ impl UncertaintyCheck<'_> {
     }
 
     fn findings(&self, spec: ClaimSpecId) -> Vec<Finding> {
-        let (own, live) = (self.machine.inventory.selected(&self.devices.catalog, spec), self.devices.selects(spec));
-        own.iter().zip(&*live).map(|(own, live)| self.finding(spec, own.request, &own.devices, live)).collect()
+        let (on_new_node, live) =
+            (self.machine.inventory.selected(&self.devices.catalog, spec), self.devices.selects(spec));
+        on_new_node
+            .iter()
+            .zip(&*live)
+            .map(|(selected, live)| self.finding(spec, selected.request, &selected.devices, live))
+            .collect()
     }
 
-    fn finding(&self, spec: ClaimSpecId, request: &str, own: &[DeviceId], live: &SelectedDevices) -> Finding {
+    fn finding(
+        &self,
+        spec: ClaimSpecId,
+        request: &str,
+        new_node_devices: &[DeviceId],
+        live: &SelectedDevices,
+    ) -> Finding {
         // The missing slices could contain the devices that this driver publishes on other nodes.
-        let is_asked = |driver: &str| {
+        let is_selected_driver = |driver: &str| {
             live.drivers.contains(driver)
-                || own.iter().any(|device| self.machine.inventory.device(*device).driver == driver)
+                || new_node_devices.iter().any(|device| self.machine.inventory.device(*device).driver == driver)
         };
-        let unusable = self.machine.inventory.unusable_pools().find(|pool| is_asked(pool.driver));
+        let unusable = self.machine.inventory.unusable_pools().find(|pool| is_selected_driver(pool.driver));
         if let Some(pool) = unusable {
             return Finding::Uncertainty(
                 Reason::IncompletePool,
@@ -87,16 +98,16 @@ impl UncertaintyCheck<'_> {
         }
         if let Some(device) = live.non_local.map(|device| self.devices.inventory.device(device)) {
             let (driver, pool, name) = (device.driver, device.pool, device.name);
-            let what = format!(
+            let message = format!(
                 "request {request} matches device {driver}/{pool}/{name}, which is not node-local, so its \
                  availability on a new node is unknown"
             );
-            return Finding::Uncertainty(Reason::NonLocalDevice, what);
+            return Finding::Uncertainty(Reason::NonLocalDevice, message);
         }
-        if !own.is_empty() {
+        if !new_node_devices.is_empty() {
             return Finding::Local;
         }
-        let is_of_its_kind = match &self.machine.origin {
+        let matches_similar_nodes = match &self.machine.origin {
             Origin::Node(..)
                 if self.machine.slices.is_empty() && self.devices.unread.contains(&Kind::ResourceSlice) =>
             {
@@ -105,13 +116,13 @@ impl UncertaintyCheck<'_> {
             Origin::Node(_, peers) => peers.iter().any(|node| live.nodes.contains(*node)),
             Origin::InstanceType => true,
             Origin::Unknown => {
-                let what = "the devices of this instance type are unknown, because no existing node has the type; \
+                let unknown_type = "the devices of this instance type are unknown, because no existing node has the type; \
                             specify its resourceSlices in --instance-types";
-                return Finding::Uncertainty(Reason::UnknownDevices, what.to_owned());
+                return Finding::Uncertainty(Reason::UnknownDevices, unknown_type.to_owned());
             }
         };
         let is_read = |name: &&String| self.devices.catalog.expressions(spec).any(|text| text.contains(&**name));
-        match self.machine.identifying.iter().find(is_read).filter(|_| is_of_its_kind) {
+        match self.machine.identifying.iter().find(is_read).filter(|_| matches_similar_nodes) {
             Some(name) => Finding::Uncertainty(
                 Reason::PinnedDevice,
                 format!("request {request} selects by attribute {name}, which differs on every node"),

@@ -101,15 +101,15 @@ impl<'de> Deserialize<'de> for Annotations {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Annotations, A::Error> {
-                let mut kept = BTreeMap::new();
+                let mut retained = BTreeMap::new();
                 while let Some(key) = map.next_key::<String>()? {
                     if Annotations::RETAINED_KEYS.contains(&&*key) {
-                        kept.insert(key, map.next_value()?);
+                        retained.insert(key, map.next_value()?);
                     } else {
                         map.next_value::<IgnoredAny>()?;
                     }
                 }
-                Ok(Annotations(kept))
+                Ok(Annotations(retained))
             }
         }
         deserializer.deserialize_map(AnnotationsVisitor)

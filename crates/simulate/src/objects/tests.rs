@@ -14,8 +14,8 @@ fn null_fields_default_and_unknown_fields_are_dropped() {
     .unwrap();
     assert_eq!(pod.spec.containers[0].resources.requests["cpu"], Quantity::from_units(2));
     assert_eq!(pod.spec.affinity, Affinity::default());
-    let written = serde_json::to_string(&Object::from(pod)).unwrap();
-    assert!(written.contains("do-not-disrupt") && !written.contains("secret"), "{written}");
+    let serialized = serde_json::to_string(&Object::from(pod)).unwrap();
+    assert!(serialized.contains("do-not-disrupt") && !serialized.contains("secret"), "{serialized}");
 }
 
 #[test]
@@ -27,6 +27,6 @@ fn serialized_node_round_trips() {
             "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": "2026-12-24T00:00:00Z"}]},
     }))
     .unwrap();
-    let written = serde_json::to_value(&node).unwrap();
-    assert_eq!(serde_json::from_value::<Node>(written).unwrap(), node);
+    let serialized = serde_json::to_value(&node).unwrap();
+    assert_eq!(serde_json::from_value::<Node>(serialized).unwrap(), node);
 }

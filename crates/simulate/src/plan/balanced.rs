@@ -25,9 +25,9 @@ pub(crate) fn totals(cluster: &Cluster) -> BTreeMap<PoolId, Totals> {
         let Some(pool) = node.pool.filter(|pool| cluster.pools[*pool].policy() == Policy::Balanced) else {
             continue;
         };
-        let of_pool = totals.entry(pool).or_default();
-        of_pool.cost += node.price.unwrap_or(0.0);
-        of_pool.disruption += disruption(cluster, node);
+        let pool_totals = totals.entry(pool).or_default();
+        pool_totals.cost += node.price.unwrap_or(0.0);
+        pool_totals.disruption += disruption(cluster, node);
     }
     totals
 }
@@ -35,8 +35,8 @@ pub(crate) fn totals(cluster: &Cluster) -> BTreeMap<PoolId, Totals> {
 /// Returns the node's disruption cost. If the node cannot be disrupted, pods that would not move are included.
 fn disruption(cluster: &Cluster, node: &Node) -> f64 {
     let pods = || node.pods.iter().map(|pod| &cluster.pods[*pod]);
-    let can_go = node.is_managed && node.is_initialized && !node.is_deleting && node.nominated_for.is_none();
-    if can_go
+    let is_disruptable = node.is_managed && node.is_initialized && !node.is_deleting && node.nominated_for.is_none();
+    if is_disruptable
         && node.blocking_annotation.is_none()
         && !pods().any(|pod| pod.do_not_disrupt.is_some() || pod.blocked_by.is_some())
     {
@@ -52,12 +52,12 @@ pub(crate) fn approves(context: &PlanContext<'_>, set: &[usize], savings: f64) -
         pools.entry(candidate.pool).or_default().push(candidate);
     }
     let cost = |candidates: &[&Candidate]| candidates.iter().map(|one| one.price.unwrap_or(0.0)).sum::<f64>();
-    let total: f64 = pools.values().map(|its| cost(its)).sum();
-    pools.iter().all(|(pool, its)| {
+    let total: f64 = pools.values().map(|members| cost(members)).sum();
+    pools.iter().all(|(pool, pool_candidates)| {
         let Some(totals) = context.totals.get(pool) else { return true };
         // Savings are split among the pools in proportion to the price of their nodes.
-        let share = if total > 0.0 && pools.len() > 1 { cost(its) / total } else { 1.0 };
-        totals.approve(savings * share, its.iter().map(|one| one.disruption).sum())
+        let share = if total > 0.0 && pools.len() > 1 { cost(pool_candidates) / total } else { 1.0 };
+        totals.approve(savings * share, pool_candidates.iter().map(|one| one.disruption).sum())
     })
 }
 
@@ -73,7 +73,7 @@ impl Totals {
         if self.cost <= 0.0 || self.disruption <= 0.0 || savings <= 0.0 {
             return false;
         }
-        let (saved, disturbed) = (savings / self.cost, disruption / self.disruption);
-        disturbed == 0.0 || saved / disturbed >= THRESHOLD
+        let (saved_share, disrupted_share) = (savings / self.cost, disruption / self.disruption);
+        disrupted_share == 0.0 || saved_share / disrupted_share >= THRESHOLD
     }
 }

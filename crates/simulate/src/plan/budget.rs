@@ -46,19 +46,19 @@ struct Count {
 impl Budgets {
     /// Computes the limits for this disruption reason.
     pub(crate) fn new(cluster: &Cluster, reason: &str, options: &PlanOptions) -> Self {
-        let mut of_pools: BTreeMap<PoolId, Count> = BTreeMap::new();
-        let mut of_zones: BTreeMap<(PoolId, Name), Count> = BTreeMap::new();
+        let mut pool_counts: BTreeMap<PoolId, Count> = BTreeMap::new();
+        let mut zone_counts: BTreeMap<(PoolId, Name), Count> = BTreeMap::new();
         for node in &cluster.nodes {
             // Uninitialized and terminated nodes do not count toward a percentage.
             let is_group = |pool: &PoolId| cluster.pools[*pool].kind == PoolKind::NodeGroup;
-            let counts =
+            let is_counted =
                 |pool: &PoolId| (node.is_managed || is_group(pool)) && node.is_initialized && !node.is_terminated;
-            let Some(pool) = node.pool.filter(counts) else {
+            let Some(pool) = node.pool.filter(is_counted) else {
                 continue;
             };
             let counts = [
-                Some(of_pools.entry(pool).or_default()),
-                node.zone.map(|zone| of_zones.entry((pool, zone)).or_default()),
+                Some(pool_counts.entry(pool).or_default()),
+                node.zone.map(|zone| zone_counts.entry((pool, zone)).or_default()),
             ];
             for count in counts.into_iter().flatten() {
                 count.nodes += 1;
@@ -66,18 +66,21 @@ impl Budgets {
             }
         }
         let mut limits = Vec::new();
-        for (number, pool) in cluster.pools.iter_enumerated() {
-            let is_named = options.execute_node_pools.iter().any(|name| name == cluster.text(pool.name));
-            let is_ours = reason == UNDERUTILIZED && is_named && has_execute_budget(pool);
-            let count = of_pools.get(&number).copied().unwrap_or_default();
-            limits.extend(node_pool_limit(cluster, reason, number, pool, count, is_ours));
+        for (pool_id, pool) in cluster.pools.iter_enumerated() {
+            let is_listed = options.execute_node_pools.iter().any(|name| name == cluster.text(pool.name));
+            let is_execute_mode = reason == UNDERUTILIZED && is_listed && has_execute_budget(pool);
+            let count = pool_counts.get(&pool_id).copied().unwrap_or_default();
+            limits.extend(node_pool_limit(cluster, reason, pool_id, pool, count, is_execute_mode));
             for budget in options.zone_budgets.iter().filter(|budget| budget.node_pool == cluster.text(pool.name)) {
-                let its = of_zones.iter().filter(|((pool, _), _)| *pool == number);
-                for ((_, zone), count) in its {
+                let pool_zones = zone_counts.iter().filter(|((pool, _), _)| *pool == pool_id);
+                for ((_, zone), count) in pool_zones {
                     let name = cluster.text(*zone);
                     if budget.zone.as_ref().is_none_or(|zone| zone == name) {
-                        let (allowed, words) = allowed(&budget.nodes, count.nodes, &format!(" in {name}"));
-                        limits.push(Limit { zone: Some(*zone), ..remaining_limit(number, allowed, &words, *count) });
+                        let (allowed, explanation) = allowed(&budget.nodes, count.nodes, &format!(" in {name}"));
+                        limits.push(Limit {
+                            zone: Some(*zone),
+                            ..remaining_limit(pool_id, allowed, &explanation, *count)
+                        });
                     }
                 }
             }
@@ -87,12 +90,12 @@ impl Budgets {
 
     /// Returns, for each candidate, the indices of the limits that apply to it.
     pub(crate) fn limit_indices(&self, cluster: &Cluster, candidates: &[Candidate]) -> Vec<Box<[usize]>> {
-        let meets = |limit: &Limit, candidate: &Candidate| {
+        let applies = |limit: &Limit, candidate: &Candidate| {
             let zone = cluster.nodes[candidate.node].zone;
             limit.pool == candidate.pool && (limit.zone.is_none() || limit.zone == zone)
         };
-        let its = |candidate| self.0.iter().enumerate().filter(move |(_, limit)| meets(limit, candidate));
-        candidates.iter().map(|candidate| its(candidate).map(|(number, _)| number).collect()).collect()
+        let limits_of = |candidate| self.0.iter().enumerate().filter(move |(_, limit)| applies(limit, candidate));
+        candidates.iter().map(|candidate| limits_of(candidate).map(|(index, _)| index).collect()).collect()
     }
 
     pub(crate) fn limits(&self) -> &[Limit] {
@@ -106,8 +109,8 @@ impl Budgets {
 
     /// Returns the limits that apply to any of these candidates.
     pub(crate) fn limits_for(&self, context: &PlanContext<'_>, candidates: &[usize]) -> Vec<&Limit> {
-        let met: BTreeSet<usize> = candidates.iter().flat_map(|one| context.limits[*one].iter().copied()).collect();
-        met.into_iter().map(|number| &self.0[number]).collect()
+        let indices: BTreeSet<usize> = candidates.iter().flat_map(|one| context.limits[*one].iter().copied()).collect();
+        indices.into_iter().map(|index| &self.0[index]).collect()
     }
 }
 
@@ -132,10 +135,10 @@ impl RemainingBudget {
 
     /// Charges all candidates to their budgets. Returns false and changes nothing if they do not allow all of them.
     pub(crate) fn take_all(&mut self, context: &PlanContext<'_>, set: &[usize]) -> bool {
-        let mut left = self.clone();
-        let is_allowed = set.iter().all(|candidate| left.take(context, *candidate));
+        let mut remaining = self.clone();
+        let is_allowed = set.iter().all(|candidate| remaining.take(context, *candidate));
         if is_allowed {
-            *self = left;
+            *self = remaining;
         }
         is_allowed
     }
@@ -156,44 +159,44 @@ impl RemainingBudget {
 fn node_pool_limit(
     cluster: &Cluster,
     reason: &str,
-    number: PoolId,
+    pool_id: PoolId,
     pool: &Pool,
     count: Count,
-    is_ours: bool,
+    is_execute_mode: bool,
 ) -> Option<Limit> {
     let object = pool.object.as_ref().filter(|_| pool.kind == PoolKind::NodePool)?;
     let default = [Budget { nodes: Some(IntOrText::Text(DEFAULT.to_owned())), ..Budget::default() }];
     let budgets = object.spec.disruption.budgets.as_deref().unwrap_or(&default);
-    let mut least: Option<(u32, String)> = None;
-    for budget in budgets.iter().filter(|budget| !(is_ours && is_execute_budget(budget))) {
-        let Some(is_open) = is_active(cluster, budget) else {
+    let mut strictest: Option<(u32, String)> = None;
+    for budget in budgets.iter().filter(|budget| !(is_execute_mode && is_execute_budget(budget))) {
+        let Some(is_active_now) = is_active(cluster, budget) else {
             // An invalid budget blocks the whole pool, regardless of the reasons that it lists.
-            let words = format!(
+            let message = format!(
                 "NodePool {} has a disruption budget with an invalid schedule or duration, which blocks all removals",
                 cluster.text(pool.name)
             );
-            return Some(Limit { pool: number, zone: None, left: 0, because: words });
+            return Some(Limit { pool: pool_id, zone: None, left: 0, because: message });
         };
-        let is_for = budget.reasons.as_ref().is_none_or(|reasons| reasons.iter().any(|one| one == reason));
-        if is_open && is_for {
+        let covers_reason = budget.reasons.as_ref().is_none_or(|reasons| reasons.iter().any(|one| one == reason));
+        if is_active_now && covers_reason {
             let nodes = match &budget.nodes {
                 Some(IntOrText::Int(number)) => number.to_string(),
                 Some(IntOrText::Text(text)) => text.clone(),
                 None => DEFAULT.to_owned(),
             };
-            let (allowed, words) = allowed(&nodes, count.nodes, "");
-            if least.as_ref().is_none_or(|(least, _)| allowed < *least) {
-                least = Some((allowed, words));
+            let (allowed, explanation) = allowed(&nodes, count.nodes, "");
+            if strictest.as_ref().is_none_or(|(strictest, _)| allowed < *strictest) {
+                strictest = Some((allowed, explanation));
             }
         }
     }
-    let least = least.or_else(|| is_ours.then(|| allowed(DEFAULT, count.nodes, "")));
-    least.map(|(allowed, words)| remaining_limit(number, allowed, &words, count))
+    let strictest_or_default = strictest.or_else(|| is_execute_mode.then(|| allowed(DEFAULT, count.nodes, "")));
+    strictest_or_default.map(|(allowed, text)| remaining_limit(pool_id, allowed, &text, count))
 }
 
-fn remaining_limit(pool: PoolId, allowed: u32, words: &str, count: Count) -> Limit {
+fn remaining_limit(pool: PoolId, allowed: u32, explanation: &str, count: Count) -> Limit {
     let left = allowed.saturating_sub(count.disrupted);
-    Limit { pool, zone: None, left, because: format!("{words}, {} being removed or NotReady", count.disrupted) }
+    Limit { pool, zone: None, left, because: format!("{explanation}, {} being removed or NotReady", count.disrupted) }
 }
 
 /// Returns whether the budget is active now, or `None` if its schedule or duration is invalid.
@@ -210,14 +213,14 @@ fn is_active(cluster: &Cluster, budget: &Budget) -> Option<bool> {
 }
 
 /// Resolves a budget's `nodes` to a count and an explanation. A percentage is rounded up. An invalid value allows 0.
-fn allowed(nodes: &str, of: u32, place: &str) -> (u32, String) {
-    let share = nodes.strip_suffix('%').and_then(|share| share.parse::<u32>().ok());
-    match (share, nodes.parse::<u32>()) {
+fn allowed(nodes: &str, total: u32, zone_suffix: &str) -> (u32, String) {
+    let percent = nodes.strip_suffix('%').and_then(|share| share.parse::<u32>().ok());
+    match (percent, nodes.parse::<u32>()) {
         (Some(share), _) => {
-            let allowed = (u64::from(share) * u64::from(of)).div_ceil(100) as u32;
-            (allowed, format!("{allowed} of {of} nodes{place} allowed at a time ({nodes})"))
+            let allowed = (u64::from(share) * u64::from(total)).div_ceil(100) as u32;
+            (allowed, format!("{allowed} of {total} nodes{zone_suffix} allowed at a time ({nodes})"))
         }
-        (None, Ok(allowed)) => (allowed, format!("{allowed} of {of} nodes{place} allowed at a time")),
+        (None, Ok(allowed)) => (allowed, format!("{allowed} of {total} nodes{zone_suffix} allowed at a time")),
         (None, Err(_)) => (0, format!("no nodes allowed because {nodes:?} is not a number or a percentage")),
     }
 }

@@ -43,9 +43,9 @@ pub(crate) struct Candidates {
 
 pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
     let (mut eligible, mut excluded) = (Vec::new(), Vec::new());
-    let number_of = |(namespace, name): &(String, String)| cluster.names.find(namespace).zip(cluster.names.find(name));
-    let busy_pods: BTreeSet<(Name, Name)> = options.busy_pods.iter().filter_map(number_of).collect();
-    for (number, node) in cluster.nodes.iter_enumerated().filter(|(_, node)| node.has_node_object) {
+    let find_names = |(namespace, name): &(String, String)| cluster.names.find(namespace).zip(cluster.names.find(name));
+    let busy_pods: BTreeSet<(Name, Name)> = options.busy_pods.iter().filter_map(find_names).collect();
+    for (node_id, node) in cluster.nodes.iter_enumerated().filter(|(_, node)| node.has_node_object) {
         let pool = node.pool.map(|pool| &cluster.pools[pool]);
         let name = pool.map(|pool| cluster.text(pool.name).to_owned());
         if !options.node_pools.is_empty() && name.as_ref().is_none_or(|name| !options.node_pools.contains(name)) {
@@ -55,15 +55,15 @@ pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
             continue;
         }
         let disruption = cluster.disruption_cost(node);
-        let kept = disruption_blocker(cluster, node).or_else(|| busy_pod_exclusion(cluster, node, &busy_pods));
-        match first_reason(exclusion(cluster, node, pool, disruption, options.search).into_iter().chain(kept)) {
+        let blocker = disruption_blocker(cluster, node).or_else(|| busy_pod_exclusion(cluster, node, &busy_pods));
+        match first_reason(exclusion(cluster, node, pool, disruption, options.search).into_iter().chain(blocker)) {
             None => eligible.push(Candidate {
-                node: number,
+                node: node_id,
                 pool: node.pool.unwrap_or_default(),
                 price: node.price,
                 disruption,
             }),
-            Some(kept) => excluded.push((number, kept)),
+            Some(reason) => excluded.push((node_id, reason)),
         }
     }
     eligible.sort_by(|one, other| {
@@ -88,8 +88,8 @@ impl ExclusionReason {
         Self { reason, message: message.into(), by: None }
     }
 
-    fn by(self, what: impl Into<String>) -> Self {
-        Self { by: Some(what.into()), ..self }
+    fn by(self, object: impl Into<String>) -> Self {
+        Self { by: Some(object.into()), ..self }
     }
 }
 
@@ -97,58 +97,64 @@ type Exclusion = Option<ExclusionReason>;
 
 /// Checks the node's state, labels and pool for a reason to exclude it.
 fn exclusion(cluster: &Cluster, node: &Node, pool: Option<&Pool>, disruption: f64, search: Search) -> Exclusion {
-    let is = |reason: Reason, message: &str| Some(ExclusionReason::new(reason, message));
+    let exclude = |reason: Reason, message: &str| Some(ExclusionReason::new(reason, message));
     let group = pool.filter(|pool| pool.kind == PoolKind::NodeGroup);
     if node.is_consolidating {
         let message = "Belay tainted the node for consolidation; if no consolidation is in progress, run belay cleanup";
-        return is(Reason::Deleting, message);
+        return exclude(Reason::Deleting, message);
     }
     if node.is_deleting {
-        return is(Reason::Deleting, "the node is already being removed");
+        return exclude(Reason::Deleting, "the node is already being removed");
     }
     if !node.is_initialized {
-        return is(Reason::Uninitialized, "the node is not initialized");
+        return exclude(Reason::Uninitialized, "the node is not initialized");
     }
     if let Some(pod) = node.nominated_for {
-        return is(Reason::Nominated, &format!("Karpenter nominated the node for pending pod {}", cluster.text(pod)));
+        return exclude(
+            Reason::Nominated,
+            &format!("Karpenter nominated the node for pending pod {}", cluster.text(pod)),
+        );
     }
     let Some(pool) = pool else {
-        return is(Reason::NoNodePool, "the node has no known NodePool or node group label (see --group-label)");
+        return exclude(Reason::NoNodePool, "the node has no known NodePool or node group label (see --group-label)");
     };
     let name = cluster.text(pool.name);
     if group.is_none() {
         if !node.is_managed {
-            return is(Reason::NoNodePool, &format!("the node is labeled for NodePool {name} but has no NodeClaim"));
+            return exclude(
+                Reason::NoNodePool,
+                &format!("the node is labeled for NodePool {name} but has no NodeClaim"),
+            );
         }
         if pool.object.is_none() && cluster.read_kinds.contains(&crate::objects::Kind::NodePool) {
-            return is(Reason::NoNodePool, &format!("the node's NodePool {name} does not exist"));
+            return exclude(Reason::NoNodePool, &format!("the node's NodePool {name} does not exist"));
         }
     }
     if pool.is_static() {
-        return is(Reason::StaticPool, &format!("NodePool {name} has a fixed number of nodes (spec.replicas)"));
+        return exclude(Reason::StaticPool, &format!("NodePool {name} has a fixed number of nodes (spec.replicas)"));
     }
-    let has = |key: &&str| cluster.names.find(key).is_some_and(|key| node.label(key).is_some());
-    if group.is_some() && CONTROL_PLANE.iter().any(has) {
-        return is(Reason::StaticPool, "the node is a control plane node");
+    let has_label = |key: &&str| cluster.names.find(key).is_some_and(|key| node.label(key).is_some());
+    if group.is_some() && CONTROL_PLANE.iter().any(has_label) {
+        return exclude(Reason::StaticPool, "the node is a control plane node");
     }
     if group.is_none() {
         let labels = [(node.instance_type, INSTANCE_TYPE), (node.zone, ZONE), (node.capacity_type, CAPACITY_TYPE)];
         if let Some((_, label)) = labels.iter().find(|(value, _)| value.is_none()) {
-            return is(Reason::UnknownInstanceType, &format!("the node has no {label} label"));
+            return exclude(Reason::UnknownInstanceType, &format!("the node has no {label} label"));
         }
         // Karpenter skips nodes of unknown instance types. The full search does not, because it only needs their pods.
-        let is_of = |name| cluster.offers.types.iter().any(|known| known.name == name);
-        if let Some(name) = node.instance_type.filter(|name| search == Search::Prefixes && !is_of(*name)) {
+        let is_known_type = |name| cluster.offers.types.iter().any(|known| known.name == name);
+        if let Some(name) = node.instance_type.filter(|name| search == Search::Prefixes && !is_known_type(*name)) {
             let message = format!("instance type {} is unknown to Karpenter", cluster.text(name));
-            return is(Reason::UnknownInstanceType, &message);
+            return exclude(Reason::UnknownInstanceType, &message);
         }
     }
     if !node.pods.iter().any(|pod| cluster.pods[*pod].is_movable) {
-        return is(Reason::Empty, "the node is empty: it has no pods that would need to move");
+        return exclude(Reason::Empty, "the node is empty: it has no pods that would need to move");
     }
     if group.is_none() && disruption <= 1.0 {
         let message = "Karpenter treats the node as empty because its pods have very low deletion costs or priorities";
-        return is(Reason::Empty, message);
+        return exclude(Reason::Empty, message);
     }
     if pool.policy() == Policy::WhenEmpty {
         let message = format!("NodePool {name} only removes empty nodes (consolidationPolicy: WhenEmpty)");
@@ -185,7 +191,7 @@ pub(super) fn consolidate_after_exclusion(cluster: &Cluster, node: &Node, pool: 
 /// Excludes the node if a node annotation, a pod annotation or a PodDisruptionBudget blocks its removal.
 pub(super) fn disruption_blocker(cluster: &Cluster, node: &Node) -> Exclusion {
     let is_group = node.pool.is_some_and(|pool| cluster.pools[pool].kind == PoolKind::NodeGroup);
-    let own = node.blocking_annotation.filter(|key| is_group || key.starts_with("karpenter.sh/")).map(|key| {
+    let node_blocker = node.blocking_annotation.filter(|key| is_group || key.starts_with("karpenter.sh/")).map(|key| {
         let by = format!("the annotation of {}", cluster.text(node.name));
         ExclusionReason::new(Reason::DoNotDisrupt, format!("the node has the annotation {key}")).by(by)
     });
@@ -193,19 +199,19 @@ pub(super) fn disruption_blocker(cluster: &Cluster, node: &Node) -> Exclusion {
         let pod = format!("the pod {}", cluster.pod_name(pod));
         ExclusionReason::new(Reason::DoNotDisrupt, format!("{pod} has the annotation {key}{value}")).by(pod)
     };
-    let pods = || node.pods.iter().copied().map(|number| (number, &cluster.pods[number]));
-    let annotation = |(number, pod): (PodId, &Pod)| match pod.do_not_disrupt.map(|value| cluster.text(value)) {
-        Some("true") => Some(annotated(number, DO_NOT_DISRUPT, "")),
-        Some(value) => Some(annotated(number, DO_NOT_DISRUPT, &format!(": {value}"))),
+    let pods = || node.pods.iter().copied().map(|id| (id, &cluster.pods[id]));
+    let annotation = |(pod_id, pod): (PodId, &Pod)| match pod.do_not_disrupt.map(|value| cluster.text(value)) {
+        Some("true") => Some(annotated(pod_id, DO_NOT_DISRUPT, "")),
+        Some(value) => Some(annotated(pod_id, DO_NOT_DISRUPT, &format!(": {value}"))),
         // Cluster Autoscaler, which scales down node groups, reads this annotation.
         None => pod
             .not_safe_to_evict
             .filter(|_| is_group)
-            .map(|hint| annotated(number, SAFE_TO_EVICT, &format!(": {:?}", hint.as_str()))),
+            .map(|hint| annotated(pod_id, SAFE_TO_EVICT, &format!(": {:?}", hint.as_str()))),
     };
-    let budget = |(number, pod): (PodId, &Pod)| {
+    let budget = |(blocked_id, pod): (PodId, &Pod)| {
         let names = pod.blocked_by.as_ref()?;
-        let pod = cluster.pod_name(number);
+        let pod = cluster.pod_name(blocked_id);
         let (namespace, _) = pod.split_once('/').unwrap_or_default();
         let names: Vec<String> = names.iter().map(|name| format!("{namespace}/{}", cluster.text(*name))).collect();
         Some(if let [name] = &names[..] {
@@ -213,15 +219,16 @@ pub(super) fn disruption_blocker(cluster: &Cluster, node: &Node) -> Exclusion {
             let message = format!("PodDisruptionBudget {name} currently blocks eviction of pod {pod}");
             ExclusionReason::new(Reason::PodDisruptionBudget, message).by(budget)
         } else {
-            let words = format!("multiple PodDisruptionBudgets ({})", names.join(", "));
-            let message = format!("pod {pod} is selected by {words} and cannot be evicted until only one selects it");
+            let budgets = format!("multiple PodDisruptionBudgets ({})", names.join(", "));
+            let message = format!("pod {pod} is selected by {budgets} and cannot be evicted until only one selects it");
             ExclusionReason::new(Reason::PodDisruptionBudget, message)
         })
     };
-    let mut of_pods: Vec<ExclusionReason> = pods().filter_map(annotation).chain(pods().filter_map(budget)).collect();
+    let mut pod_blockers: Vec<ExclusionReason> =
+        pods().filter_map(annotation).chain(pods().filter_map(budget)).collect();
     // Sort, so that the result does not depend on the order of the pods.
-    of_pods.sort_by(|one, other| (one.reason, &one.message).cmp(&(other.reason, &other.message)));
-    first_reason(own.into_iter().chain(of_pods))
+    pod_blockers.sort_by(|one, other| (one.reason, &one.message).cmp(&(other.reason, &other.message)));
+    first_reason(node_blocker.into_iter().chain(pod_blockers))
 }
 
 /// Excludes the node if it has a busy pod, even if the busy rule sets no annotation that Karpenter reads.
@@ -237,6 +244,6 @@ fn busy_pod_exclusion(cluster: &Cluster, node: &Node, busy_pods: &BTreeSet<(Name
 /// Returns the first reason. Clears `by` if there are other blockers, because one change would not be enough.
 fn first_reason(mut reasons: impl Iterator<Item = ExclusionReason>) -> Exclusion {
     let first = reasons.next()?;
-    let is_alone = reasons.all(|other| other.by == first.by);
-    Some(ExclusionReason { by: first.by.filter(|_| is_alone), ..first })
+    let is_sole_blocker = reasons.all(|other| other.by == first.by);
+    Some(ExclusionReason { by: first.by.filter(|_| is_sole_blocker), ..first })
 }

@@ -41,12 +41,13 @@ impl Command {
         simulator: &mut Simulator<'_>,
         set: &[usize],
     ) -> Result<Self, Refusal> {
-        let of = |candidate: &usize| &context.candidates[*candidate];
-        let is_karpenters = |candidate: &usize| context.cluster.pools[of(candidate).pool].kind == PoolKind::NodePool;
-        if context.cluster.offers.is_no_pool_ready && set.iter().any(is_karpenters) {
+        let candidate_at = |candidate: &usize| &context.candidates[*candidate];
+        let is_in_node_pool =
+            |candidate: &usize| context.cluster.pools[candidate_at(candidate).pool].kind == PoolKind::NodePool;
+        if context.cluster.offers.is_no_pool_ready && set.iter().any(is_in_node_pool) {
             return Err(Refusal::NoPoolIsReady);
         }
-        let nodes: Vec<NodeId> = set.iter().map(|candidate| of(candidate).node).collect();
+        let nodes: Vec<NodeId> = set.iter().map(|candidate| candidate_at(candidate).node).collect();
         let fit = simulator.simulate_removal(&nodes).map_err(Refusal::Pod)?;
         let as_karpenter = context.options.search == Search::Prefixes;
         let replacement = match &fit.new_node {
@@ -103,9 +104,9 @@ pub(crate) struct Score {
 
 impl Score {
     fn new(context: &PlanContext<'_>, set: &[usize], savings: Option<f64>) -> Self {
-        let exact = |sum: f64| (sum * PRECISION).round() as i64;
-        let disruption = exact(set.iter().map(|candidate| context.candidates[*candidate].disruption).sum());
-        Self { savings: Reverse(savings.map(exact)), nodes: Reverse(set.len()), disruption }
+        let rounded = |sum: f64| (sum * PRECISION).round() as i64;
+        let disruption = rounded(set.iter().map(|candidate| context.candidates[*candidate].disruption).sum());
+        Self { savings: Reverse(savings.map(rounded)), nodes: Reverse(set.len()), disruption }
     }
 
     /// Returns the best possible score of a set, which assumes that it needs no replacement.

@@ -26,12 +26,12 @@ pub(super) fn describe(
     next_lane: Option<String>,
     simulator: &mut Simulator<'_>,
 ) -> Plan {
-    let is_cut = lanes.iter().any(|lane| lane.is_budget_limited(context));
-    let exhausted = lanes.iter().all(Lane::is_finished) && !is_cut;
+    let is_budget_limited = lanes.iter().any(|lane| lane.is_budget_limited(context));
+    let exhausted = lanes.iter().all(Lane::is_finished) && !is_budget_limited;
     simulator.reset();
-    let explained = (MAX_EXPLAINED / lanes.len().max(1)).max(MIN_EXPLAINED_PER_LANE);
+    let max_explained = (MAX_EXPLAINED / lanes.len().max(1)).max(MIN_EXPLAINED_PER_LANE);
     let lanes: Vec<LaneReport> =
-        lanes.into_iter().map(|lane| lane_report(context, lane, explained, simulator)).collect();
+        lanes.into_iter().map(|lane| lane_report(context, lane, max_explained, simulator)).collect();
     let diagnosis = diagnosis::diagnosis(context, &lanes, commands, excluded, simulator);
     let mut commands = commands.iter().map(|command| command_report(context, command));
     let (command, further) = (commands.next(), commands.collect());
@@ -40,7 +40,7 @@ pub(super) fn describe(
         command,
         further,
         lanes,
-        excluded: excluded.iter().map(|(node, kept)| excluded_report(context, *node, kept)).collect(),
+        excluded: excluded.iter().map(|(node, exclusion)| excluded_report(context, *node, exclusion)).collect(),
         exhausted,
         diagnosis,
         unread: unread(context.cluster, QueryKind::Plan),
@@ -48,13 +48,13 @@ pub(super) fn describe(
     }
 }
 
-fn excluded_report(context: &PlanContext<'_>, node: NodeId, kept: &ExclusionReason) -> Excluded {
+fn excluded_report(context: &PlanContext<'_>, node: NodeId, exclusion: &ExclusionReason) -> Excluded {
     let cluster = context.cluster;
     Excluded {
         node: cluster.node_name(node).to_owned(),
         node_pool: cluster.nodes[node].pool.map(|pool| cluster.pool_name(pool).to_owned()),
-        reason: kept.reason,
-        message: kept.message.clone(),
+        reason: exclusion.reason,
+        message: exclusion.message.clone(),
     }
 }
 
@@ -98,19 +98,19 @@ pub(super) fn replacement_report(context: &PlanContext<'_>, replacement: &Replac
     let pool = cluster.offers.templates[replacement.template as usize].pool;
     let values = |key: &str| {
         let Some(key) = cluster.names.find(key) else { return Vec::new() };
-        let of = replacement.requirements.get_or_exists(key);
-        let types = replacement.types.iter().map(|number| &cluster.offers.types[*number as usize]);
+        let requirement = replacement.requirements.get_or_exists(key);
+        let types = replacement.types.iter().map(|type_id| &cluster.offers.types[*type_id as usize]);
         let offered = types.flat_map(|one| one.offers_for(cluster, &replacement.requirements));
         let offered = offered.filter_map(|offer| offer.requirements.get(key)).flat_map(Requirement::values);
         let mut values: Vec<String> = offered
-            .filter(|value| of.allows(&cluster.names, **value))
+            .filter(|value| requirement.allows(&cluster.names, **value))
             .map(|value| cluster.text(*value).to_owned())
             .collect();
         values.sort_unstable();
         values.dedup();
         values
     };
-    let types = replacement.types.iter().map(|number| cluster.offers.types[*number as usize].name);
+    let types = replacement.types.iter().map(|id| cluster.offers.types[*id as usize].name);
     ReplacementReport {
         node_pool: cluster.text(cluster.pools[pool].name).to_owned(),
         instance_types: types.map(|name| cluster.text(name).to_owned()).collect(),
@@ -126,7 +126,12 @@ const MAX_EXPLAINED: usize = 500;
 /// The minimum number of obstacles that are explained for each lane. It takes precedence over the maximum.
 const MIN_EXPLAINED_PER_LANE: usize = 10;
 
-fn lane_report(context: &PlanContext<'_>, lane: Lane, explained: usize, simulator: &mut Simulator<'_>) -> LaneReport {
+fn lane_report(
+    context: &PlanContext<'_>,
+    lane: Lane,
+    max_explained: usize,
+    simulator: &mut Simulator<'_>,
+) -> LaneReport {
     let budget = lane.budget(context);
     let result = if lane.candidates.is_empty() {
         LaneResult::TooFewCandidates
@@ -144,12 +149,12 @@ fn lane_report(context: &PlanContext<'_>, lane: Lane, explained: usize, simulato
     let mut obstacles: BTreeMap<(Reason, Option<String>), Obstacle> = BTreeMap::new();
     let mut refused: Vec<_> = lane.refused.iter().collect();
     refused.sort_by_key(|(set, _)| set.len());
-    for (set, refusal) in refused.into_iter().take(explained) {
+    for (set, refusal) in refused.into_iter().take(max_explained) {
         let obstacle = obstacle(context, set, *refusal, simulator);
-        let about = obstacle.pod.clone().or_else(|| (set.len() == 1).then(|| obstacle.nodes[0].clone()));
-        let known = obstacles.entry((obstacle.reason, about)).or_insert_with(|| obstacle.clone());
-        if (obstacle.nodes.len(), &obstacle.nodes) < (known.nodes.len(), &known.nodes) {
-            *known = obstacle;
+        let subject = obstacle.pod.clone().or_else(|| (set.len() == 1).then(|| obstacle.nodes[0].clone()));
+        let smallest = obstacles.entry((obstacle.reason, subject)).or_insert_with(|| obstacle.clone());
+        if (obstacle.nodes.len(), &obstacle.nodes) < (smallest.nodes.len(), &smallest.nodes) {
+            *smallest = obstacle;
         }
     }
     let mut obstacles: Vec<Obstacle> = obstacles.into_values().collect();
@@ -163,7 +168,7 @@ fn lane_report(context: &PlanContext<'_>, lane: Lane, explained: usize, simulato
         sets: lane.sets,
         searched_to_end: lane.is_finished(),
         obstacles,
-        obstacles_left_out: lane.refused.len().saturating_sub(explained),
+        obstacles_left_out: lane.refused.len().saturating_sub(max_explained),
         name: lane.name,
     }
 }
@@ -175,13 +180,13 @@ impl Lane {
         if limits.is_empty() {
             return None;
         }
-        let left = context.budgets.remaining().select_allowed(context, self.candidates.iter().copied()).len();
+        let removable = context.budgets.remaining().select_allowed(context, self.candidates.iter().copied()).len();
         let several = limits.len() > 1;
-        let words = |limit: &&super::budget::Limit| {
+        let explain = |limit: &&super::budget::Limit| {
             let pool = context.cluster.text(context.cluster.pools[limit.pool].name);
             if several { format!("{pool}: {}", limit.because) } else { limit.because.clone() }
         };
-        Some(LaneBudget { left, because: limits.iter().map(words).collect::<Vec<_>>().join("; ") })
+        Some(LaneBudget { left: removable, because: limits.iter().map(explain).collect::<Vec<_>>().join("; ") })
     }
 
     /// Returns whether a budget prevents removing all of the lane's candidates together.
@@ -206,7 +211,7 @@ pub(super) fn obstacle(
         }
         None => words.to_owned(),
     };
-    let them = if nodes.len() == 1 { "the node" } else { "the nodes" };
+    let the_nodes = if nodes.len() == 1 { "the node" } else { "the nodes" };
     let (pod, reason, message) = match refusal {
         Refusal::Pod(failure) => match failure.cause {
             Cause::NoPlace => {
@@ -222,7 +227,7 @@ pub(super) fn obstacle(
             }
         },
         Refusal::Price(NoReplacement::NotCheaper) => {
-            let words = format!("the replacement would not be cheaper than {them} being removed");
+            let words = format!("the replacement would not be cheaper than {the_nodes} being removed");
             (None, Reason::NotCheaper, needs_new_node(&words))
         }
         Refusal::Price(NoReplacement::OwnType) => {
@@ -232,7 +237,7 @@ pub(super) fn obstacle(
         Refusal::Price(NoReplacement::UnknownPrice) => (
             None,
             Reason::NotCheaper,
-            needs_new_node(&format!("the price of the replacement or of {them} being removed is unknown")),
+            needs_new_node(&format!("the price of the replacement or of {the_nodes} being removed is unknown")),
         ),
         Refusal::Price(NoReplacement::SpotToSpot) => {
             let words = "replacing a spot node with another needs Karpenter's SpotToSpotConsolidation feature gate";

@@ -67,8 +67,8 @@ fn karpenter_failure_sentences(failures: KarpenterFailures) -> impl Iterator<Ite
         ),
         (failures.failed_launches, "gave up waiting for", "replacement node", "Check Karpenter's log for the cause"),
     ];
-    table.into_iter().filter(|(count, ..)| *count > 0).map(|(count, did, noun, advice)| {
-        format!("Since it started, Karpenter {did} {}. {advice}.", counted(count as usize, noun))
+    table.into_iter().filter(|(count, ..)| *count > 0).map(|(count, verb, noun, advice)| {
+        format!("Since it started, Karpenter {verb} {}. {advice}.", counted(count as usize, noun))
     })
 }
 

@@ -71,22 +71,24 @@ pub fn choose_command(
     if pools.is_empty() {
         return None;
     }
-    let mut first = |only_deletes: bool| {
+    let mut search = |only_deletes: bool| {
         let options =
             PlanOptions { node_pools: pools.to_vec(), avoids_empty_nodes: true, only_deletes, ..options.clone() };
-        let found = plan(cluster, &options, &mut || has_time(only_deletes));
-        let is_found = found.command.is_some();
-        let chosen = found.command.into_iter().chain(found.further).filter(is_wanted).find_map(|mut command| {
-            command.nodes.truncate(MAX_COMMAND_NODES);
-            let pool = command.replacement.as_ref().map(|replacement| replacement.node_pool.clone());
-            let replaced = pool.map_or(ExpectedReplacement::ExistingNodes, ExpectedReplacement::NewNodeIn);
-            validate(cluster, &options, &command.nodes, &replaced).is_ok().then_some(command)
-        });
+        let candidate_plan = plan(cluster, &options, &mut || has_time(only_deletes));
+        let is_found = candidate_plan.command.is_some();
+        let chosen = candidate_plan.command.into_iter().chain(candidate_plan.further).filter(is_wanted).find_map(
+            |mut command| {
+                command.nodes.truncate(MAX_COMMAND_NODES);
+                let pool = command.replacement.as_ref().map(|replacement| replacement.node_pool.clone());
+                let expected = pool.map_or(ExpectedReplacement::ExistingNodes, ExpectedReplacement::NewNodeIn);
+                validate(cluster, &options, &command.nodes, &expected).is_ok().then_some(command)
+            },
+        );
         (is_found, chosen)
     };
-    match first(false) {
+    match search(false) {
         // A command whose replacement cannot be launched may have used the budget of nodes that need no replacement.
-        (true, None) => first(true).1,
+        (true, None) => search(true).1,
         (_, chosen) => chosen,
     }
 }
@@ -115,7 +117,7 @@ pub fn validate(
     cluster: &Cluster,
     options: &PlanOptions,
     nodes: &[String],
-    replaced: &ExpectedReplacement,
+    expected: &ExpectedReplacement,
 ) -> Result<Option<NodeClaimNeeds>, InvalidCommand> {
     let (node_pools, except_nodes) = (Vec::new(), Vec::new());
     let options =
@@ -126,17 +128,17 @@ pub fn validate(
     let context = PlanContext::new(cluster, &options, &candidates.eligible);
     if !context.budgets.remaining().take_all(&context, &set) {
         let limits = context.budgets.limits_for(&context, &set);
-        let words: Vec<String> =
+        let explanations: Vec<String> =
             limits.iter().map(|limit| format!("{}: {}", cluster.pool_name(limit.pool), limit.because)).collect();
-        let message = format!("the disruption budgets do not allow removing these nodes ({})", words.join("; "));
+        let message = format!("the disruption budgets do not allow removing these nodes ({})", explanations.join("; "));
         return Err(ValidationFailure::NoBudget.because(message));
     }
     let mut simulator = Simulator::new(cluster);
     simulator.set_limits(options.placement_limits());
-    let numbers: Vec<NodeId> = set.iter().map(|one| candidates.eligible[*one].node).collect();
-    match replaced {
+    let node_ids: Vec<NodeId> = set.iter().map(|one| candidates.eligible[*one].node).collect();
+    match expected {
         ExpectedReplacement::ExistingNodes => {
-            without_a_new_node(&context, &mut simulator, &set, &numbers).map(|()| None)
+            without_a_new_node(&context, &mut simulator, &set, &node_ids).map(|()| None)
         }
         ExpectedReplacement::NewNodeIn(pool) => with_a_new_node(&context, &mut simulator, &set, pool).map(Some),
     }
@@ -146,22 +148,22 @@ pub fn validate(
 fn candidate_index(
     cluster: &Cluster,
     options: &PlanOptions,
-    all: &Candidates,
+    candidates: &Candidates,
     name: &str,
 ) -> Result<usize, InvalidCommand> {
-    let Some(number) = all.eligible.iter().position(|one| cluster.node_name(one.node) == name) else {
-        let kept = all.excluded.iter().find(|(node, _)| cluster.node_name(*node) == name);
-        let why = kept.map_or("the node no longer exists", |(_, kept)| &kept.message);
+    let Some(index) = candidates.eligible.iter().position(|one| cluster.node_name(one.node) == name) else {
+        let excluded = candidates.excluded.iter().find(|(node, _)| cluster.node_name(*node) == name);
+        let why = excluded.map_or("the node no longer exists", |(_, kept)| &kept.message);
         return Err(ValidationFailure::NoCandidate.because(format!("node {name} can no longer be removed: {why}")));
     };
-    let pool = [cluster.pool_name(all.eligible[number].pool).to_owned()];
+    let pool = [cluster.pool_name(candidates.eligible[index].pool).to_owned()];
     if !options.execute_node_pools.contains(&pool[0]) {
         let message = format!("pool {} is not listed in consolidation.executeNodePools", pool[0]);
         return Err(ValidationFailure::NotHandedOver.because(message));
     }
     match refused_pools(cluster, &pool).pop() {
         Some(refused) => Err(ValidationFailure::NotHandedOver.because(refused.message)),
-        None => Ok(number),
+        None => Ok(index),
     }
 }
 
@@ -195,9 +197,9 @@ fn with_a_new_node(
         return Err(ValidationFailure::ReplacementChanged.because("a replacement node is no longer needed".to_owned()));
     };
     let template = &context.cluster.offers.templates[replacement.template as usize];
-    let other = context.cluster.pool_name(template.pool);
-    if other != pool {
-        let message = format!("the replacement node would now be in NodePool {other} instead of {pool}");
+    let actual_pool = context.cluster.pool_name(template.pool);
+    if actual_pool != pool {
+        let message = format!("the replacement node would now be in NodePool {actual_pool} instead of {pool}");
         return Err(ValidationFailure::ReplacementChanged.because(message));
     }
     // The instance types fit the limits after the nodes are removed. In addition, Karpenter creates no NodeClaim for a

@@ -24,8 +24,8 @@ pub(super) fn is_execute_budget(budget: &Budget) -> bool {
         Some(IntOrText::Text(text)) => text == "0",
         None => false,
     };
-    let is_for = budget.reasons.iter().flatten().any(|reason| reason == UNDERUTILIZED);
-    is_zero && is_for && budget.schedule.is_none() && budget.duration.is_none()
+    let covers_underutilized = budget.reasons.iter().flatten().any(|reason| reason == UNDERUTILIZED);
+    is_zero && covers_underutilized && budget.schedule.is_none() && budget.duration.is_none()
 }
 
 pub(super) fn has_execute_budget(pool: &Pool) -> bool {

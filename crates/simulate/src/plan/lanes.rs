@@ -34,7 +34,7 @@ pub(crate) struct Lane {
 pub(crate) fn lanes(context: &PlanContext<'_>) -> Vec<Lane> {
     let cluster = context.cluster;
     let coverage = context.options.coverage;
-    let (whole, pools, zones) = match coverage {
+    let (has_cluster_lane, has_pool_lanes, has_zone_lanes) = match coverage {
         Coverage::Cluster => (true, false, false),
         Coverage::NodePool => (false, true, false),
         Coverage::NodePoolAz => (false, true, true),
@@ -43,43 +43,50 @@ pub(crate) fn lanes(context: &PlanContext<'_>) -> Vec<Lane> {
     let all = || (0..context.candidates.len()).collect::<Vec<_>>();
     let kind = |candidate: &usize| cluster.pools[context.candidates[*candidate].pool].kind;
     let mut lanes: Vec<(String, Vec<usize>)> = Vec::new();
-    let of_karpenter: Vec<usize> =
+    let karpenter_candidates: Vec<usize> =
         all().into_iter().filter(|candidate| kind(candidate) == PoolKind::NodePool).collect();
     let has_karpenter = cluster.pools.iter().any(|pool| pool.kind == PoolKind::NodePool);
-    if whole && has_karpenter {
-        lanes.push(("Cluster".to_owned(), of_karpenter));
+    if has_cluster_lane && has_karpenter {
+        lanes.push(("Cluster".to_owned(), karpenter_candidates));
     }
-    let with_nodes: BTreeSet<PoolId> = cluster.nodes.iter().filter_map(|node| node.pool).collect();
-    let is_asked =
+    let pools_with_nodes: BTreeSet<PoolId> = cluster.nodes.iter().filter_map(|node| node.pool).collect();
+    let is_selected =
         |name: &str| context.options.node_pools.is_empty() || context.options.node_pools.iter().any(|one| one == name);
-    for (number, pool) in cluster.pools.iter_enumerated() {
+    for (pool_id, pool) in cluster.pools.iter_enumerated() {
         let name = cluster.text(pool.name);
-        if !with_nodes.contains(&number) || !is_asked(name) || (pool.kind == PoolKind::NodePool && !pools) {
+        if !pools_with_nodes.contains(&pool_id)
+            || !is_selected(name)
+            || (pool.kind == PoolKind::NodePool && !has_pool_lanes)
+        {
             continue;
         }
-        let its: Vec<usize> =
-            all().into_iter().filter(|candidate| context.candidates[*candidate].pool == number).collect();
-        let (of_pool, of_zone) = match pool.kind {
+        let pool_candidates: Vec<usize> =
+            all().into_iter().filter(|candidate| context.candidates[*candidate].pool == pool_id).collect();
+        let (pool_prefix, zone_prefix) = match pool.kind {
             PoolKind::NodePool => ("NodePool", "NodePoolAZ"),
             PoolKind::NodeGroup => ("NodeGroup", "NodeGroupAZ"),
         };
-        if zones {
-            let mut of_zones: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
-            for candidate in &its {
+        if has_zone_lanes {
+            let mut by_zone: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+            for candidate in &pool_candidates {
                 if let Some(zone) = cluster.nodes[context.candidates[*candidate].node].zone {
-                    of_zones.entry(cluster.text(zone)).or_default().push(*candidate);
+                    by_zone.entry(cluster.text(zone)).or_default().push(*candidate);
                 }
             }
-            lanes.extend(of_zones.into_iter().map(|(zone, its)| (format!("{of_zone}/{name}/{zone}"), its)));
+            lanes.extend(
+                by_zone
+                    .into_iter()
+                    .map(|(zone, zone_candidates)| (format!("{zone_prefix}/{name}/{zone}"), zone_candidates)),
+            );
         }
-        lanes.push((format!("{of_pool}/{name}"), its));
+        lanes.push((format!("{pool_prefix}/{name}"), pool_candidates));
     }
-    let make = |(place, (name, candidates)): (usize, (String, Vec<usize>))| {
+    let new_lane = |(place, (name, candidates)): (usize, (String, Vec<usize>))| {
         let mut search = SetSearch::new(context, &candidates);
         let upcoming = search.next(context, None);
         Lane { name, place, search, upcoming, candidates, found: Vec::new(), sets: 0, refused: Vec::new() }
     };
-    lanes.into_iter().enumerate().map(make).collect()
+    lanes.into_iter().enumerate().map(new_lane).collect()
 }
 
 impl Lane {
@@ -103,11 +110,11 @@ impl Lane {
                 self.record_command(context, command);
             }
             Err(refusal) => {
-                let answer = match refusal {
+                let result = match refusal {
                     Refusal::Pod(failure) => SetResult::Stuck(context.cluster.pods[failure.pod].node),
                     Refusal::Price(_) | Refusal::NotWorthDisruption | Refusal::NoPoolIsReady => SetResult::NotWorthIt,
                 };
-                self.search.record(context, &set, answer);
+                self.search.record(context, &set, result);
                 self.record_refusal(set, refusal);
             }
         }
@@ -119,8 +126,8 @@ impl Lane {
             // Karpenter uses the last valid set of its search, even if another set saves more.
             self.found.clear();
         }
-        let place = self.found.partition_point(|other| other.compare(&command, context).is_lt());
-        self.found.insert(place, command);
+        let index = self.found.partition_point(|other| other.compare(&command, context).is_lt());
+        self.found.insert(index, command);
         self.found.truncate(MAX_COMMANDS);
     }
 
@@ -130,8 +137,8 @@ impl Lane {
             return self.refused.push((set, refusal));
         }
         match self.refused.iter_mut().find(|(_, other)| *other == refusal) {
-            Some((known, _)) if known.len() <= set.len() => {}
-            Some((known, _)) => *known = set,
+            Some((recorded_set, _)) if recorded_set.len() <= set.len() => {}
+            Some((larger_set, _)) => *larger_set = set,
             None => self.refused.push((set, refusal)),
         }
     }

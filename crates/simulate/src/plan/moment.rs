@@ -14,17 +14,22 @@ pub fn next_change_time(cluster: &Cluster) -> Option<Timestamp> {
     let pools = cluster.pools.iter().filter_map(|pool| pool.object.as_ref());
     let budgets = pools.flat_map(|pool| pool.spec.disruption.budgets.iter().flatten());
     let windows = budgets.filter_map(|budget| next_window_boundary(budget, now));
-    let settled = cluster.nodes.iter().filter_map(|node| node.settles_at);
-    let nominated =
+    let consolidate_after_ends = cluster.nodes.iter().filter_map(|node| node.settles_at);
+    let nomination_ends =
         cluster.nodes.iter().filter_map(|node| node.nominated_for.and(now.checked_add(NOMINATION_WINDOW).ok()));
-    let kept = cluster.pods.iter().filter_map(|pod| pod.do_not_disrupt_until);
-    windows.chain(settled).chain(nominated).chain(kept).filter(|moment| *moment > now).min()
+    let do_not_disrupt_ends = cluster.pods.iter().filter_map(|pod| pod.do_not_disrupt_until);
+    windows
+        .chain(consolidate_after_ends)
+        .chain(nomination_ends)
+        .chain(do_not_disrupt_ends)
+        .filter(|moment| *moment > now)
+        .min()
 }
 
 /// Returns when the budget's open window closes, or otherwise when its next window opens.
 fn next_window_boundary(budget: &Budget, now: Timestamp) -> Option<Timestamp> {
     let schedule = Schedule::parse(budget.schedule.as_deref()?)?;
     let length = duration::parse(budget.duration.as_deref()?)?;
-    let hit = schedule.next_after(now.checked_sub(length).ok()?)?;
-    if hit <= now { hit.checked_add(length).ok() } else { Some(hit) }
+    let window_start = schedule.next_after(now.checked_sub(length).ok()?)?;
+    if window_start <= now { window_start.checked_add(length).ok() } else { Some(window_start) }
 }

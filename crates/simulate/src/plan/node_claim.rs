@@ -72,13 +72,13 @@ fn is_provider_label(key: &str) -> bool {
 
 /// Returns the pods' requests, plus the smallest DaemonSet overhead of any of the instance types.
 fn requests(cluster: &Cluster, node: &NewNode, replacement: &Replacement) -> BTreeMap<String, String> {
-    let carried = &cluster.offers.templates[node.template as usize].overheads;
-    let amount = |(resource, asked): (usize, &i64)| {
+    let overheads = &cluster.offers.templates[node.template as usize].overheads;
+    let amount = |(resource, requested): (usize, &i64)| {
         // Karpenter waits until the node reports each requested resource. A node never reports one that a DeviceClass backs.
         let is_reported = !cluster.devices.class_backed.contains(&Resource(resource as u16));
-        let types = node.types.iter().filter(|(number, _)| replacement.types.contains(number));
-        let daemons = types.map(|(_, place)| carried[*place as usize].requests[resource]).min();
-        let (name, amount) = (cluster.text(cluster.resources[resource]), asked.saturating_add(daemons?));
+        let types = node.types.iter().filter(|(type_id, _)| replacement.types.contains(type_id));
+        let daemons = types.map(|(_, overhead_id)| overheads[*overhead_id as usize].requests[resource]).min();
+        let (name, amount) = (cluster.text(cluster.resources[resource]), requested.saturating_add(daemons?));
         (amount > 0 && is_reported).then(|| (name.to_owned(), format_exact(name, amount)))
     };
     node.requests.iter().enumerate().filter_map(amount).collect()

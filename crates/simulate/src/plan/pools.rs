@@ -74,23 +74,26 @@ pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMa
     let Candidates { eligible, excluded } = candidates::find(cluster, options);
     let context = PlanContext::new(cluster, options, &eligible);
     let commands: Vec<&CommandReport> = plan.command.iter().chain(&plan.further).collect();
-    let going: BTreeSet<&str> = commands.iter().flat_map(|command| &command.nodes).map(String::as_str).collect();
+    let removed_nodes: BTreeSet<&str> =
+        commands.iter().flat_map(|command| &command.nodes).map(String::as_str).collect();
     let obstacles = plan.lanes.iter().flat_map(|lane| &lane.obstacles).filter(|one| one.nodes.len() == 1);
     let obstacles: HashMap<&str, Reason> = obstacles.map(|one| (&*one.nodes[0], one.reason)).collect();
-    let goes = |candidate: &usize| going.contains(cluster.node_name(eligible[*candidate].node));
-    let mut left = context.budgets.remaining();
-    left.take_all(&context, &(0..eligible.len()).filter(goes).collect::<Vec<_>>());
-    let outcomes = eligible.iter().enumerate().map(|(number, candidate)| {
+    let is_removed = |candidate: &usize| removed_nodes.contains(cluster.node_name(eligible[*candidate].node));
+    let mut remaining_budget = context.budgets.remaining();
+    remaining_budget.take_all(&context, &(0..eligible.len()).filter(is_removed).collect::<Vec<_>>());
+    let outcomes = eligible.iter().enumerate().map(|(index, candidate)| {
         let outcome = match obstacles.get(cluster.node_name(candidate.node)) {
-            _ if goes(&number) => Outcome::Removed,
+            _ if is_removed(&index) => Outcome::Removed,
             Some(reason) => Outcome::Blocked(*reason),
-            None if left.allows(&context, number) => Outcome::Other,
+            None if remaining_budget.allows(&context, index) => Outcome::Other,
             None => Outcome::NoBudget,
         };
         (candidate.node, outcome)
     });
     let mut pools: BTreeMap<PoolId, PoolSummary> = BTreeMap::new();
-    for (node, outcome) in outcomes.chain(excluded.iter().map(|(node, kept)| (*node, Outcome::Blocked(kept.reason)))) {
+    for (node, outcome) in
+        outcomes.chain(excluded.iter().map(|(node, exclusion)| (*node, Outcome::Blocked(exclusion.reason))))
+    {
         let node = &cluster.nodes[node];
         let Some(pool) = node.pool else { continue };
         let tally = pools.entry(pool).or_default().nodes.entry(outcome).or_default();
@@ -105,10 +108,10 @@ pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMa
         let mut simulator = Simulator::new(cluster);
         simulator.set_limits(options.placement_limits());
         for (&pool, summary) in pools.iter_mut().filter(|(_, summary)| !summary.nodes.contains_key(&Outcome::Removed)) {
-            let found = closed_budget(&context, pool).or_else(|| single_blocker(&mut simulator, &excluded, pool));
-            let found = found.or_else(|| single_blocking_pod(&context, plan, pool));
+            let blocker = closed_budget(&context, pool).or_else(|| single_blocker(&mut simulator, &excluded, pool));
+            let blocker_or_pod = blocker.or_else(|| single_blocking_pod(&context, plan, pool));
             let node_pool = cluster.pool_name(pool).to_owned();
-            summary.kept_by = found.map(|(by, message)| KeptBy { node_pool, by, message });
+            summary.kept_by = blocker_or_pod.map(|(by, message)| KeptBy { node_pool, by, message });
         }
     }
     let mut named: BTreeMap<String, PoolSummary> = BTreeMap::new();
@@ -123,22 +126,23 @@ pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMa
 
 /// Splits a command's savings among the pools of its nodes, in proportion to node prices.
 fn savings_by_pool(context: &PlanContext<'_>, command: &CommandReport) -> Vec<(PoolId, f64)> {
-    let is_its = |name: &str| command.nodes.binary_search_by(|node| node.as_str().cmp(name)).is_ok();
-    let its = context.candidates.iter().filter(|candidate| is_its(context.cluster.node_name(candidate.node)));
-    let prices: Vec<(PoolId, f64)> = its.filter_map(|candidate| Some((candidate.pool, candidate.price?))).collect();
-    let all: f64 = prices.iter().map(|(_, price)| price).sum();
+    let is_removed = |name: &str| command.nodes.binary_search_by(|node| node.as_str().cmp(name)).is_ok();
+    let removed = context.candidates.iter().filter(|candidate| is_removed(context.cluster.node_name(candidate.node)));
+    let prices: Vec<(PoolId, f64)> = removed.filter_map(|candidate| Some((candidate.pool, candidate.price?))).collect();
+    let total_price: f64 = prices.iter().map(|(_, price)| price).sum();
     let savings = command.savings_per_hour.as_ref().and_then(|savings| savings.parse::<f64>().ok());
-    let Some(savings) = savings.filter(|_| all > 0.0) else { return Vec::new() };
-    prices.into_iter().map(|(pool, price)| (pool, savings * price / all)).collect()
+    let Some(savings) = savings.filter(|_| total_price > 0.0) else { return Vec::new() };
+    prices.into_iter().map(|(pool, price)| (pool, savings * price / total_price)).collect()
 }
 
 /// Returns the blocker and message if disruption budgets block all of the pool's candidates.
 fn closed_budget(context: &PlanContext<'_>, pool: PoolId) -> Option<(String, String)> {
-    let its: Vec<usize> = (0..context.candidates.len()).filter(|one| context.candidates[*one].pool == pool).collect();
-    let left = context.budgets.remaining();
-    let limit = context.budgets.limits_for(context, &its).into_iter().find(|limit| limit.left == 0)?;
+    let pool_candidates: Vec<usize> =
+        (0..context.candidates.len()).filter(|one| context.candidates[*one].pool == pool).collect();
+    let remaining_budget = context.budgets.remaining();
+    let limit = context.budgets.limits_for(context, &pool_candidates).into_iter().find(|limit| limit.left == 0)?;
     let by = format!("the budget of {}", context.cluster.pool_name(pool));
-    its.iter().all(|one| !left.allows(context, *one)).then(|| (by, limit.because.clone()))
+    pool_candidates.iter().all(|one| !remaining_budget.allows(context, *one)).then(|| (by, limit.because.clone()))
 }
 
 /// Returns the annotation or PodDisruptionBudget that blocks an otherwise removable node, if the pool has only one.
@@ -148,25 +152,27 @@ fn single_blocker(
     pool: PoolId,
 ) -> Option<(String, String)> {
     let cluster = simulator.cluster;
-    let mut found: Option<(&String, &String)> = None;
-    for (node, kept) in excluded.iter().filter(|(node, _)| cluster.nodes[*node].pool == Some(pool)) {
-        let is_keeper = matches!(kept.reason, Reason::DoNotDisrupt | Reason::PodDisruptionBudget);
-        let is_new = |by: &&String| is_keeper && found.is_none_or(|(known, _)| known != *by);
-        let Some(by) = kept.by.as_ref().filter(is_new) else { continue };
+    let mut blocker: Option<(&String, &String)> = None;
+    for (node, exclusion) in excluded.iter().filter(|(node, _)| cluster.nodes[*node].pool == Some(pool)) {
+        let is_annotation_or_budget = matches!(exclusion.reason, Reason::DoNotDisrupt | Reason::PodDisruptionBudget);
+        let is_new = |by: &&String| is_annotation_or_budget && blocker.is_none_or(|(known, _)| known != *by);
+        let Some(by) = exclusion.by.as_ref().filter(is_new) else { continue };
         let saves = |fit: Fit| fit.new_node.is_none_or(|new| replace(cluster, &[*node], &new, false).is_ok());
-        if simulator.simulate_removal(&[*node]).is_ok_and(saves) && found.replace((by, &kept.message)).is_some() {
+        if simulator.simulate_removal(&[*node]).is_ok_and(saves) && blocker.replace((by, &exclusion.message)).is_some()
+        {
             return None;
         }
     }
-    found.map(|(by, message)| (by.clone(), message.clone()))
+    blocker.map(|(by, message)| (by.clone(), message.clone()))
 }
 
 /// Returns the pod that caused every set of the pool's nodes to fail, if there is one.
 fn single_blocking_pod(context: &PlanContext<'_>, plan: &Plan, pool: PoolId) -> Option<(String, String)> {
-    let its = context.candidates.iter().filter(|candidate| candidate.pool == pool);
-    let its: BTreeSet<&str> = its.map(|candidate| context.cluster.node_name(candidate.node)).collect();
+    let pool_candidates = context.candidates.iter().filter(|candidate| candidate.pool == pool);
+    let pool_nodes: BTreeSet<&str> =
+        pool_candidates.map(|candidate| context.cluster.node_name(candidate.node)).collect();
     let obstacles = plan.lanes.iter().flat_map(|lane| &lane.obstacles);
-    let mut obstacles = obstacles.filter(|one| one.nodes.iter().all(|node| its.contains(&**node)));
+    let mut obstacles = obstacles.filter(|one| one.nodes.iter().all(|node| pool_nodes.contains(&**node)));
     let first = obstacles.next()?;
     let pod = first.pod.as_ref().filter(|_| obstacles.all(|other| other.pod == first.pod))?;
     Some((format!("the pod {pod}"), first.message.clone()))

@@ -11,7 +11,7 @@ use crate::ids::NodeId;
 #[derive(Debug)]
 pub(crate) struct SpareCapacity {
     /// The free capacity of all nodes, plus that of one new node.
-    left: Vec<i128>,
+    total_free: Vec<i128>,
     /// The capacity lost by removing each candidate: its free capacity, plus the requests of its pods that move.
     lost: Vec<Box<[i128]>>,
 }
@@ -20,11 +20,13 @@ impl SpareCapacity {
     pub(crate) fn new(cluster: &Cluster, candidates: &[Candidate]) -> Self {
         let width = cluster.resources.len();
         // Each resource's maximum can come from a different instance type. This can overestimate, but never underestimates.
-        let most = |resource: usize| cluster.offers.types.iter().map(|one| one.allocatable[resource]).max();
-        let mut left: Vec<i128> = (0..width).map(|resource| i128::from(most(resource).unwrap_or_default())).collect();
+        let largest_allocatable =
+            |resource: usize| cluster.offers.types.iter().map(|one| one.allocatable[resource]).max();
+        let mut total_free: Vec<i128> =
+            (0..width).map(|resource| i128::from(largest_allocatable(resource).unwrap_or_default())).collect();
         let free = |node: NodeId| cluster.free_of(node).iter().map(|amount| i128::from((*amount).max(0)));
         for node in cluster.nodes.ids() {
-            left.iter_mut().zip(free(node)).for_each(|(left, free)| *left += free);
+            total_free.iter_mut().zip(free(node)).for_each(|(left, free)| *left += free);
         }
         let lost = |candidate: &Candidate| {
             let mut lost: Box<[i128]> = free(candidate.node).collect();
@@ -37,30 +39,30 @@ impl SpareCapacity {
             }
             lost
         };
-        Self { left, lost: candidates.iter().map(lost).collect() }
+        Self { total_free, lost: candidates.iter().map(lost).collect() }
     }
 
     /// Returns the capacity that remains after removing these candidates.
     pub(crate) fn after_removing(&self, set: &[usize]) -> RemainingCapacity<'_> {
-        let mut beside = RemainingCapacity { room: self, left: self.left.clone() };
+        let mut remaining = RemainingCapacity { spare: self, free: self.total_free.clone() };
         for candidate in set {
-            beside.subtract(*candidate);
+            remaining.subtract(*candidate);
         }
-        beside
+        remaining
     }
 }
 
 /// The spare capacity after removing some candidates.
 #[derive(Clone, Debug)]
 pub(crate) struct RemainingCapacity<'a> {
-    room: &'a SpareCapacity,
-    left: Vec<i128>,
+    spare: &'a SpareCapacity,
+    free: Vec<i128>,
 }
 
 impl RemainingCapacity<'_> {
     /// Returns whether there is enough capacity to remove this candidate too.
     pub(crate) fn allows(&self, candidate: usize) -> bool {
-        self.left.iter().zip(&self.room.lost[candidate]).all(|(left, lost)| left >= lost)
+        self.free.iter().zip(&self.spare.lost[candidate]).all(|(left, lost)| left >= lost)
     }
 
     /// Subtracts the candidate. Returns false and changes nothing if there is not enough capacity.
@@ -73,6 +75,6 @@ impl RemainingCapacity<'_> {
     }
 
     fn subtract(&mut self, candidate: usize) {
-        self.left.iter_mut().zip(&self.room.lost[candidate]).for_each(|(left, lost)| *left -= lost);
+        self.free.iter_mut().zip(&self.spare.lost[candidate]).for_each(|(left, lost)| *left -= lost);
     }
 }

@@ -52,20 +52,20 @@ pub(crate) enum SetResult {
 /// The generator of one lane's sets.
 #[derive(Debug)]
 pub(crate) struct SetSearch {
-    parts: VecDeque<Strategy>,
+    strategies: VecDeque<Strategy>,
     /// Whether the first strategy is still running.
     is_first: bool,
     /// The results of simulated sets, keyed by sorted candidate indices.
-    known: HashMap<Vec<usize>, SetResult>,
+    results: HashMap<Vec<usize>, SetResult>,
 }
 
 /// A way to generate a sequence of sets.
 #[derive(Debug)]
 enum Strategy {
     /// A binary search for the longest removable prefix of a list.
-    Prefixes { of: Vec<usize>, least: usize, most: usize },
+    Prefixes { order: Vec<usize>, min_len: usize, max_len: usize },
     /// Each candidate on its own.
-    Singles { of: VecDeque<usize>, until_found: bool },
+    Singles { queue: VecDeque<usize>, until_found: bool },
     /// All subsets of a few candidates, highest possible savings first.
     All { sets: VecDeque<(Score, Vec<usize>)> },
     /// The largest set that the budgets allow, from which blocked nodes are dropped.
@@ -79,55 +79,57 @@ enum Strategy {
 struct Growing {
     set: Vec<usize>,
     /// The budgets that remain after removing the set.
-    left: RemainingBudget,
+    remaining_budget: RemainingBudget,
     /// The candidates that have not been tried with the set yet, in order.
-    rest: Vec<usize>,
+    untried: Vec<usize>,
     /// The number of candidates to add in the next attempt.
     step: usize,
     /// The candidates added in the current attempt.
-    tried: Vec<usize>,
+    attempt: Vec<usize>,
     /// The number of failures since the set last grew. The set stops growing when this reaches `max_failures`.
     failures: usize,
-    patience: usize,
+    max_failures: usize,
 }
 
 impl Growing {
-    fn new(context: &PlanContext<'_>, order: &[usize], anchor: usize, patience: usize) -> Self {
-        let mut rest = order.to_vec();
-        let first = rest.remove(anchor);
-        let mut left = context.budgets.remaining();
-        left.take(context, first);
-        Self { set: vec![first], left, rest, step: 1, tried: Vec::new(), failures: 0, patience }
+    fn new(context: &PlanContext<'_>, order: &[usize], anchor: usize, max_failures: usize) -> Self {
+        let mut untried = order.to_vec();
+        let first = untried.remove(anchor);
+        let mut remaining_budget = context.budgets.remaining();
+        remaining_budget.take(context, first);
+        Self { set: vec![first], remaining_budget, untried, step: 1, attempt: Vec::new(), failures: 0, max_failures }
     }
 
     fn next(&mut self, context: &PlanContext<'_>) -> Option<Vec<usize>> {
-        let (mut left, mut beside) = (self.left.clone(), context.room.after_removing(&self.set));
+        let (mut budget, mut capacity) = (self.remaining_budget.clone(), context.room.after_removing(&self.set));
         // Permanently drop candidates that exceed the remaining budget or capacity.
-        self.rest.retain(|candidate| left.allows(context, *candidate) && beside.allows(*candidate));
-        let mut goes =
-            |candidate: &usize| beside.allows(*candidate) && left.take(context, *candidate) && beside.take(*candidate);
-        self.tried = self.rest.iter().copied().filter(|candidate| goes(candidate)).take(self.step).collect();
-        (!self.tried.is_empty()).then(|| [&*self.set, &*self.tried].concat())
+        self.untried.retain(|candidate| budget.allows(context, *candidate) && capacity.allows(*candidate));
+        let mut try_take = |candidate: &usize| {
+            capacity.allows(*candidate) && budget.take(context, *candidate) && capacity.take(*candidate)
+        };
+        self.attempt = self.untried.iter().copied().filter(|candidate| try_take(candidate)).take(self.step).collect();
+        (!self.attempt.is_empty()).then(|| [&*self.set, &*self.attempt].concat())
     }
 
-    fn record(&mut self, context: &PlanContext<'_>, answer: SetResult) {
-        if let SetResult::Stuck(stuck) = answer {
-            let is_stuck = |candidate: &usize| Some(context.candidates[*candidate].node) == stuck;
+    fn record(&mut self, context: &PlanContext<'_>, result: SetResult) {
+        if let SetResult::Stuck(stuck_node) = result {
+            let is_stuck = |candidate: &usize| Some(context.candidates[*candidate].node) == stuck_node;
             self.failures += 1;
-            if self.failures == self.patience || (self.set.len() == 1 && self.set.iter().any(is_stuck)) {
-                self.rest.clear();
-            } else if let Some(place) = self.rest.iter().position(|one| is_stuck(one) && self.tried.contains(one)) {
-                self.rest.remove(place);
-            } else if self.tried.len() > 1 {
-                self.step = self.tried.len() / 2;
+            if self.failures == self.max_failures || (self.set.len() == 1 && self.set.iter().any(is_stuck)) {
+                self.untried.clear();
+            } else if let Some(index) = self.untried.iter().position(|one| is_stuck(one) && self.attempt.contains(one))
+            {
+                self.untried.remove(index);
+            } else if self.attempt.len() > 1 {
+                self.step = self.attempt.len() / 2;
             } else {
-                self.rest.retain(|candidate| !self.tried.contains(candidate));
+                self.untried.retain(|candidate| !self.attempt.contains(candidate));
             }
             return;
         }
-        self.left.take_all(context, &self.tried);
-        self.rest.retain(|candidate| !self.tried.contains(candidate));
-        self.set.append(&mut self.tried);
+        self.remaining_budget.take_all(context, &self.attempt);
+        self.untried.retain(|candidate| !self.attempt.contains(candidate));
+        self.set.append(&mut self.attempt);
         self.step *= 2;
         self.failures = 0;
     }
@@ -135,31 +137,33 @@ impl Growing {
 
 impl SetSearch {
     pub(crate) fn new(context: &PlanContext<'_>, candidates: &[usize]) -> Self {
-        let left = context.budgets.remaining();
-        let open = left.clone().select_allowed(context, candidates.iter().copied());
-        let mut parts = VecDeque::from([Strategy::prefixes(open)]);
+        let budget = context.budgets.remaining();
+        let within_budget = budget.clone().select_allowed(context, candidates.iter().copied());
+        let mut strategies = VecDeque::from([Strategy::prefixes(within_budget)]);
         let only_prefixes = context.options.search == Search::Prefixes;
         // Skip candidates whose budget is exhausted.
         let mut allowed: Vec<usize> =
-            candidates.iter().copied().filter(|candidate| left.allows(context, *candidate)).collect();
+            candidates.iter().copied().filter(|candidate| budget.allows(context, *candidate)).collect();
         if only_prefixes {
-            let worth_it = |candidate: &usize| balanced::could_approve(context, *candidate);
-            let in_turn = interleave_pools(context, &allowed).into_iter().filter(worth_it).collect();
-            parts.push_back(Strategy::Singles { of: in_turn, until_found: true });
+            let could_be_approved = |candidate: &usize| balanced::could_approve(context, *candidate);
+            let interleaved = interleave_pools(context, &allowed).into_iter().filter(could_be_approved).collect();
+            strategies.push_back(Strategy::Singles { queue: interleaved, until_found: true });
         } else {
-            parts.push_back(Strategy::Singles { of: allowed.iter().copied().collect(), until_found: false });
+            strategies.push_back(Strategy::Singles { queue: allowed.iter().copied().collect(), until_found: false });
             let pools = by_pool(context, &allowed);
             if pools.len() > 1 {
-                let own = pools.into_iter().map(|(_, its)| left.clone().select_allowed(context, its));
-                parts.extend(own.map(Strategy::prefixes));
+                let per_pool = pools
+                    .into_iter()
+                    .map(|(_, pool_candidates)| budget.clone().select_allowed(context, pool_candidates));
+                strategies.extend(per_pool.map(Strategy::prefixes));
             }
             if allowed.len() <= MAX_EXHAUSTIVE_CANDIDATES {
-                parts.push_back(Strategy::all(context, &allowed));
+                strategies.push_back(Strategy::all(context, &allowed));
             } else {
-                parts.extend(heuristic_strategies(context, &mut allowed));
+                strategies.extend(heuristic_strategies(context, &mut allowed));
             }
         }
-        Self { parts, is_first: true, known: HashMap::new() }
+        Self { strategies, is_first: true, results: HashMap::new() }
     }
 
     pub(crate) fn is_first_strategy(&self) -> bool {
@@ -169,46 +173,46 @@ impl SetSearch {
     /// Returns the next set that has not been simulated and could beat `best`.
     pub(crate) fn next(&mut self, context: &PlanContext<'_>, best: Option<&Command>) -> Option<Vec<usize>> {
         loop {
-            let part = self.parts.front_mut()?;
-            let Some(set) = part.next(context, best) else {
-                self.parts.pop_front();
+            let strategy = self.strategies.front_mut()?;
+            let Some(set) = strategy.next(context, best) else {
+                self.strategies.pop_front();
                 self.is_first = false;
                 continue;
             };
             let mut key = set.clone();
             key.sort_unstable();
-            match self.known.get(&key) {
-                Some(answer) => part.record(context, *answer),
+            match self.results.get(&key) {
+                Some(result) => strategy.record(context, *result),
                 None => return Some(set),
             }
         }
     }
 
-    pub(crate) fn record(&mut self, context: &PlanContext<'_>, set: &[usize], answer: SetResult) {
+    pub(crate) fn record(&mut self, context: &PlanContext<'_>, set: &[usize], result: SetResult) {
         let mut key = set.to_vec();
         key.sort_unstable();
-        self.known.insert(key, answer);
-        if let Some(part) = self.parts.front_mut() {
-            part.record(context, answer);
+        self.results.insert(key, result);
+        if let Some(strategy) = self.strategies.front_mut() {
+            strategy.record(context, result);
         }
         // Karpenter only tries single nodes if it finds no multi-node command.
-        if answer == SetResult::Valid && context.options.search == Search::Prefixes {
-            self.parts.retain(|part| !matches!(part, Strategy::Singles { .. }));
+        if result == SetResult::Valid && context.options.search == Search::Prefixes {
+            self.strategies.retain(|queued| !matches!(queued, Strategy::Singles { .. }));
         }
     }
 }
 
 impl Strategy {
-    fn prefixes(of: Vec<usize>) -> Self {
-        let most = of.len().min(LARGEST_PREFIX);
-        Self::Prefixes { of, least: 2, most }
+    fn prefixes(order: Vec<usize>) -> Self {
+        let max_len = order.len().min(LARGEST_PREFIX);
+        Self::Prefixes { order, min_len: 2, max_len }
     }
 
     fn all(context: &PlanContext<'_>, candidates: &[usize]) -> Self {
         let mut sets: Vec<(Score, Vec<usize>)> = (1_u32..1 << candidates.len())
             .map(|bits| {
-                let its = candidates.iter().enumerate().filter(|(place, _)| bits & (1 << place) != 0);
-                its.map(|(_, candidate)| *candidate).collect::<Vec<_>>()
+                let members = candidates.iter().enumerate().filter(|(index, _)| bits & (1 << index) != 0);
+                members.map(|(_, candidate)| *candidate).collect::<Vec<_>>()
             })
             .filter(|set| set.len() > 1 && context.budgets.remaining().take_all(context, set))
             .map(|set| (Score::at_best(context, &set), set))
@@ -219,16 +223,17 @@ impl Strategy {
 
     fn next(&mut self, context: &PlanContext<'_>, best: Option<&Command>) -> Option<Vec<usize>> {
         match self {
-            Self::Prefixes { of, least, most } => {
+            Self::Prefixes { order: of, min_len: least, max_len: most } => {
                 // Like Karpenter's binary search, round the midpoint down.
                 (*least <= *most).then(|| of[..=usize::midpoint(*least - 1, *most - 1)].to_vec())
             }
-            Self::Singles { of, .. } => of.front().map(|candidate| vec![*candidate]),
+            Self::Singles { queue: of, .. } => of.front().map(|candidate| vec![*candidate]),
             Self::All { sets } => {
-                let (bound, set) = sets.front()?;
+                let (best_possible, set) = sets.front()?;
                 // The sets are sorted by their best possible score, so if this one cannot win, no later one can.
-                let could_beat =
-                    |best: &Command| (*bound, context.names(set)) < (best.score(context), context.names(&best.set));
+                let could_beat = |best: &Command| {
+                    (*best_possible, context.names(set)) < (best.score(context), context.names(&best.set))
+                };
                 best.is_none_or(could_beat).then(|| set.clone())
             }
             Self::Shrinking { set } => (set.len() > 1).then(|| set.clone()),
@@ -236,24 +241,24 @@ impl Strategy {
         }
     }
 
-    fn record(&mut self, context: &PlanContext<'_>, answer: SetResult) {
+    fn record(&mut self, context: &PlanContext<'_>, result: SetResult) {
         match self {
-            Self::Prefixes { least, most, .. } => {
-                let tried = usize::midpoint(*least - 1, *most - 1) + 1;
-                if answer == SetResult::Valid {
-                    *least = tried + 1;
+            Self::Prefixes { min_len: least, max_len: most, .. } => {
+                let tried_len = usize::midpoint(*least - 1, *most - 1) + 1;
+                if result == SetResult::Valid {
+                    *least = tried_len + 1;
                 } else {
-                    *most = tried - 1;
+                    *most = tried_len - 1;
                 }
             }
-            Self::Singles { of, until_found } => {
+            Self::Singles { queue: of, until_found } => {
                 of.pop_front();
-                if *until_found && answer == SetResult::Valid {
+                if *until_found && result == SetResult::Valid {
                     of.clear();
                 }
             }
             Self::All { sets } => drop(sets.pop_front()),
-            Self::Shrinking { set } => match answer {
+            Self::Shrinking { set } => match result {
                 SetResult::Valid => set.clear(),
                 SetResult::Stuck(Some(node)) if set.iter().any(|one| context.candidates[*one].node == node) => {
                     set.truncate(set.len() - set.len() / SHRINK_DIVISOR);
@@ -261,7 +266,7 @@ impl Strategy {
                 }
                 SetResult::Stuck(_) | SetResult::NotWorthIt => set.truncate(set.len() - 1 - set.len() / SHRINK_DIVISOR),
             },
-            Self::Growing(growing) => growing.record(context, answer),
+            Self::Growing(growing) => growing.record(context, result),
         }
     }
 }
@@ -269,24 +274,24 @@ impl Strategy {
 /// Returns the shrinking and growing strategies for a lane that is too large to search exhaustively.
 fn heuristic_strategies(context: &PlanContext<'_>, candidates: &mut [usize]) -> Vec<Strategy> {
     let mut orders = vec![candidates.to_vec()];
-    let of = |candidate: &usize| &context.candidates[*candidate];
-    let price = |candidate: &usize| of(candidate).price.unwrap_or(0.0);
+    let candidate_at = |candidate: &usize| &context.candidates[*candidate];
+    let price = |candidate: &usize| candidate_at(candidate).price.unwrap_or(0.0);
     // Both sorts are stable, so ties keep Karpenter's order.
     candidates.sort_by(|one, other| price(other).total_cmp(&price(one)));
     orders.push(candidates.to_vec());
-    candidates.sort_by(|one, other| of(one).disruption.total_cmp(&of(other).disruption));
+    candidates.sort_by(|one, other| candidate_at(one).disruption.total_cmp(&candidate_at(other).disruption));
     orders.push(candidates.to_vec());
     let shrinking = orders.iter().map(|order| {
         let mut set = context.budgets.remaining().select_allowed(context, order.iter().copied());
-        let mut beside = context.room.after_removing(&[]);
-        set.retain(|candidate| beside.take(*candidate));
+        let mut capacity = context.room.after_removing(&[]);
+        set.retain(|candidate| capacity.take(*candidate));
         Strategy::Shrinking { set }
     });
-    let share = 1 + candidates.len() / LARGE_LANE_STEP;
-    let (anchors, patience) = ((ANCHORS / share).max(1), (MAX_FAILURES_IN_A_ROW / share).max(1));
+    let divisor = 1 + candidates.len() / LARGE_LANE_STEP;
+    let (anchors, max_failures) = ((ANCHORS / divisor).max(1), (MAX_FAILURES_IN_A_ROW / divisor).max(1));
     let growing = orders.iter().flat_map(|order| {
         (0..anchors.min(order.len()))
-            .map(move |anchor| Strategy::Growing(Growing::new(context, order, anchor, patience)))
+            .map(move |anchor| Strategy::Growing(Growing::new(context, order, anchor, max_failures)))
     });
     shrinking.chain(growing).collect()
 }
@@ -303,6 +308,8 @@ fn by_pool(context: &PlanContext<'_>, candidates: &[usize]) -> Vec<(PoolId, Vec<
 /// Interleaves the candidates of all pools (`singlenodeconsolidation.go`, `shuffleCandidates`).
 fn interleave_pools(context: &PlanContext<'_>, candidates: &[usize]) -> Vec<usize> {
     let pools = by_pool(context, candidates);
-    let longest = pools.iter().map(|(_, its)| its.len()).max().unwrap_or_default();
-    (0..longest).flat_map(|turn| pools.iter().filter_map(move |(_, its)| its.get(turn).copied())).collect()
+    let longest = pools.iter().map(|(_, members)| members.len()).max().unwrap_or_default();
+    (0..longest)
+        .flat_map(|turn| pools.iter().filter_map(move |(_, pool_candidates)| pool_candidates.get(turn).copied()))
+        .collect()
 }

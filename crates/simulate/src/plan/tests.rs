@@ -19,7 +19,7 @@ use crate::testing::Scene;
 
 /// Creates two pools of two nodes each, in candidate order a1, b1, a2, b2. The pod on b1 is pinned to its node.
 fn interleaved_pools() -> Scene {
-    let stays = json!({"spec": {"nodeSelector": {"kubernetes.io/hostname": "b1"}}});
+    let pinned = json!({"spec": {"nodeSelector": {"kubernetes.io/hostname": "b1"}}});
     Scene::default()
         .pool("a", &json!({}))
         .pool("b", &json!({}))
@@ -28,7 +28,7 @@ fn interleaved_pools() -> Scene {
         .node("a2", "a", &priced("0.2"))
         .node("b2", "b", &priced("0.1"))
         .pod("x-1", "a1", "1", &json!({}))
-        .pod("x-2", "b1", "1", &stays)
+        .pod("x-2", "b1", "1", &pinned)
         .pod("x-3", "a2", "1", &json!({}))
         .pod("x-4", "b2", "1", &json!({}))
 }
@@ -60,8 +60,8 @@ fn by_pool() -> PlanOptions {
 }
 
 #[track_caller]
-fn assert_diagnosis_contains(plan: &Plan, words: &str) {
-    assert!(plan.diagnosis.iter().any(|sentence| sentence.contains(words)), "{words}: {:#?}", plan.diagnosis);
+fn assert_diagnosis_contains(plan: &Plan, expected: &str) {
+    assert!(plan.diagnosis.iter().any(|sentence| sentence.contains(expected)), "{expected}: {:#?}", plan.diagnosis);
 }
 
 fn nodes(plan: &Plan) -> Vec<&str> {

@@ -35,8 +35,8 @@ fn window_includes_start_and_excludes_end() {
         ("0 9 * * *", hours(24), "2026-12-24T08:59:59Z", true),
         ("0 0 30 2 *", hours(1), "2026-12-24T08:59:59Z", true),
     ];
-    for (schedule, length, now, open) in table {
-        assert_eq!(Schedule::parse(schedule).unwrap().is_active(length, at(now)), open, "{schedule} at {now}");
+    for (schedule, length, now, is_active) in table {
+        assert_eq!(Schedule::parse(schedule).unwrap().is_active(length, at(now)), is_active, "{schedule} at {now}");
     }
 }
 

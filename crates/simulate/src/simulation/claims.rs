@@ -43,12 +43,12 @@ impl Claims {
     ///
     /// A shared claim remains allocated even if all of its pods move, because they may be replaced one at a time.
     pub(super) fn release(&mut self, cluster: &Cluster, pod: PodId) {
-        for number in cluster.pods[pod].reserved_claims.iter().map(|number| *number as usize) {
-            let is_alone = cluster.devices.claims[number].reservations == 1;
-            let state = self.change(number);
+        for claim_index in cluster.pods[pod].reserved_claims.iter().map(|number| *number as usize) {
+            let is_only_consumer = cluster.devices.claims[claim_index].reservations == 1;
+            let state = self.state_for_update(claim_index);
             state.reservations = state.reservations.saturating_sub(1);
-            if let Some(held) = state.held.take_if(|_| is_alone) {
-                self.count(cluster, &held, false);
+            if let Some(held) = state.held.take_if(|_| is_only_consumer) {
+                self.update_usage(cluster, &held, false);
                 self.changes.push(Change::Released(held));
             }
         }
@@ -57,29 +57,29 @@ impl Claims {
     /// Records a pod's allocations.
     pub(super) fn grant(&mut self, cluster: &Cluster, claims: &PodClaims, grant: &Grant) {
         for (claim, held) in claims.all.iter().zip(grant).filter_map(|(claim, held)| Some((claim, held.as_ref()?))) {
-            if let ClaimKind::Shared(number) = claim.kind {
-                self.reserve(number as usize);
-                if self.states[number as usize].held.is_some() {
+            if let ClaimKind::Shared(claim_index) = claim.kind {
+                self.reserve(claim_index as usize);
+                if self.states[claim_index as usize].held.is_some() {
                     continue;
                 }
-                self.states[number as usize].held = Some(Arc::clone(held));
+                self.states[claim_index as usize].held = Some(Arc::clone(held));
             }
-            self.count(cluster, held, true);
+            self.update_usage(cluster, held, true);
             self.changes.push(Change::Allocated(Arc::clone(held)));
         }
     }
 
     /// Adds a reservation to a shared claim.
-    pub(super) fn reserve(&mut self, number: usize) {
-        self.change(number).reservations += 1;
+    pub(super) fn reserve(&mut self, claim_index: usize) {
+        self.state_for_update(claim_index).reservations += 1;
     }
 
-    fn change(&mut self, number: usize) -> &mut ClaimState {
-        self.changes.push(Change::PreviousState(number, self.states[number].clone()));
-        &mut self.states[number]
+    fn state_for_update(&mut self, claim_index: usize) -> &mut ClaimState {
+        self.changes.push(Change::PreviousState(claim_index, self.states[claim_index].clone()));
+        &mut self.states[claim_index]
     }
 
-    fn count(&mut self, cluster: &Cluster, held: &AllocatedClaim, is_taken: bool) {
+    fn update_usage(&mut self, cluster: &Cluster, held: &AllocatedClaim, is_taken: bool) {
         match &held.devices {
             AllocatedDevices::Live(allocation) if is_taken => self.usage.take(&cluster.devices.inventory, allocation),
             AllocatedDevices::Live(allocation) => self.usage.release(&cluster.devices.inventory, allocation),
@@ -91,9 +91,9 @@ impl Claims {
     pub(super) fn undo(&mut self, cluster: &Cluster) {
         while let Some(change) = self.changes.pop() {
             match change {
-                Change::Allocated(held) => self.count(cluster, &held, false),
-                Change::Released(held) => self.count(cluster, &held, true),
-                Change::PreviousState(number, state) => self.states[number] = state,
+                Change::Allocated(held) => self.update_usage(cluster, &held, false),
+                Change::Released(held) => self.update_usage(cluster, &held, true),
+                Change::PreviousState(claim_index, state) => self.states[claim_index] = state,
             }
         }
     }
@@ -106,7 +106,7 @@ impl Claims {
     /// Retains the nodes that can access the pod's allocated claims and whose device usage is known.
     pub(super) fn retain_reachable(&self, cluster: &Cluster, open: &mut NodeSet, claims: &PodClaims) {
         open.subtract(&cluster.devices.unknown);
-        for state in claims.shared().map(|(_, number)| &self.states[number]) {
+        for state in claims.shared().map(|(_, claim_index)| &self.states[claim_index]) {
             if state.reservations >= MAX_RESERVATIONS {
                 open.clear();
             }
@@ -137,7 +137,7 @@ impl Claims {
 impl<'a> Simulator<'a> {
     /// Returns a pod's claims, if it has any.
     pub(crate) fn claims_of(&self, pod: PodId) -> Option<&'a PodClaims> {
-        self.cluster.pods[pod].devices.map(|number| &self.cluster.devices.pod_claims[number as usize])
+        self.cluster.pods[pod].devices.map(|index| &self.cluster.devices.pod_claims[index as usize])
     }
 
     /// Returns whether the pod has ResourceClaims, and not only extended resources that a DeviceClass could back.
@@ -152,10 +152,10 @@ impl<'a> Simulator<'a> {
         let mut unallocated = Unallocated::default();
         let allocations = self.claims.allocate(cluster, claims, node, &mut unallocated).unwrap_or_default();
         let mut grant = self.claims.allocated(claims);
-        for (place, allocation) in unallocated.places.into_iter().zip(allocations) {
-            let is_shared = matches!(claims.all[place].kind, ClaimKind::Shared(_));
+        for (position, allocation) in unallocated.places.into_iter().zip(allocations) {
+            let is_shared = matches!(claims.all[position].kind, ClaimKind::Shared(_));
             let reach = is_shared.then(|| reachable(cluster, &allocation)).flatten();
-            grant[place] = Some(Arc::new(AllocatedClaim { devices: AllocatedDevices::Live(allocation), reach }));
+            grant[position] = Some(Arc::new(AllocatedClaim { devices: AllocatedDevices::Live(allocation), reach }));
         }
         self.claims.grant(cluster, claims, &grant);
         self.grants.push((pod, grant));
@@ -165,13 +165,14 @@ impl<'a> Simulator<'a> {
     pub(super) fn claim_on_new(&mut self, pod: PodId, node: &NewNode) {
         let (cluster, Some(claims)) = (self.cluster, self.claims_of(pod)) else { return };
         let mut grant = self.claims.allocated(claims);
-        for (place, held) in grant.iter_mut().enumerate().filter(|(_, held)| held.is_none()) {
-            let is_shared = matches!(claims.all[place].kind, ClaimKind::Shared(_));
+        for (position, held) in grant.iter_mut().enumerate().filter(|(_, held)| held.is_none()) {
+            let is_shared = matches!(claims.all[position].kind, ClaimKind::Shared(_));
             let reach = cluster.host.filter(|_| is_shared).map(|host| Reachable {
                 nodes: cluster.selection.none(),
                 terms: vec![[Expression::equals_interned(host, node.name)].into()],
             });
-            *held = Some(Arc::new(AllocatedClaim { devices: AllocatedDevices::OnNewNode { pod, place }, reach }));
+            *held =
+                Some(Arc::new(AllocatedClaim { devices: AllocatedDevices::OnNewNode { pod, place: position }, reach }));
         }
         self.claims.grant(cluster, claims, &grant);
         self.grants.push((pod, grant));

@@ -12,7 +12,7 @@ impl Simulator<'_> {
     /// Explains why a pod cannot be placed in the current state. A reason that is the only obstacle on some node is
     /// preferred to the most common reason.
     pub(super) fn explain_pod(&mut self, pod: PodId) -> ReasonDetail {
-        let of = &self.cluster.pods[pod];
+        let pod_info = &self.cluster.pods[pod];
         if self.has_claims(pod) && self.bounds.keeps_claims {
             let message = "the pod has ResourceClaims, and Karpenter does not move such pods (search: Prefixes)".into();
             return ReasonDetail { reason: Reason::Devices, message };
@@ -22,13 +22,13 @@ impl Simulator<'_> {
         }
         // A pod on the new node did not have to relax its preferences.
         let is_on_new_node = self.placed.iter().any(|(other, place)| *other == pod && *place == Place::NewNode);
-        let levels = self.levels_of(of.shape);
+        let levels = self.levels_of(pod_info.shape);
         let Some(level) = (if is_on_new_node { levels.first() } else { levels.last() }) else {
             return ReasonDetail { reason: Reason::Resources, message: String::new() };
         };
         let is_preference = is_on_new_node && levels.len() > 1;
         let refusals = self.refusals(pod, level);
-        if let Some(why) = self.blocking_plan_rule(of, &refusals) {
+        if let Some(why) = self.blocking_plan_rule(pod_info, &refusals) {
             return why;
         }
         let mut nodes: Vec<NodeId> = self.accepts_any_pod.iter().collect();
@@ -38,36 +38,40 @@ impl Simulator<'_> {
                 level.open.contains(*node) || (level.selected.contains(*node) && self.cluster.nodes[*node].is_cordoned)
             });
         }
-        let of_node =
+        let reasons_for =
             |node: NodeId| refusals.iter().filter(move |(_, open)| !open.contains(node)).map(|(reason, _)| *reason);
-        let (mut alone, mut first) = ([0; FILTER_ORDER.len()], [0; FILTER_ORDER.len()]);
+        let (mut only_reason_counts, mut first_reason_counts) = ([0; FILTER_ORDER.len()], [0; FILTER_ORDER.len()]);
         for node in &nodes {
-            let mut reasons = of_node(*node);
+            let mut reasons = reasons_for(*node);
             let Some(reason) = reasons.next() else { continue };
-            let place = FILTER_ORDER.iter().position(|other| *other == reason).unwrap_or_default();
-            first[place] += 1;
-            alone[place] += u32::from(reasons.next().is_none());
+            let index = FILTER_ORDER.iter().position(|other| *other == reason).unwrap_or_default();
+            first_reason_counts[index] += 1;
+            only_reason_counts[index] += u32::from(reasons.next().is_none());
         }
-        let counts = if alone.iter().any(|count| *count > 0) { alone } else { first };
-        let most = counts.iter().copied().max().unwrap_or_default();
+        let counts =
+            if only_reason_counts.iter().any(|count| *count > 0) { only_reason_counts } else { first_reason_counts };
+        let max_count = counts.iter().copied().max().unwrap_or_default();
         let reason = FILTER_ORDER
             .iter()
             .zip(counts)
-            .find(|(_, count)| *count == most)
+            .find(|(_, count)| *count == max_count)
             .map_or(Reason::Resources, |(reason, _)| *reason);
-        let among: Vec<NodeId> = nodes
+        let rejecting_nodes: Vec<NodeId> = nodes
             .into_iter()
-            .filter(|node| of_node(*node).next() == Some(reason) && (counts != alone || of_node(*node).count() == 1))
+            .filter(|node| {
+                reasons_for(*node).next() == Some(reason)
+                    && (counts != only_reason_counts || reasons_for(*node).count() == 1)
+            })
             .collect();
-        let mut message = self.refusal_message(pod, reason, &among);
+        let mut message = self.refusal_message(pod, reason, &rejecting_nodes);
         if self.uses_karpenter_rules
             && !is_on_new_node
-            && (among.is_empty() || reason == Reason::Resources)
-            && let Some((reason, pools)) = self.why_no_pool(pod, level, among.is_empty())
+            && (rejecting_nodes.is_empty() || reason == Reason::Resources)
+            && let Some((reason, pools)) = self.why_no_pool(pod, level, rejecting_nodes.is_empty())
         {
             return ReasonDetail { reason, message: format!("{message}, and {pools}") };
         }
-        if is_preference && !self.is_hard_constraint(pod, reason, &among) {
+        if is_preference && !self.is_hard_constraint(pod, reason, &rejecting_nodes) {
             message.push_str(" (a preference, which is treated as required because a new node can satisfy it)");
         }
         ReasonDetail { reason, message }
@@ -76,11 +80,11 @@ impl Simulator<'_> {
     /// Returns the planning rule that excludes a node on which kube-scheduler would accept the pod.
     fn blocking_plan_rule(&self, pod: &Pod, refusals: &[(Reason, NodeSet)]) -> Option<ReasonDetail> {
         let mut open = self.accepts_pending_pods.clone();
-        for (_, left) in refusals {
-            open.intersect_with(left);
+        for (_, passing) in refusals {
+            open.intersect_with(passing);
         }
         open.iter().find_map(|node| {
-            let (reason, but) = if self.own_pool(pod).is_some_and(|own| !own.contains(node)) {
+            let (reason, obstacle) = if self.own_pool(pod).is_some_and(|pool_nodes| !pool_nodes.contains(node)) {
                 (Reason::NodeAffinity, "in another pool (destinations: NodePool)")
             } else if !self.accepts_any_pod.contains(node) {
                 (Reason::Unschedulable, "still within its consolidateAfter period")
@@ -90,12 +94,12 @@ impl Simulator<'_> {
                 return None;
             };
             let node = self.cluster.node_name(node);
-            Some(ReasonDetail { reason, message: format!("the pod fits on {node}, but that node is {but}") })
+            Some(ReasonDetail { reason, message: format!("the pod fits on {node}, but that node is {obstacle}") })
         })
     }
 
     /// Explains why no pool can launch a node for a pod, if that adds to the explanation for the existing nodes.
-    fn why_no_pool(&self, pod: PodId, level: &Level, is_alone: bool) -> Option<(Reason, String)> {
+    fn why_no_pool(&self, pod: PodId, level: &Level, is_only_explanation: bool) -> Option<(Reason, String)> {
         let (refusal, template) = self.refused_by_pools(pod, level)?;
         let pool = self.cluster.offers.templates[template as usize].pool;
         let pool = self.cluster.text(self.cluster.pools[pool].name);
@@ -109,7 +113,7 @@ impl Simulator<'_> {
             NewNodeError::Isolation => {
                 (Reason::NoInstanceType, format!("the isolation setting does not allow a new node in NodePool {pool}"))
             }
-            _ if !is_alone => return None,
+            _ if !is_only_explanation => return None,
             NewNodeError::Devices | NewNodeError::SharedClaim => {
                 (Reason::Devices, format!("a new node in NodePool {pool} is not known to have the pod's devices"))
             }

@@ -18,9 +18,10 @@ pub(super) struct FreeResources {
 }
 
 impl FreeResources {
-    pub(super) fn new(of_nodes: Vec<i64>, width: usize) -> Self {
-        let blocks = of_nodes.len().div_ceil((BLOCK * width).max(1));
-        let mut free = Self { width, amounts: of_nodes, peaks: vec![0; blocks * width], is_exact: vec![false; blocks] };
+    pub(super) fn new(free_by_node: Vec<i64>, width: usize) -> Self {
+        let blocks = free_by_node.len().div_ceil((BLOCK * width).max(1));
+        let mut free =
+            Self { width, amounts: free_by_node, peaks: vec![0; blocks * width], is_exact: vec![false; blocks] };
         (0..blocks).for_each(|block| free.refresh_peaks(block));
         free
     }
@@ -54,7 +55,7 @@ impl FreeResources {
         &mut self,
         open: &[u64],
         requests: &[(Resource, i64)],
-        mut is_good: impl FnMut(NodeId) -> bool,
+        mut accepts: impl FnMut(NodeId) -> bool,
     ) -> Option<NodeId> {
         for (block, word) in open.iter().enumerate().filter(|(_, word)| **word != 0) {
             let peaks = &self.peaks[block * self.width..][..self.width];
@@ -64,7 +65,7 @@ impl FreeResources {
             let mut rest = *word;
             while rest != 0 {
                 let node = NodeId::from_index(block * BLOCK + rest.trailing_zeros() as usize);
-                if self.fits(node, requests) && is_good(node) {
+                if self.fits(node, requests) && accepts(node) {
                     return Some(node);
                 }
                 rest &= rest - 1;

@@ -63,25 +63,33 @@ impl Constraints<'_> {
 
 impl<'a> Constraints<'a> {
     /// Returns a shape's constraints, including its preferences if `respects_preferences` is set.
-    fn new(cluster: &'a Cluster, shape: u32, respects: bool) -> Self {
+    fn new(cluster: &'a Cluster, shape: u32, respects_preferences: bool) -> Self {
         let (rules, shape) = (&cluster.topology.rules[shape as usize], &*cluster.shapes[shape as usize]);
-        let soft_terms = |groups: &'a [u32]| if respects { groups } else { &[] };
+        let if_respected = |groups: &'a [u32]| if respects_preferences { groups } else { &[] };
         Self {
             required: shape.required_terms.as_deref().unwrap_or(&[]),
-            preferred: if respects { &shape.preferred_terms } else { &[] },
-            preferred_affinity: soft_terms(&rules.preferred_affinity),
-            preferred_anti_affinity: soft_terms(&rules.preferred_anti_affinity),
-            spread: rules.spread.iter().copied().filter(|(_, is_required)| *is_required || respects).collect(),
+            preferred: if respects_preferences { &shape.preferred_terms } else { &[] },
+            preferred_affinity: if_respected(&rules.preferred_affinity),
+            preferred_anti_affinity: if_respected(&rules.preferred_anti_affinity),
+            spread: rules
+                .spread
+                .iter()
+                .copied()
+                .filter(|(_, is_required)| *is_required || respects_preferences)
+                .collect(),
             tolerates_prefer_no_schedule: false,
         }
     }
 }
 
 /// Returns the level that kube-scheduler enforces: any required term, and no preferences.
-pub(super) fn required(cluster: &Cluster, number: u32) -> Level {
-    let (shape, rules) = (&*cluster.shapes[number as usize], &cluster.topology.rules[number as usize]);
-    let constraints =
-        Constraints { required: &[], tolerates_prefer_no_schedule: true, ..Constraints::new(cluster, number, false) };
+pub(super) fn required(cluster: &Cluster, shape_index: u32) -> Level {
+    let (shape, rules) = (&*cluster.shapes[shape_index as usize], &cluster.topology.rules[shape_index as usize]);
+    let constraints = Constraints {
+        required: &[],
+        tolerates_prefer_no_schedule: true,
+        ..Constraints::new(cluster, shape_index, false)
+    };
     // kube-scheduler does not normalize deprecated labels, so the node selector applies only as written.
     let allowed = cluster.selection.by_affinity(&cluster.names, shape);
     level(cluster, &Shape { node_selector: Box::default(), ..shape.clone() }, &allowed, &constraints, rules)
@@ -110,9 +118,9 @@ pub(super) fn with_preferences(cluster: &Cluster, shape: u32) -> Vec<Level> {
 }
 
 /// Returns all levels of a shape, strictest first.
-pub(crate) fn levels(cluster: &Cluster, shape: u32, is_karpenters: bool) -> Vec<Level> {
+pub(crate) fn levels(cluster: &Cluster, shape: u32, uses_karpenter_rules: bool) -> Vec<Level> {
     // Karpenter treats `PreferNoSchedule` taints as required unless a NodePool has one. kube-scheduler never does.
-    let can_relax_taints = if is_karpenters && !cluster.offers.templates.is_empty() {
+    let can_relax_taints = if uses_karpenter_rules && !cluster.offers.templates.is_empty() {
         cluster.offers.has_prefer_no_schedule_taints
     } else {
         cluster.selection.has_prefer_no_schedule_taints(&cluster.names)
@@ -147,9 +155,9 @@ fn level(
     strict.extend(constraints.required.first().into_iter().flat_map(|term| term.expressions.iter().cloned()));
     let preferred_term: Vec<Expression> =
         constraints.preferred.first().map(|term| term.expressions.to_vec()).unwrap_or_default();
-    let all = [&*strict, &*preferred_term].concat();
+    let strict_and_preferred = [&*strict, &*preferred_term].concat();
     let mut open = allowed.clone();
-    for expression in &all {
+    for expression in &strict_and_preferred {
         // Nodes have the current labels, even if the pod uses deprecated names.
         let expression = Expression { key: cluster.offers.normalize(expression.key), ..expression.clone() };
         open.intersect_with(&cluster.selection.matching(names, &expression));
@@ -168,7 +176,7 @@ fn level(
         open,
         selected,
         rules: rules.chain(constraints.spread.iter().map(|(group, _)| *group)).collect(),
-        requirements: cluster.offers.requirements(names, &all),
+        requirements: cluster.offers.requirements(names, &strict_and_preferred),
         strict: cluster.offers.requirements(names, &strict),
         tolerates_prefer_no_schedule: constraints.tolerates_prefer_no_schedule,
         allows_new_nodes: constraints.required.first().is_none_or(|term| term.allows_new_nodes(names)),

@@ -20,8 +20,8 @@ impl Simulator<'_> {
             return Ok(true);
         }
         let mut templates = 0..self.cluster.offers.templates.len() as u32;
-        let fresh = templates.find_map(|template| self.try_template(template, pod, level).ok());
-        let Some(node) = fresh else { return Ok(false) };
+        let launched = templates.find_map(|template| self.try_template(template, pod, level).ok());
+        let Some(node) = launched else { return Ok(false) };
         if self.new_node.is_some() {
             return Err(Cause::SecondNode);
         }
@@ -35,13 +35,13 @@ impl Simulator<'_> {
         let refusals =
             templates.filter_map(|template| Some((self.try_template(template, pod, level).err()?, template)));
         refusals.min_by_key(|(refusal, template)| {
-            let place = match refusal {
+            let rank = match refusal {
                 NewNodeError::PoolLimits => 0,
                 NewNodeError::NoInstanceType | NewNodeError::HostPorts | NewNodeError::Devices => 1,
                 NewNodeError::Isolation => 3,
                 _ => 2,
             };
-            (place, *template)
+            (rank, *template)
         })
     }
 
@@ -51,21 +51,21 @@ impl Simulator<'_> {
         let mut node = NewNode::within_limits(
             self.cluster,
             template,
-            &[&*self.gone, &*self.removed].concat(),
+            &[&*self.committed_removals, &*self.removed].concat(),
             &LimitUsage::default(),
             name,
         )?;
         if self.bounds.isolation != Isolation::None && !self.removed.is_empty() {
             let pool = self.cluster.offers.templates[template as usize].pool;
             let removed = self.removed.iter().map(|node| &self.cluster.nodes[*node]);
-            let its: Vec<&Node> = removed.filter(|node| node.pool == Some(pool)).collect();
-            if its.is_empty() {
+            let removed_in_pool: Vec<&Node> = removed.filter(|node| node.pool == Some(pool)).collect();
+            if removed_in_pool.is_empty() {
                 return Err(NewNodeError::Isolation);
             }
             if self.bounds.isolation == Isolation::NodePoolAzStrict
                 && let Some(key) = self.cluster.names.find(ZONE)
             {
-                let zones = Requirement::one_of(its.iter().filter_map(|node| node.zone).collect());
+                let zones = Requirement::one_of(removed_in_pool.iter().filter_map(|node| node.zone).collect());
                 node.requirements.add(&self.cluster.names, key, &zones);
             }
         }
@@ -78,8 +78,8 @@ impl Simulator<'_> {
         let Some(claiming) = self.claiming(pod) else { return Ok(node) };
         // `fit` reports unpredictable devices. A plan must not rely on a replacement whose devices may be in use.
         if !self.removed.is_empty() && self.has_claims(pod) {
-            let carried = &self.cluster.offers.templates[node.template as usize].overheads;
-            node.types.retain(|(_, number)| !carried[*number as usize].has_unknown_claims());
+            let overheads = &self.cluster.offers.templates[node.template as usize].overheads;
+            node.types.retain(|(_, overhead_index)| !overheads[*overhead_index as usize].has_unknown_claims());
         }
         if self.new_node_allocation_conflict(&node, pod).is_some() {
             return Err(NewNodeError::SharedClaim);
@@ -104,7 +104,7 @@ impl Simulator<'_> {
 
     /// Narrows a new node's requirements so that it can access the pod's allocated claims.
     fn within_reach(&self, node: NewNode, claiming: ClaimingPod<'_>) -> Result<NewNode, NewNodeError> {
-        let held = claiming.claims.shared().filter_map(|(_, number)| claiming.states[number].held.as_ref());
+        let held = claiming.claims.shared().filter_map(|(_, claim_index)| claiming.states[claim_index].held.as_ref());
         held.filter_map(|held| held.reach.as_ref()).try_fold(node, |node, reach| {
             reach.terms.iter().find_map(|term| node.matching(self.cluster, term)).ok_or(NewNodeError::SharedClaim)
         })
@@ -120,15 +120,17 @@ impl Simulator<'_> {
         if !level.allows_new_nodes {
             return Err(NewNodeError::NodeAffinity);
         }
-        let of = &self.cluster.pods[pod];
-        let volumes = of.volumes.map_or(&[][..], |volumes| &self.cluster.volumes.by_pod[volumes as usize].terms);
-        let asked = PodRequirements {
-            shape: self.cluster.shape(of),
+        let pod_info = &self.cluster.pods[pod];
+        let volumes = pod_info.volumes.map_or(&[][..], |volumes| &self.cluster.volumes.by_pod[volumes as usize].terms);
+        let pod_requirements = PodRequirements {
+            shape: self.cluster.shape(pod_info),
             requirements: &level.requirements,
             tolerates_prefer_no_schedule: level.tolerates_prefer_no_schedule,
             volumes,
         };
-        node.with_pod(self.cluster, &asked, |requirements| self.narrow_by_topology(of, level, requirements).ok())
+        node.with_pod(self.cluster, &pod_requirements, |requirements| {
+            self.narrow_by_topology(pod_info, level, requirements).ok()
+        })
     }
 
     fn bind_to_new_node(&mut self, pod: PodId, node: NewNode) {
@@ -142,14 +144,14 @@ impl Simulator<'_> {
     pub(super) fn count_on_new_node(&mut self, node: &NewNode, pod: PodId) {
         let topology = &self.cluster.topology;
         let rules = &topology.rules[self.cluster.pods[pod].shape as usize];
-        for number in rules.counted_in.iter().chain(&rules.repels) {
-            let group = &topology.groups[*number as usize];
-            let of = node.requirements.get_or_exists(topology.domains[group.domains as usize].key);
-            let values: Vec<Name> = if of.is_listed() { of.values().to_vec() } else { Vec::new() };
+        for group_index in rules.counted_in.iter().chain(&rules.repels) {
+            let group = &topology.groups[*group_index as usize];
+            let requirement = node.requirements.get_or_exists(topology.domains[group.domains as usize].key);
+            let values: Vec<Name> = if requirement.is_listed() { requirement.values().to_vec() } else { Vec::new() };
             // If the node's domain is undecided, the pod blocks every possible domain but satisfies no other rule.
             if group.kind.is_anti_affinity() || values.len() == 1 {
                 for value in values {
-                    self.add_count(*number, value, 1);
+                    self.add_count(*group_index, value, 1);
                 }
             }
         }

@@ -6,20 +6,21 @@ use crate::names::Name;
 
 impl Simulator<'_> {
     pub(super) fn bind(&mut self, pod: PodId, node: NodeId) {
-        let of = &self.cluster.pods[pod];
-        self.take(of.shape, node, 1);
+        let pod_info = &self.cluster.pods[pod];
+        self.take(pod_info.shape, node, 1);
         self.count(pod, node, 1);
-        if let Some(volumes) = of.volumes {
+        if let Some(volumes) = pod_info.volumes {
             for (driver, volume) in &self.cluster.volumes.by_pod[volumes as usize].attached {
-                let there = self.cluster.volumes.on_nodes.get(&(node, *driver));
-                let came = self.attached.entry((node, *driver)).or_default();
-                if !there.is_some_and(|there| there.contains(volume)) && !came.contains(volume) {
-                    came.push(*volume);
-                    self.attachments.push((node, *driver));
+                let existing = self.cluster.volumes.on_nodes.get(&(node, *driver));
+                let added = self.attached.entry((node, *driver)).or_default();
+                if !existing.is_some_and(|volumes_on_node| volumes_on_node.contains(volume)) && !added.contains(volume)
+                {
+                    added.push(*volume);
+                    self.attachment_undo_log.push((node, *driver));
                 }
             }
         }
-        if !self.cluster.shape(of).ports.is_empty() {
+        if !self.cluster.shape(pod_info).ports.is_empty() {
             self.with_ports.entry(node).or_default().push(pod);
         }
         self.placed.push((pod, Place::Node(node)));
@@ -31,25 +32,25 @@ impl Simulator<'_> {
     }
 
     /// Adds `delta` to the counts of a pod's topology groups for a node.
-    pub(super) fn count(&mut self, pod: PodId, node: NodeId, more: i32) {
+    pub(super) fn count(&mut self, pod: PodId, node: NodeId, delta: i32) {
         let topology = &self.cluster.topology;
-        let of = &self.cluster.pods[pod];
-        let rules = &topology.rules[of.shape as usize];
+        let pod_info = &self.cluster.pods[pod];
+        let rules = &topology.rules[pod_info.shape as usize];
         for group in rules.counted_in.iter().chain(&rules.repels) {
             let kind = topology.groups[*group as usize].kind;
             // Some groups do not count terminating pods.
-            let was_counted = !of.is_terminating || kind.counts_terminating();
+            let was_counted = !pod_info.is_terminating || kind.counts_terminating();
             let domains = &topology.domains[topology.groups[*group as usize].domains as usize];
             let value = domains.node_values[node];
-            if value.is_some() && domains.counted.contains(node) && (more > 0 || was_counted) {
-                self.add_count(*group, value, more);
+            if value.is_some() && domains.counted.contains(node) && (delta > 0 || was_counted) {
+                self.add_count(*group, value, delta);
             }
         }
     }
 
-    pub(super) fn add_count(&mut self, group: u32, value: Name, more: i32) {
-        self.counts[group as usize].add(value, more);
-        self.counted.push((group, value, more));
+    pub(super) fn add_count(&mut self, group: u32, value: Name, delta: i32) {
+        self.counts[group as usize].add(value, delta);
+        self.count_undo_log.push((group, value, delta));
     }
 
     pub(super) fn undo(&mut self) {
@@ -61,20 +62,20 @@ impl Simulator<'_> {
                 }
             }
         }
-        for (group, value, more) in std::mem::take(&mut self.counted) {
-            self.counts[group as usize].add(value, -more);
+        for (group, value, delta) in std::mem::take(&mut self.count_undo_log) {
+            self.counts[group as usize].add(value, -delta);
         }
         for node in std::mem::take(&mut self.removed) {
-            let of = &self.cluster.nodes[node];
-            if !of.is_deleting {
+            let node_info = &self.cluster.nodes[node];
+            if !node_info.is_deleting {
                 self.accepts_pending_pods.insert(node);
-                if !of.is_settling {
+                if !node_info.is_settling {
                     self.accepts_any_pod.insert(node);
                 }
             }
         }
-        for at in std::mem::take(&mut self.attachments) {
-            self.attached.get_mut(&at).and_then(Vec::pop);
+        for key in std::mem::take(&mut self.attachment_undo_log) {
+            self.attached.get_mut(&key).and_then(Vec::pop);
         }
         self.claims.undo(self.cluster);
         self.grants.clear();

@@ -44,7 +44,7 @@ pub(crate) struct Scheduler<'a> {
     /// In launch order.
     pub(crate) new_nodes: Vec<NewNode>,
     /// The maximum free resources of each new node, as a flat array.
-    left: Vec<i64>,
+    max_remaining: Vec<i64>,
     /// Indexed by template.
     pub(super) launched: Vec<LimitUsage>,
     /// For each key, the number of leading new nodes that permanently reject such pods.
@@ -82,7 +82,7 @@ impl<'a> Scheduler<'a> {
         Self {
             simulator,
             new_nodes: Vec::new(),
-            left: Vec::new(),
+            max_remaining: Vec::new(),
             launched: vec![LimitUsage::default(); cluster.offers.templates.len()],
             refused: HashMap::new(),
             lacks_devices: HashMap::new(),
@@ -113,13 +113,13 @@ impl<'a> Scheduler<'a> {
     pub(super) fn levels(&mut self, pod: PodId) -> Rc<Levels> {
         let (cluster, shape) = (self.simulator.cluster, self.simulator.cluster.pods[pod].shape);
         Rc::clone(self.levels.entry(shape).or_insert_with(|| {
-            let mut fresh = level::with_preferences(cluster, shape);
-            let without_wishes = fresh.len();
-            fresh.extend(level::by_terms(cluster, shape));
+            let mut new_node_levels = level::with_preferences(cluster, shape);
+            let preference_level_count = new_node_levels.len();
+            new_node_levels.extend(level::by_terms(cluster, shape));
             Rc::new(Levels {
                 required: level::required(cluster, shape),
-                for_new_nodes: fresh,
-                first_without_preferences: without_wishes,
+                for_new_nodes: new_node_levels,
+                first_without_preferences: preference_level_count,
             })
         }))
     }
@@ -127,11 +127,11 @@ impl<'a> Scheduler<'a> {
     /// Places a pod on the first existing node that accepts it, preferring nodes that satisfy its preferences.
     pub(crate) fn place_on_node(&mut self, pod: PodId) -> Option<Placement> {
         let levels = self.levels(pod);
-        let any = self.simulator.find_node(pod, &levels.required)?;
-        let wished = levels.for_new_nodes[..levels.first_without_preferences]
+        let fallback = self.simulator.find_node(pod, &levels.required)?;
+        let preferred = levels.for_new_nodes[..levels.first_without_preferences]
             .iter()
             .find_map(|level| self.simulator.find_node(pod, level));
-        let node = wished.unwrap_or(any);
+        let node = preferred.unwrap_or(fallback);
         self.simulator.bind(pod, node);
         self.simulator.claim_on(pod, node);
         Some(Placement::Node(node))
@@ -145,84 +145,88 @@ impl<'a> Scheduler<'a> {
         }
         let levels = self.levels(pod);
         let found = self.as_autoscaler(|this| {
-            levels.for_new_nodes.iter().enumerate().find_map(|(number, level)| {
-                let takes_groups = number >= levels.first_without_preferences;
-                this.on_launched(pod, (number, level), takes_groups).or_else(|| this.launch(pod, level, takes_groups))
+            levels.for_new_nodes.iter().enumerate().find_map(|(level_index, level)| {
+                let allows_node_groups = level_index >= levels.first_without_preferences;
+                this.try_launched_nodes(pod, (level_index, level), allows_node_groups)
+                    .or_else(|| this.launch(pod, level, allows_node_groups))
             })
         });
-        let (number, node) = found?;
+        let (node_index, node) = found?;
         let (cluster, simulator) = (self.simulator.cluster, &mut self.simulator);
         simulator.count_on_new_node(&node, pod);
         simulator.claim_on_new(pod, &node);
-        let (width, left) = (cluster.resources.len(), node.max_remaining(cluster));
-        if number == self.new_nodes.len() {
-            self.left.extend(left);
+        let (width, remaining) = (cluster.resources.len(), node.max_remaining(cluster));
+        if node_index == self.new_nodes.len() {
+            self.max_remaining.extend(remaining);
             self.new_nodes.push(node);
         } else {
-            self.left[number * width..][..width].copy_from_slice(&left);
-            self.new_nodes[number] = node;
+            self.max_remaining[node_index * width..][..width].copy_from_slice(&remaining);
+            self.new_nodes[node_index] = node;
         }
-        Some(Placement::NewNode(number))
+        Some(Placement::NewNode(node_index))
     }
 
     /// Runs `action` with Karpenter's rules, under which topology spread also counts domains that have no nodes yet.
-    pub(super) fn as_autoscaler<T>(&mut self, what: impl FnOnce(&mut Self) -> T) -> T {
+    pub(super) fn as_autoscaler<T>(&mut self, action: impl FnOnce(&mut Self) -> T) -> T {
         self.simulator.uses_karpenter_rules = true;
-        let result = what(self);
+        let result = action(self);
         self.simulator.uses_karpenter_rules = false;
         result
     }
 
-    fn on_launched(
+    fn try_launched_nodes(
         &mut self,
         pod: PodId,
-        (number, level): (usize, &Level),
-        takes_groups: bool,
+        (level_index, level): (usize, &Level),
+        allows_node_groups: bool,
     ) -> Option<(usize, NewNode)> {
         let cluster = self.simulator.cluster;
-        let of = &cluster.pods[pod];
-        let (requests, width) = (&cluster.shape(of).requests, cluster.resources.len());
+        let pod_info = &cluster.pods[pod];
+        let (requests, width) = (&cluster.shape(pod_info).requests, cluster.resources.len());
         let (topology, simulator) = (&cluster.topology, &self.simulator);
         let kind = |group: &u32| topology.groups[*group as usize].kind;
-        let is_of_hosts = |group: &u32| topology.domains[topology.groups[*group as usize].domains as usize].is_host;
-        let rules = || level.rules.iter().chain(&topology.rules[of.shape as usize].repelled_by);
-        let apart: Vec<&Counts> = rules()
-            .filter(|group| is_of_hosts(group) && kind(group).is_anti_affinity())
+        let is_per_host = |group: &u32| topology.domains[topology.groups[*group as usize].domains as usize].is_host;
+        let rules = || level.rules.iter().chain(&topology.rules[pod_info.shape as usize].repelled_by);
+        let anti_affinity_counts: Vec<&Counts> = rules()
+            .filter(|group| is_per_host(group) && kind(group).is_anti_affinity())
             .map(|group| &simulator.counts[*group as usize])
             .collect();
         // Nodes only fill up, so most rejections are permanent. Later placements can still satisfy affinity or spread.
-        let stays_so = rules()
-            .all(|group| kind(group).is_anti_affinity() || (is_of_hosts(group) && kind(group) != GroupKind::Affinity));
-        let own = simulator.claiming(pod).filter(|claiming| claiming.claims.shared().next().is_none());
-        let mut lacking = of.devices.zip(own).map(|(claims, own)| (own, self.lacks_devices.entry(claims).or_default()));
-        let mut has_devices = |place: usize, node: &NewNode| {
+        let is_rejection_permanent = rules()
+            .all(|group| kind(group).is_anti_affinity() || (is_per_host(group) && kind(group) != GroupKind::Affinity));
+        let unshared_claims = simulator.claiming(pod).filter(|claiming| claiming.claims.shared().next().is_none());
+        let mut lacking = pod_info
+            .devices
+            .zip(unshared_claims)
+            .map(|(claims, claiming_pod)| (claiming_pod, self.lacks_devices.entry(claims).or_default()));
+        let mut has_devices = |index: usize, node: &NewNode| {
             let Some((claiming, lacking)) = &mut lacking else { return true };
             lacking.resize(self.new_nodes.len(), false);
-            lacking[place] = lacking[place] || !node.has_devices(cluster, *claiming);
-            !lacking[place]
+            lacking[index] = lacking[index] || !node.has_devices(cluster, *claiming);
+            !lacking[index]
         };
-        let volumes = of.volumes.map(|volumes| &*cluster.volumes.by_pod[volumes as usize].terms);
-        let refused = self.refused.entry((of.shape, number, volumes, of.devices)).or_default();
-        for (place, node) in self.new_nodes.iter().enumerate().skip(*refused) {
-            let left = &self.left[place * width..][..width];
+        let volumes = pod_info.volumes.map(|volumes| &*cluster.volumes.by_pod[volumes as usize].terms);
+        let refused = self.refused.entry((pod_info.shape, level_index, volumes, pod_info.devices)).or_default();
+        for (node_index, node) in self.new_nodes.iter().enumerate().skip(*refused) {
+            let remaining = &self.max_remaining[node_index * width..][..width];
             // Run the cheap checks first, because there can be thousands of nodes for each of thousands of pods.
-            let is_open = requests.iter().all(|(resource, amount)| *amount <= left[resource.0 as usize])
-                && has_devices(place, node)
-                && (takes_groups || !cluster.offers.templates[node.template as usize].is_node_group)
-                && apart.iter().all(|counts| counts.get(node.name) == 0);
-            match is_open.then(|| simulator.with_pod(node, pod, level)) {
-                Some(Ok(node)) => return Some((place, node)),
-                Some(Err(NewNodeError::Topology)) if !stays_so => {}
-                _ => *refused += usize::from(*refused == place),
+            let may_fit = requests.iter().all(|(resource, amount)| *amount <= remaining[resource.0 as usize])
+                && has_devices(node_index, node)
+                && (allows_node_groups || !cluster.offers.templates[node.template as usize].is_node_group)
+                && anti_affinity_counts.iter().all(|counts| counts.get(node.name) == 0);
+            match may_fit.then(|| simulator.with_pod(node, pod, level)) {
+                Some(Ok(node)) => return Some((node_index, node)),
+                Some(Err(NewNodeError::Topology)) if !is_rejection_permanent => {}
+                _ => *refused += usize::from(*refused == node_index),
             }
         }
         None
     }
 
-    fn launch(&mut self, pod: PodId, level: &Level, takes_groups: bool) -> Option<(usize, NewNode)> {
+    fn launch(&mut self, pod: PodId, level: &Level, allows_node_groups: bool) -> Option<(usize, NewNode)> {
         let cluster = self.simulator.cluster;
         let templates =
-            (0..).zip(&cluster.offers.templates).filter(|(_, template)| takes_groups || !template.is_node_group);
+            (0..).zip(&cluster.offers.templates).filter(|(_, template)| allows_node_groups || !template.is_node_group);
         let node = templates.into_iter().find_map(|(template, _)| {
             self.with_next_node(template, |this, node| this.with_pod(node, pod, level)).ok()
         })?;
@@ -236,35 +240,36 @@ impl<'a> Scheduler<'a> {
     pub(super) fn with_next_node<T>(
         &mut self,
         template: u32,
-        what: impl FnOnce(&Simulator<'a>, &NewNode) -> Result<T, NewNodeError>,
+        action: impl FnOnce(&Simulator<'a>, &NewNode) -> Result<T, NewNodeError>,
     ) -> Result<T, NewNodeError> {
         let name = host_name(self.new_nodes.len() as u32);
         let node =
             NewNode::within_limits(self.simulator.cluster, template, &[], &self.launched[template as usize], name)?;
         self.count_daemons(template, name, 1);
-        let result = what(&self.simulator, &node);
+        let result = action(&self.simulator, &node);
         self.count_daemons(template, name, -1);
         result
     }
 
     /// Counts a new node's DaemonSet and static pods in the hostname topology groups. A pod that runs on only some of the
     /// possible instance types is not counted for affinity.
-    fn count_daemons(&mut self, template: u32, name: Name, more: i32) {
+    fn count_daemons(&mut self, template: u32, name: Name, delta: i32) {
         let (topology, counts) = (&self.simulator.cluster.topology, &mut self.simulator.counts);
         if topology.groups.is_empty() {
             return;
         }
-        let all = &self.simulator.cluster.offers.templates[template as usize].overheads;
-        let running = all.iter().flat_map(|carried| &carried.pods).filter(|(_, outcome)| outcome.uses_resources());
+        let overheads = &self.simulator.cluster.offers.templates[template as usize].overheads;
+        let running =
+            overheads.iter().flat_map(|overhead| &overhead.pods).filter(|(_, outcome)| outcome.uses_resources());
         let mut shapes: Vec<u32> = running.map(|(daemon, _)| daemon.shape).collect();
         shapes.sort_unstable();
-        for alike in shapes.chunk_by(|one, other| one == other) {
-            let rules = &topology.rules[alike[0] as usize];
-            for number in rules.counted_in.iter().chain(&rules.repels) {
-                let group = &topology.groups[*number as usize];
-                let is_sure = alike.len() >= all.len() || group.kind != GroupKind::Affinity;
-                if topology.domains[group.domains as usize].is_host && is_sure {
-                    counts[*number as usize].add(name, more);
+        for same_shape in shapes.chunk_by(|one, other| one == other) {
+            let rules = &topology.rules[same_shape[0] as usize];
+            for group_index in rules.counted_in.iter().chain(&rules.repels) {
+                let group = &topology.groups[*group_index as usize];
+                let should_count = same_shape.len() >= overheads.len() || group.kind != GroupKind::Affinity;
+                if topology.domains[group.domains as usize].is_host && should_count {
+                    counts[*group_index as usize].add(name, delta);
                 }
             }
         }
@@ -274,12 +279,12 @@ impl<'a> Scheduler<'a> {
         let cluster = self.simulator.cluster;
         let pods = node.types.first().into_iter().flat_map(|kind| &node.daemon_overhead(cluster, *kind).pods);
         for (daemon, _) in pods.filter(|(_, outcome)| matches!(outcome, Outcome::Runs(_))) {
-            let claims = daemon.claims.map(|number| &cluster.devices.pod_claims[number as usize]);
-            for (claim, number) in claims.iter().flat_map(|claims| claims.shared()) {
-                if self.simulator.claims.states[number].reservations >= MAX_RESERVATIONS {
+            let claims = daemon.claims.map(|index| &cluster.devices.pod_claims[index as usize]);
+            for (claim, claim_index) in claims.iter().flat_map(|claims| claims.shared()) {
+                if self.simulator.claims.states[claim_index].reservations >= MAX_RESERVATIONS {
                     self.unreserved.push((node.template, daemon, claim.name));
                 }
-                self.simulator.claims.reserve(number);
+                self.simulator.claims.reserve(claim_index);
             }
         }
     }

@@ -24,59 +24,59 @@ impl Scheduler<'_> {
     /// rejects it.
     pub(crate) fn node_refusals(&mut self, pod: PodId) -> Vec<Because> {
         let (levels, cluster) = (self.levels(pod), self.simulator.cluster);
-        let mut left = cluster.selection.all();
-        let mut because = Vec::new();
+        let mut remaining = cluster.selection.all();
+        let mut entries = Vec::new();
         let mut refusals = self.simulator.refusals(pod, &levels.required);
         // Unlike kube-scheduler, exclude nodes that are being removed but are not tainted yet.
         refusals.push((Reason::Deleting, self.simulator.accepts_pending_pods.clone()));
-        for (reason, open) in refusals {
-            let mut refusing = left.clone();
-            refusing.subtract(&open);
-            left.intersect_with(&open);
+        for (reason, passing) in refusals {
+            let mut refusing = remaining.clone();
+            refusing.subtract(&passing);
+            remaining.intersect_with(&passing);
             let nodes: Vec<NodeId> = refusing.iter().collect();
             let Some(example) = self.simulator.example_node(pod, reason, &nodes) else { continue };
             let (reason, message) = match reason {
                 Reason::Deleting => (Reason::Unschedulable, format!("{} is being removed", cluster.node_name(example))),
                 _ => (reason, self.simulator.refusal_message(pod, reason, &nodes)),
             };
-            match because.iter_mut().find(|other: &&mut Because| other.reason == reason) {
+            match entries.iter_mut().find(|other: &&mut Because| other.reason == reason) {
                 Some(other) => other.nodes = other.nodes.map(|count| count + nodes.len()),
                 None => {
                     let example = Some(cluster.node_name(example).to_owned());
-                    because.push(Because { reason, nodes: Some(nodes.len()), example, node_pool: None, message });
+                    entries.push(Because { reason, nodes: Some(nodes.len()), example, node_pool: None, message });
                 }
             }
         }
-        because.sort_by_key(|one| std::cmp::Reverse(one.nodes));
-        because
+        entries.sort_by_key(|one| std::cmp::Reverse(one.nodes));
+        entries
     }
 
     /// Returns why each pool cannot launch a node for the pod, sorted by pool name.
     pub(crate) fn pool_refusals(&mut self, pod: PodId) -> Vec<(PoolId, PoolRefusal)> {
         let (levels, cluster) = (self.levels(pod), self.simulator.cluster);
-        let mut all = Vec::new();
-        for (number, pool) in cluster.pools.iter_enumerated() {
-            let template = cluster.offers.templates.iter().position(|template| template.pool == number);
+        let mut refusals = Vec::new();
+        for (pool_id, pool) in cluster.pools.iter_enumerated() {
+            let template = cluster.offers.templates.iter().position(|template| template.pool == pool_id);
             let Some(template) = template else {
-                all.push((number, PoolRefusal::Certain(without_template(cluster, pod, number, pool))));
+                refusals.push((pool_id, PoolRefusal::Certain(without_template(cluster, pod, pool_id, pool))));
                 continue;
             };
             // Report the node affinity term that passes the most checks.
-            let tried = self.as_autoscaler(|this| {
-                let tried = levels.by_terms().iter().map(|level| {
+            let best_refusal = self.as_autoscaler(|this| {
+                let term_refusals = levels.by_terms().iter().map(|level| {
                     let why = this.with_next_node(template as u32, |simulator, node| {
                         Ok(simulator.new_node_refusal(node, pod, level))
                     });
                     why.unwrap_or_else(|_| Some(PoolRefusal::Certain(over_limits())))
                 });
-                tried.flatten().max_by_key(|off| match off {
+                term_refusals.flatten().max_by_key(|refusal| match refusal {
                     PoolRefusal::Certain(why) => {
                         (false, why.reason != Reason::NodeAffinity, why.reason == Reason::Devices)
                     }
                     PoolRefusal::Unpredictable(_) => (true, true, true),
                 })
             });
-            let tried = match tried {
+            let reported = match best_refusal {
                 // Report the pool's limits only if they are the only obstacle.
                 Some(PoolRefusal::Certain(why))
                     if matches!(why.reason, Reason::PoolLimits | Reason::NoInstanceType | Reason::Devices) =>
@@ -87,23 +87,25 @@ impl Scheduler<'_> {
                         crate::fresh::host_name(self.new_nodes.len() as u32),
                     );
                     self.as_autoscaler(|this| {
-                        let off: Option<Vec<PoolRefusal>> = levels
+                        let unlimited_refusals: Option<Vec<PoolRefusal>> = levels
                             .by_terms()
                             .iter()
                             .map(|level| this.simulator.new_node_refusal(&unlimited, pod, level))
                             .collect();
-                        match off {
+                        match unlimited_refusals {
                             None => Some(PoolRefusal::Certain(over_limits())),
-                            Some(off) if why.reason == Reason::PoolLimits => off.into_iter().next(),
+                            Some(remaining_refusals) if why.reason == Reason::PoolLimits => {
+                                remaining_refusals.into_iter().next()
+                            }
                             Some(_) => Some(PoolRefusal::Certain(why)),
                         }
                     })
                 }
                 other => other,
             };
-            all.extend(tried.map(|off| (number, off)));
+            refusals.extend(reported.map(|pool_refusal| (pool_id, pool_refusal)));
         }
-        all
+        refusals
     }
 }
 
@@ -115,8 +117,8 @@ fn over_limits() -> ReasonDetail {
 }
 
 /// Explains why a pool cannot launch any node.
-fn without_template(cluster: &Cluster, pod: PodId, number: PoolId, pool: &Pool) -> ReasonDetail {
-    let without_types = cluster.offers.without_types.iter().find(|template| template.pool == number);
+fn without_template(cluster: &Cluster, pod: PodId, pool_id: PoolId, pool: &Pool) -> ReasonDetail {
+    let without_types = cluster.offers.without_types.iter().find(|template| template.pool == pool_id);
     if let Some(why) = without_types.and_then(|template| untolerated(cluster, template, pod)) {
         return why;
     }
@@ -189,8 +191,8 @@ impl Simulator<'_> {
     fn explain_no_instance_type(&self, node: &NewNode, pod: PodId, level: &Level) -> (Reason, String) {
         let cluster = self.cluster;
         let mut allowed = node.clone();
-        allowed.types.retain(|(number, _)| {
-            cluster.offers.types[*number as usize].requirements.intersects(&cluster.names, &level.requirements)
+        allowed.types.retain(|(type_index, _)| {
+            cluster.offers.types[*type_index as usize].requirements.intersects(&cluster.names, &level.requirements)
         });
         if allowed.types.is_empty() {
             let message = "the pod's node selector or affinity matches none of the pool's instance types";
@@ -201,8 +203,8 @@ impl Simulator<'_> {
         let message = match requests.find(|(resource, amount)| *amount > left[resource.0 as usize]) {
             Some((resource, amount)) => {
                 let name = cluster.text(cluster.resources[resource.0 as usize]);
-                let [asked, left] = [*amount, left[resource.0 as usize]].map(|amount| humanize(name, amount));
-                format!("the pod requests {asked} {name}, but a new node would have at most {left} free")
+                let [requested, left] = [*amount, left[resource.0 as usize]].map(|amount| humanize(name, amount));
+                format!("the pod requests {requested} {name}, but a new node would have at most {left} free")
             }
             None => "no instance type that is large enough has an offering that the pod can use".to_owned(),
         };

@@ -40,25 +40,28 @@ impl Simulator<'_> {
         }
     }
 
-    pub(super) fn retain_by_rule(&self, open: &mut NodeSet, pod: &Pod, level: &Level, number: u32) {
-        let (group, domains) = self.group(number);
-        let counts = &self.counts[number as usize];
-        let counts_itself = self.counts_itself(pod, number);
+    pub(super) fn retain_by_rule(&self, open: &mut NodeSet, pod: &Pod, level: &Level, group_index: u32) {
+        let (group, domains) = self.group(group_index);
+        let counts = &self.counts[group_index as usize];
+        let counts_itself = self.counts_itself(pod, group_index);
         match group.kind {
             GroupKind::Spread { max_skew, .. } => {
-                let least = self.min_domain_count(level, number);
+                let min_count = self.min_domain_count(level, group_index);
                 open.intersect_with(&domains.labeled);
                 for (value, count) in counts.iter() {
-                    if count + i32::from(counts_itself) - least > max_skew {
+                    if count + i32::from(counts_itself) - min_count > max_skew {
                         domains.subtract(open, value);
                     }
                 }
             }
             GroupKind::Affinity if counts.is_empty() && counts_itself => open.intersect_with(&domains.labeled),
             GroupKind::Affinity => {
-                let mut near = NodeSet::none(self.cluster.nodes.len());
-                counts.iter().filter(|(_, count)| *count > 0).for_each(|(value, _)| domains.add(&mut near, value));
-                open.intersect_with(&near);
+                let mut in_matching_domains = NodeSet::none(self.cluster.nodes.len());
+                counts
+                    .iter()
+                    .filter(|(_, count)| *count > 0)
+                    .for_each(|(value, _)| domains.add(&mut in_matching_domains, value));
+                open.intersect_with(&in_matching_domains);
             }
             GroupKind::AntiAffinity { .. } | GroupKind::InverseAntiAffinity => {
                 // Karpenter only accepts domains that are known to be empty, so it rejects nodes without the label.
@@ -70,9 +73,9 @@ impl Simulator<'_> {
         }
     }
 
-    fn group(&self, number: u32) -> (&Group, &Domains) {
+    fn group(&self, group_index: u32) -> (&Group, &Domains) {
         let topology = &self.cluster.topology;
-        let group = &topology.groups[number as usize];
+        let group = &topology.groups[group_index as usize];
         (group, &topology.domains[group.domains as usize])
     }
 
@@ -82,22 +85,22 @@ impl Simulator<'_> {
 
     /// Returns the minimum pod count over a spread group's domains. kube-scheduler considers the domains of existing
     /// nodes. Karpenter also considers those that a new node could have.
-    fn min_domain_count(&self, level: &Level, number: u32) -> i32 {
-        let (group, domains) = self.group(number);
+    fn min_domain_count(&self, level: &Level, group_index: u32) -> i32 {
+        let (group, domains) = self.group(group_index);
         let GroupKind::Spread { min_domains, .. } = group.kind else { return 0 };
         // Karpenter can always launch another node, which is an empty hostname domain.
         if domains.is_host && self.uses_karpenter_rules {
             return 0;
         }
-        let counts = &self.counts[number as usize];
+        let counts = &self.counts[group_index as usize];
         let allowed = level.strict.get_or_exists(domains.key);
         let (mut among_nodes, mut possible) = (DomainMinimum::default(), DomainMinimum::default());
-        let of_new_node = self.new_node.as_ref().and_then(|node| node.requirements.get(domains.key));
-        let of_new_node = of_new_node.filter(|one| one.is_listed()).map_or(&[][..], |one| one.values());
+        let new_node_requirement = self.new_node.as_ref().and_then(|node| node.requirements.get(domains.key));
+        let new_node_values = new_node_requirement.filter(|one| one.is_listed()).map_or(&[][..], |one| one.values());
         for domain in &domains.values {
             let count = counts.get(domain.value);
             let is_live = domain.nodes.iter().any(|node| self.accepts_pending_pods.contains(*node))
-                || (count > 0 && of_new_node == [domain.value]);
+                || (count > 0 && new_node_values == [domain.value]);
             if is_live && count == 0 {
                 return 0;
             }
@@ -108,8 +111,8 @@ impl Simulator<'_> {
                 possible.observe(count);
             }
         }
-        let least = among_nodes.global_minimum(min_domains);
-        if self.uses_karpenter_rules { least.min(possible.global_minimum(min_domains)) } else { least }
+        let min_count = among_nodes.global_minimum(min_domains);
+        if self.uses_karpenter_rules { min_count.min(possible.global_minimum(min_domains)) } else { min_count }
     }
 
     /// Narrows a new node's requirements to satisfy the pod's inter-pod rules, or returns the first group that fails.
@@ -121,62 +124,64 @@ impl Simulator<'_> {
     ) -> Result<Requirements, u32> {
         let rules = &self.cluster.topology.rules[pod.shape as usize];
         let mut narrowed = node.clone();
-        for number in level.rules.iter().chain(&rules.repelled_by) {
-            let (group, &Domains { key, .. }) = self.group(*number);
+        for group_index in level.rules.iter().chain(&rules.repelled_by) {
+            let (group, &Domains { key, .. }) = self.group(*group_index);
             // For kube-scheduler, a node without the label has no anti-affinity conflicts.
             if group.kind.is_anti_affinity() && *node.get_or_exists(key) == Requirement::NOTHING {
                 continue;
             }
-            let values = self.allowed_values(pod, level, *number, node);
+            let values = self.allowed_values(pod, level, *group_index, node);
             let values = Requirement::one_of(values);
             if !node.get_or_exists(key).intersects(&self.cluster.names, &values) {
-                return Err(*number);
+                return Err(*group_index);
             }
             narrowed.add(&self.cluster.names, key, &values);
             if !narrowed.get_or_exists(key).is_listed() {
-                return Err(*number);
+                return Err(*group_index);
             }
         }
         Ok(narrowed)
     }
 
     /// Returns the values of a rule's topology key that a new node can have.
-    fn allowed_values(&self, pod: &Pod, level: &Level, number: u32, node: &Requirements) -> Vec<Name> {
+    fn allowed_values(&self, pod: &Pod, level: &Level, group_index: u32, node: &Requirements) -> Vec<Name> {
         let names = &self.cluster.names;
-        let (group, domains) = self.group(number);
-        let counts = &self.counts[number as usize];
-        let (of_node, of_pod) = (node.get_or_exists(domains.key), level.strict.get_or_exists(domains.key));
-        let counts_itself = self.counts_itself(pod, number);
-        let is_its_name = domains.is_host || self.cluster.host.is_some_and(|host| node.get(host) == Some(&*of_node));
-        let mut known: Vec<Name> = if is_its_name {
-            of_node.values().to_vec()
+        let (group, domains) = self.group(group_index);
+        let counts = &self.counts[group_index as usize];
+        let (node_requirement, pod_requirement) =
+            (node.get_or_exists(domains.key), level.strict.get_or_exists(domains.key));
+        let counts_itself = self.counts_itself(pod, group_index);
+        let value_is_node_name =
+            domains.is_host || self.cluster.host.is_some_and(|host| node.get(host) == Some(&*node_requirement));
+        let mut candidates: Vec<Name> = if value_is_node_name {
+            node_requirement.values().to_vec()
         } else {
             domains.values.iter().map(|domain| domain.value).chain(counts.iter().map(|(value, _)| value)).collect()
         };
-        known.sort_unstable();
-        known.dedup();
-        known.retain(|value| of_node.allows(names, *value));
+        candidates.sort_unstable();
+        candidates.dedup();
+        candidates.retain(|value| node_requirement.allows(names, *value));
         match group.kind {
             GroupKind::Spread { max_skew, .. } => {
-                let least = self.min_domain_count(level, number);
-                let skew = |value: &Name| counts.get(*value) + i32::from(counts_itself) - least;
-                known.retain(|value| skew(value) <= max_skew);
+                let min_count = self.min_domain_count(level, group_index);
+                let skew = |value: &Name| counts.get(*value) + i32::from(counts_itself) - min_count;
+                candidates.retain(|value| skew(value) <= max_skew);
                 // Choose the domain with the fewest pods to keep the spread even.
-                let best = known.into_iter().min_by_key(|value| (counts.get(*value), names.text(*value)));
+                let best = candidates.into_iter().min_by_key(|value| (counts.get(*value), names.text(*value)));
                 best.into_iter().collect()
             }
             GroupKind::Affinity => {
-                known.retain(|value| of_pod.allows(names, *value));
+                candidates.retain(|value| pod_requirement.allows(names, *value));
                 if counts.is_empty() && counts_itself {
-                    let first = known.into_iter().min_by_key(|value| names.text(*value));
+                    let first = candidates.into_iter().min_by_key(|value| names.text(*value));
                     return first.into_iter().collect();
                 }
-                known.retain(|value| counts.get(*value) > 0);
-                known
+                candidates.retain(|value| counts.get(*value) > 0);
+                candidates
             }
             GroupKind::AntiAffinity { .. } | GroupKind::InverseAntiAffinity => {
-                known.retain(|value| of_pod.allows(names, *value) && counts.get(*value) == 0);
-                known
+                candidates.retain(|value| pod_requirement.allows(names, *value) && counts.get(*value) == 0);
+                candidates
             }
         }
     }

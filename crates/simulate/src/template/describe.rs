@@ -15,31 +15,33 @@ use crate::ids::NodeId;
 use crate::objects::{Device, DeviceTaint};
 use crate::quantity::format_exact;
 
-pub(super) fn describe(cluster: &Cluster, rest: &PredictorInput, one: &PredictedNode) -> NodeTemplate {
+pub(super) fn describe(cluster: &Cluster, input: &PredictorInput, predicted: &PredictedNode) -> NodeTemplate {
     let text = |name| cluster.text(name).to_owned();
-    let node_pool = one.pool.map(|pool| cluster.pool_name(pool).to_owned());
+    let node_pool = predicted.pool.map(|pool| cluster.pool_name(pool).to_owned());
     let pods: Vec<TemplatePod> =
-        one.carried.pods.iter().map(|(daemon, outcome)| pod(cluster, one, daemon, outcome)).collect();
-    let has = one.allocatable.iter().flat_map(|allocatable| {
+        predicted.overhead.pods.iter().map(|(daemon, outcome)| pod(cluster, predicted, daemon, outcome)).collect();
+    let free_amounts = predicted.allocatable.iter().flat_map(|allocatable| {
         let resources = (0..).map(Resource).take(allocatable.len());
-        let own = resources
+        let node_resources = resources
             .filter(|resource| allocatable[resource.0 as usize] > 0 && !is_class_backed(allocatable, *resource));
-        own.map(|resource| (resource, allocatable[resource.0 as usize] - one.carried.requests[resource.0 as usize]))
+        node_resources.map(|resource| {
+            (resource, allocatable[resource.0 as usize] - predicted.overhead.requests[resource.0 as usize])
+        })
     });
-    let taints = one.node_spec.taints.iter();
+    let taints = predicted.node_spec.taints.iter();
     NodeTemplate {
-        from: match &one.model {
+        from: match &predicted.reference {
             Some(model) => cluster.node_name(model.node).to_owned(),
             None => format!("NodePool {}", node_pool.as_deref().unwrap_or_default()),
         },
         node_pool,
-        instance_type: one.instance_type.map(text),
-        labels: one.node_spec.labels.iter().map(|(key, value)| (text(*key), text(*value))).collect(),
+        instance_type: predicted.instance_type.map(text),
+        labels: predicted.node_spec.labels.iter().map(|(key, value)| (text(*key), text(*value))).collect(),
         taints: taints
             .map(|one| TemplateTaint { key: text(one.key), value: text(one.value), effect: text(one.effect) })
             .collect(),
-        free: amounts(cluster, has),
-        devices: devices(cluster, rest, one, &pods),
+        free: amounts(cluster, free_amounts),
+        devices: devices(cluster, input, predicted, &pods),
         pods,
         differences: Vec::new(),
     }
@@ -50,14 +52,18 @@ fn amounts(cluster: &Cluster, amounts: impl Iterator<Item = (Resource, i64)>) ->
     named.map(|(name, amount)| (name.to_owned(), format_exact(name, amount))).collect()
 }
 
-fn pod(cluster: &Cluster, one: &PredictedNode, daemon: &Daemon, outcome: &Outcome) -> TemplatePod {
+fn pod(cluster: &Cluster, predicted: &PredictedNode, daemon: &Daemon, outcome: &Outcome) -> TemplatePod {
     let requests = cluster.shapes[daemon.shape as usize].requests.iter().copied();
     TemplatePod {
         pod: daemon.full_name(&cluster.names),
         source: daemon.source,
-        missing: one.model.as_ref().is_none_or(|model| !runs_on(cluster, daemon, model.node)),
+        missing: predicted.reference.as_ref().is_none_or(|model| !runs_on(cluster, daemon, model.node)),
         requests: amounts(cluster, requests.filter(|(resource, _)| *resource != Resource::PODS)),
-        devices: if let Outcome::Runs(own) = outcome { claimed_devices(cluster, one, daemon, own) } else { Vec::new() },
+        devices: if let Outcome::Runs(allocations) = outcome {
+            claimed_devices(cluster, predicted, daemon, allocations)
+        } else {
+            Vec::new()
+        },
         because: match outcome {
             Outcome::NoRoom(why) => Some(NoRoom { reason: why.reason, message: why.message.clone() }),
             Outcome::Runs(_) | Outcome::Unpredictable(_) => None,
@@ -81,15 +87,17 @@ pub(super) fn runs_on(cluster: &Cluster, daemon: &Daemon, node: NodeId) -> bool 
 /// Returns the devices of a pod's own and shared ResourceClaims.
 fn claimed_devices(
     cluster: &Cluster,
-    one: &PredictedNode,
+    predicted: &PredictedNode,
     daemon: &Daemon,
-    own: &[(usize, Allocation)],
+    own_allocations: &[(usize, Allocation)],
 ) -> Vec<AllocatedDevice> {
     let Some(claims) = daemon.claims.map(|number| &cluster.devices.pod_claims[number as usize]) else {
         return Vec::new();
     };
-    let on = Some((&*one.carried.machine, cluster.text(one.node_spec.name)));
-    let own = own.iter().map(|(place, allocation)| allocated(cluster, claims.all[*place].name, allocation, on));
+    let machine_and_name = Some((&*predicted.overhead.machine, cluster.text(predicted.node_spec.name)));
+    let own = own_allocations
+        .iter()
+        .map(|(place, allocation)| allocated(cluster, claims.all[*place].name, allocation, machine_and_name));
     let shared =
         claims.shared().filter_map(|(claim, number)| match &cluster.devices.claims[number].held.as_ref()?.devices {
             AllocatedDevices::Live(allocation) => Some(allocated(cluster, claim.name, allocation, None)),
@@ -98,35 +106,42 @@ fn claimed_devices(
     own.chain(shared).flatten().collect()
 }
 
-fn devices(cluster: &Cluster, rest: &PredictorInput, one: &PredictedNode, pods: &[TemplatePod]) -> Vec<TemplateDevice> {
-    let (machine, usage) = (&one.carried.machine, &one.carried.usage);
+fn devices(
+    cluster: &Cluster,
+    input: &PredictorInput,
+    predicted: &PredictedNode,
+    pods: &[TemplatePod],
+) -> Vec<TemplateDevice> {
+    let (machine, usage) = (&predicted.overhead.machine, &predicted.overhead.usage);
     let inventory = &machine.inventory;
     let published = machine.slices.iter().flat_map(|slice| {
         slice.devices.iter().map(|device| ((&*slice.driver, &*slice.pool.name, &*device.name), device))
     });
     let published: HashMap<(&str, &str, &str), &Device> = published.collect();
     let unusable: Vec<_> = inventory.unusable_pools().map(|pool| (pool.driver, pool.pool)).collect();
-    let told = inventory.devices().filter_map(|id| {
+    let described = inventory.devices().filter_map(|id| {
         let info = inventory.device(id);
         let device = published.get(&(info.driver, info.pool, info.name))?;
-        let pool = machine.pool_on(info.pool, cluster.text(one.node_spec.name));
-        let is_it = |one: &AllocatedDevice| {
-            (&*one.driver, &one.pool, &*one.device) == (info.driver, &pool, info.name) && !one.admin_access
+        let pool = machine.pool_on(info.pool, cluster.text(predicted.node_spec.name));
+        let is_this_device = |allocated_device: &AllocatedDevice| {
+            (&*allocated_device.driver, &allocated_device.pool, &*allocated_device.device)
+                == (info.driver, &pool, info.name)
+                && !allocated_device.admin_access
         };
         let taken_by: Vec<String> =
-            pods.iter().filter(|pod| pod.devices.iter().any(is_it)).map(|pod| pod.pod.clone()).collect();
-        let left = usage.remaining_capacity(inventory, id);
-        let has_more = if left.is_empty() {
+            pods.iter().filter(|pod| pod.devices.iter().any(is_this_device)).map(|pod| pod.pod.clone()).collect();
+        let remaining = usage.remaining_capacity(inventory, id);
+        let has_capacity = if remaining.is_empty() {
             usage.is_free(id) || device.allow_multiple_allocations
         } else {
-            left.values().all(|left| left.milli() > 0)
+            remaining.values().all(|left| left.milli() > 0)
         };
-        let taints = device.taints.iter().chain(taints_from_rules(cluster, rest, info.driver, info.name));
+        let taints = device.taints.iter().chain(taints_from_rules(cluster, input, info.driver, info.name));
         Some(TemplateDevice {
             driver: info.driver.to_owned(),
             device: info.name.to_owned(),
-            free: has_more && !unusable.contains(&(info.driver, info.pool)),
-            left: left.iter().map(|(name, amount)| (name.clone(), format_exact(name, amount.milli()))).collect(),
+            free: has_capacity && !unusable.contains(&(info.driver, info.pool)),
+            left: remaining.iter().map(|(name, amount)| (name.clone(), format_exact(name, amount.milli()))).collect(),
             taints: taints
                 .map(|one| TemplateTaint { key: one.key.clone(), value: one.value.clone(), effect: one.effect.clone() })
                 .collect(),
@@ -135,24 +150,25 @@ fn devices(cluster: &Cluster, rest: &PredictorInput, one: &PredictedNode, pods: 
             pool,
         })
     });
-    told.collect()
+    described.collect()
 }
 
 /// Returns the taints that DeviceTaintRules apply to this device regardless of its pool.
 fn taints_from_rules<'a>(
     cluster: &Cluster,
-    rest: &'a PredictorInput,
+    input: &'a PredictorInput,
     driver: &'a str,
     device: &'a str,
 ) -> impl Iterator<Item = &'a DeviceTaint> {
-    let are_heeded = cluster.options.features().device_taint_rules;
-    let rules = rest.devices.taint_rules.values().map(|rule| &rule.spec).filter(move |rule| {
-        let is = |named: &Option<String>, name: &str| named.as_deref().is_none_or(|named| named == name);
-        are_heeded
-            && rule
-                .device_selector
-                .as_ref()
-                .is_some_and(|of| of.pool.is_none() && is(&of.driver, driver) && is(&of.device, device))
+    let is_enabled = cluster.options.features().device_taint_rules;
+    let rules = input.devices.taint_rules.values().map(|rule| &rule.spec).filter(move |rule| {
+        let field_matches = |named: &Option<String>, name: &str| named.as_deref().is_none_or(|named| named == name);
+        is_enabled
+            && rule.device_selector.as_ref().is_some_and(|selector| {
+                selector.pool.is_none()
+                    && field_matches(&selector.driver, driver)
+                    && field_matches(&selector.device, device)
+            })
     });
     rules.map(|rule| &rule.taint)
 }

@@ -27,21 +27,29 @@ const NONE: &str = "none";
 type Facts = BTreeMap<(u8, String), String>;
 
 /// Returns one sentence for each property in which a node differs from the reference node.
-pub(super) fn differences(cluster: &Cluster, published: &PublishedDevices<'_>, one: &PredictedNode) -> Vec<String> {
-    let Some(model) = &one.model else { return Vec::new() };
-    let own = facts(cluster, published, one, model.node, true);
+pub(super) fn differences(
+    cluster: &Cluster,
+    published: &PublishedDevices<'_>,
+    predicted: &PredictedNode,
+) -> Vec<String> {
+    let Some(model) = &predicted.reference else { return Vec::new() };
+    let reference_facts = facts(cluster, published, predicted, model.node, true);
     let mut others: BTreeMap<(u8, String), BTreeMap<String, Vec<NodeId>>> = BTreeMap::new();
-    let of_pool = cluster.nodes.iter_enumerated().filter(|(_, node)| node.pool.is_some() && node.pool == one.pool);
-    for (number, node) in
-        of_pool.filter(|(number, node)| *number != model.node && node.has_node_object && node.is_initialized)
+    let pool_nodes =
+        cluster.nodes.iter_enumerated().filter(|(_, node)| node.pool.is_some() && node.pool == predicted.pool);
+    for (node_id, node) in
+        pool_nodes.filter(|(id, node)| *id != model.node && node.has_node_object && node.is_initialized)
     {
         // Nodes of another instance type are expected to differ in all properties that depend on the type.
-        let is_alike = node.instance_type == one.instance_type;
-        let its = facts(cluster, published, one, number, is_alike);
-        let topics = its.keys().chain(own.keys().filter(|(order, _)| is_alike || *order < FIRST_TYPE_DEPENDENT));
-        for topic in topics.collect::<BTreeSet<_>>().into_iter().filter(|topic| own.get(*topic) != its.get(*topic)) {
+        let is_same_type = node.instance_type == predicted.instance_type;
+        let its = facts(cluster, published, predicted, node_id, is_same_type);
+        let topics =
+            its.keys().chain(reference_facts.keys().filter(|(order, _)| is_same_type || *order < FIRST_TYPE_DEPENDENT));
+        for topic in
+            topics.collect::<BTreeSet<_>>().into_iter().filter(|topic| reference_facts.get(*topic) != its.get(*topic))
+        {
             let value = its.get(topic).map_or(NONE, String::as_str).to_owned();
-            others.entry(topic.clone()).or_default().entry(value).or_default().push(number);
+            others.entry(topic.clone()).or_default().entry(value).or_default().push(node_id);
         }
     }
     let sentence = |(topic, values): (&(u8, String), &BTreeMap<String, Vec<NodeId>>)| {
@@ -52,7 +60,7 @@ pub(super) fn differences(cluster: &Cluster, published: &PublishedDevices<'_>, o
             count => format!(", {value} on {} and {} more", cluster.node_name(nodes[0]), count - 1),
         });
         let more = if values.len() > MAX_LISTED_VALUES { ", and others" } else { "" };
-        let (its, model) = (own.get(topic).map_or(NONE, String::as_str), cluster.node_name(model.node));
+        let (its, model) = (reference_facts.get(topic).map_or(NONE, String::as_str), cluster.node_name(model.node));
         format!("{}: {its} on {model}{}{more}", topic.1, named.collect::<String>())
     };
     let mut sentences: Vec<String> = others.iter().take(MAX_SENTENCES).map(sentence).collect();
@@ -66,11 +74,11 @@ const FIRST_TYPE_DEPENDENT: u8 = 3;
 fn facts(
     cluster: &Cluster,
     published: &PublishedDevices<'_>,
-    one: &PredictedNode,
-    number: NodeId,
-    is_alike: bool,
+    predicted: &PredictedNode,
+    node_id: NodeId,
+    is_same_type: bool,
 ) -> Facts {
-    let (node, names) = (&cluster.nodes[number], &cluster.names);
+    let (node, names) = (&cluster.nodes[node_id], &cluster.names);
     let mut facts = Facts::new();
     facts.extend(node.instance_type.map(|name| ((0, "instance type".to_owned()), cluster.text(name).to_owned())));
     for taint in node.taints.iter().filter(|taint| !taint.is_ephemeral(names)) {
@@ -81,15 +89,15 @@ fn facts(
         if pod.is_static() {
             let topic = format!("static pod {namespace}/{}", static_name(names, pod, node));
             facts.insert((2, topic), "present".to_owned());
-        } else if pod.is_daemon() && is_alike {
+        } else if pod.is_daemon() && is_same_type {
             facts.insert((6, format!("DaemonSet pod {namespace}/{}", cluster.text(pod.owner))), "present".to_owned());
         }
     }
-    if !is_alike {
+    if !is_same_type {
         return facts;
     }
-    devices(&mut facts, published, one, cluster.text(node.name));
-    let allocatable = &cluster.allocatables[number];
+    devices(&mut facts, published, predicted, cluster.text(node.name));
+    let allocatable = &cluster.allocatables[node_id];
     for ((resource, name), amount) in (0..).map(crate::cluster::Resource).zip(&cluster.resources).zip(allocatable) {
         if *amount > 0 && !is_class_backed(allocatable, resource) {
             facts.insert((5, format!("allocatable {}", cluster.text(*name))), humanize(cluster.text(*name), *amount));
@@ -105,15 +113,17 @@ fn facts(
     facts
 }
 
-fn devices(facts: &mut Facts, published: &PublishedDevices<'_>, one: &PredictedNode, node: &str) {
+fn devices(facts: &mut Facts, published: &PublishedDevices<'_>, predicted: &PredictedNode, node: &str) {
     let slices = published.slices_for_node(node);
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     let mut values: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (driver, device) in slices.iter().flat_map(|slice| slice.devices.iter().map(|device| (&*slice.driver, device)))
     {
         *counts.entry(driver).or_default() += 1;
-        for (name, value) in
-            device.attributes.iter().filter(|(name, _)| !one.carried.machine.identifying.contains(attribute_id(name)))
+        for (name, value) in device
+            .attributes
+            .iter()
+            .filter(|(name, _)| !predicted.overhead.machine.identifying.contains(attribute_id(name)))
         {
             values.entry(format!("attribute {name} of {driver}")).or_default().insert(attribute(value));
         }
@@ -138,6 +148,6 @@ fn devices(facts: &mut Facts, published: &PublishedDevices<'_>, one: &PredictedN
 fn attribute(value: &DeviceAttribute) -> String {
     let texts = value.string.iter().chain(&value.version).chain(&value.strings).chain(&value.versions).cloned();
     let numbers = value.int.iter().chain(&value.ints).map(ToString::to_string);
-    let truths = value.bool.iter().chain(&value.bools).map(ToString::to_string);
-    texts.chain(numbers).chain(truths).collect::<Vec<_>>().join("/")
+    let booleans = value.bool.iter().chain(&value.bools).map(ToString::to_string);
+    texts.chain(numbers).chain(booleans).collect::<Vec<_>>().join("/")
 }

@@ -43,22 +43,22 @@ fn reference_node_is_newest_healthy_node_then_by_name() {
         (3, "b", json!({"metadata": {"labels": {"karpenter.sh/initialized": "false"}}}), "c"),
         (3, "claim-b", json!({"status": {"conditions": [{"type": "Drifted", "status": "True"}]}}), "c"),
     ];
-    for (day, changed, over, model) in table {
-        let scene = scene.clone().node("b", "general", &created(day)).change(changed, &over);
-        assert_eq!(template(&scene).from, model, "{day} {over}");
+    for (day, changed, overrides, expected) in table {
+        let scene = scene.clone().node("b", "general", &created(day)).change(changed, &overrides);
+        assert_eq!(template(&scene).from, expected, "{day} {overrides}");
     }
 }
 
 #[test]
 fn new_node_has_own_name_and_only_common_taints() {
-    let of_state =
+    let transient_taints =
         ["node.kubernetes.io/disk-pressure", "node.cilium.io/agent-not-ready", "DeletionCandidateOfClusterAutoscaler"];
     let scene = group(&["a", "b"])
         .change(
             "a",
-            &spec(json!({"unschedulable": true, "taints": taints(&[&["team", "repair"][..], &of_state].concat())})),
+            &spec(json!({"unschedulable": true, "taints": taints(&[&["team", "repair"][..], &transient_taints].concat())})),
         )
-        .change("b", &spec(json!({"taints": taints(&[&["team"][..], &of_state].concat())})));
+        .change("b", &spec(json!({"taints": taints(&[&["team"][..], &transient_taints].concat())})));
     let template = template(&scene);
     assert_eq!(template.taints.iter().map(|taint| &*taint.key).collect::<Vec<_>>(), ["team"]);
     assert_eq!(template.labels["kubernetes.io/hostname"], "general (new 1)");
@@ -67,10 +67,10 @@ fn new_node_has_own_name_and_only_common_taints() {
 
 #[test]
 fn empty_node_pool_uses_cheapest_type_that_fits_daemon_sets() {
-    let own = json!({"metadata": {"labels": {"team": "ml"}}, "spec": {"taints": taints(&["gpu"]), "startupTaints": taints(&["boot"])}});
+    let pool_template = json!({"metadata": {"labels": {"team": "ml"}}, "spec": {"taints": taints(&["gpu"]), "startupTaints": taints(&["boot"])}});
     let tolerant = json!({"tolerations": [{"key": "gpu", "operator": "Exists"}], "nodeSelector": {"team": "ml", "kubernetes.io/os": "linux"}});
     let scene = Scene::default()
-        .pool("ml", &spec(json!({"template": own})))
+        .pool("ml", &spec(json!({"template": pool_template})))
         .daemon_set("agent", "3", &tolerant)
         .daemon_set("intolerant", "1", &json!({}));
     let typed =
@@ -115,8 +115,12 @@ fn live_pod_requests_are_used_only_for_current_template() {
     let scene = group(&["a"])
         .daemon_set("agent", "1", &json!({}))
         .change("agent", &json!({"metadata": {"annotations": {"deprecated.daemonset.template.generation": "2"}}}));
-    for (of_pod, left) in [(generation("2"), "2500m"), (generation("1"), "3"), (json!({}), "2500m")] {
-        assert_eq!(template(&scene.clone().daemon_pod("agent", "a", "1500m", &of_pod)).free["cpu"], left, "{of_pod}");
+    for (pod_metadata, free_cpu) in [(generation("2"), "2500m"), (generation("1"), "3"), (json!({}), "2500m")] {
+        assert_eq!(
+            template(&scene.clone().daemon_pod("agent", "a", "1500m", &pod_metadata)).free["cpu"],
+            free_cpu,
+            "{pod_metadata}"
+        );
     }
 }
 
@@ -137,10 +141,10 @@ fn missing_pod_gets_admission_defaults_or_reports_unread_kinds() {
 #[test]
 fn named_node_is_reference_and_unknown_name_gives_advice() {
     let scene = group(&["a", "b"]).change("b", &json!({"status": {"allocatable": {"cpu": "3"}}}));
-    let of = |name: &str| templates(scene.builder(), now(), Options::default(), &[name.to_owned()]);
-    let template = of("b").unwrap().templates.remove(0);
+    let templates_for = |name: &str| templates(scene.builder(), now(), Options::default(), &[name.to_owned()]);
+    let template = templates_for("b").unwrap().templates.remove(0);
     assert_eq!((&*template.from, &*template.free["cpu"]), ("b", "3"));
     assert_eq!(template.differences, ["allocatable cpu: 3 on b, 4 on a"]);
-    let unknown = of("gpu").unwrap_err().0;
+    let unknown = templates_for("gpu").unwrap_err().0;
     assert!(unknown.contains("known pools: general") && unknown.contains("earlier dump"), "{unknown}");
 }

@@ -94,9 +94,9 @@ impl Scene {
     /// Allocates a device to a pod through a claim generated from the template `one`.
     pub(crate) fn holding(self, pod: &str, pool: &str, device: &str) -> Self {
         let claim = format!("{pod}-claim");
-        let mut over = json!({"status": {"resourceClaimStatuses": [{"name": "one", "resourceClaimName": claim}]}});
-        merge(&mut over, &spec(own("one")));
-        self.change(pod, &over).allocated(&claim, pool, device, 1)
+        let mut overrides = json!({"status": {"resourceClaimStatuses": [{"name": "one", "resourceClaimName": claim}]}});
+        merge(&mut overrides, &spec(own("one")));
+        self.change(pod, &overrides).allocated(&claim, pool, device, 1)
     }
 
     /// Allocates a node's first `count` GPUs to other pods.

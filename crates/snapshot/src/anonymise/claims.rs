@@ -39,8 +39,8 @@ impl Claims {
 
     /// Returns the ephemeral claim that the object is or, for a PersistentVolume, is bound to.
     pub(super) fn find(&self, kind: Kind, object: &Value) -> Option<&Claim> {
-        let place = claim_pointer(kind)?;
-        let claim = object.pointer(place)?;
+        let pointer = claim_pointer(kind)?;
+        let claim = object.pointer(pointer)?;
         self.0.get(&(text(&claim["namespace"]), text(&claim["name"])))
     }
 }
@@ -57,7 +57,7 @@ fn claim_pointer(kind: Kind) -> Option<&'static str> {
 impl Claim {
     /// Rebuilds the claim's name from the new names of its pod and volume.
     pub(super) fn rename(&self, kind: Kind, object: &mut Value, names: &mut dyn Rename) {
-        if let Some(claim) = claim_pointer(kind).and_then(|place| object.pointer_mut(place)) {
+        if let Some(claim) = claim_pointer(kind).and_then(|pointer| object.pointer_mut(pointer)) {
             claim["name"] = format!("{}-{}", names.name(&self.pod), names.name(&self.volume)).into();
         }
     }

@@ -162,8 +162,8 @@ pub(super) fn rename(kind: Kind, object: &mut Value, names: &mut dyn Rename) {
         Kind::Pod => static_pod_name(object, names).map(Value::from),
         _ => None,
     };
-    let kept: &[&str] = if kind.group() == Kind::ResourceSlice.group() { &PRESERVED_DEVICE_FIELDS } else { &[] };
-    rename_value(object, "", kept, names);
+    let preserved: &[&str] = if kind.group() == Kind::ResourceSlice.group() { &PRESERVED_DEVICE_FIELDS } else { &[] };
+    rename_value(object, "", preserved, names);
     if let Some(name) = name {
         object["metadata"]["name"] = name;
     }
@@ -173,14 +173,14 @@ pub(super) fn rename(kind: Kind, object: &mut Value, names: &mut dyn Rename) {
 fn static_pod_name(pod: &Value, names: &mut dyn Rename) -> Option<String> {
     pod["metadata"]["annotations"].get("kubernetes.io/config.mirror")?;
     let node = pod["spec"]["nodeName"].as_str()?;
-    let own = pod["metadata"]["name"].as_str()?.strip_suffix(node)?.strip_suffix('-')?;
-    Some(format!("{}-{}", names.name(own), names.name(node)))
+    let base_name = pod["metadata"]["name"].as_str()?.strip_suffix(node)?.strip_suffix('-')?;
+    Some(format!("{}-{}", names.name(base_name), names.name(node)))
 }
 
 /// Replaces the names in the value of `field`, unless the field is in `preserved`.
-fn rename_value(value: &mut Value, field: &str, kept: &[&str], names: &mut dyn Rename) {
+fn rename_value(value: &mut Value, field: &str, preserved: &[&str], names: &mut dyn Rename) {
     match value {
-        _ if kept.contains(&field) => {}
+        _ if preserved.contains(&field) => {}
         Value::String(text) if SYSTEM_PRIORITIES.contains(&&**text) => {}
         // A subrequest is named `<request>/<subrequest>`.
         Value::String(text) if matches!(field, "request" | "requests") => {
@@ -190,7 +190,7 @@ fn rename_value(value: &mut Value, field: &str, kept: &[&str], names: &mut dyn R
         Value::String(text) if field == "message" => *text = rename_in_message(text, names),
         Value::String(text) if field == "apiVersion" || KEY_FIELDS.contains(&field) => *text = rename_key(text, names),
         Value::String(text) if !KEYWORD_FIELDS.contains(&field) && !text.is_empty() => *text = names.name(text),
-        Value::Array(items) => items.iter_mut().for_each(|item| self::rename_value(item, field, kept, names)),
+        Value::Array(items) => items.iter_mut().for_each(|item| self::rename_value(item, field, preserved, names)),
         // A pod's `nodeSelector` contains labels, but a device's contains selector terms.
         Value::Object(map) if LABEL_FIELDS.contains(&field) && map.values().all(Value::is_string) => {
             rename_labels(map, names);
@@ -199,26 +199,26 @@ fn rename_value(value: &mut Value, field: &str, kept: &[&str], names: &mut dyn R
         Value::Object(map) if QUANTITY_FIELDS.contains(&field) && !map.contains_key("name") => {
             *map = std::mem::take(map).into_iter().map(|(name, amount)| (rename_key(&name, names), amount)).collect();
         }
-        Value::Object(map) => rename_entries(map, field, kept, names),
+        Value::Object(map) => rename_entries(map, field, preserved, names),
         _ => {}
     }
 }
 
-fn rename_entries(map: &mut Map<String, Value>, field: &str, kept: &[&str], names: &mut dyn Rename) {
-    let about = map.get("key").and_then(Value::as_str).map(str::to_owned);
+fn rename_entries(map: &mut Map<String, Value>, field: &str, preserved: &[&str], names: &mut dyn Rename) {
+    let label_key = map.get("key").and_then(Value::as_str).map(str::to_owned);
     for (name, value) in map {
-        match (about.as_deref(), name.as_str(), value) {
-            (Some(about), "value", Value::String(text)) => *text = rename_label_value(about, text, names),
-            (Some(about), "values", Value::Array(texts)) => {
+        match (label_key.as_deref(), name.as_str(), value) {
+            (Some(key), "value", Value::String(text)) => *text = rename_label_value(key, text, names),
+            (Some(key), "values", Value::Array(texts)) => {
                 for text in texts {
                     if let Value::String(text) = text {
-                        *text = rename_label_value(about, text, names);
+                        *text = rename_label_value(key, text, names);
                     }
                 }
             }
             (_, "name", _) if field == "drivers" => {}
             (_, "name", Value::String(text)) if field == "schedulingGates" => *text = rename_key(text, names),
-            (_, name, value) => self::rename_value(value, name, kept, names),
+            (_, name, value) => self::rename_value(value, name, preserved, names),
         }
     }
 }
@@ -250,10 +250,14 @@ fn rename_key(key: &str, names: &mut dyn Rename) -> String {
 /// Replaces the value of a label or taint if it is a name.
 fn rename_label_value(key: &str, value: &str, names: &mut dyn Rename) -> String {
     let is_property = PROPERTY_PREFIXES.iter().any(|property| key.starts_with(property));
-    let is_place = key.starts_with("topology.") && LOCATION_SUFFIXES.iter().any(|place| key.ends_with(place));
-    let is_naming = OBJECT_NAME_KEYS.contains(&key) || node_pool::GROUPS.contains(&key);
-    let is_switch = !is_naming && (matches!(value, "true" | "false") || value.parse::<f64>().is_ok());
-    if value.is_empty() || is_property || is_place || is_switch { value.to_owned() } else { names.name(value) }
+    let is_location = key.starts_with("topology.") && LOCATION_SUFFIXES.iter().any(|suffix| key.ends_with(suffix));
+    let is_object_name = OBJECT_NAME_KEYS.contains(&key) || node_pool::GROUPS.contains(&key);
+    let is_bool_or_number = !is_object_name && (matches!(value, "true" | "false") || value.parse::<f64>().is_ok());
+    if value.is_empty() || is_property || is_location || is_bool_or_number {
+        value.to_owned()
+    } else {
+        names.name(value)
+    }
 }
 
 /// Replaces the names in Karpenter's `Nominated` Event message: `… on: nodeclaim/NAME, node/NAME`.

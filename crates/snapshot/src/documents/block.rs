@@ -11,83 +11,83 @@ use crate::syntax::Syntax;
 use crate::text::Text;
 
 /// Reads the document that starts on the current line.
-pub(super) fn document(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineError> {
-    let mut base = 0;
-    while text.byte(base)? == Some(b' ') {
-        base += 1;
+pub(super) fn document(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError> {
+    let mut indent = 0;
+    while text.byte(indent)? == Some(b' ') {
+        indent += 1;
     }
-    if is_item(text.rest(), base) {
-        let mut list = ListReader::new(gathering, Syntax::Block, text.line(), &TypeMeta::default());
-        items(text, base, &mut list, false)?;
+    if is_item(text.rest(), indent) {
+        let mut list = ListReader::new(collector, Syntax::Block, text.line(), &TypeMeta::default());
+        items(text, indent, &mut list, false)?;
         return list.end(&TypeMeta::default());
     }
-    let (mut at, first) = (0, first_key(text.rest()));
-    while at == 0 || !is_end(text, at, first)? {
-        let end = text.line_end(at)?;
-        let line = text.rest()[at..end].trim_ascii_end();
-        let entry = line.get(base..).unwrap_or_default();
+    let (mut offset, opening_key) = (0, first_key(text.rest()));
+    while offset == 0 || !is_end(text, offset, opening_key)? {
+        let end = text.line_end(offset)?;
+        let line = text.rest()[offset..end].trim_ascii_end();
+        let entry = line.get(indent..).unwrap_or_default();
         if let Some(cause) = stray_lines::check_line(entry) {
-            return Err(LineError::at(text.line_at(at), cause));
+            return Err(LineError::at(text.line_at(offset), cause));
         }
         if entry == b"items:" {
-            return list(text, gathering, base, (at, end));
+            return list(text, collector, indent, (offset, end));
         }
-        at = block_end(text, end, base + 1, true)?;
+        offset = block_end(text, end, indent + 1, true)?;
     }
-    gathering.may_be_truncated = !text.rest()[..at].ends_with(b"\n");
-    gathering.read_single(&text.rest()[..at], Syntax::Block, text.line())?;
-    text.advance(at);
+    collector.may_be_truncated = !text.rest()[..offset].ends_with(b"\n");
+    collector.read_single(&text.rest()[..offset], Syntax::Block, text.line())?;
+    text.advance(offset);
     Ok(())
 }
 
 /// Reads a list. `items_line` has the start and end offsets of its `items:` line.
 fn list(
     text: &mut Text<'_>,
-    gathering: &mut Collector,
-    base: usize,
+    collector: &mut Collector,
+    indent: usize,
     items_line: (usize, usize),
 ) -> Result<(), LineError> {
-    let (line, first) = (text.line(), first_key(text.rest()));
-    let mut type_ = part_type(&text.rest()[..items_line.0], line)?;
-    if !type_.kind.is_empty() && !type_.kind.ends_with("List") {
-        let at = document_end(text)?;
-        gathering.read_single(&text.rest()[..at], Syntax::Block, line)?;
-        text.advance(at);
+    let (line, opening_key) = (text.line(), first_key(text.rest()));
+    let mut type_meta = part_type(&text.rest()[..items_line.0], line)?;
+    if !type_meta.kind.is_empty() && !type_meta.kind.ends_with("List") {
+        let document_len = document_end(text)?;
+        collector.read_single(&text.rest()[..document_len], Syntax::Block, line)?;
+        text.advance(document_len);
         return Ok(());
     }
     text.advance(items_line.1);
-    let mut list = ListReader::new(gathering, Syntax::Block, line, &type_);
+    let mut list = ListReader::new(collector, Syntax::Block, line, &type_meta);
     let mut column = 0;
     skip_comments(text)?;
     while text.byte(column)? == Some(b' ') {
         column += 1;
     }
-    if column >= base && is_item(text.rest(), column) {
-        items(text, column, &mut list, type_.is_truncated_list())?;
+    if column >= indent && is_item(text.rest(), column) {
+        items(text, column, &mut list, type_meta.is_truncated_list())?;
     }
-    let mut at = 0;
-    while !is_end(text, at, first)? {
-        let end = text.line_end(at)?;
-        if text.rest()[at..end].trim_ascii() == b"items:" {
-            return Err(LineError::at(text.line_at(at), Cause::SecondList));
+    let mut offset = 0;
+    while !is_end(text, offset, opening_key)? {
+        let end = text.line_end(offset)?;
+        if text.rest()[offset..end].trim_ascii() == b"items:" {
+            return Err(LineError::at(text.line_at(offset), Cause::SecondList));
         }
-        if let Some(cause) = stray_lines::check_line(text.rest()[at..end].trim_ascii_end()) {
-            return Err(LineError::at(text.line_at(at), cause));
+        if let Some(cause) = stray_lines::check_line(text.rest()[offset..end].trim_ascii_end()) {
+            return Err(LineError::at(text.line_at(offset), cause));
         }
-        at = block_end(text, end, base + 1, true)?;
+        offset = block_end(text, end, indent + 1, true)?;
     }
-    let rest = part_type(&text.rest()[..at], text.line())?;
-    if type_.api_version.is_empty() {
-        type_.api_version = rest.api_version;
+    let trailing_type = part_type(&text.rest()[..offset], text.line())?;
+    if type_meta.api_version.is_empty() {
+        type_meta.api_version = trailing_type.api_version;
     }
-    if type_.kind.is_empty() {
-        type_.kind = rest.kind;
+    if type_meta.kind.is_empty() {
+        type_meta.kind = trailing_type.kind;
     }
-    if type_.is_truncated_list() {
-        return Err(LineError::at(text.line_at(at), Cause::Truncated("a list")));
+    if type_meta.is_truncated_list() {
+        return Err(LineError::at(text.line_at(offset), Cause::Truncated("a list")));
     }
-    text.advance(at);
-    list.end(&type_)
+    text.advance(offset);
+    list.end(&type_meta)
 }
 
 /// Returns the `apiVersion` and `kind` in a part of a document.
@@ -96,18 +96,18 @@ fn part_type(text: &[u8], line: u64) -> Result<TypeMeta, LineError> {
         return Ok(TypeMeta::default());
     }
     let text = std::str::from_utf8(text).map_err(|_| LineError::at(line, Cause::Encoding))?;
-    type_of(text, Syntax::Block).map_err(|wrong| LineError::at(line + wrong.line - 1, Cause::Malformed(wrong.message)))
+    type_of(text, Syntax::Block).map_err(|error| LineError::at(line + error.line - 1, Cause::Malformed(error.message)))
 }
 
 /// Reads the list items whose dashes are in `column`. If `expects_more` is set, the list's `kind` has not been read
 /// yet, so input that ends with an item is truncated.
-fn items(text: &mut Text<'_>, column: usize, list: &mut ListReader<'_>, has_more: bool) -> Result<(), LineError> {
+fn items(text: &mut Text<'_>, column: usize, list: &mut ListReader<'_>, expects_more: bool) -> Result<(), LineError> {
     let mut item = Vec::new();
     while text.byte(column + 1)?.is_some() && is_item(text.rest(), column) {
         let line = text.line();
         let end = text.line_end(0).and_then(|end| block_end(text, end, column + 1, false));
         let end = end.map_err(|cause| LineError::at(line, cause))?;
-        if has_more && text.byte(end)?.is_none() {
+        if expects_more && text.byte(end)?.is_none() {
             return Err(LineError::at(line, Cause::Truncated("a list item")));
         }
         // Without its dash, the item is a standalone document.
@@ -143,13 +143,13 @@ fn is_item(line: &[u8], column: usize) -> bool {
 
 /// Returns the offset of the first content line from `offset` that is indented by less than `min_indent`. If `is_list`
 /// is set, list items one column to the left are still part of the block.
-fn block_end(text: &mut Text<'_>, mut offset: usize, floor: usize, is_list: bool) -> Result<usize, Cause> {
+fn block_end(text: &mut Text<'_>, mut offset: usize, min_indent: usize, is_list: bool) -> Result<usize, Cause> {
     loop {
-        if text.rest().len() <= offset.saturating_add(floor).saturating_add(2) && text.read_more()? {
+        if text.rest().len() <= offset.saturating_add(min_indent).saturating_add(2) && text.read_more()? {
             continue;
         }
         let line = text.rest().get(offset..).unwrap_or_default();
-        if line.is_empty() || block_line_has_content(line, floor, is_list).is_none() {
+        if line.is_empty() || block_line_has_content(line, min_indent, is_list).is_none() {
             return Ok(offset);
         }
         offset = text.line_end(offset)?;
@@ -163,13 +163,13 @@ fn first_key(document: &[u8]) -> Option<&'static [u8]> {
 
 /// Returns whether the document ends before the line at `offset`. A repeat of the first key starts a new document,
 /// because `>>` and `cat` do not write `---`.
-fn is_end(text: &mut Text<'_>, offset: usize, first: Option<&[u8]>) -> Result<bool, Cause> {
+fn is_end(text: &mut Text<'_>, offset: usize, opening_key: Option<&[u8]>) -> Result<bool, Cause> {
     let _ = text.byte(offset + LOG_START.len())?;
     let line = text.rest().get(offset..).unwrap_or_default();
     Ok(line.is_empty()
         || is_document_marker(line)
         || line.starts_with(LOG_START)
-        || first.is_some_and(|key| line.starts_with(key)))
+        || opening_key.is_some_and(|key| line.starts_with(key)))
 }
 
 /// Returns whether the line is a document marker (`---` or `...`).
@@ -180,8 +180,8 @@ pub(super) fn is_document_marker(line: &[u8]) -> bool {
 /// Returns the end offset of the current document.
 pub(super) fn document_end(text: &mut Text<'_>) -> Result<usize, Cause> {
     let mut offset = text.line_end(0)?;
-    let first = first_key(text.rest());
-    while !is_end(text, offset, first)? {
+    let opening_key = first_key(text.rest());
+    while !is_end(text, offset, opening_key)? {
         offset = text.line_end(offset)?;
     }
     Ok(offset)

@@ -42,19 +42,21 @@ impl Collector {
         Self { reads_manifests: true, ..Self::default() }
     }
 
-    fn read_as(&self, type_: &TypeMeta) -> ReadAs {
-        if self.reads_manifests { type_.read_in_manifest_as() } else { type_.read_as() }
+    fn read_as(&self, type_meta: &TypeMeta) -> ReadAs {
+        if self.reads_manifests { type_meta.read_in_manifest_as() } else { type_meta.read_as() }
     }
 
     /// Reads a document that is one object.
     pub(crate) fn read_single(&mut self, text: &[u8], syntax: Syntax, line: u64) -> Result<(), LineError> {
         let text = utf8(text, line)?;
         let type_ = type_of(text, syntax);
-        let type_ = type_.map_err(|wrong| LineError::at(line + wrong.line - 1, Cause::Malformed(wrong.message)))?;
+        let type_ = type_.map_err(|error| LineError::at(line + error.line - 1, Cause::Malformed(error.message)))?;
         match self.read_as(&type_) {
             _ if type_.kind.is_empty() => Ok(()),
             ReadAs::Other if self.reads_manifests => match type_.likely_intended() {
-                Some(meant) => Err(LineError::at(line, Cause::Malformed(format!("unknown {type_}; use {meant}")))),
+                Some(intended) => {
+                    Err(LineError::at(line, Cause::Malformed(format!("unknown {type_}; use {intended}"))))
+                }
                 None => self.object(text, syntax, ReadAs::Other, line),
             },
             // The list may have items in a form that the splitter did not recognize.
@@ -65,11 +67,11 @@ impl Collector {
 
     fn object(&mut self, text: &str, syntax: Syntax, read_as: ReadAs, line: u64) -> Result<(), LineError> {
         self.objects += 1;
-        decode_for_storage(text, syntax, read_as, line)?.map_or(Ok(()), |kept| self.add(kept))
+        decode_for_storage(text, syntax, read_as, line)?.map_or(Ok(()), |decoded| self.add(decoded))
     }
 
-    pub(crate) fn add(&mut self, kept: Decoded) -> Result<(), LineError> {
-        match kept {
+    pub(crate) fn add(&mut self, decoded: Decoded) -> Result<(), LineError> {
+        match decoded {
             Decoded::Object(entry) => {
                 self.kinds.insert(entry.kind());
                 self.store.add(entry)?;
@@ -93,8 +95,8 @@ impl Collector {
     }
 
     /// Records that the list's item kind was read, even if the list is empty.
-    fn record_list_kind(&mut self, type_: &TypeMeta) {
-        if let Some(ReadAs::Object(kind, _)) = type_.items().map(|items| items.read_as()) {
+    fn record_list_kind(&mut self, type_meta: &TypeMeta) {
+        if let Some(ReadAs::Object(kind, _)) = type_meta.items().map(|items| items.read_as()) {
             self.kinds.insert(kind);
         }
     }
@@ -102,7 +104,7 @@ impl Collector {
 
 /// A reader that receives a list's items one at a time.
 pub(super) struct ListReader<'a> {
-    gathering: &'a mut Collector,
+    collector: &'a mut Collector,
     syntax: Syntax,
     line: u64,
     /// How to read the items, if the list's `kind` specifies it.
@@ -110,13 +112,13 @@ pub(super) struct ListReader<'a> {
     batch: Batch,
     /// Items without a `kind`, buffered until the list's `kind` is known.
     untyped: Vec<(u64, Box<str>)>,
-    bytes: usize,
+    untyped_bytes: usize,
 }
 
 impl<'a> ListReader<'a> {
-    pub(super) fn new(gathering: &'a mut Collector, syntax: Syntax, line: u64, type_: &TypeMeta) -> Self {
-        let items = type_.items().map(|items| gathering.read_as(&items));
-        Self { gathering, syntax, line, items, batch: Batch::default(), untyped: Vec::new(), bytes: 0 }
+    pub(super) fn new(collector: &'a mut Collector, syntax: Syntax, line: u64, type_meta: &TypeMeta) -> Self {
+        let items = type_meta.items().map(|items| collector.read_as(&items));
+        Self { collector, syntax, line, items, batch: Batch::default(), untyped: Vec::new(), untyped_bytes: 0 }
     }
 
     /// Reads an item, either immediately or in a later batch.
@@ -124,25 +126,26 @@ impl<'a> ListReader<'a> {
         if let Some(read_as) = self.items {
             return self.add(text, read_as, line);
         }
-        let whole = utf8(text, line)?;
-        let type_ = type_of(whole, self.syntax);
-        let type_ = type_.map_err(|wrong| LineError::at(line + wrong.line - 1, Cause::Malformed(wrong.message)))?;
-        if type_.kind.is_empty() {
-            self.bytes += text.len();
-            if self.bytes > limits::MAX_UNTYPED_ITEM_BYTES {
+        let item_text = utf8(text, line)?;
+        let parsed_type = type_of(item_text, self.syntax);
+        let type_meta =
+            parsed_type.map_err(|error| LineError::at(line + error.line - 1, Cause::Malformed(error.message)))?;
+        if type_meta.kind.is_empty() {
+            self.untyped_bytes += text.len();
+            if self.untyped_bytes > limits::MAX_UNTYPED_ITEM_BYTES {
                 return Err(LineError::at(self.line, Cause::KindLast));
             }
-            self.untyped.push((line, whole.into()));
+            self.untyped.push((line, item_text.into()));
             return Ok(());
         }
-        match self.gathering.read_as(&type_) {
+        match self.collector.read_as(&type_meta) {
             ReadAs::List => self.list(text, line),
             read_as => self.add(text, read_as, line),
         }
     }
 
     fn add(&mut self, text: &[u8], read_as: ReadAs, line: u64) -> Result<(), LineError> {
-        self.gathering.objects += 1;
+        self.collector.objects += 1;
         if !matches!(read_as, ReadAs::Other) {
             self.batch.add(utf8(text, line)?, self.syntax, read_as, line);
         }
@@ -151,27 +154,27 @@ impl<'a> ListReader<'a> {
 
     /// Decodes the pending batch.
     fn flush(&mut self) -> Result<(), LineError> {
-        self.batch.read()?.into_iter().try_for_each(|kept| self.gathering.add(kept))
+        self.batch.read()?.into_iter().try_for_each(|decoded| self.collector.add(decoded))
     }
 
     /// Reads a nested list.
     fn list(&mut self, text: &[u8], line: u64) -> Result<(), LineError> {
-        if self.gathering.list_depth == limits::MAX_LIST_DEPTH {
+        if self.collector.list_depth == limits::MAX_LIST_DEPTH {
             return Err(LineError::at(line, Cause::Nested));
         }
-        self.gathering.list_depth += 1;
-        let read = super::read(&mut Text::new(text).with_first_line(line), self.gathering);
-        self.gathering.list_depth -= 1;
-        read
+        self.collector.list_depth += 1;
+        let result = super::read(&mut Text::new(text).with_first_line(line), self.collector);
+        self.collector.list_depth -= 1;
+        result
     }
 
     /// Finishes the list. `type_meta` is its final type, which can be empty.
-    pub(super) fn end(mut self, type_: &TypeMeta) -> Result<(), LineError> {
-        self.gathering.record_list_kind(type_);
-        if !type_.kind.is_empty() {
-            self.gathering.objects += 1;
+    pub(super) fn end(mut self, type_meta: &TypeMeta) -> Result<(), LineError> {
+        self.collector.record_list_kind(type_meta);
+        if !type_meta.kind.is_empty() {
+            self.collector.objects += 1;
         }
-        if let Some(read_as) = type_.items().map(|items| self.gathering.read_as(&items)) {
+        if let Some(read_as) = type_meta.items().map(|items| self.collector.read_as(&items)) {
             for (line, text) in std::mem::take(&mut self.untyped) {
                 self.add(text.as_bytes(), read_as, line)?;
             }

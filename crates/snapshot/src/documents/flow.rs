@@ -14,48 +14,49 @@ const MAX_INDENT_SEARCH: usize = 4 << 20;
 const NULL: &[u8] = b"null";
 
 /// Reads the value at the current position.
-pub(super) fn document(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineError> {
+pub(super) fn document(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError> {
     match text.byte(0)? {
         Some(b'[') => {
-            let mut list = ListReader::new(gathering, Syntax::Flow, text.line(), &TypeMeta::default());
+            let mut list = ListReader::new(collector, Syntax::Flow, text.line(), &TypeMeta::default());
             items(text, &mut list)?;
             list.end(&TypeMeta::default())
         }
-        _ => object(text, gathering),
+        _ => object(text, collector),
     }
 }
 
 /// Reads an object, or a list if it has `items`. Scans only the top-level entries that are needed to distinguish them.
-fn object(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineError> {
-    let mut type_ = TypeMeta::default();
-    let mut at = 1;
-    while let Some((key, value)) = entry(text, at)? {
+fn object(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError> {
+    let mut type_meta = TypeMeta::default();
+    let mut offset = 1;
+    while let Some((key, value_start)) = entry(text, offset)? {
         // `kubectl cluster-info dump` writes `null` for no items.
-        let is_list = key == "items" && (type_.kind.is_empty() || type_.kind.ends_with("List"));
-        let is_null = is_list && text.byte(value + NULL.len())?.is_some() && text.rest()[value..].starts_with(NULL);
-        if is_null || (is_list && text.byte(value)? == Some(b'[')) {
+        let is_list = key == "items" && (type_meta.kind.is_empty() || type_meta.kind.ends_with("List"));
+        let is_null =
+            is_list && text.byte(value_start + NULL.len())?.is_some() && text.rest()[value_start..].starts_with(NULL);
+        if is_null || (is_list && text.byte(value_start)? == Some(b'[')) {
             let line = text.line();
-            text.advance(value);
-            let mut list = ListReader::new(gathering, Syntax::Flow, line, &type_);
+            text.advance(value_start);
+            let mut list = ListReader::new(collector, Syntax::Flow, line, &type_meta);
             if is_null {
                 text.advance(NULL.len());
             } else {
                 items(text, &mut list)?;
             }
-            at = 0;
-            while let Some((key, value)) = entry(text, at)? {
-                at = value_end(text, value)?;
-                record_type_field(&mut type_, &key, &text.rest()[value..at]);
+            offset = 0;
+            while let Some((key, value_offset)) = entry(text, offset)? {
+                offset = value_end(text, value_offset)?;
+                record_type_field(&mut type_meta, &key, &text.rest()[value_offset..offset]);
             }
-            let length = closing(text, at)?;
+            let length = closing(text, offset)?;
             text.advance(length);
-            return list.end(&type_);
+            return list.end(&type_meta);
         }
-        at = value_end(text, value)?;
-        record_type_field(&mut type_, &key, &text.rest()[value..at]);
+        offset = value_end(text, value_start)?;
+        record_type_field(&mut type_meta, &key, &text.rest()[value_start..offset]);
     }
-    let length = closing(text, at)?;
-    gathering.read_single(&text.rest()[..length], Syntax::Flow, text.line())?;
+    let length = closing(text, offset)?;
+    collector.read_single(&text.rest()[..length], Syntax::Flow, text.line())?;
     text.advance(length);
     Ok(())
 }
@@ -65,18 +66,18 @@ fn items(text: &mut Text<'_>, list: &mut ListReader<'_>) -> Result<(), LineError
     text.advance(1);
     let mut is_indented = true;
     loop {
-        let begin = skip_whitespace(text, 0, b",")?;
-        let indent = text.rest()[..begin].iter().rev().take_while(|byte| **byte == b' ').count();
-        text.advance(begin);
+        let start = skip_whitespace(text, 0, b",")?;
+        let indent = text.rest()[..start].iter().rev().take_while(|byte| **byte == b' ').count();
+        text.advance(start);
         match text.byte(0)? {
             Some(b']') => {
                 text.advance(1);
                 return Ok(());
             }
             Some(_) => {
-                let quick = if is_indented { indented_end(text, indent)? } else { None };
-                is_indented = quick.is_some();
-                let end = quick.map_or_else(|| value_end(text, 0), Ok)?;
+                let end_by_indent = if is_indented { indented_end(text, indent)? } else { None };
+                is_indented = end_by_indent.is_some();
+                let end = end_by_indent.map_or_else(|| value_end(text, 0), Ok)?;
                 list.item(&text.rest()[..end], text.line())?;
                 text.advance(end);
             }
@@ -85,25 +86,25 @@ fn items(text: &mut Text<'_>, list: &mut ListReader<'_>) -> Result<(), LineError
     }
 }
 
-fn record_type_field(type_: &mut TypeMeta, key: &str, value: &[u8]) {
+fn record_type_field(type_meta: &mut TypeMeta, key: &str, value: &[u8]) {
     let value = || String::from_utf8_lossy(value).trim_matches('"').to_owned();
     match key {
-        "apiVersion" => type_.api_version = value(),
-        "kind" => type_.kind = value(),
+        "apiVersion" => type_meta.api_version = value(),
+        "kind" => type_meta.kind = value(),
         _ => {}
     }
 }
 
 /// Returns the key and value offset of the next entry after `offset`, or `None` at the end of the object.
 fn entry(text: &mut Text<'_>, offset: usize) -> Result<Option<(String, usize)>, LineError> {
-    let begin = skip_whitespace(text, offset, b",")?;
-    match text.byte(begin)? {
-        None => return Err(truncated_error(text, begin)),
+    let key_start = skip_whitespace(text, offset, b",")?;
+    match text.byte(key_start)? {
+        None => return Err(truncated_error(text, key_start)),
         Some(b'}') => return Ok(None),
         Some(_) => {}
     }
-    let end = value_end(text, begin)?;
-    let key = String::from_utf8_lossy(&text.rest()[begin..end]).trim_matches('"').to_owned();
+    let end = value_end(text, key_start)?;
+    let key = String::from_utf8_lossy(&text.rest()[key_start..end]).trim_matches('"').to_owned();
     let colon = skip_whitespace(text, end, b"")?;
     match text.byte(colon)? {
         None => Err(truncated_error(text, colon)),
@@ -125,8 +126,8 @@ fn truncated_error(text: &Text<'_>, offset: usize) -> LineError {
 }
 
 /// Returns the first offset from `offset` whose byte is neither whitespace nor in `also_skip`.
-fn skip_whitespace(text: &mut Text<'_>, mut offset: usize, more: &[u8]) -> Result<usize, Cause> {
-    while text.byte(offset)?.is_some_and(|byte| byte.is_ascii_whitespace() || more.contains(&byte)) {
+fn skip_whitespace(text: &mut Text<'_>, mut offset: usize, also_skip: &[u8]) -> Result<usize, Cause> {
+    while text.byte(offset)?.is_some_and(|byte| byte.is_ascii_whitespace() || also_skip.contains(&byte)) {
         offset += 1;
     }
     Ok(offset)
@@ -136,19 +137,19 @@ fn skip_whitespace(text: &mut Text<'_>, mut offset: usize, more: &[u8]) -> Resul
 /// This is much faster than counting braces, and most large inputs are pretty-printed. If the indentation is
 /// misleading, the result is not a valid object and the parser rejects it.
 fn indented_end(text: &mut Text<'_>, indent: usize) -> Result<Option<usize>, Cause> {
-    let inside = [b"{\n".as_slice(), &vec![b' '; indent + 1]].concat();
-    text.byte(inside.len())?;
-    if !text.rest().starts_with(&inside) {
+    let opening = [b"{\n".as_slice(), &vec![b' '; indent + 1]].concat();
+    text.byte(opening.len())?;
+    if !text.rest().starts_with(&opening) {
         return Ok(None);
     }
     let brace = [b"\n".as_slice(), &vec![b' '; indent], b"}"].concat();
     let brace = memmem::Finder::new(&brace);
-    let mut seen = 0;
-    while seen < MAX_INDENT_SEARCH {
-        if let Some(found) = brace.find(&text.rest()[seen..]) {
-            return Ok(Some(seen + found + indent + 2));
+    let mut searched = 0;
+    while searched < MAX_INDENT_SEARCH {
+        if let Some(position) = brace.find(&text.rest()[searched..]) {
+            return Ok(Some(searched + position + indent + 2));
         }
-        seen = text.rest().len().saturating_sub(indent + 2);
+        searched = text.rest().len().saturating_sub(indent + 2);
         if !text.read_more()? {
             break;
         }
@@ -158,20 +159,20 @@ fn indented_end(text: &mut Text<'_>, indent: usize) -> Result<Option<usize>, Cau
 
 /// Returns the end offset of the value that starts at `offset`.
 fn value_end(text: &mut Text<'_>, offset: usize) -> Result<usize, LineError> {
-    let mut scan = Scan { at: offset, depth: 0, state: State::Begin };
+    let mut scan = Scan { offset, depth: 0, state: State::Begin };
     loop {
         if scan.run(text.rest()) {
-            return Ok(scan.at);
+            return Ok(scan.offset);
         }
         if !text.read_more().map_err(|cause| LineError::at(text.line_at(offset), cause))? {
-            return if scan.state == State::Word { Ok(scan.at) } else { Err(truncated_error(text, scan.at)) };
+            return if scan.state == State::Word { Ok(scan.offset) } else { Err(truncated_error(text, scan.offset)) };
         }
     }
 }
 
 /// The state of a resumable scan for the end of a value.
 struct Scan {
-    at: usize,
+    offset: usize,
     depth: usize,
     state: State,
 }
@@ -192,12 +193,12 @@ enum State {
 impl Scan {
     /// Continues the scan. Returns `true` at the end of the value.
     fn run(&mut self, bytes: &[u8]) -> bool {
-        while let Some(byte) = bytes.get(self.at) {
+        while let Some(byte) = bytes.get(self.offset) {
             match (self.state, byte) {
                 (State::Escape, _) | (State::Begin | State::Between, b'"') => self.state = State::Text,
                 (State::Text, b'\\') => self.state = State::Escape,
                 (State::Text, b'"') if self.depth == 0 => {
-                    self.at += 1;
+                    self.offset += 1;
                     return true;
                 }
                 (State::Text, b'"') => self.state = State::Between,
@@ -210,13 +211,13 @@ impl Scan {
                 (State::Between, b'}' | b']') => {
                     self.depth -= 1;
                     if self.depth == 0 {
-                        self.at += 1;
+                        self.offset += 1;
                         return true;
                     }
                 }
                 (State::Text | State::Word | State::Between, _) => {}
             }
-            self.at += 1;
+            self.offset += 1;
         }
         false
     }

@@ -16,14 +16,14 @@ const FILE: &str = r#"[{
 
 #[test]
 fn kwok_provider_fields_are_parsed() {
-    let folder = TempDir::new();
-    let types = load(&folder.write("types.json", FILE)).unwrap();
+    let dir = TempDir::new();
+    let types = load(&dir.write("types.json", FILE)).unwrap();
     let [large, xlarge] = types.as_slice() else { panic!("{types:?}") };
     assert_eq!((&*large.name, &*large.architecture), ("m5.large", "amd64"));
     let zone = Expression { key: "zone".into(), operator: "In".into(), values: vec!["a".into()] };
-    let [sold, sold_out] = large.offerings.as_slice() else { panic!("{large:?}") };
-    assert_eq!((sold.price, sold.available, &sold.requirements), (Some(0.096), true, &vec![zone]));
-    assert_eq!((sold_out.price, sold_out.available), (Some(0.03), false));
+    let [available, unavailable] = large.offerings.as_slice() else { panic!("{large:?}") };
+    assert_eq!((available.price, available.available, &available.requirements), (Some(0.096), true, &vec![zone]));
+    assert_eq!((unavailable.price, unavailable.available), (Some(0.03), false));
     assert_eq!(large.resources["memory"], Quantity::from_units(8 << 30));
     assert_eq!(large.allocatable.as_ref().unwrap()["cpu"], Quantity::from_milli(1930));
     assert_eq!(
@@ -55,8 +55,8 @@ fn invalid_file_is_rejected() {
         ),
         (r#"[{"name": "a", "resourceSlices": [{"spec": {"driver": "b"}}]}]"#, "line 1: missing field `driver`"),
     ];
-    for (text, words) in table {
+    for (text, expected) in table {
         let error = load(&TempDir::new().write("types.json", text)).unwrap_err().to_string();
-        assert!(error.contains(words), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
 }

@@ -39,8 +39,8 @@ fn unrelated_text_and_truncated_sample_are_rejected() {
         ("go_goroutines 4\n", NO_METRICS),
         (&METRICS[..METRICS.len() - 1], "line 15: invalid sample of"),
     ];
-    for (text, words) in table {
+    for (text, expected) in table {
         let error = load(&TempDir::new().write("metrics.txt", text)).unwrap_err().to_string();
-        assert!(error.contains(words), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
 }

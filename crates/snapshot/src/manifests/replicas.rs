@@ -20,18 +20,18 @@ pub(super) struct ReplicaBuilder<'a> {
 
 impl<'a> ReplicaBuilder<'a> {
     /// Creates a builder for the workload at `workload_index` in the manifests.
-    pub(super) fn new(workload: &'a Workload, template: &'a Template, place: usize) -> Self {
-        let all = (&template.labels, &template.spec, &template.ephemeral, &workload.volume_claim_templates);
-        let json = serde_json::to_vec(&all).unwrap_or_default();
+    pub(super) fn new(workload: &'a Workload, template: &'a Template, workload_index: usize) -> Self {
+        let revision_inputs = (&template.labels, &template.spec, &template.ephemeral, &workload.volume_claim_templates);
+        let json = serde_json::to_vec(&revision_inputs).unwrap_or_default();
         let mut hasher = DefaultHasher::new();
-        (place, &json).hash(&mut hasher);
+        (workload_index, &json).hash(&mut hasher);
         Self { workload, template, revision: format!("{:016x}", hasher.finish()), size: json.len() as u64 }
     }
 
     /// Builds the replica with the 0-based `index`, and its PersistentVolumeClaims.
-    pub(super) fn replica(&self, number: u64, name: &str) -> (Pod, Vec<PersistentVolumeClaim>) {
+    pub(super) fn replica(&self, index: u64, name: &str) -> (Pod, Vec<PersistentVolumeClaim>) {
         let Self { workload, template, .. } = self;
-        let ordinal = workload.first_ordinal + number;
+        let ordinal = workload.first_ordinal + index;
         let metadata = Meta {
             name: name.to_owned(),
             namespace: workload.namespace.clone(),
@@ -40,20 +40,23 @@ impl<'a> ReplicaBuilder<'a> {
             ..Meta::default()
         };
         let mut pod = Pod { metadata, spec: template.spec.clone(), ..Pod::default() };
-        let named = |of: &PersistentVolumeClaim, name: String| PersistentVolumeClaim {
+        let claim_from = |source: &PersistentVolumeClaim, name: String| PersistentVolumeClaim {
             metadata: Meta { name, namespace: workload.namespace.clone(), ..Meta::default() },
-            ..of.clone()
+            ..source.clone()
         };
-        let mut claims: Vec<_> =
-            template.ephemeral.iter().map(|of| named(of, format!("{name}-{}", of.metadata.name))).collect();
+        let mut claims: Vec<_> = template
+            .ephemeral
+            .iter()
+            .map(|ephemeral| claim_from(ephemeral, format!("{name}-{}", ephemeral.metadata.name)))
+            .collect();
         // These claims are named by ordinal, so a claim from an earlier pod is reused (`updateStorage` in
         // `pkg/controller/statefulset/stateful_set_utils.go` in Kubernetes).
-        for of in &workload.volume_claim_templates {
-            let claim_name = format!("{}-{}-{ordinal}", of.metadata.name, workload.name);
-            claims.push(named(of, claim_name.clone()));
-            pod.spec.volumes.retain(|volume| volume.name != of.metadata.name);
+        for claim_template in &workload.volume_claim_templates {
+            let claim_name = format!("{}-{}-{ordinal}", claim_template.metadata.name, workload.name);
+            claims.push(claim_from(claim_template, claim_name.clone()));
+            pod.spec.volumes.retain(|volume| volume.name != claim_template.metadata.name);
             pod.spec.volumes.push(Volume {
-                name: of.metadata.name.clone(),
+                name: claim_template.metadata.name.clone(),
                 persistent_volume_claim: Some(PvcVolumeSource { claim_name }),
                 ..Volume::default()
             });

@@ -6,8 +6,8 @@ use belay_testing::TempDir;
 
 const TEMPLATE: &str = "template: {metadata: {labels: {app: web}}, spec: {containers: [{name: main}]}}";
 
-fn object(type_: &str, spec: &str) -> String {
-    let (version, kind) = type_.split_once(' ').unwrap();
+fn object(version_and_kind: &str, spec: &str) -> String {
+    let (version, kind) = version_and_kind.split_once(' ').unwrap();
     format!("---\napiVersion: {version}\nkind: {kind}\nmetadata: {{name: web}}\nspec: {{{spec}}}\n")
 }
 
@@ -22,26 +22,27 @@ fn names(applied: &Applied) -> Vec<String> {
 
 #[test]
 fn each_kind_creates_its_concurrent_pods_with_controller_labels() {
-    let job = "batch.kubernetes.io/controller-uid batch.kubernetes.io/job-name controller-uid job-name";
-    let of_set = "apps.kubernetes.io/pod-index controller-revision-hash statefulset.kubernetes.io/pod-name";
+    let job_labels = "batch.kubernetes.io/controller-uid batch.kubernetes.io/job-name controller-uid job-name";
+    let stateful_set_labels =
+        "apps.kubernetes.io/pod-index controller-revision-hash statefulset.kubernetes.io/pod-name";
     let table = [
         ("apps/v1 Deployment", format!("replicas: 3, {TEMPLATE}"), 3, "pod-template-hash"),
         ("apps/v1 Deployment", format!("replicas: null, {TEMPLATE}"), 1, "pod-template-hash"),
         ("apps/v1 ReplicaSet", format!("replicas: 2, {TEMPLATE}"), 2, ""),
         ("v1 ReplicationController", format!("replicas: 2, {TEMPLATE}"), 2, ""),
-        ("apps/v1 StatefulSet", format!("replicas: 2, {TEMPLATE}"), 2, of_set),
+        ("apps/v1 StatefulSet", format!("replicas: 2, {TEMPLATE}"), 2, stateful_set_labels),
         ("argoproj.io/v1alpha1 Rollout", format!("replicas: 4, {TEMPLATE}"), 4, "rollouts-pod-template-hash"),
-        ("batch/v1 Job", format!("completions: 9, {TEMPLATE}"), 1, job),
-        ("batch/v1 Job", format!("parallelism: 5, suspend: true, {TEMPLATE}"), 5, job),
-        ("batch/v1 Job", format!("parallelism: 5, completions: 2, {TEMPLATE}"), 2, job),
-        ("batch/v1 CronJob", format!("jobTemplate: {{spec: {{parallelism: 2, {TEMPLATE}}}}}"), 2, job),
+        ("batch/v1 Job", format!("completions: 9, {TEMPLATE}"), 1, job_labels),
+        ("batch/v1 Job", format!("parallelism: 5, suspend: true, {TEMPLATE}"), 5, job_labels),
+        ("batch/v1 Job", format!("parallelism: 5, completions: 2, {TEMPLATE}"), 2, job_labels),
+        ("batch/v1 CronJob", format!("jobTemplate: {{spec: {{parallelism: 2, {TEMPLATE}}}}}"), 2, job_labels),
     ];
-    for (type_, spec, count, added) in table {
-        let applied = applied(&object(type_, &spec)).unwrap();
+    for (version_and_kind, spec, count, added) in table {
+        let applied = applied(&object(version_and_kind, &spec)).unwrap();
         let expected: Vec<_> = (1..=count).map(|number| format!("shop/web-{number}")).collect();
-        assert_eq!(names(&applied), expected, "{type_} {spec}");
+        assert_eq!(names(&applied), expected, "{version_and_kind} {spec}");
         let keys: Vec<_> = applied.pods[0].metadata.labels.keys().map(String::as_str).collect();
-        assert_eq!(keys.join(" "), format!("app {added}").trim(), "{type_}");
+        assert_eq!(keys.join(" "), format!("app {added}").trim(), "{version_and_kind}");
     }
 }
 
@@ -64,8 +65,8 @@ fn pod_names_are_unique_and_last_duplicate_wins() {
 
 #[test]
 fn deployments_with_same_template_get_different_hashes() {
-    let one = object("apps/v1 Deployment", &format!("replicas: 2, {TEMPLATE}"));
-    let pods = applied(&format!("{one}{}", one.replace("name: web", "name: other"))).unwrap().pods;
+    let deployment = object("apps/v1 Deployment", &format!("replicas: 2, {TEMPLATE}"));
+    let pods = applied(&format!("{deployment}{}", deployment.replace("name: web", "name: other"))).unwrap().pods;
     let hashes: Vec<_> = pods.iter().map(|pod| pod.metadata.label("pod-template-hash").unwrap()).collect();
     assert!(hashes[0] == hashes[1] && hashes[1] != hashes[2], "{hashes:?}");
 }
@@ -100,28 +101,28 @@ fn claims_are_named_by_ordinal_or_by_pod_if_ephemeral() {
     let volumes = json!([{"name": "scratch", "ephemeral": {}}, {"name": "data", "persistentVolumeClaim": {"claimName": "data-db-6"}}]);
     assert_eq!(json!(second.spec.volumes), volumes);
     let claims = applied.objects.into_objects().map(|claim| json!(claim));
-    let claims: Vec<Value> = claims.map(|one| json!([one["metadata"], one["spec"]["storageClassName"]])).collect();
+    let claims: Vec<Value> = claims.map(|pvc| json!([pvc["metadata"], pvc["spec"]["storageClassName"]])).collect();
     let expected = [("data-db-5", "fast"), ("data-db-6", "fast"), ("db-1-scratch", "local"), ("db-2-scratch", "local")];
     assert_eq!(claims, expected.map(|(name, class)| json!([{"name": name, "namespace": "shop"}, class])));
 }
 
 #[test]
 fn bound_or_allocated_claims_are_not_replaced() {
-    let volume = |name: &str, spec: Value| -> Object {
+    let volume_claim = |name: &str, spec: Value| -> Object {
         let claim = json!({"metadata": {"name": name, "namespace": "shop"}, "spec": spec});
         serde_json::from_value::<PersistentVolumeClaim>(claim).unwrap().into()
     };
-    let devices = |status: Value| -> Object {
+    let resource_claim = |status: Value| -> Object {
         let claim = json!({"metadata": {"name": "web", "namespace": "shop"}, "status": status});
         serde_json::from_value::<ResourceClaim>(claim).unwrap().into()
     };
     let text = [SET, &object("v1 PersistentVolumeClaim", ""), &object("resource.k8s.io/v1 ResourceClaim", "")].concat();
     let table = [
-        (volume("web", json!({"volumeName": "pv-1"})), false),
-        (volume("web", json!({})), true),
-        (volume("data-db-5", json!({})), false),
-        (devices(json!({"allocation": {}})), false),
-        (devices(json!({})), true),
+        (volume_claim("web", json!({"volumeName": "pv-1"})), false),
+        (volume_claim("web", json!({})), true),
+        (volume_claim("data-db-5", json!({})), false),
+        (resource_claim(json!({"allocation": {}})), false),
+        (resource_claim(json!({})), true),
     ];
     for (existing, is_replaced) in table {
         let mut objects = applied(&text).unwrap().objects;
@@ -198,12 +199,12 @@ fn manifest_without_pods_gives_warning() {
         ("argoproj.io/v1alpha1 Rollout", "workloadRef: {name: a}".to_owned(), "Deployment a, which is not in"),
         ("v1 Service", String::new(), "web.yaml contains no pods or workloads"),
     ];
-    for (type_, spec, words) in table {
-        let folder = TempDir::new();
-        let file = folder.write("web.yaml", &object(type_, &spec));
+    for (version_and_kind, spec, expected) in table {
+        let dir = TempDir::new();
+        let file = dir.write("web.yaml", &object(version_and_kind, &spec));
         let applied = Manifests::read(&[Source::from(file)]).unwrap().apply("shop").unwrap();
         assert!(applied.pods.is_empty() && applied.remarks.len() == 1, "{applied:?}");
-        assert!(applied.remarks[0].contains(words), "{applied:?}");
+        assert!(applied.remarks[0].contains(expected), "{applied:?}");
     }
 }
 
@@ -219,8 +220,9 @@ fn invalid_or_oversized_manifest_is_rejected() {
     let deployment = |spec: &str| object("apps/v1 Deployment", spec);
     let large = TEMPLATE.replace("web", &"w".repeat(1 << 20));
     let table = [
-        (deployment("replicas: -1"), "cannot read web.yaml, line 5: invalid"),
-        (deployment("replicas: many"), "cannot read web.yaml, line 5: invalid"),
+        (deployment("replicas: -1"), "cannot read web.yaml, line 5: invalid number"),
+        (deployment("replicas: many"), "cannot read web.yaml, line 5: invalid number"),
+        ("apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec:\n    nodeName: a\n  hostname: b\n".to_owned(), "line 6: invalid YAML: expected a key"),
         (object("apps/v1 deployment", TEMPLATE), "use kind \"Deployment\" in apiVersion \"apps/v1\""),
         (object("extensions/v1beta1 Deployment", TEMPLATE), "unknown kind \"Deployment\" in apiVersion \"extensions"),
         (deployment("").replace("name: web", ""), "Deployment has no metadata.name or metadata.generateName"),
@@ -231,8 +233,8 @@ fn invalid_or_oversized_manifest_is_rejected() {
         (deployment(&format!("replicas: 4294967295, {TEMPLATE}")), "have 4294967295 pods"),
         (deployment(&format!("replicas: 300, {large}")), "above the limit of 256 MiB"),
     ];
-    for (text, words) in table {
+    for (text, expected) in table {
         let error = applied(&text).unwrap_err();
-        assert!(error.contains(words), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
 }

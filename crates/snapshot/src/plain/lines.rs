@@ -28,7 +28,7 @@ impl<'de> Lines<'de> {
     pub(super) fn next(&mut self) -> Result<(), NeedsFullParser> {
         self.line = None;
         while !self.rest.is_empty() {
-            let (line, indent) = self.raw();
+            let (line, indent) = self.next_raw();
             let text = line.get(indent..).unwrap_or_default().trim_ascii_end();
             match text.as_bytes().first() {
                 None | Some(b'#') => {}
@@ -43,7 +43,7 @@ impl<'de> Lines<'de> {
     }
 
     /// Consumes the next line, and returns it untrimmed with its indentation.
-    fn raw(&mut self) -> (&'de str, usize) {
+    fn next_raw(&mut self) -> (&'de str, usize) {
         let end = memchr(b'\n', self.rest.as_bytes()).map_or(self.rest.len(), |end| end + 1);
         let (line, rest) = self.rest.split_at(end);
         self.rest = rest;
@@ -52,11 +52,11 @@ impl<'de> Lines<'de> {
 
     /// Skips lines that are indented by `min_indent` or more and, if `is_list` is set, list items one column to the
     /// left. Returns the last skipped line that has content.
-    pub(super) fn skip(&mut self, floor: usize, is_list: bool) -> &'de str {
+    pub(super) fn skip(&mut self, min_indent: usize, is_list: bool) -> &'de str {
         let mut last = "";
-        while let Some(says) = block_line_has_content(self.rest.as_bytes(), floor, is_list) {
-            let (line, _) = self.raw();
-            if says {
+        while let Some(has_content) = block_line_has_content(self.rest.as_bytes(), min_indent, is_list) {
+            let (line, _) = self.next_raw();
+            if has_content {
                 last = line;
             }
         }
@@ -64,15 +64,15 @@ impl<'de> Lines<'de> {
     }
 
     /// Consumes a literal block scalar that is indented by `min_indent` or more, including its trailing line feeds.
-    pub(super) fn literal(&mut self, floor: usize) -> String {
+    pub(super) fn literal(&mut self, min_indent: usize) -> String {
         let mut text = String::new();
         let mut column = None;
         while !self.rest.is_empty() {
             let before = self.rest;
-            let (line, spaces) = self.raw();
+            let (line, spaces) = self.next_raw();
             let content = line.trim_end_matches(['\n', '\r']);
             if spaces < content.len() {
-                if spaces < column.unwrap_or(floor) {
+                if spaces < column.unwrap_or(min_indent) {
                     self.rest = before;
                     break;
                 }
@@ -86,14 +86,14 @@ impl<'de> Lines<'de> {
 }
 
 /// Returns whether the first line has content, or `None` if it is outside the block that is indented by `min_indent`.
-pub(crate) fn block_line_has_content(text: &[u8], floor: usize, is_list: bool) -> Option<bool> {
+pub(crate) fn block_line_has_content(text: &[u8], min_indent: usize, is_list: bool) -> Option<bool> {
     for (column, byte) in text.iter().enumerate() {
         match byte {
-            _ if column == floor => return Some(true),
+            _ if column == min_indent => return Some(true),
             b' ' => {}
             b'\n' | b'\r' | b'#' => return Some(false),
-            b'-' if is_list && column + 1 == floor => {
-                return matches!(text.get(floor), None | Some(b' ' | b'\n' | b'\r')).then_some(true);
+            b'-' if is_list && column + 1 == min_indent => {
+                return matches!(text.get(min_indent), None | Some(b' ' | b'\n' | b'\r')).then_some(true);
             }
             _ => return None,
         }

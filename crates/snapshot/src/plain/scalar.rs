@@ -30,12 +30,12 @@ pub(super) fn is_item(text: &str) -> bool {
 
 /// Splits a map entry into its key and value. Returns `None` if the text is not a map entry.
 pub(super) fn entry(text: &str) -> Result<Option<(&str, &str)>, NeedsFullParser> {
-    let (key, behind) = match text.as_bytes() {
+    let (key, after_colon) = match text.as_bytes() {
         [quote @ (b'"' | b'\''), ..] => {
-            let (key, behind) = quoted(text, *quote).ok_or(NeedsFullParser)?;
-            let Some(behind) = behind.strip_prefix(':') else { return Ok(None) };
+            let (key, after_key) = quoted(text, *quote).ok_or(NeedsFullParser)?;
+            let Some(rest) = after_key.strip_prefix(':') else { return Ok(None) };
             match key {
-                Cow::Borrowed(key) => (key, behind),
+                Cow::Borrowed(key) => (key, rest),
                 Cow::Owned(_) => return Err(NeedsFullParser),
             }
         }
@@ -53,15 +53,15 @@ pub(super) fn entry(text: &str) -> Result<Option<(&str, &str)>, NeedsFullParser>
                 }
                 colon += 1;
             }
-            let (key, behind) = text.split_at(colon);
+            let (key, from_colon) = text.split_at(colon);
             if key.ends_with(' ') || has_comment(key) || is_null(key) {
                 return Err(NeedsFullParser);
             }
-            (key, behind.get(1..).unwrap_or_default())
+            (key, from_colon.get(1..).unwrap_or_default())
         }
     };
-    let value = behind.trim_start_matches(' ');
-    if key.is_empty() || (value.len() == behind.len() && !value.is_empty()) {
+    let value = after_colon.trim_start_matches(' ');
+    if key.is_empty() || (value.len() == after_colon.len() && !value.is_empty()) {
         return Err(NeedsFullParser);
     }
     Ok(Some((key, value)))
@@ -70,13 +70,13 @@ pub(super) fn entry(text: &str) -> Result<Option<(&str, &str)>, NeedsFullParser>
 /// Returns whether a comment may start in the text.
 fn has_comment(text: &str) -> bool {
     let bytes = text.as_bytes();
-    let mut at = 0;
-    while let Some(next) = memchr(b'#', bytes.get(at..).unwrap_or_default()) {
-        at += next;
-        if at == 0 || bytes.get(at - 1) == Some(&b' ') {
+    let mut offset = 0;
+    while let Some(next) = memchr(b'#', bytes.get(offset..).unwrap_or_default()) {
+        offset += next;
+        if offset == 0 || bytes.get(offset - 1) == Some(&b' ') {
             return true;
         }
-        at += 1;
+        offset += 1;
     }
     false
 }
@@ -104,7 +104,7 @@ fn quoted(text: &str, quote: u8) -> Option<(Cow<'_, str>, &str)> {
             _ => break,
         }
     }
-    let (inner, behind) = (text.get(1..end)?, text.get(end + 1..)?);
+    let (inner, rest) = (text.get(1..end)?, text.get(end + 1..)?);
     let inner = match (has_escapes, quote) {
         (false, _) => Cow::Borrowed(inner),
         (true, b'\'') => Cow::Owned(inner.replace("''", "'")),
@@ -112,7 +112,7 @@ fn quoted(text: &str, quote: u8) -> Option<(Cow<'_, str>, &str)> {
         (true, _) if inner.contains("\\u") => return None,
         (true, _) => Cow::Owned(serde_json::from_str(text.get(..=end)?).ok()?),
     };
-    Some((inner, behind))
+    Some((inner, rest))
 }
 
 impl<'de> Scalar<'de> {
@@ -137,11 +137,11 @@ impl<'de> Scalar<'de> {
     }
 
     /// Builds a literal block scalar, chomped according to its header (`|`, `|-` or `|+`).
-    pub(super) fn literal(head: &str, mut text: String) -> Self {
-        let content = text.trim_end_matches('\n').len();
-        match head {
-            "|-" => text.truncate(content),
-            "|" => text.truncate(if content == 0 { 0 } else { content + 1 }),
+    pub(super) fn literal(header: &str, mut text: String) -> Self {
+        let content_len = text.trim_end_matches('\n').len();
+        match header {
+            "|-" => text.truncate(content_len),
+            "|" => text.truncate(if content_len == 0 { 0 } else { content_len + 1 }),
             _ => {}
         }
         Self::Text(Cow::Owned(text))

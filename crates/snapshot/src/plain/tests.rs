@@ -130,17 +130,17 @@ proptest! {
         edits in prop::collection::vec((any::<prop::sample::Index>(), 0..3_u8, "[-a:#'\"|>{}\\[\\] \n\r\t]"), 0..4),
     ) {
         let mut text = serde_saphyr::to_string(&thing).unwrap();
-        for (place, edit, symbol) in edits {
+        for (position, edit, symbol) in edits {
             let mut letters: Vec<char> = text.chars().collect();
-            let at = place.index(letters.len().max(1));
-            let end = (at + usize::from(edit > 0)).min(letters.len());
-            letters.splice(at..end, symbol.chars().filter(|_| edit < 2));
+            let start = position.index(letters.len().max(1));
+            let end = (start + usize::from(edit > 0)).min(letters.len());
+            letters.splice(start..end, symbol.chars().filter(|_| edit < 2));
             text = letters.into_iter().collect();
         }
-        if let Some(quick) = parse_fast(&text) {
+        if let Some(fast) = parse_fast(&text) {
             // The fast parser does not validate ignored values.
-            let whole = parse_full(&text);
-            prop_assert!(whole.is_none() || whole.as_ref() == Some(&quick), "{text}\n{quick:?}\n{whole:?}");
+            let full = parse_full(&text);
+            prop_assert!(full.is_none() || full.as_ref() == Some(&fast), "{text}\n{fast:?}\n{full:?}");
         }
     }
 }

@@ -15,7 +15,7 @@ use super::*;
 const LAB: &str = include_str!("devices.yaml");
 
 /// Returns the results of `fit`, `template` and `plan` for a snapshot.
-fn answers(snapshot: &str) -> Value {
+fn simulation_results(snapshot: &str) -> Value {
     let builder = || {
         let mut builder = Builder::default();
         cluster(snapshot).1.for_each_object(&mut |object| builder.add_object(object)).unwrap();
@@ -48,7 +48,7 @@ fn normalize_names(value: &mut Value, field: &str, numbers: &mut BTreeMap<String
 
 #[test]
 fn devices_of_all_api_versions_are_written_as_v1() {
-    let (_folder, lab) = cluster(LAB);
+    let (_dir, lab) = cluster(LAB);
     let text = written(&lab);
     assert!(!text.contains("v1beta") && !text.contains("basic"), "{text}");
     let expected = objects(lab);
@@ -60,13 +60,13 @@ fn devices_of_all_api_versions_are_written_as_v1() {
 
 #[test]
 fn anonymization_preserves_placement_and_device_allocation() {
-    let (_folder, lab) = cluster(LAB);
+    let (_dir, lab) = cluster(LAB);
     let before = written(&lab);
     let after = written(&lab.anonymised().unwrap());
     for secret in ["lab-", "\"lab\"", "acme", "research", "monitor", "proxy", "card-", "wanted", "modest", "uid-of"] {
         assert!(before.contains(secret) && !after.contains(secret), "{secret}: {after}");
     }
-    let (mut before, mut after) = (answers(&before), answers(&after));
+    let (mut before, mut after) = (simulation_results(&before), simulation_results(&after));
     assert_eq!(before["fit"]["freshNodes"][0]["count"], 2, "{before:#}");
     assert_eq!(before["template"]["templates"][0]["free"]["cpu"], "6600m", "{before:#}");
     normalize_names(&mut before, "", &mut BTreeMap::new());
@@ -78,7 +78,7 @@ fn anonymization_preserves_placement_and_device_allocation() {
 fn snapshot_without_device_kinds_reports_them_unread() {
     let header =
         json!({"apiVersion": "belay.dev/v1alpha1", "kind": "ClusterSnapshot", "format": 1, "read": ["Node", "Pod"]});
-    let (_folder, old) = cluster(&json!({"apiVersion": "v1", "kind": "List", "items": [header]}).to_string());
+    let (_dir, old) = cluster(&json!({"apiVersion": "v1", "kind": "List", "items": [header]}).to_string());
     assert!(old.info.has_read(Kind::Pod) && !old.info.has_read(Kind::ResourceSlice));
 }
 

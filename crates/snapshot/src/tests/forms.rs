@@ -42,9 +42,9 @@ fn yaml(value: &Value) -> String {
     serde_saphyr::to_string(value).unwrap()
 }
 
-fn utf16(text: &str, bytes: fn(u16) -> [u8; 2], mark: bool) -> Vec<u8> {
-    let mark = Some(0xfeff).filter(|_| mark);
-    mark.into_iter().chain(text.encode_utf16()).flat_map(bytes).collect()
+fn utf16(text: &str, to_bytes: fn(u16) -> [u8; 2], with_bom: bool) -> Vec<u8> {
+    let bom = Some(0xfeff).filter(|_| with_bom);
+    bom.into_iter().chain(text.encode_utf16()).flat_map(to_bytes).collect()
 }
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
@@ -72,21 +72,21 @@ fn kyaml(value: &Value) -> String {
 #[test]
 fn every_format_gives_the_same_cluster() {
     let items = cluster();
-    let whole = list(&items);
-    let plain = yaml(&whole);
+    let full_list = list(&items);
+    let yaml_list = yaml(&full_list);
     let documents = items.iter().fold(String::new(), |text, item| text + "---\n" + &yaml(item));
     let lines = items.iter().fold(String::new(), |text, item| text + &item.to_string() + "\n");
     let pretty: String = items.iter().map(|item| serde_json::to_string_pretty(item).unwrap()).collect();
-    let swapped = json!({"kind": "List", "apiVersion": "v1", "items": items});
+    let kind_first = json!({"kind": "List", "apiVersion": "v1", "items": items});
     let logs = "==== START logs for container web of pod shop/web-1 ====\n{\"a\": [\nkind: Pod\nno end==== END logs for \
                 container web of pod shop/web-1 ====\n";
-    let deeper = plain.replace('\n', "\n  ");
+    let indented = yaml_list.replace('\n', "\n  ");
     let forms: Vec<(&str, Vec<u8>)> = vec![
-        ("a list in YAML", plain.clone().into_bytes()),
-        ("a list in JSON", whole.to_string().into_bytes()),
-        ("a list in indented JSON", serde_json::to_vec_pretty(&whole).unwrap()),
-        ("a list whose kind comes first", swapped.to_string().into_bytes()),
-        ("flow-style YAML (kyaml)", format!("---\n{}\n", kyaml(&whole)).into_bytes()),
+        ("a list in YAML", yaml_list.clone().into_bytes()),
+        ("a list in JSON", full_list.to_string().into_bytes()),
+        ("a list in indented JSON", serde_json::to_vec_pretty(&full_list).unwrap()),
+        ("a list whose kind comes first", kind_first.to_string().into_bytes()),
+        ("flow-style YAML (kyaml)", format!("---\n{}\n", kyaml(&full_list)).into_bytes()),
         ("a top-level JSON array", json!(items).to_string().into_bytes()),
         ("a top-level YAML sequence", yaml(&json!(items)).into_bytes()),
         ("documents", documents.clone().into_bytes()),
@@ -97,40 +97,41 @@ fn every_format_gives_the_same_cluster() {
         ("lists in a list", list(&[list(&items[..2]), list(&items[2..])]).to_string().into_bytes()),
         ("YAML lists in a list", yaml(&list(&[list(&items[..2]), list(&items[2..])])).into_bytes()),
         ("JSON with logs in between", format!("{}\n{logs}{}", items[0], list(&items[1..])).into_bytes()),
-        ("YAML with logs in between", format!("{documents}{logs}---\n{plain}").into_bytes()),
-        ("CRLF line endings", plain.replace('\n', "\r\n").into_bytes()),
-        ("CR line endings", plain.replace('\n', "\r").into_bytes()),
+        ("YAML with logs in between", format!("{documents}{logs}---\n{yaml_list}").into_bytes()),
+        ("CRLF line endings", yaml_list.replace('\n', "\r\n").into_bytes()),
+        ("CR line endings", yaml_list.replace('\n', "\r").into_bytes()),
         ("flow-style items in YAML", format!("apiVersion: v1\nitems: {}\nkind: List\n", json!(items)).into_bytes()),
-        ("keys in quotes", plain.replace("\nitems:", "\n\"items\":").into_bytes()),
-        ("trailing spaces", plain.replace('\n', "  \n").replace("|  \n", "|\n").into_bytes()),
-        ("every line indented", format!("  {}", deeper.trim_end()).into_bytes()),
-        ("empty lines", format!("\n\n{}\n\n", plain.replace("\n- ", "\n\n- ")).into_bytes()),
-        ("a byte order mark", format!("\u{feff}{plain}").into_bytes()),
-        ("UTF-16LE", utf16(&plain, u16::to_le_bytes, true)),
-        ("UTF-16BE", utf16(&whole.to_string(), u16::to_be_bytes, true)),
-        ("UTF-16LE without a byte order mark", utf16(&whole.to_string(), u16::to_le_bytes, false)),
-        ("gzip", gzip(plain.as_bytes())),
-        ("multi-member gzip", [gzip(&plain.as_bytes()[..99]), gzip(&plain.as_bytes()[99..])].concat()),
-        ("gzip of UTF-16", gzip(&utf16(&plain, u16::to_le_bytes, true))),
+        ("keys in quotes", yaml_list.replace("\nitems:", "\n\"items\":").into_bytes()),
+        ("trailing spaces", yaml_list.replace('\n', "  \n").replace("|  \n", "|\n").into_bytes()),
+        ("every line indented", format!("  {}", indented.trim_end()).into_bytes()),
+        ("empty lines", format!("\n\n{}\n\n", yaml_list.replace("\n- ", "\n\n- ")).into_bytes()),
+        ("a byte order mark", format!("\u{feff}{yaml_list}").into_bytes()),
+        ("UTF-16LE", utf16(&yaml_list, u16::to_le_bytes, true)),
+        ("UTF-16BE", utf16(&full_list.to_string(), u16::to_be_bytes, true)),
+        ("UTF-16LE without a byte order mark", utf16(&full_list.to_string(), u16::to_le_bytes, false)),
+        ("gzip", gzip(yaml_list.as_bytes())),
+        ("multi-member gzip", [gzip(&yaml_list.as_bytes()[..99]), gzip(&yaml_list.as_bytes()[99..])].concat()),
+        ("gzip of UTF-16", gzip(&utf16(&yaml_list, u16::to_le_bytes, true))),
     ];
-    let (expected, _) = read_bytes("list", plain.as_bytes()).unwrap();
+    let (expected, _) = read_bytes("list", yaml_list.as_bytes()).unwrap();
     assert_eq!(names(&expected), NAMES);
     for (form, bytes) in forms {
-        let (objects, about) = read_bytes("any name", &bytes).unwrap_or_else(|error| panic!("{form}: {error}"));
+        let (objects, info) = read_bytes("any name", &bytes).unwrap_or_else(|error| panic!("{form}: {error}"));
         assert_eq!(objects, expected, "{form}");
-        assert_eq!(about.conflict, None, "{form}");
+        assert_eq!(info.conflict, None, "{form}");
     }
 }
 
 #[test]
 fn typed_list_sets_kind_of_its_items() {
     let nodes = json!([{"metadata": {"name": "node-a"}}, {"metadata": {"name": "node-b"}}]);
-    let first = json!({"kind": "NodeList", "apiVersion": "v1", "metadata": {}, "items": nodes}).to_string();
-    let last = format!(r#"{{"apiVersion": "v1", "items": {nodes}, "kind": "NodeList"}}"#);
+    let kind_first = json!({"kind": "NodeList", "apiVersion": "v1", "metadata": {}, "items": nodes}).to_string();
+    let kind_last = format!(r#"{{"apiVersion": "v1", "items": {nodes}, "kind": "NodeList"}}"#);
     let block =
         "apiVersion: v1\nitems:\n- metadata:\n    name: node-a\n- metadata:\n    name: node-b\nkind: NodeList\n";
-    let other = "apiVersion: v1\nkind: NodeList\nitems:\n  - metadata: {name: node-a}\n  - metadata: {name: node-b}\n";
-    for text in [&first, &last, block, other] {
+    let indented_items =
+        "apiVersion: v1\nkind: NodeList\nitems:\n  - metadata: {name: node-a}\n  - metadata: {name: node-b}\n";
+    for text in [&kind_first, &kind_last, block, indented_items] {
         let (objects, _) = read_bytes("nodes.json", text.as_bytes()).unwrap();
         assert_eq!(names(&objects), ["Node node-a", "Node node-b"], "{text}");
     }
@@ -145,8 +146,8 @@ fn empty_list_records_its_kind() {
         "apiVersion: v1\nitems: null\nkind: PodList\n",
         "apiVersion: v1\nitems:\nkind: PodList\n",
     ] {
-        let (objects, about) = read_bytes("pods.json", text.as_bytes()).unwrap();
-        assert_eq!((objects.len(), about.kinds.into_iter().collect::<Vec<_>>()), (0, vec![Kind::Pod]), "{text}");
+        let (objects, info) = read_bytes("pods.json", text.as_bytes()).unwrap();
+        assert_eq!((objects.len(), info.kinds.into_iter().collect::<Vec<_>>()), (0, vec![Kind::Pod]), "{text}");
     }
 }
 
@@ -164,14 +165,14 @@ fn concatenated_documents_without_separator_are_read() {
 
 #[test]
 fn missing_final_newline_gives_warning() {
-    let (_, about) = read_bytes("x", b"apiVersion: v1\nkind: Node\nmetadata:\n  name: ip-10").unwrap();
-    assert!(about.warnings().any(|doubt| doubt.contains("may be truncated")), "{about:?}");
+    let (_, info) = read_bytes("x", b"apiVersion: v1\nkind: Node\nmetadata:\n  name: ip-10").unwrap();
+    assert!(info.warnings().any(|warning| warning.contains("may be truncated")), "{info:?}");
 }
 
 #[test]
 fn list_with_null_items_can_precede_other_lists() {
     let text = r#"{"kind": "PodList", "apiVersion": "v1", "items": null}
 {"kind": "NodeList", "apiVersion": "v1", "items": [{"metadata": {"name": "a"}}]}"#;
-    let (objects, about) = read_bytes("x", text.as_bytes()).unwrap();
-    assert_eq!((names(&objects), about.has_read(Kind::Pod)), (vec!["Node a".to_owned()], true));
+    let (objects, info) = read_bytes("x", text.as_bytes()).unwrap();
+    assert_eq!((names(&objects), info.has_read(Kind::Pod)), (vec!["Node a".to_owned()], true));
 }

@@ -5,8 +5,8 @@ use serde_json::json;
 
 use super::*;
 
-fn node(name: &str, more: &str) -> String {
-    format!("{{\"apiVersion\": \"v1\", \"kind\": \"Node\", \"metadata\": {{\"name\": \"{name}\"{more}}}}}\n")
+fn node(name: &str, extra_metadata: &str) -> String {
+    format!("{{\"apiVersion\": \"v1\", \"kind\": \"Node\", \"metadata\": {{\"name\": \"{name}\"{extra_metadata}}}}}\n")
 }
 
 #[test]
@@ -18,26 +18,26 @@ fn newest_version_of_duplicate_object_wins() {
         ("higher resourceVersion", new.replace("99", "100"), false),
         ("no resourceVersion, so the last one read wins", new.replace(r#", "resourceVersion": "99""#, ""), true),
     ];
-    for (why, new, is_told) in table {
-        let both = [(node("a", old), node("a", &new)), (node("a", &new), node("a", old))];
-        for (place, (first, second)) in both.into_iter().enumerate() {
-            let (objects, about) = read_bytes("nodes.json", (first + &second).as_bytes()).unwrap();
-            let expected = if is_told && place == 1 { "old" } else { "new" };
-            assert_eq!(objects.len(), 1, "{why}");
-            assert_eq!(objects[0].metadata().label("state"), Some(expected), "{why}");
-            let told = VersionConflict { objects: 1, first: "Node a".into() };
-            assert_eq!(about.conflict, Some(told).filter(|_| is_told), "{why}");
+    for (case, new, is_conflict) in table {
+        let orders = [(node("a", old), node("a", &new)), (node("a", &new), node("a", old))];
+        for (order_index, (first, second)) in orders.into_iter().enumerate() {
+            let (objects, info) = read_bytes("nodes.json", (first + &second).as_bytes()).unwrap();
+            let expected = if is_conflict && order_index == 1 { "old" } else { "new" };
+            assert_eq!(objects.len(), 1, "{case}");
+            assert_eq!(objects[0].metadata().label("state"), Some(expected), "{case}");
+            let conflict = VersionConflict { objects: 1, first: "Node a".into() };
+            assert_eq!(info.conflict, Some(conflict).filter(|_| is_conflict), "{case}");
         }
     }
-    let (_, about) = read_bytes("nodes.json", node("a", old).repeat(2).as_bytes()).unwrap();
-    assert_eq!(about.conflict, None, "identical duplicates are not a conflict");
+    let (_, info) = read_bytes("nodes.json", node("a", old).repeat(2).as_bytes()).unwrap();
+    assert_eq!(info.conflict, None, "identical duplicates are not a conflict");
 }
 
 #[test]
 fn directory_is_read_recursively_and_other_files_are_ignored() {
-    let folder = TempDir::new();
+    let dir = TempDir::new();
     let file = |name: &str, text: &str| {
-        let path = folder.path().join(name);
+        let path = dir.path().join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, text).unwrap();
     };
@@ -51,30 +51,30 @@ fn directory_is_read_recursively_and_other_files_are_ignored() {
     file("etcd/health.json", r#"[{"endpoint": "a"}]"#);
     file("etcd/empty.json", "");
     file(".hidden/nodes.json", &node("hidden", ""));
-    let (objects, about) = read_paths(&[folder.path()]).unwrap();
+    let (objects, info) = read_paths(&[dir.path()]).unwrap();
     assert_eq!(names(&objects), ["Node a", "Node b", "Pod shop/web-1"]);
-    assert_eq!(about.conflict, None);
+    assert_eq!(info.conflict, None);
 
     file("shop/broken.json", "{\"kind\": ");
-    let error = read_paths(&[folder.path()]).unwrap_err();
+    let error = read_paths(&[dir.path()]).unwrap_err();
     assert!(error.contains("shop/broken.json, line 1: unexpected end of input in an object"), "{error}");
-    let empty = read_paths(&[&folder.path().join("shop/web-1")]).map(|(objects, _)| names(&objects));
-    assert_eq!(empty.unwrap(), ["Pod shop/web-1"]);
-    std::fs::remove_file(folder.path().join("shop/web-1/web-1.YAML")).unwrap();
-    let error = read_paths(&[&folder.path().join("shop/web-1")]).unwrap_err();
+    let subdirectory_names = read_paths(&[&dir.path().join("shop/web-1")]).map(|(objects, _)| names(&objects));
+    assert_eq!(subdirectory_names.unwrap(), ["Pod shop/web-1"]);
+    std::fs::remove_file(dir.path().join("shop/web-1/web-1.YAML")).unwrap();
+    let error = read_paths(&[&dir.path().join("shop/web-1")]).unwrap_err();
     assert!(
         error.ends_with(
             "directory contains no .yaml, .yml or .json files (optionally .gz); specify another directory or a file"
         ),
         "{error}"
     );
-    let error = read_paths(&[&folder.path().join("nowhere")]).unwrap_err();
+    let error = read_paths(&[&dir.path().join("nowhere")]).unwrap_err();
     assert!(error.ends_with("specify a file, a directory, or - for standard input"), "{error}");
 }
 
 #[test]
 fn only_belay_config_maps_and_nominated_events_are_kept() {
-    let map = |name: &str, labels: &str, key: &str| {
+    let config_map = |name: &str, labels: &str, key: &str| {
         format!(
             "---\napiVersion: v1\ndata:\n  {key}: |\n    a: b\n\n    c: d\nkind: ConfigMap\nmetadata:\n  labels: {labels}\n  name: {name}\n  namespace: belay-system\n"
         )
@@ -84,17 +84,17 @@ fn only_belay_config_maps_and_nominated_events_are_kept() {
             "---\napiVersion: v1\ninvolvedObject:\n  kind: Pod\n  name: web-1\n  namespace: shop\nkind: Event\nmetadata:\n  name: {name}\n  namespace: shop\nreason: {reason}\n"
         )
     };
-    let ours = "{app.kubernetes.io/part-of: belay}";
-    let text = map("belay", ours, "config.yaml")
-        + &map("dashboard", ours, "other.json")
-        + &map("secret", "{}", "config.yaml")
+    let belay_labels = "{app.kubernetes.io/part-of: belay}";
+    let text = config_map("belay", belay_labels, "config.yaml")
+        + &config_map("dashboard", belay_labels, "other.json")
+        + &config_map("secret", "{}", "config.yaml")
         + &event("a", "Nominated")
         + &event("b", "Scheduled");
-    let (objects, about) = read_bytes("all.yaml", text.as_bytes()).unwrap();
+    let (objects, info) = read_bytes("all.yaml", text.as_bytes()).unwrap();
     assert_eq!(names(&objects), ["Event shop/a"]);
     let expected =
         Configuration { namespace: "belay-system".into(), name: "belay".into(), text: "a: b\n\nc: d\n".into() };
-    assert_eq!(about.configurations, [expected]);
+    assert_eq!(info.configurations, [expected]);
 }
 
 #[test]

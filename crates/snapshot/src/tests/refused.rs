@@ -16,18 +16,18 @@ fn read_error(bytes: &[u8]) -> String {
 
 #[test]
 fn invalid_input_is_rejected_with_line_and_fix() {
-    let beside = |text: &str| {
+    let stray_line_error = |text: &str| {
         format!("{text} is not part of an object; delete this line, or export the file again without `2>&1`")
     };
     let log = "W1224 10:00:00.000000    1234 warnings.go:70] v1 Endpoints is deprecated";
     let table: Vec<(String, String)> = vec![
         (String::new(), ": input is empty; check whether the command that produced it failed".into()),
         (" \n\n".into(), ": input is empty; check whether the command that produced it failed".into()),
-        (format!("Warning: v1 Endpoints is deprecated\n{LIST}kind: List\n"), beside(", line 1: \"Warning: v1 Endpoints is deprecated\"")),
-        (format!("{log}\n{LIST}kind: List\n"), beside(&format!(", line 1: {log:?}"))),
-        (format!("$ kubectl get nodes -o yaml\n{LIST}kind: List\n"), beside(", line 1: \"$ kubectl get nodes -o yaml\"")),
-        (format!("me@host:~$ kubectl get no -o yaml\n{LIST}"), beside(", line 1: \"me@host:~$ kubectl get no -o yaml\"")),
-        (format!("{LIST}kind: List\n$ \n"), beside(", line 8: \"$\"")),
+        (format!("Warning: v1 Endpoints is deprecated\n{LIST}kind: List\n"), stray_line_error(", line 1: \"Warning: v1 Endpoints is deprecated\"")),
+        (format!("{log}\n{LIST}kind: List\n"), stray_line_error(&format!(", line 1: {log:?}"))),
+        (format!("$ kubectl get nodes -o yaml\n{LIST}kind: List\n"), stray_line_error(", line 1: \"$ kubectl get nodes -o yaml\"")),
+        (format!("me@host:~$ kubectl get no -o yaml\n{LIST}"), stray_line_error(", line 1: \"me@host:~$ kubectl get no -o yaml\"")),
+        (format!("{LIST}kind: List\n$ \n"), stray_line_error(", line 8: \"$\"")),
         (
             format!("{LIST}kind: List\nError from server (NotFound): nodepools not found\n"),
             ", line 8: input contains an error message instead of objects: \"Error from server (NotFound): nodepools \
@@ -113,33 +113,33 @@ fn invalid_input_is_rejected_with_line_and_fix() {
                 .into(),
         ),
     ];
-    for (text, words) in &table {
-        assert_eq!(read_error(text.as_bytes()), format!("cannot read f{words}"), "{text}");
+    for (text, expected) in &table {
+        assert_eq!(read_error(text.as_bytes()), format!("cannot read f{expected}"), "{text}");
     }
 }
 
 #[test]
 fn corrupt_gzip_is_rejected() {
-    let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
-    packed.write_all(format!("{LIST}kind: List\n").as_bytes()).unwrap();
-    let packed = packed.finish().unwrap();
-    for bytes in [&packed[..packed.len() - 12], &packed[..20], &[0x1f, 0x8b, 8, 0][..]] {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(format!("{LIST}kind: List\n").as_bytes()).unwrap();
+    let compressed = encoder.finish().unwrap();
+    for bytes in [&compressed[..compressed.len() - 12], &compressed[..20], &[0x1f, 0x8b, 8, 0][..]] {
         let error = read_error(bytes);
         assert!(error.contains("gzip data is corrupt or truncated"), "{error}");
     }
-    let mut bent = packed.clone();
-    bent[15] ^= 0x55;
-    let error = read_error(&bent);
+    let mut corrupted = compressed.clone();
+    corrupted[15] ^= 0x55;
+    let error = read_error(&corrupted);
     assert!(error.contains("gzip data is corrupt or truncated"), "{error}");
 }
 
 #[test]
 fn gzip_nesting_and_alias_bombs_are_rejected() {
-    let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     let secret = format!("- apiVersion: v1\n  kind: Secret\n  data: {}\n", "a".repeat(1 << 20));
-    packed.write_all(b"apiVersion: v1\nkind: List\nitems:\n").unwrap();
-    (0..20).for_each(|_| packed.write_all(secret.as_bytes()).unwrap());
-    let bomb = read_error(&packed.finish().unwrap());
+    encoder.write_all(b"apiVersion: v1\nkind: List\nitems:\n").unwrap();
+    (0..20).for_each(|_| encoder.write_all(secret.as_bytes()).unwrap());
+    let bomb = read_error(&encoder.finish().unwrap());
     assert!(bomb.contains("compression ratio exceeds the limit of 200:1"), "{bomb}");
 
     let deep = |open: &str, close: &str| format!("{}{}", open.repeat(100_000), close.repeat(100_000));
@@ -156,20 +156,20 @@ fn gzip_nesting_and_alias_bombs_are_rejected() {
             "line 9: YAML alias expansion exceeds the size limit",
         ),
     ];
-    for (text, words) in table {
+    for (text, expected) in table {
         let error = read_error(text.as_bytes());
-        assert_eq!(error, format!("cannot read f, {words}; fix the input, or export it again"));
+        assert_eq!(error, format!("cannot read f, {expected}; fix the input, or export it again"));
     }
 }
 
 #[test]
 fn empty_file_in_directory_warns_and_repeated_stdin_fails() {
-    let folder = belay_testing::TempDir::new();
-    let file = folder.write("a.yaml", "");
-    folder.write("b.yaml", "apiVersion: v1\nkind: Node\nmetadata: {name: a}\n");
-    let read = Cluster::read(&[Source::Path(file.parent().unwrap().to_owned())]).unwrap();
-    let warnings: Vec<String> = read.info.warnings().collect();
+    let dir = belay_testing::TempDir::new();
+    let file = dir.write("a.yaml", "");
+    dir.write("b.yaml", "apiVersion: v1\nkind: Node\nmetadata: {name: a}\n");
+    let cluster = Cluster::read(&[Source::Path(file.parent().unwrap().to_owned())]).unwrap();
+    let warnings: Vec<String> = cluster.info.warnings().collect();
     assert!(warnings.len() == 1 && warnings[0].contains("a.yaml is empty"), "{warnings:?}");
-    let twice = Cluster::read(&[Source::Stdin, Source::Stdin]).unwrap_err().to_string();
-    assert!(twice.contains("standard input") && twice.contains("specify `-` only once"), "{twice}");
+    let error = Cluster::read(&[Source::Stdin, Source::Stdin]).unwrap_err().to_string();
+    assert!(error.contains("standard input") && error.contains("specify `-` only once"), "{error}");
 }

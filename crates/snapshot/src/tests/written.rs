@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use super::*;
 
 pub(super) fn cluster(text: &str) -> (TempDir, Cluster) {
-    let folder = TempDir::new();
-    let file = folder.write("cluster.yaml", text);
+    let dir = TempDir::new();
+    let file = dir.write("cluster.yaml", text);
     let cluster = Cluster::read(&[Source::from(file)]).unwrap();
-    (folder, cluster)
+    (dir, cluster)
 }
 
 pub(super) fn written(cluster: &Cluster) -> String {
@@ -65,44 +65,44 @@ fn shop() -> String {
 
 #[test]
 fn snapshot_round_trips() {
-    let (folder, cluster) = cluster(&shop());
+    let (dir, cluster) = cluster(&shop());
     let text = written(&cluster);
-    let about = cluster.info.clone();
+    let info = cluster.info.clone();
     let expected = objects(cluster);
-    let again = Cluster::read(&[Source::from(folder.write("snapshot.json", &text))]).unwrap();
-    assert_eq!(again.info.configurations, about.configurations);
-    assert_eq!(written(&again), text, "rewriting a snapshot gives the same text");
-    assert_eq!(objects(again), expected);
+    let reread = Cluster::read(&[Source::from(dir.write("snapshot.json", &text))]).unwrap();
+    assert_eq!(reread.info.configurations, info.configurations);
+    assert_eq!(written(&reread), text, "rewriting a snapshot gives the same text");
+    assert_eq!(objects(reread), expected);
 
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!(lines.len(), 2 + 1 + 1 + expected.len(), "one object per line");
-    let whole: Value = serde_json::from_str(&text).unwrap();
-    assert_eq!(whole["items"][0]["kind"], "ClusterSnapshot");
-    assert_eq!(whole["items"][0]["format"], 1);
-    assert!(whole["items"].as_array().unwrap().iter().all(|item| item["apiVersion"].is_string()));
+    let snapshot: Value = serde_json::from_str(&text).unwrap();
+    assert_eq!(snapshot["items"][0]["kind"], "ClusterSnapshot");
+    assert_eq!(snapshot["items"][0]["format"], 1);
+    assert!(snapshot["items"].as_array().unwrap().iter().all(|item| item["apiVersion"].is_string()));
 }
 
 #[test]
 fn empty_list_marks_only_its_kind_as_read() {
-    let (_folder, cluster) = cluster("apiVersion: v1\nitems: []\nkind: PodList\n");
+    let (_dir, cluster) = cluster("apiVersion: v1\nitems: []\nkind: PodList\n");
     assert!(cluster.info.has_read(Kind::Pod) && !cluster.info.has_read(Kind::PodDisruptionBudget));
 }
 
 /// Collects all strings in a value by path. Keys that anonymization replaces appear in paths as `renamed`.
-fn collect_strings(value: &Value, place: &str, found: &mut BTreeMap<String, String>) {
+fn collect_strings(value: &Value, path: &str, strings: &mut BTreeMap<String, String>) {
     match value {
-        Value::String(text) => drop(found.insert(place.to_owned(), text.clone())),
+        Value::String(text) => drop(strings.insert(path.to_owned(), text.clone())),
         Value::Array(items) => {
             items
                 .iter()
                 .enumerate()
-                .for_each(|(number, item)| collect_strings(item, &format!("{place}/{number}"), found));
+                .for_each(|(index, item)| collect_strings(item, &format!("{path}/{index}"), strings));
         }
         Value::Object(map) => {
             for (key, item) in map {
                 let is_renamed =
                     key.starts_with("acme.example") || key.starts_with(['n']) && key[1..].parse::<u32>().is_ok();
-                collect_strings(item, &format!("{place}/{}", if is_renamed { "renamed" } else { key }), found);
+                collect_strings(item, &format!("{path}/{}", if is_renamed { "renamed" } else { key }), strings);
             }
         }
         _ => {}
@@ -111,7 +111,7 @@ fn collect_strings(value: &Value, place: &str, found: &mut BTreeMap<String, Stri
 
 #[test]
 fn anonymization_hides_names_and_preserves_their_order() {
-    let (_folder, cluster) = cluster(&shop());
+    let (_dir, cluster) = cluster(&shop());
     let before = written(&cluster);
     let after = written(&cluster.anonymised().unwrap());
     for secret in ["acme", "payments", "shop", "web", "node-a", "node-b", "uid-of", "belay-system", "\"data\"}", "fast"]
@@ -125,14 +125,14 @@ fn anonymization_hides_names_and_preserves_their_order() {
     }
 
     let values = |text: &str| {
-        let mut found = BTreeMap::new();
-        let whole: Value = serde_json::from_str(text).unwrap();
+        let mut strings = BTreeMap::new();
+        let snapshot: Value = serde_json::from_str(text).unwrap();
         // Skip the header and the configuration, whose structure changes.
-        whole["items"].as_array().unwrap()[2..]
+        snapshot["items"].as_array().unwrap()[2..]
             .iter()
             .enumerate()
-            .for_each(|(number, item)| collect_strings(item, &number.to_string(), &mut found));
-        found
+            .for_each(|(index, item)| collect_strings(item, &index.to_string(), &mut strings));
+        strings
     };
     let (before, after) = (values(&before), values(&after));
     assert_eq!(before.keys().collect::<Vec<_>>(), after.keys().collect::<Vec<_>>());
@@ -151,7 +151,7 @@ fn anonymization_hides_names_and_preserves_their_order() {
 
 #[test]
 fn anonymized_ephemeral_claim_matches_its_pod_and_volume() {
-    let (_folder, cluster) = cluster(&shop());
+    let (_dir, cluster) = cluster(&shop());
     let objects = objects(cluster.anonymised().unwrap());
     let pod = objects.iter().find_map(|object| match object {
         Object::Pod(pod) => Some(pod),
@@ -172,9 +172,13 @@ fn anonymization_replaces_hosts_and_pools_but_keeps_zones() {
         ("topology.ebs.csi.aws.com/zone", "eu-west-1a", true),
         ("topology.gke.io/zone", "europe-west1-b", true),
     ];
-    for (key, value, stays) in table {
+    for (key, value, is_preserved) in table {
         let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "a", "labels": {key: value}}});
         let text = written(&cluster(&node.to_string()).1.anonymised().unwrap());
-        assert_eq!((text.contains(value), text.contains(&format!("{key:?}:{value:?}"))), (stays, stays), "{text}");
+        assert_eq!(
+            (text.contains(value), text.contains(&format!("{key:?}:{value:?}"))),
+            (is_preserved, is_preserved),
+            "{text}"
+        );
     }
 }

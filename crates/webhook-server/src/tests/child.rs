@@ -9,7 +9,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child as Process, Command};
 
 /// The environment variable that is set only in the child process. It makes the test run the server.
-const ROLE: &str = "WEBHOOK_SERVER_TEST_SERVES";
+const CHILD_ENV_VAR: &str = "WEBHOOK_SERVER_TEST_SERVES";
 
 /// The server process. It is killed on drop.
 pub(super) struct Child {
@@ -20,7 +20,7 @@ pub(super) struct Child {
 
 /// Returns whether this process is the child.
 pub(super) fn is_child() -> bool {
-    std::env::var_os(ROLE).is_some()
+    std::env::var_os(CHILD_ENV_VAR).is_some()
 }
 
 /// Runs in the child. Prints the server's address and CA bundle on one line for the parent, and serves until killed.
@@ -34,12 +34,12 @@ impl Child {
     /// Runs the test with this full name in a child process, and waits until its server is listening.
     ///
     /// `shell_prefix` is empty, or is a shell command to run first, followed by `&&`, such as `ulimit -n 40 &&`.
-    pub(super) async fn start(test: &str, after: &str) -> Self {
+    pub(super) async fn start(test_name: &str, shell_prefix: &str) -> Self {
         let mut process = Command::new("sh")
-            .args(["-c", &format!("{after} exec \"$0\" --exact \"$1\" --nocapture")])
+            .args(["-c", &format!("{shell_prefix} exec \"$0\" --exact \"$1\" --nocapture")])
             .arg(std::env::current_exe().unwrap())
-            .arg(test)
-            .env(ROLE, "1")
+            .arg(test_name)
+            .env(CHILD_ENV_VAR, "1")
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .kill_on_drop(true)
@@ -48,8 +48,8 @@ impl Child {
         let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();
         loop {
             let line = lines.next_line().await.unwrap().expect("the child process exited before printing LISTENING");
-            if let Some((_, said)) = line.split_once("LISTENING ") {
-                let (address, bundle) = said.split_once(' ').unwrap();
+            if let Some((_, address_and_bundle)) = line.split_once("LISTENING ") {
+                let (address, bundle) = address_and_bundle.split_once(' ').unwrap();
                 let connector = trusting(bundle.replace("\\n", "\n").as_bytes(), "http/1.1");
                 return Self { process, address: address.parse().unwrap(), connector };
             }

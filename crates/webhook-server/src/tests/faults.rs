@@ -6,7 +6,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// Waits until the peer closes the connection, and returns the elapsed time.
-async fn closed(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> Duration {
+async fn wait_until_closed(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> Duration {
     let started = Instant::now();
     let mut rest = Vec::new();
     // Both an error and EOF mean that the connection is closed.
@@ -19,11 +19,11 @@ async fn stalled_handshake_times_out() {
     let limit = Duration::from_millis(200);
     let server = start(sizes(), Options { handshake_timeout: limit, ..quick() }).await;
     // Send nothing, and then only the start of a record that announces a 512-byte ClientHello.
-    for (count, beginning) in [&b""[..], &[0x16, 0x03, 0x01, 0x02, 0x00, 0x01]].into_iter().enumerate() {
+    for (count, prefix) in [&b""[..], &[0x16, 0x03, 0x01, 0x02, 0x00, 0x01]].into_iter().enumerate() {
         let mut stream = TcpStream::connect(server.address).await.unwrap();
-        stream.write_all(beginning).await.unwrap();
-        let took = closed(&mut stream).await;
-        assert!(took >= limit / 2, "the connection was closed too early, after {took:?}");
+        stream.write_all(prefix).await.unwrap();
+        let elapsed = wait_until_closed(&mut stream).await;
+        assert!(elapsed >= limit / 2, "the connection was closed too early, after {elapsed:?}");
         assert_eq!(server.telemetry.handshake_failure_count("Timeout"), count as u64 + 1);
     }
     assert_eq!(server.http1().await.post("/size", "x").await.unwrap().text, "1");
@@ -32,8 +32,8 @@ async fn stalled_handshake_times_out() {
 #[tokio::test]
 async fn handshake_failures_are_counted_by_reason() {
     let server = start(sizes(), quick()).await;
-    let stranger = Authority::new();
-    connect(server.address, &stranger.connector("http/1.1")).await.unwrap_err();
+    let other_ca = Authority::new();
+    connect(server.address, &other_ca.connector("http/1.1")).await.unwrap_err();
     let count = |reason| server.telemetry.handshake_failure_count(reason);
     eventually("a refused certificate is counted", || count("PeerRefused") == 1).await;
 
@@ -42,7 +42,7 @@ async fn handshake_failures_are_counted_by_reason() {
 
     let mut plain = TcpStream::connect(server.address).await.unwrap();
     plain.write_all(b"GET / HTTP/1.1\r\nhost: w\r\n\r\n").await.unwrap();
-    closed(&mut plain).await;
+    wait_until_closed(&mut plain).await;
     eventually("plain HTTP is counted", || count("Protocol") == 1).await;
     eventually("all connections are closed", || server.telemetry.open_connections() == 0).await;
 }
@@ -57,7 +57,7 @@ async fn head_timeout_closes_slow_but_not_idle_connections() {
     let mut slow = server.tls("http/1.1").await.unwrap();
     // Sending an occasional byte does not reset the timeout.
     slow.write_all(b"POST /size HTTP/1.1\r\n").await.unwrap();
-    let took = {
+    let elapsed = {
         let (mut read, mut write) = tokio::io::split(slow);
         let drip = async {
             loop {
@@ -69,11 +69,14 @@ async fn head_timeout_closes_slow_but_not_idle_connections() {
             }
         };
         tokio::select! {
-            took = closed(&mut read) => took,
+            elapsed = wait_until_closed(&mut read) => elapsed,
             () = drip => unreachable!(),
         }
     };
-    assert!(took >= limit / 2 && took < PATIENCE / 2, "expected a close near the head timeout, but it took {took:?}");
+    assert!(
+        elapsed >= limit / 2 && elapsed < PATIENCE / 2,
+        "expected a close near the head timeout, but it took {elapsed:?}"
+    );
     assert_eq!(idle.post("/size", "xx").await.unwrap().text, "2");
 }
 
@@ -95,8 +98,11 @@ async fn handler_panic_calls_fallback_and_keeps_connection() {
     let router = sizes().route("/panic", post(async |body: Bytes| -> String { panic!("a defect with {body:?}") }));
     let server = start_with(router, quick(), |server| server.fallback(fallback_answer)).await;
     for mut client in server.clients().await {
-        let got = client.post("/panic", "uid-1").await.unwrap();
-        assert_eq!((got.status, got.text.as_str()), (StatusCode::OK, "Panicked /panic application/json uid-1"));
+        let response = client.post("/panic", "uid-1").await.unwrap();
+        assert_eq!(
+            (response.status, response.text.as_str()),
+            (StatusCode::OK, "Panicked /panic application/json uid-1")
+        );
         assert_eq!(client.post("/size", "x").await.unwrap().text, "1");
     }
     assert_eq!(server.telemetry.unserved_count("Panicked"), 2);
@@ -134,8 +140,11 @@ async fn overload_calls_fallback_and_in_flight_request_completes() {
     entered.notified().await;
 
     for mut client in server.clients().await {
-        let got = client.post("/wait", "uid-2").await.unwrap();
-        assert_eq!((got.status, got.text.as_str()), (StatusCode::OK, "Overloaded /wait application/json uid-2"));
+        let response = client.post("/wait", "uid-2").await.unwrap();
+        assert_eq!(
+            (response.status, response.text.as_str()),
+            (StatusCode::OK, "Overloaded /wait application/json uid-2")
+        );
     }
     assert_eq!(server.telemetry.unserved_count("Overloaded"), 2);
     release.notify_one();
@@ -151,8 +160,11 @@ async fn handler_timeout_calls_fallback() {
     let options = Options { request_timeout: Duration::from_millis(100), ..quick() };
     let server = start_with(router, options, |server| server.fallback(fallback_answer)).await;
     for mut client in server.clients().await {
-        let got = client.post("/hang", "uid-1").await.unwrap();
-        assert_eq!((got.status, got.text.as_str()), (StatusCode::OK, "TimedOut /hang application/json uid-1"));
+        let response = client.post("/hang", "uid-1").await.unwrap();
+        assert_eq!(
+            (response.status, response.text.as_str()),
+            (StatusCode::OK, "TimedOut /hang application/json uid-1")
+        );
         assert_eq!(client.post("/size", "x").await.unwrap().text, "1");
     }
 }

@@ -9,9 +9,9 @@ async fn a_connection_serves_many_requests() {
     let mut clients = server.clients().await;
     for (client, version) in clients.iter_mut().zip([Version::HTTP_11, Version::HTTP_2]) {
         for size in [0, 1, 8_192, 100_000, 3 << 20] {
-            let got = client.post("/size", vec![b'x'; size]).await.unwrap();
-            assert_eq!((got.status, got.version, got.text), (StatusCode::OK, version, size.to_string()));
-            assert_eq!(got.headers.get(header::CONNECTION), None, "the server must keep the connection open");
+            let response = client.post("/size", vec![b'x'; size]).await.unwrap();
+            assert_eq!((response.status, response.version, response.text), (StatusCode::OK, version, size.to_string()));
+            assert_eq!(response.headers.get(header::CONNECTION), None, "the server must keep the connection open");
         }
     }
     assert_eq!(server.telemetry.open_connections(), 2);
@@ -20,13 +20,13 @@ async fn a_connection_serves_many_requests() {
 #[tokio::test]
 async fn requests_share_one_http2_connection_at_the_same_time() {
     // No handler responds until all 20 requests have arrived, so they must be in flight concurrently.
-    let all_here = Arc::new(tokio::sync::Barrier::new(20));
+    let barrier = Arc::new(tokio::sync::Barrier::new(20));
     let router = Router::new().route(
         "/meet",
         post({
-            let all_here = Arc::clone(&all_here);
+            let barrier = Arc::clone(&barrier);
             async move || {
-                all_here.wait().await;
+                barrier.wait().await;
                 "met"
             }
         }),
@@ -45,13 +45,13 @@ async fn requests_share_one_http2_connection_at_the_same_time() {
 async fn oversized_body_returns_413_and_keeps_connection() {
     let server = start(sizes(), quick()).await;
     for mut client in server.clients().await {
-        let got = client.post("/size", vec![b'x'; (3 << 20) + 1]).await.unwrap();
+        let response = client.post("/size", vec![b'x'; (3 << 20) + 1]).await.unwrap();
         assert_eq!(
-            (got.status, got.text.as_str()),
+            (response.status, response.text.as_str()),
             (StatusCode::PAYLOAD_TOO_LARGE, "webhook: the body is too large\n")
         );
-        let got = client.post("/size", "x").await.unwrap();
-        assert_eq!(got.text, "1");
+        let response = client.post("/size", "x").await.unwrap();
+        assert_eq!(response.text, "1");
     }
     assert_eq!(server.telemetry.unserved_count("TooLarge"), 2);
 }
@@ -61,22 +61,24 @@ async fn body_limit_applies_to_chunked_bodies() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     let server = start(sizes(), Options { body_limit: 1000, ..quick() }).await;
-    for (chunks, status, answer) in [(1, "200 OK", "\r\n\r\n600"), (2, "413 Payload Too Large", "too large\n")] {
+    for (chunk_count, expected_status, expected_suffix) in
+        [(1, "200 OK", "\r\n\r\n600"), (2, "413 Payload Too Large", "too large\n")]
+    {
         let mut stream = server.tls("http/1.1").await.unwrap();
         stream.write_all(b"POST /size HTTP/1.1\r\nhost: w\r\ntransfer-encoding: chunked\r\n\r\n").await.unwrap();
-        for _ in 0..chunks {
+        for _ in 0..chunk_count {
             stream.write_all(format!("258\r\n{}\r\n", "x".repeat(600)).as_bytes()).await.unwrap();
             stream.flush().await.unwrap();
         }
         stream.write_all(b"0\r\n\r\n").await.unwrap();
-        let mut text = String::new();
-        while !text.ends_with(answer) {
-            let mut piece = [0; 1024];
-            let size = stream.read(&mut piece).await.unwrap();
-            assert!(size > 0, "the connection closed before the response was complete: {text}");
-            text.push_str(str::from_utf8(&piece[..size]).unwrap());
+        let mut response = String::new();
+        while !response.ends_with(expected_suffix) {
+            let mut buffer = [0; 1024];
+            let bytes_read = stream.read(&mut buffer).await.unwrap();
+            assert!(bytes_read > 0, "the connection closed before the response was complete: {response}");
+            response.push_str(str::from_utf8(&buffer[..bytes_read]).unwrap());
         }
-        assert!(text.starts_with(&format!("HTTP/1.1 {status}")), "{text}");
+        assert!(response.starts_with(&format!("HTTP/1.1 {expected_status}")), "{response}");
     }
 }
 
@@ -99,15 +101,15 @@ async fn body_over_budget_waits_on_http1_and_fails_on_http2() {
     let (entered, release) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let options = Options { body_limit: 2 << 20, body_budget: 3 << 20, ..quick() };
     let server = start(body_holding_router(&entered, &release), options).await;
-    let large = vec![b'x'; 2 << 20];
-    let (mut first, body) = (server.http1().await, large.clone());
+    let large_body = vec![b'x'; 2 << 20];
+    let (mut first, body) = (server.http1().await, large_body.clone());
     let first = tokio::spawn(async move { first.post("/keep", body).await.unwrap().text });
     entered.notified().await;
 
-    let got = server.http2().await.post("/size", large.clone()).await.unwrap();
-    assert_eq!((got.status, server.telemetry.unserved_count("NoRoom")), (StatusCode::SERVICE_UNAVAILABLE, 1));
+    let response = server.http2().await.post("/size", large_body.clone()).await.unwrap();
+    assert_eq!((response.status, server.telemetry.unserved_count("NoRoom")), (StatusCode::SERVICE_UNAVAILABLE, 1));
     let mut second = server.http1().await;
-    let second = second.post("/size", large.clone());
+    let second = second.post("/size", large_body.clone());
     let mut second = Box::pin(second);
     tokio::select! {
         _ = &mut second => panic!("the second large body was served although the body budget was exhausted"),
@@ -118,7 +120,7 @@ async fn body_over_budget_waits_on_http1_and_fails_on_http2() {
     }
     release.notify_one();
     assert_eq!(first.await.unwrap(), "kept");
-    assert_eq!(second.await.unwrap().text, large.len().to_string());
+    assert_eq!(second.await.unwrap().text, large_body.len().to_string());
 }
 
 #[tokio::test]

@@ -68,25 +68,31 @@ async fn connections_left_after_drain_are_aborted_and_counted() {
 #[tokio::test]
 async fn linger_serves_http1_with_connection_close() {
     let server = start(sizes(), Options { linger: ENDLESS, ..quick() }).await;
-    let mut old = server.http1().await;
-    assert_eq!(old.post("/size", "x").await.unwrap().headers.get(header::CONNECTION), None);
+    let mut existing = server.http1().await;
+    assert_eq!(existing.post("/size", "x").await.unwrap().headers.get(header::CONNECTION), None);
     server.terminate.cancel();
     tokio::task::yield_now().await;
 
     // The idle connection still serves one more request.
-    let got = old.post("/size", "xx").await.unwrap();
-    assert_eq!((got.text.as_str(), got.headers.get(header::CONNECTION)), ("2", Some(&"close".parse().unwrap())));
-    old.post("/size", "x").await.unwrap_err();
-    let got = server.http1().await.post("/size", "xxx").await.unwrap();
-    assert_eq!((got.text.as_str(), got.headers.get(header::CONNECTION)), ("3", Some(&"close".parse().unwrap())));
+    let response = existing.post("/size", "xx").await.unwrap();
+    assert_eq!(
+        (response.text.as_str(), response.headers.get(header::CONNECTION)),
+        ("2", Some(&"close".parse().unwrap()))
+    );
+    existing.post("/size", "x").await.unwrap_err();
+    let response = server.http1().await.post("/size", "xxx").await.unwrap();
+    assert_eq!(
+        (response.text.as_str(), response.headers.get(header::CONNECTION)),
+        ("3", Some(&"close".parse().unwrap()))
+    );
 }
 
 #[tokio::test]
 async fn linger_sends_goaway_and_loses_no_http2_request() {
     let gate = Gate::new();
     let server = start(gate.router(), Options { linger: ENDLESS, ..quick() }).await;
-    let mut old = server.http2().await;
-    let mut waiting = old.sibling();
+    let mut existing = server.http2().await;
+    let mut waiting = existing.sibling();
     let waiting = tokio::spawn(async move { waiting.post("/wait", "").await });
     gate.entered.notified().await;
     server.terminate.cancel();
@@ -94,8 +100,8 @@ async fn linger_sends_goaway_and_loses_no_http2_request() {
     // The connection soon refuses new requests. Earlier requests still get responses.
     let refused = async {
         loop {
-            match old.post("/size", "x").await {
-                Ok(got) => assert_eq!(got.text, "1"),
+            match existing.post("/size", "x").await {
+                Ok(response) => assert_eq!(response.text, "1"),
                 Err(error) => return error,
             }
         }
@@ -111,13 +117,13 @@ async fn linger_sends_goaway_and_loses_no_http2_request() {
 #[tokio::test]
 async fn first_request_is_served_even_after_linger() {
     let server = start(sizes(), Options { linger: Duration::from_secs(2), drain: PATIENCE, ..quick() }).await;
-    let before = server.clients().await;
+    let opened_before = server.clients().await;
     server.terminate.cancel();
-    let during = server.clients().await;
+    let opened_during_linger = server.clients().await;
     while TcpStream::connect(server.address).await.is_ok() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    for mut client in before.into_iter().chain(during) {
+    for mut client in opened_before.into_iter().chain(opened_during_linger) {
         assert_eq!(client.post("/size", "x").await.unwrap().text, "1");
     }
     assert_eq!(server.ended().await, ShutdownReport { aborted_connections: 0, aborted_requests: 0 });
@@ -130,12 +136,15 @@ async fn idle_connections_close_after_linger_and_server_returns() {
     for client in &mut clients {
         client.post("/size", "x").await.unwrap();
     }
-    let asked = Instant::now();
+    let terminated_at = Instant::now();
     server.terminate.cancel();
-    let drained = server.ended().await;
-    assert_eq!(drained, ShutdownReport { aborted_connections: 0, aborted_requests: 0 });
-    let took = asked.elapsed();
-    assert!(took >= quick().linger && took < PATIENCE / 2, "expected to stop just after the linger, took {took:?}");
+    let report = server.ended().await;
+    assert_eq!(report, ShutdownReport { aborted_connections: 0, aborted_requests: 0 });
+    let elapsed = terminated_at.elapsed();
+    assert!(
+        elapsed >= quick().linger && elapsed < PATIENCE / 2,
+        "expected to stop just after the linger, took {elapsed:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -153,30 +162,30 @@ async fn a_termination_under_load_fails_no_request() {
     );
     let server = start(router, Options { linger: ENDLESS, ..quick() }).await;
     let address = server.address;
-    let (is_named, answered) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicUsize::new(0)));
+    let (is_in_endpoints, answered) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicUsize::new(0)));
     // Behave like an API server: reuse connections, and reconnect as long as the server is listed in the endpoints. The
     // linger period must outlast that, which it does here.
     let workers: Vec<_> = (0..8)
         .map(|worker| {
             let protocol = if worker % 4 == 0 { "h2" } else { "http/1.1" };
             let connector = server.authority.connector(protocol);
-            let (answered, is_named) = (Arc::clone(&answered), Arc::clone(&is_named));
+            let (answered, is_in_endpoints) = (Arc::clone(&answered), Arc::clone(&is_in_endpoints));
             tokio::spawn(async move {
                 let mut connections = 0;
-                while is_named.load(Ordering::Relaxed) {
+                while is_in_endpoints.load(Ordering::Relaxed) {
                     let mut client = client_over(connect(address, &connector).await.unwrap(), protocol).await;
                     connections += 1;
-                    while is_named.load(Ordering::Relaxed) && client.is_usable().await {
-                        let got = match client.post("/size", "12345678").await {
-                            Ok(got) => got,
+                    while is_in_endpoints.load(Ordering::Relaxed) && client.is_usable().await {
+                        let response = match client.post("/size", "12345678").await {
+                            Ok(response) => response,
                             // HTTP/2 tells the client which requests to retry elsewhere. The counts below verify that none of
                             // them was handled.
                             Err(_) if protocol == "h2" => break,
                             Err(error) => panic!("{protocol}: {error:?}"),
                         };
-                        assert_eq!(got.text, "8");
+                        assert_eq!(response.text, "8");
                         answered.fetch_add(1, Ordering::Relaxed);
-                        if got.headers.contains_key(header::CONNECTION) {
+                        if response.headers.contains_key(header::CONNECTION) {
                             break;
                         }
                     }
@@ -189,7 +198,7 @@ async fn a_termination_under_load_fails_no_request() {
     server.terminate.cancel();
     let before = answered.load(Ordering::Relaxed);
     eventually("requests are answered after termination", || answered.load(Ordering::Relaxed) > before + 100).await;
-    is_named.store(false, Ordering::Relaxed);
+    is_in_endpoints.store(false, Ordering::Relaxed);
     let mut connections = 0;
     for worker in workers {
         connections += worker.await.expect("a request failed");

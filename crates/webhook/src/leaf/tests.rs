@@ -16,28 +16,28 @@ fn today() -> Timestamp {
 
 type Authority = CertifiedIssuer<'static, KeyPair>;
 
-fn authority() -> Authority {
+fn new_ca() -> Authority {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
 }
 
 /// Writes a new key and certificate for this DNS name.
-fn issue(folder: &TempDir, authority: &Authority, name: &str) {
+fn issue(directory: &TempDir, ca: &Authority, name: &str) {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
     params.not_after = rcgen::date_time_ymd(2026, 6, 1);
-    let certificate = params.signed_by(&key, authority).unwrap();
-    folder.write("tls.crt", &certificate.pem());
-    folder.write("tls.key", &key.serialize_pem());
-    folder.write("ca.crt", &authority.pem());
+    let certificate = params.signed_by(&key, ca).unwrap();
+    directory.write("tls.crt", &certificate.pem());
+    directory.write("tls.key", &key.serialize_pem());
+    directory.write("ca.crt", &ca.pem());
 }
 
 /// Creates a replica that reads `directory`, with one webhook entry that trusts the CA `trusted`.
-fn replica(folder: &TempDir, trusted: &Authority) -> (ServingLeaf, Arc<CertResolver>) {
+fn replica(directory: &TempDir, trusted: &Authority) -> (ServingLeaf, Arc<CertResolver>) {
     let entry = Entry { kind: ConfigKind::Validating, config: "belay".into(), webhook: "eviction.belay.dev".into() };
     let trust = Trust::with_bundles(vec![LiveCaBundle { entry, ca_bundle: trusted.pem().into_bytes() }]);
-    let source = Source::Files(folder.path().to_owned(), vec![NAME.to_owned()]);
+    let source = Source::Files(directory.path().to_owned(), vec![NAME.to_owned()]);
     (ServingLeaf::new(trust, source, Arc::new(Metrics::default())), CertResolver::new())
 }
 
@@ -58,8 +58,8 @@ const REFUSED: &str = "belay_certificate_files_refused_total";
 
 #[test]
 fn missing_files_are_reported_once_and_valid_files_are_served() {
-    let (folder, ours) = (TempDir::new(), authority());
-    let (leaf, resolver) = replica(&folder, &ours);
+    let (directory, ca) = (TempDir::new(), new_ca());
+    let (leaf, resolver) = replica(&directory, &ca);
     for second in [0, 10] {
         leaf.tick(&resolver, at(second));
     }
@@ -69,50 +69,52 @@ fn missing_files_are_reported_once_and_valid_files_are_served() {
     assert_eq!(metric_value(&leaf, REFUSED), Some(1.0), "a repeated error is counted once");
     assert_eq!(metric_value(&leaf, "belay_certificate_not_after_timestamp_seconds{role=\"Leaf\"}"), None);
 
-    issue(&folder, &ours, NAME);
+    issue(&directory, &ca, NAME);
     leaf.tick(&resolver, at(20));
     ready(&leaf).unwrap();
     assert!(resolver.is_set());
-    let end: Timestamp = "2026-06-01T00:00:00Z".parse().unwrap();
-    let told_end = metric_value(&leaf, "belay_certificate_not_after_timestamp_seconds{role=\"Leaf\"}");
-    assert_eq!(told_end, Some(end.as_second() as f64));
-    assert!(metric_value(&leaf, "belay_certificate_not_after_timestamp_seconds{role=\"Authority\"}") > told_end);
-    let told_start = metric_value(&leaf, "belay_certificate_not_before_timestamp_seconds{role=\"Leaf\"}");
-    assert!(told_start < Some(today().as_second() as f64), "{told_start:?}");
+    let not_after: Timestamp = "2026-06-01T00:00:00Z".parse().unwrap();
+    let exported_not_after = metric_value(&leaf, "belay_certificate_not_after_timestamp_seconds{role=\"Leaf\"}");
+    assert_eq!(exported_not_after, Some(not_after.as_second() as f64));
+    assert!(
+        metric_value(&leaf, "belay_certificate_not_after_timestamp_seconds{role=\"Authority\"}") > exported_not_after
+    );
+    let exported_not_before = metric_value(&leaf, "belay_certificate_not_before_timestamp_seconds{role=\"Leaf\"}");
+    assert!(exported_not_before < Some(today().as_second() as f64), "{exported_not_before:?}");
 }
 
 #[test]
 fn invalid_file_update_is_ignored_and_counted() {
-    let (folder, ours) = (TempDir::new(), authority());
-    let (leaf, resolver) = replica(&folder, &ours);
-    issue(&folder, &ours, NAME);
+    let (directory, ca) = (TempDir::new(), new_ca());
+    let (leaf, resolver) = replica(&directory, &ca);
+    issue(&directory, &ca, NAME);
     leaf.tick(&resolver, at(0));
     ready(&leaf).unwrap();
-    issue(&folder, &ours, "elsewhere.svc");
+    issue(&directory, &ca, "elsewhere.svc");
     leaf.tick(&resolver, at(10));
-    folder.write("tls.key", "nothing");
+    directory.write("tls.key", "nothing");
     leaf.tick(&resolver, at(20));
     ready(&leaf).unwrap();
     assert_eq!(metric_value(&leaf, REFUSED), Some(2.0));
 }
 
 fn effect(leaf: &ServingLeaf) -> Option<Effect> {
-    leaf.state.lock().last_error.as_ref().map(|trouble| trouble.effect)
+    leaf.state.lock().last_error.as_ref().map(|error| error.effect)
 }
 
 #[test]
 fn refresh_error_reports_its_effect() {
-    let (folder, ours) = (TempDir::new(), authority());
-    let (leaf, resolver) = replica(&folder, &ours);
+    let (directory, ca) = (TempDir::new(), new_ca());
+    let (leaf, resolver) = replica(&directory, &ca);
     leaf.tick(&resolver, at(0));
     assert_eq!(effect(&leaf), Some(Effect::NoCertificate), "the certificate files do not exist yet");
-    issue(&folder, &ours, "elsewhere.svc");
+    issue(&directory, &ca, "elsewhere.svc");
     leaf.tick(&resolver, at(10));
     assert_eq!(effect(&leaf), Some(Effect::NoCertificate), "the certificate is for another DNS name");
-    issue(&folder, &ours, NAME);
+    issue(&directory, &ca, NAME);
     leaf.tick(&resolver, at(20));
     assert_eq!(effect(&leaf), None);
-    std::fs::remove_file(folder.path().join("tls.key")).unwrap();
+    std::fs::remove_file(directory.path().join("tls.key")).unwrap();
     leaf.tick(&resolver, at(30));
     assert_eq!(effect(&leaf), Some(Effect::NotRenewed), "tls.key was deleted");
 }
@@ -132,11 +134,11 @@ fn last_valid_ca_signs_while_secret_is_invalid() {
     assert_eq!((effect(&leaf), resolver.is_set()), (None, true));
     trust.set_secret(Some(Err("damaged".to_owned())));
     let week = 7 * 24 * 3600;
-    let end = || metric_value(&leaf, "belay_certificate_not_after_timestamp_seconds{role=\"Leaf\"}");
-    let before = end();
+    let not_after = || metric_value(&leaf, "belay_certificate_not_after_timestamp_seconds{role=\"Leaf\"}");
+    let before = not_after();
     leaf.tick(&resolver, at(week));
     assert_eq!(effect(&leaf), Some(Effect::LastValidCa));
-    assert!(end() > before, "the certificate was not renewed");
+    assert!(not_after() > before, "the certificate was not renewed");
     // The CA has expired.
     leaf.tick(&resolver, at(60 * week));
     assert_eq!(effect(&leaf), Some(Effect::NotRenewed));
@@ -144,16 +146,16 @@ fn last_valid_ca_signs_while_secret_is_invalid() {
 
 #[test]
 fn chain_error_is_reported_and_counted_once() {
-    let (folder, root) = (TempDir::new(), authority());
+    let (directory, root) = (TempDir::new(), new_ca());
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.not_after = rcgen::date_time_ymd(2026, 2, 1);
-    let between = CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &root).unwrap();
-    issue(&folder, &between, NAME);
-    let own = std::fs::read_to_string(folder.path().join("tls.crt")).unwrap();
-    folder.write("tls.crt", &format!("{own}{}", between.pem()));
-    folder.write("ca.crt", &root.pem());
-    let (leaf, resolver) = replica(&folder, &root);
+    let intermediate = CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &root).unwrap();
+    issue(&directory, &intermediate, NAME);
+    let leaf_pem = std::fs::read_to_string(directory.path().join("tls.crt")).unwrap();
+    directory.write("tls.crt", &format!("{leaf_pem}{}", intermediate.pem()));
+    directory.write("ca.crt", &root.pem());
+    let (leaf, resolver) = replica(&directory, &root);
     for second in [0, 10, 20] {
         leaf.tick(&resolver, at(second));
     }
@@ -163,10 +165,10 @@ fn chain_error_is_reported_and_counted_once() {
 
 #[test]
 fn missing_ca_file_is_rejected_with_a_hint() {
-    let (folder, ours) = (TempDir::new(), authority());
-    let (leaf, resolver) = replica(&folder, &ours);
-    issue(&folder, &ours, NAME);
-    std::fs::remove_file(folder.path().join("ca.crt")).unwrap();
+    let (directory, ca) = (TempDir::new(), new_ca());
+    let (leaf, resolver) = replica(&directory, &ca);
+    issue(&directory, &ca, NAME);
+    std::fs::remove_file(directory.path().join("ca.crt")).unwrap();
     leaf.tick(&resolver, at(0));
     let reason = ready(&leaf).unwrap_err();
     assert!(reason.contains("ca.crt is missing or empty") && reason.contains("must contain the CA"), "{reason}");
@@ -175,9 +177,9 @@ fn missing_ca_file_is_rejected_with_a_hint() {
 
 #[test]
 fn untrusted_certificate_is_served_but_not_ready() {
-    let (folder, ours, trusted) = (TempDir::new(), authority(), authority());
-    let (leaf, resolver) = replica(&folder, &trusted);
-    issue(&folder, &ours, NAME);
+    let (directory, ca, trusted) = (TempDir::new(), new_ca(), new_ca());
+    let (leaf, resolver) = replica(&directory, &trusted);
+    issue(&directory, &ca, NAME);
     leaf.tick(&resolver, at(0));
     let reason = ready(&leaf).unwrap_err();
     let expected =

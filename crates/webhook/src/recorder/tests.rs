@@ -61,11 +61,12 @@ fn retry_is_recorded_if_last_request_is_a_minute_old() {
         ("no earlier request", NodeRemoval, None, 1, true),
         ("recent earlier request", NodeRemoval, Some(1), 60, false),
     ];
-    for (name, trigger, last, at, noted) in table {
+    for (name, trigger, last_requested, now_seconds, expects_update) in table {
         let (recorder, mut entries) = queue();
-        recorder.record_retry(&hold(trigger, last), after(at));
-        let expected = Operation::SetLastRequestedAt { name: "web-1-u".into(), uid: "e".into(), at: after(at).wall };
-        let expected = noted.then(|| Entry { namespace: "shop".into(), operation: expected });
+        recorder.record_retry(&hold(trigger, last_requested), after(now_seconds));
+        let expected =
+            Operation::SetLastRequestedAt { name: "web-1-u".into(), uid: "e".into(), at: after(now_seconds).wall };
+        let expected = expects_update.then(|| Entry { namespace: "shop".into(), operation: expected });
         assert_eq!(entries.try_recv().ok(), expected, "{name}");
     }
 }
@@ -73,18 +74,18 @@ fn retry_is_recorded_if_last_request_is_a_minute_old() {
 #[test]
 fn status_is_updated_once_a_minute_despite_stale_cache() {
     let (recorder, mut entries) = queue();
-    let (one, other) =
+    let (first_hold, other_hold) =
         (hold(HoldTrigger::Eviction, None), HoldView { uid: "f".into(), ..hold(HoldTrigger::NodeRemoval, None) });
-    let mut noted = Vec::new();
+    let mut update_seconds = Vec::new();
     for second in 0..200 {
-        recorder.record_retry(&one, after(second));
+        recorder.record_retry(&first_hold, after(second));
         while let Ok(entry) = entries.try_recv() {
             recorder.queued.lock().remove(&entry.key());
-            noted.push(second);
+            update_seconds.push(second);
         }
     }
-    assert_eq!(noted, [60, 120, 180]);
-    recorder.record_retry(&other, after(200));
+    assert_eq!(update_seconds, [60, 120, 180]);
+    recorder.record_retry(&other_hold, after(200));
     assert!(entries.try_recv().is_ok(), "the rate limit is per hold");
 }
 
@@ -109,36 +110,36 @@ fn queue_deduplicates_and_counts_overflow() {
     assert!(text.contains("belay_hold_records_total{result=\"QueueFull\"} 1"), "{text}");
 }
 
-async fn written(
+async fn write_status(
     reply: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static,
 ) -> (Result<WriteOutcome, ApplyError>, Vec<RecordedRequest>) {
     let api = ApiServer::start(reply).await;
-    let what = Operation::SetLastRequestedAt { name: "web-1-u".into(), uid: "e".into(), at: start() };
-    let result = write_with_retries(&api.client, &Entry { namespace: "shop".into(), operation: what }).await;
+    let operation = Operation::SetLastRequestedAt { name: "web-1-u".into(), uid: "e".into(), at: start() };
+    let result = write_with_retries(&api.client, &Entry { namespace: "shop".into(), operation }).await;
     (result, api.take_requests())
 }
 
 #[tokio::test]
 async fn status_patch_sets_one_field_with_uid_precondition() {
-    let whole = api::EvictionHold::from_spec(&hold(HoldTrigger::Eviction, None).spec);
-    let whole: Value = serde_json::to_value(whole).unwrap();
-    let (result, asked) = written(move |_| Reply::Json(whole.clone())).await;
+    let object = api::EvictionHold::from_spec(&hold(HoldTrigger::Eviction, None).spec);
+    let object: Value = serde_json::to_value(object).unwrap();
+    let (result, requests) = write_status(move |_| Reply::Json(object.clone())).await;
     assert_eq!(result.unwrap(), WriteOutcome::Noted);
-    assert_eq!(asked.len(), 1);
+    assert_eq!(requests.len(), 1);
     assert_eq!(
-        (asked[0].method_and_path.as_str(), asked[0].content_type.as_str()),
+        (requests[0].method_and_path.as_str(), requests[0].content_type.as_str()),
         (STATUS, "application/merge-patch+json")
     );
     let expected = json!({"metadata": {"uid": "e"}, "status": {"lastRequestedAt": "2026-11-30T12:00:00Z"}});
-    assert_eq!(asked[0].body, expected);
+    assert_eq!(requests[0].body, expected);
 }
 
 #[tokio::test]
 async fn deleted_hold_is_benign_but_forbidden_is_not() {
     for (code, label, benign) in [(404, "Gone", true), (409, "Conflict", true), (403, "Forbidden", false)] {
-        let (result, asked) = written(move |_| Reply::Status(code, "words")).await;
+        let (result, requests) = write_status(move |_| Reply::Status(code, "words")).await;
         let error = result.unwrap_err();
-        assert_eq!((error.label(), error.is_benign(), asked.len()), (label, benign, 1), "{code}");
+        assert_eq!((error.label(), error.is_benign(), requests.len()), (label, benign, 1), "{code}");
         assert!(error.to_string().contains("EvictionHold shop/web-1-u"), "{error}");
     }
 }

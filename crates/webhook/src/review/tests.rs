@@ -40,10 +40,10 @@ fn request_requires_only_uid() {
 #[test]
 fn skimmed_review_matches_serde_json() {
     let text = include_str!("../../../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json");
-    let read: Review<'_> = serde_json::from_str(text).unwrap();
+    let parsed: Review<'_> = serde_json::from_str(text).unwrap();
     let skimmed: Review<'_> = Review::parse_with_object(text.as_bytes()).unwrap();
-    assert_eq!(format!("{skimmed:?}"), format!("{read:?}"));
-    assert!(!format!("{read:?}").contains("None"), "the fixture must set every field: {read:?}");
+    assert_eq!(format!("{skimmed:?}"), format!("{parsed:?}"));
+    assert!(!format!("{parsed:?}").contains("None"), "the fixture must set every field: {parsed:?}");
 }
 
 #[test]

@@ -29,8 +29,8 @@ pub(super) fn plain_string<S: Simd>(simd: S, json: &[u8]) -> Option<(&[u8], &[u8
         let block = Block::at(simd, text, start)?;
         let ends = block.mask_of(b'"') | block.mask_of(b'\\');
         if ends != 0 {
-            let (said, rest) = text.split_at_checked(start + ends.trailing_zeros() as usize)?;
-            return Some((said, rest.strip_prefix(b"\"")?));
+            let (contents, rest) = text.split_at_checked(start + ends.trailing_zeros() as usize)?;
+            return Some((contents, rest.strip_prefix(b"\"")?));
         }
         start += BLOCK;
     }
@@ -40,9 +40,9 @@ pub(super) fn plain_string<S: Simd>(simd: S, json: &[u8]) -> Option<(&[u8], &[u8
 fn string<S: Simd>(simd: S, json: &[u8]) -> Option<usize> {
     let (mut escapes, mut start) = (Escapes::default(), 1);
     loop {
-        let marks = escapes.unescaped_quotes(Block::at(simd, json, start)?);
-        if marks != 0 {
-            return Some(start + marks.trailing_zeros() as usize + 1);
+        let quotes = escapes.unescaped_quotes(Block::at(simd, json, start)?);
+        if quotes != 0 {
+            return Some(start + quotes.trailing_zeros() as usize + 1);
         }
         start += BLOCK;
     }
@@ -53,23 +53,23 @@ fn string<S: Simd>(simd: S, json: &[u8]) -> Option<usize> {
 fn container<S: Simd>(simd: S, json: &[u8], open: u8, close: u8) -> Option<usize> {
     let (mut escapes, mut start, mut depth) = (Escapes::default(), 0, 0_usize);
     // All ones if the block starts inside a string, otherwise zero.
-    let mut begins_inside = 0_u64;
+    let mut starts_in_string = 0_u64;
     loop {
         let block = Block::at(simd, json, start)?;
-        let (marks, opening) = (escapes.unescaped_quotes(block), block.mask_of(open));
+        let (quotes, opening) = (escapes.unescaped_quotes(block), block.mask_of(open));
         let mut brackets = opening | block.mask_of(close);
         if brackets != 0 {
-            brackets &= !(prefix_xor(marks) ^ begins_inside);
+            brackets &= !(prefix_xor(quotes) ^ starts_in_string);
         }
         while brackets != 0 {
-            let at = brackets.trailing_zeros();
-            depth = if opening >> at & 1 == 1 { depth + 1 } else { depth.saturating_sub(1) };
+            let offset = brackets.trailing_zeros();
+            depth = if opening >> offset & 1 == 1 { depth + 1 } else { depth.saturating_sub(1) };
             if depth == 0 {
-                return Some(start + at as usize + 1);
+                return Some(start + offset as usize + 1);
             }
             brackets &= brackets - 1;
         }
-        begins_inside ^= u64::from(marks.count_ones() % 2).wrapping_neg();
+        starts_in_string ^= u64::from(quotes.count_ones() % 2).wrapping_neg();
         start += BLOCK;
     }
 }
@@ -77,8 +77,8 @@ fn container<S: Simd>(simd: S, json: &[u8], open: u8, close: u8) -> Option<usize
 /// Computes the prefix XOR of a bitmask. For a mask of quotes, the result marks the bytes inside strings. See Langdale
 /// and Lemire, "Parsing Gigabytes of JSON per Second", section 3.1.1.
 #[inline(always)]
-fn prefix_xor(marks: u64) -> u64 {
-    [1, 2, 4, 8, 16, 32].into_iter().fold(marks, |odd, by| odd ^ odd << by)
+fn prefix_xor(mask: u64) -> u64 {
+    [1, 2, 4, 8, 16, 32].into_iter().fold(mask, |odd, shift| odd ^ odd << shift)
 }
 
 #[derive(Clone, Copy)]
@@ -131,11 +131,11 @@ impl Escapes {
 /// Returns the first, third, fifth (and so on) backslash of each run of backslashes.
 #[cold]
 fn unescaped(mut backslashes: u64) -> u64 {
-    let mut found = 0;
+    let mut escaping = 0;
     while backslashes != 0 {
         let first = backslashes & backslashes.wrapping_neg();
-        found |= first;
+        escaping |= first;
         backslashes &= !(first | first << 1);
     }
-    found
+    escaping
 }

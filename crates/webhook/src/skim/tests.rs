@@ -35,8 +35,8 @@ impl<'a> Skim<'a> for Vec<Owner<'a>> {
 }
 
 /// Formats the result for comparison, because `RawValue` does not implement `PartialEq`.
-fn debug_string(few: Option<Sample<'_>>) -> Option<String> {
-    few.map(|few| format!("{few:?}"))
+fn debug_string(sample: Option<Sample<'_>>) -> Option<String> {
+    sample.map(|sample| format!("{sample:?}"))
 }
 
 fn length(level: Level, json: &str) -> Option<usize> {
@@ -121,11 +121,11 @@ proptest! {
 
 #[test]
 fn escape_is_handled_at_any_block_offset() {
-    for before in 0..200 {
+    for prefix_length in 0..200 {
         for escape in [r#"\""#, r"\\", r#"\\\""#, r"\\\\"] {
             // Test both with and without a bracket in the same block.
-            for after in [String::new(), format!(r#","{}""#, "x".repeat(200))] {
-                let json = format!(r#"["{}{escape}"{after},"]"]"#, "x".repeat(before));
+            for suffix in [String::new(), format!(r#","{}""#, "x".repeat(200))] {
+                let json = format!(r#"["{}{escape}"{suffix},"]"]"#, "x".repeat(prefix_length));
                 for level in levels() {
                     assert_eq!(length(level, &format!("{json}]")), Some(json.len()), "{json}");
                 }

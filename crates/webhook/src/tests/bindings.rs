@@ -80,9 +80,9 @@ fn bind(name: &str, node: &str) -> Value {
 fn cluster(options: belay_decide::cost::Options) -> Cluster {
     let mut cluster = Cluster::new(options, SignedDuration::from_mins(10)).only_ranks();
     let now = Clock::wall();
-    for (name, zone, keep) in [("n1", "a", "false"), ("n2", "b", "false"), ("kept", "c", "true")] {
+    for (name, zone, do_not_disrupt) in [("n1", "a", "false"), ("n2", "b", "false"), ("kept", "c", "true")] {
         let raw = json!({"metadata": {"name": name, "creationTimestamp": "2026-01-01T00:00:00Z",
-            "labels": {ZONE: zone}, "annotations": {"karpenter.sh/do-not-disrupt": keep}}});
+            "labels": {ZONE: zone}, "annotations": {"karpenter.sh/do-not-disrupt": do_not_disrupt}}});
         cluster.put_node(project::cost::node(&serde_json::from_value(raw).unwrap(), now));
     }
     for (name, replicas) in [("web", 3), ("single", 1), ("level", 30)] {
@@ -100,19 +100,19 @@ fn cluster(options: belay_decide::cost::Options) -> Cluster {
     cluster
 }
 
-async fn stage() -> Fixture {
+async fn fixture() -> Fixture {
     let stored = Stored::default();
-    let answering = Arc::clone(&stored);
-    let api = ApiServer::start(move |asked: &RecordedRequest| {
-        answering.lock().get(&asked.method_and_path).cloned().unwrap_or(Reply::Status(404, "there is no such pod"))
+    let replies = Arc::clone(&stored);
+    let api = ApiServer::start(move |request: &RecordedRequest| {
+        replies.lock().get(&request.method_and_path).cloned().unwrap_or(Reply::Status(404, "there is no such pod"))
     })
     .await;
     let config = testing::config(RULES);
     let (rules, selects) = config.busy_hints.compile().unwrap();
     let costs = DeletionCostCache::new(cluster(config.deletion_cost.options()));
-    let left_out = CostExclusions::new(config.rules("belay-system"), &selects, &rules);
+    let exclusions = CostExclusions::new(config.rules("belay-system"), &selects, &rules);
     let webhook = Webhook::with_setup(&config, |handlers| {
-        handlers.bindings = Some(BindingState::new(costs.clone(), Vec::new(), left_out));
+        handlers.bindings = Some(BindingState::new(costs.clone(), Vec::new(), exclusions));
         handlers.live = Some(LiveReader::new(api.client.clone(), Resources::default()).with_long_timeout());
     });
     Fixture { webhook, costs, stored, api }
@@ -123,15 +123,15 @@ impl Fixture {
     fn store(&self, pod: Value) {
         let meta = &pod["metadata"];
         let (namespace, name) = (meta["namespace"].as_str().unwrap(), meta["name"].as_str().unwrap());
-        let what = format!("GET /api/v1/namespaces/{namespace}/pods/{name}");
-        self.stored.lock().insert(what, Reply::Json(pod));
+        let request = format!("GET /api/v1/namespaces/{namespace}/pods/{name}");
+        self.stored.lock().insert(request, Reply::Json(pod));
     }
 
     /// Adds the pod to the cache, as a watch would.
     fn cache_pod(&self, pod: &Value) {
-        let left_out = &self.webhook.handlers.bindings.as_ref().unwrap().left_out;
+        let exclusions = &self.webhook.handlers.bindings.as_ref().unwrap().left_out;
         let now = Clock::wall();
-        let known = project::cost::pod(&serde_json::from_value(pod.clone()).unwrap(), left_out, now);
+        let known = project::cost::pod(&serde_json::from_value(pod.clone()).unwrap(), exclusions, now);
         self.costs.write(|cluster| cluster.put_pod(known, now));
     }
 
@@ -152,7 +152,7 @@ impl Fixture {
     }
 
     fn api_requests(&self) -> Vec<String> {
-        self.api.take_requests().into_iter().map(|asked| asked.method_and_path).collect()
+        self.api.take_requests().into_iter().map(|request| request.method_and_path).collect()
     }
 
     fn rank(&self, node: &str) -> i32 {
@@ -160,7 +160,7 @@ impl Fixture {
     }
 
     /// Returns the number of pods that got a cost at bind time.
-    fn stamps(&self) -> String {
+    fn costs_set_at_bind(&self) -> String {
         let text = self.webhook.handlers.metrics.encode().unwrap();
         let line = text.lines().find_map(|line| line.strip_prefix("belay_deletion_cost_stamps_total "));
         line.expect("the counter must be exported from startup").to_owned()
@@ -169,10 +169,11 @@ impl Fixture {
 
 #[tokio::test]
 async fn cost_and_ownership_record_are_added_to_binding() {
-    let given = [None, Some(Value::Null), Some(json!({})), Some(json!({"other.example/a~b": "x", "": ""}))];
+    let binding_annotations =
+        [None, Some(Value::Null), Some(json!({})), Some(json!({"other.example/a~b": "x", "": ""}))];
     for (name, node) in [("n1", "n1"), ("n2", "n2")] {
-        for annotations in &given {
-            let stage = stage().await;
+        for annotations in &binding_annotations {
+            let stage = fixture().await;
             stage.store(pod("web", "web-1"));
             stage.cache_pod(&pod("web", "web-1"));
             let mut review = bind("web-1", node);
@@ -183,21 +184,21 @@ async fn cost_and_ownership_record_are_added_to_binding() {
             assert_eq!(response["patchType"], "JSONPatch");
             let mut expected = review["request"]["object"].clone();
             let rank = stage.rank(node).to_string();
-            let mut written = annotations.as_ref().and_then(Value::as_object).cloned().unwrap_or_default();
-            written.insert(MANAGED.to_owned(), json!(json!({COST: rank}).to_string()));
-            written.insert(COST.to_owned(), json!(rank));
-            expected["metadata"]["annotations"] = written.into();
+            let mut expected_annotations = annotations.as_ref().and_then(Value::as_object).cloned().unwrap_or_default();
+            expected_annotations.insert(MANAGED.to_owned(), json!(json!({COST: rank}).to_string()));
+            expected_annotations.insert(COST.to_owned(), json!(rank));
+            expected["metadata"]["annotations"] = expected_annotations.into();
             // A concurrent update of the pod makes the bind fail instead of being overwritten.
             expected["metadata"]["resourceVersion"] = json!("1");
             assert_eq!(patched(&review, &response), expected, "node {name}, existing annotations {annotations:?}");
-            assert_eq!((stage.api_requests(), stage.stamps()), (vec![POD.to_owned()], "1".to_owned()));
+            assert_eq!((stage.api_requests(), stage.costs_set_at_bind()), (vec![POD.to_owned()], "1".to_owned()));
         }
     }
 }
 
 #[tokio::test]
 async fn uncached_pod_is_read_and_gets_a_cost() {
-    let stage = stage().await;
+    let stage = fixture().await;
     stage.store(pod("web", "web-1"));
     assert_eq!(stage.bind(&bind("web-1", "n1")).await, Some(stage.rank("n1")));
     // Without the UID that the scheduler sends.
@@ -217,15 +218,15 @@ async fn uncached_pod_is_read_and_gets_a_cost() {
 async fn live_pod_takes_precedence_over_cache() {
     let annotated =
         |annotations: Value| merged(pod("web", "web-1"), &json!({"metadata": {"annotations": annotations}}));
-    let ours = |value: &str| json!({COST: value}).to_string();
-    let full = "x".repeat(253 << 10);
+    let managed_record = |value: &str| json!({COST: value}).to_string();
+    let large_value = "x".repeat(253 << 10);
     let table = [
         ("a user's value", annotated(json!({COST: "7"}))),
         ("a user's value that is not a number", annotated(json!({COST: ""}))),
-        ("a value set by Belay", annotated(json!({COST: "-7", MANAGED: ours("-7")}))),
-        ("a value set by Belay and removed by a user", annotated(json!({MANAGED: ours("-7")}))),
+        ("a value set by Belay", annotated(json!({COST: "-7", MANAGED: managed_record("-7")}))),
+        ("a value set by Belay and removed by a user", annotated(json!({MANAGED: managed_record("-7")}))),
         ("a value that Belay stopped managing", annotated(json!({MANAGED: json!({COST: null}).to_string()}))),
-        ("annotations at the size limit", annotated(json!({"x": full}))),
+        ("annotations at the size limit", annotated(json!({"x": large_value}))),
         ("another pod of this name", merged(pod("web", "web-1"), &json!({"metadata": {"uid": "other"}}))),
         ("no ReplicaSet", merged(pod("web", "web-1"), &json!({"metadata": {"ownerReferences": null}}))),
         ("an unknown ReplicaSet", pod("novel", "web-1")),
@@ -240,14 +241,18 @@ async fn live_pod_takes_precedence_over_cache() {
         ),
     ];
     for (name, live) in table {
-        for is_seen in [true, false] {
-            let stage = stage().await;
-            if is_seen {
+        for is_cached in [true, false] {
+            let stage = fixture().await;
+            if is_cached {
                 stage.cache_pod(&pod("web", "web-1"));
             }
             stage.store(live.clone());
             assert_eq!(stage.bind(&bind("web-1", "n1")).await, None, "{name}");
-            assert_eq!((stage.api_requests(), stage.stamps()), (vec![POD.to_owned()], "0".to_owned()), "{name}");
+            assert_eq!(
+                (stage.api_requests(), stage.costs_set_at_bind()),
+                (vec![POD.to_owned()], "0".to_owned()),
+                "{name}"
+            );
         }
     }
 }
@@ -255,41 +260,41 @@ async fn live_pod_takes_precedence_over_cache() {
 #[tokio::test]
 async fn existing_ownership_record_is_extended() {
     let hint = "cluster-autoscaler.kubernetes.io/safe-to-evict";
-    for (record, kept) in [(json!({hint: "true"}).to_string(), Some("true")), (String::new(), None)] {
-        let stage = stage().await;
+    for (record, expected_hint) in [(json!({hint: "true"}).to_string(), Some("true")), (String::new(), None)] {
+        let stage = fixture().await;
         let live = json!({"metadata": {"resourceVersion": "7", "annotations": {MANAGED: record, hint: "true"}}});
         stage.store(merged(pod("web", "web-1"), &live));
         let review = bind("web-1", "n1");
         let binding = patched(&review, &stage.review(&review).await);
         let annotations = &binding["metadata"]["annotations"];
         let written: Value = serde_json::from_str(annotations[MANAGED].as_str().unwrap()).unwrap();
-        assert_eq!((written[COST].as_str(), written[hint].as_str()), (annotations[COST].as_str(), kept));
+        assert_eq!((written[COST].as_str(), written[hint].as_str()), (annotations[COST].as_str(), expected_hint));
         assert_eq!(binding["metadata"]["resourceVersion"], "7");
     }
 }
 
 #[tokio::test]
 async fn binding_with_other_resource_version_is_not_patched() {
-    let stage = stage().await;
+    let stage = fixture().await;
     stage.store(pod("web", "web-1"));
-    let of_version = |version: &str| {
+    let with_version = |version: &str| {
         merged(bind("web-1", "n1"), &json!({"request": {"object": {"metadata": {"resourceVersion": version}}}}))
     };
-    assert_eq!(stage.bind(&of_version("0")).await, None);
-    for same in ["1", ""] {
-        assert!(stage.bind(&of_version(same)).await.is_some(), "{same:?}");
+    assert_eq!(stage.bind(&with_version("0")).await, None);
+    for version in ["1", ""] {
+        assert!(stage.bind(&with_version(version)).await.is_some(), "{version:?}");
     }
 }
 
 #[tokio::test]
 async fn existing_binding_annotations_are_not_overwritten() {
     for key in [COST, MANAGED] {
-        let stage = stage().await;
+        let stage = fixture().await;
         stage.store(pod("web", "web-1"));
         let review =
             merged(bind("web-1", "n1"), &json!({"request": {"object": {"metadata": {"annotations": {key: "5"}}}}}));
         assert!(stage.review(&review).await["patch"].is_null(), "{key}");
-        assert_eq!(stage.stamps(), "0", "{key}");
+        assert_eq!(stage.costs_set_at_bind(), "0", "{key}");
     }
 }
 
@@ -298,12 +303,12 @@ async fn pod_is_not_read_if_it_cannot_get_a_cost() {
     let merge = |merge: Value| merged(bind("web-1", "n1"), &merge);
     let object = |object: Value| merge(json!({"request": {"object": object}}));
     let single = pod("single", "web-1");
-    let bare = merged(pod("web", "web-1"), &json!({"metadata": {"ownerReferences": null}}));
+    let unowned = merged(pod("web", "web-1"), &json!({"metadata": {"ownerReferences": null}}));
     let table = [
         ("a do-not-disrupt node", Some(pod("web", "web-1")), bind("web-1", "kept")),
         ("an unknown node", Some(pod("web", "web-1")), bind("web-1", "n9")),
         ("a ReplicaSet of one pod", Some(single), bind("web-1", "n1")),
-        ("no ReplicaSet", Some(bare), bind("web-1", "n1")),
+        ("no ReplicaSet", Some(unowned), bind("web-1", "n1")),
         ("an unknown ReplicaSet", Some(pod("novel", "web-1")), bind("web-1", "n1")),
         ("an excluded namespace", None, merge(json!({"request": {"namespace": "shut"}}))),
         ("kube-system", None, merge(json!({"request": {"namespace": "kube-system"}}))),
@@ -316,10 +321,10 @@ async fn pod_is_not_read_if_it_cannot_get_a_cost() {
         ("no name", None, merge(json!({"request": {"name": null}}))),
         ("no namespace", None, merge(json!({"request": {"namespace": null}}))),
     ];
-    for (name, seen, review) in table {
-        let stage = stage().await;
-        if let Some(seen) = seen {
-            stage.cache_pod(&seen);
+    for (name, cached_pod, review) in table {
+        let stage = fixture().await;
+        if let Some(cached_pod) = cached_pod {
+            stage.cache_pod(&cached_pod);
         }
         for namespace in ["shop", "shut", "kube-system", "belay-system"] {
             stage.store(merged(pod("web", "web-1"), &json!({"metadata": {"namespace": namespace}})));
@@ -328,7 +333,7 @@ async fn pod_is_not_read_if_it_cannot_get_a_cost() {
         assert_eq!(stage.api_requests(), Vec::<String>::new(), "{name}");
     }
     // Pods with a topology spread constraint get a cost even on a do-not-disrupt node.
-    let stage = stage().await;
+    let stage = fixture().await;
     stage.cache_pod(&pod("level", "web-1"));
     stage.store(pod("level", "web-1"));
     assert!(stage.bind(&bind("web-1", "kept")).await.is_some());
@@ -336,20 +341,20 @@ async fn pod_is_not_read_if_it_cannot_get_a_cost() {
 
 #[tokio::test]
 async fn binding_is_not_patched_if_unsynced_or_disabled() {
-    let mut stage = stage().await;
+    let mut stage = fixture().await;
     stage.store(pod("web", "web-1"));
     let health = |stage: &mut Fixture, health| {
         Arc::get_mut(&mut stage.webhook.handlers).unwrap().bindings.as_mut().unwrap().health = health;
     };
-    let (filled, empty) = (Health::new("pods", Gauge::default()), Health::new("nodes", Gauge::default()));
-    filled.mark_absent();
-    health(&mut stage, vec![filled.clone(), empty.clone()]);
+    let (synced, unsynced) = (Health::new("pods", Gauge::default()), Health::new("nodes", Gauge::default()));
+    synced.mark_absent();
+    health(&mut stage, vec![synced.clone(), unsynced.clone()]);
     assert_eq!(
         (stage.bind(&bind("web-1", "n1")).await, stage.api_requests().len()),
         (None, 0),
         "the node cache has not synced"
     );
-    empty.mark_absent();
+    unsynced.mark_absent();
     assert!(stage.bind(&bind("web-1", "n1")).await.is_some(), "expected a cost once all caches have synced");
     stage.api_requests();
     Arc::get_mut(&mut stage.webhook.handlers).unwrap().bindings = None;
@@ -365,13 +370,13 @@ async fn api_server_error_does_not_block_binding() {
         ("the pod was deleted", Reply::Status(404, "pods \"web-1\" not found"), false),
         ("malformed response", Reply::Json(json!({"metadata": []})), true),
     ];
-    for (name, reply, is_rested) in failing {
-        let stage = stage().await;
+    for (name, reply, backs_off) in failing {
+        let stage = fixture().await;
         stage.cache_pod(&pod("web", "web-1"));
         stage.stored.lock().insert(POD.to_owned(), reply);
         assert_eq!((stage.bind(&bind("web-1", "n1")).await, stage.api_requests().len()), (None, 1), "{name}");
         stage.store(pod("web", "web-1"));
-        if is_rested {
+        if backs_off {
             assert_eq!(
                 (stage.bind(&bind("web-1", "n1")).await, stage.api_requests().len()),
                 (None, 0),
@@ -387,8 +392,8 @@ async fn api_server_error_does_not_block_binding() {
 
 #[tokio::test]
 async fn slow_or_unavailable_api_server_does_not_block_binding() {
-    let silent = {
-        let mut stage = stage().await;
+    let hanging = {
+        let mut stage = fixture().await;
         stage.cache_pod(&pod("web", "web-1"));
         stage.stored.lock().insert(POD.to_owned(), Reply::Hang);
         // Unlike the other tests, use a reader with the normal timeout.
@@ -396,39 +401,39 @@ async fn slow_or_unavailable_api_server_does_not_block_binding() {
         Arc::get_mut(&mut stage.webhook.handlers).unwrap().live = Some(live);
         stage
     };
-    let bound = tokio::time::timeout(Duration::from_secs(20), silent.bind(&bind("web-1", "n1"))).await;
-    assert_eq!((bound, silent.api_requests().len()), (Ok(None), 1), "the API server does not respond");
+    let bound = tokio::time::timeout(Duration::from_secs(20), hanging.bind(&bind("web-1", "n1"))).await;
+    assert_eq!((bound, hanging.api_requests().len()), (Ok(None), 1), "the API server does not respond");
 
-    let mut away = stage().await;
-    away.cache_pod(&pod("web", "web-1"));
+    let mut unavailable = fixture().await;
+    unavailable.cache_pod(&pod("web", "web-1"));
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     drop(listener);
     let client = kube::Client::try_from(kube::Config::new(format!("http://{address}").parse().unwrap())).unwrap();
-    Arc::get_mut(&mut away.webhook.handlers).unwrap().live = Some(LiveReader::new(client, Resources::default()));
-    let bound = tokio::time::timeout(Duration::from_secs(20), away.bind(&bind("web-1", "n1"))).await;
+    Arc::get_mut(&mut unavailable.webhook.handlers).unwrap().live = Some(LiveReader::new(client, Resources::default()));
+    let bound = tokio::time::timeout(Duration::from_secs(20), unavailable.bind(&bind("web-1", "n1"))).await;
     assert_eq!(bound, Ok(None), "the API server refuses connections");
-    Arc::get_mut(&mut away.webhook.handlers).unwrap().live = None;
-    assert_eq!(away.bind(&bind("web-1", "n1")).await, None, "no API server is configured");
+    Arc::get_mut(&mut unavailable.webhook.handlers).unwrap().live = None;
+    assert_eq!(unavailable.bind(&bind("web-1", "n1")).await, None, "no API server is configured");
 }
 
 #[tokio::test]
 async fn dry_run_gets_a_cost_without_side_effects() {
-    let stage = stage().await;
+    let stage = fixture().await;
     stage.store(pod("level", "web-1"));
     stage.store(pod("level", "web-2"));
     let dry = merged(bind("web-1", "n1"), &json!({"request": {"dryRun": true}}));
     let first = stage.bind(&dry).await.expect("a pod with a spread constraint must get a cost");
     assert_eq!(stage.bind(&dry).await, Some(first));
     assert_eq!(stage.bind(&bind("web-2", "n1")).await, Some(first), "the dry run has no effect");
-    assert_eq!(stage.stamps(), "1");
+    assert_eq!(stage.costs_set_at_bind(), "1");
     assert!(stage.bind(&bind("web-1", "n1")).await.unwrap() < first, "a real bind must lower the next pod's cost");
-    assert_eq!(stage.stamps(), "2");
+    assert_eq!(stage.costs_set_at_bind(), "2");
 }
 
 #[tokio::test]
 async fn pod_bound_without_cost_still_counts_toward_spread() {
-    let stage = stage().await;
+    let stage = fixture().await;
     for name in ["web-1", "web-2"] {
         stage.store(pod("level", name));
     }

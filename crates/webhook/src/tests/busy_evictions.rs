@@ -106,10 +106,10 @@ fn list(items: &[Value]) -> Reply {
 }
 
 /// Starts a fake API server that returns these replies, and 404 for any other request.
-async fn api(answers: &[(&'static str, Reply)]) -> ApiServer {
-    let answers: BTreeMap<_, _> = answers.iter().cloned().collect();
-    ApiServer::start(move |asked: &RecordedRequest| {
-        answers.get(asked.method_and_path.as_str()).cloned().unwrap_or(Reply::Status(404, "there is no such thing"))
+async fn api(replies: &[(&'static str, Reply)]) -> ApiServer {
+    let replies: BTreeMap<_, _> = replies.iter().cloned().collect();
+    ApiServer::start(move |request: &RecordedRequest| {
+        replies.get(request.method_and_path.as_str()).cloned().unwrap_or(Reply::Status(404, "there is no such thing"))
     })
     .await
 }
@@ -118,9 +118,13 @@ async fn webhook_with_rules(api: Option<&ApiServer>) -> Webhook {
     webhook_with_rules_and("", api, |_| {}).await
 }
 
-async fn webhook_with_rules_and(more: &str, api: Option<&ApiServer>, set_up: impl FnOnce(&mut Handlers)) -> Webhook {
+async fn webhook_with_rules_and(
+    extra_config: &str,
+    api: Option<&ApiServer>,
+    set_up: impl FnOnce(&mut Handlers),
+) -> Webhook {
     let rules = RULES.replace('\n', "\n    ");
-    let config = testing::config(&format!("{more}\nbusyHints:\n  enabled: true\n  rules:\n    {rules}"));
+    let config = testing::config(&format!("{extra_config}\nbusyHints:\n  enabled: true\n  rules:\n    {rules}"));
     let live = match api {
         Some(api) => {
             let kinds = [("ci.example", "Runner"), ("ci.example", "Pool"), ("apps", "Set")];
@@ -177,14 +181,14 @@ impl Webhook {
 
     /// Posts an eviction review. Returns the decision and reason from the metrics, and the response.
     async fn evict(&self, review: &str) -> (String, Value) {
-        let before = self.counted();
+        let before = self.review_counters();
         let response = self.review(EVICTION_PATH, review).await;
-        let after = self.counted();
+        let after = self.review_counters();
         let counted: Vec<_> = after.iter().filter(|line| !before.contains(line)).collect();
         let counted = match counted.as_slice() {
             [line] => line.replace("decision=\"", "").replace("\",reason=\"", " "),
             [] => "uncounted".to_owned(),
-            more => panic!("one review changed several counters: {more:?}"),
+            lines => panic!("one review changed several counters: {lines:?}"),
         };
         let (decision, _) = counted.split_once('"').unwrap_or((&counted, ""));
         let is_held = decision.starts_with("Hold");
@@ -192,7 +196,7 @@ impl Webhook {
         (decision.to_owned(), response)
     }
 
-    fn counted(&self) -> Vec<String> {
+    fn review_counters(&self) -> Vec<String> {
         let text = self.handlers.metrics.encode().unwrap();
         let lines = text.lines().filter_map(|line| line.strip_prefix("belay_eviction_reviews_total{"));
         lines.map(str::to_owned).collect()
@@ -200,7 +204,7 @@ impl Webhook {
 
     /// Drains the recorder's queue, and returns the reason and workload of each hold.
     fn recorded(&mut self) -> Vec<(&'static str, String)> {
-        let mut all = Vec::new();
+        let mut holds = Vec::new();
         while let Ok(entry) = self.records.try_recv() {
             let Operation::CreateHold(spec, _) = entry.operation else { panic!("{entry:?}") };
             assert_eq!((entry.namespace.as_str(), spec.victim_name.as_str()), ("default", NAME));
@@ -208,9 +212,9 @@ impl Webhook {
             assert_eq!(spec.evictor, "drainer");
             let workload = &spec.workload;
             let owner = format!("{}.{} {} {}", workload.kind, workload.group, workload.name, workload.uid);
-            all.push((spec.reason.as_str(), owner));
+            holds.push((spec.reason.as_str(), owner));
         }
-        all
+        holds
     }
 }
 

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 
 /// Returns a webhook without busy rules that has the protected Deployment in its cache.
-fn protecting() -> Webhook {
+fn protected_webhook() -> Webhook {
     let webhook = Webhook::new(&testing::config(""));
     webhook.cache_deployment();
     webhook
@@ -13,7 +13,7 @@ fn protecting() -> Webhook {
 
 #[tokio::test]
 async fn a_recorded_eviction_is_held_and_its_hold_recorded_once() {
-    let mut webhook = protecting();
+    let mut webhook = protected_webhook();
     for _ in 0..3 {
         let response = webhook.review(EVICTION_PATH, EVICTION).await;
         assert_eq!(response["uid"], "371e4411-cf51-4018-ae12-4ddcc4b2a6c5");
@@ -32,7 +32,7 @@ async fn a_recorded_eviction_is_held_and_its_hold_recorded_once() {
 
 #[tokio::test]
 async fn dry_run_is_allowed_with_warning_and_no_hold() {
-    let mut webhook = protecting();
+    let mut webhook = protected_webhook();
     let named = DRY_RUN.replace("rec-6dbcd878fd-98q5c", "web-d7f965486-ppzlz");
     let response = webhook.review(EVICTION_PATH, named).await;
     assert_eq!(response["allowed"], true);
@@ -63,15 +63,15 @@ async fn retry_updates_last_requested_at_even_after_release() {
         ("a hold that another replica just updated", EVICTION, json!({"lastRequestedAt": just_now}), false),
         ("a dry run", dry_run.as_str(), json!({}), false),
     ];
-    for (name, review, status, noted) in table {
-        let mut webhook = protecting();
+    for (name, review, status, expects_update) in table {
+        let mut webhook = protected_webhook();
         webhook.cache_handover_hold_with(&status);
         webhook.review(EVICTION_PATH, review).await;
-        assert_eq!(is_update_queued(&mut webhook), noted, "{name}");
+        assert_eq!(is_update_queued(&mut webhook), expects_update, "{name}");
         webhook.review(EVICTION_PATH, review).await;
         assert!(!is_update_queued(&mut webhook), "{name}: at most one update per minute");
     }
-    let mut webhook = protecting();
+    let mut webhook = protected_webhook();
     webhook.cache_handover_hold();
     let mut other: Value = serde_json::from_str(EVICTION).unwrap();
     other["request"]["object"]["deleteOptions"]["preconditions"] = json!({"uid": "of another pod of that name"});
@@ -81,21 +81,21 @@ async fn retry_updates_last_requested_at_even_after_release() {
 
 #[tokio::test]
 async fn last_request_is_flushed_after_the_update_interval() {
-    let mut webhook = protecting();
+    let mut webhook = protected_webhook();
     let now = webhook.handlers.clock.now();
     webhook.cache_handover_hold_with(&json!({"lastRequestedAt": now.wall - jiff::SignedDuration::from_secs(2)}));
     webhook.review(EVICTION_PATH, EVICTION).await;
-    for (seconds, noted) in [(5, false), (60, true)] {
+    for (seconds, expects_update) in [(5, false), (60, true)] {
         let uptime = std::time::Duration::from_secs(seconds);
         let later = belay_decide::drain::Moment { wall: now.wall + uptime, uptime };
         webhook.handlers.recorder.flush_retries(&webhook.handlers.index, later);
-        assert_eq!(is_update_queued(&mut webhook), noted, "after {seconds} s");
+        assert_eq!(is_update_queued(&mut webhook), expects_update, "after {seconds} s");
     }
 }
 
 #[tokio::test]
 async fn standby_entry_holds_but_only_first_entry_warns() {
-    let webhook = protecting();
+    let webhook = protected_webhook();
     assert_eq!(webhook.review(STANDBY_PATH, EVICTION).await["allowed"], false);
     webhook.cache_handover_hold();
     let standby = webhook.review(STANDBY_PATH, EVICTION).await;
@@ -116,7 +116,7 @@ fn creation(affinity: Option<Value>) -> Value {
 
 #[tokio::test]
 async fn new_pod_avoids_node_of_held_pod_during_handover() {
-    let webhook = protecting();
+    let webhook = protected_webhook();
     let review = creation(None);
     let response = webhook.review(PODS_PATH, review.to_string()).await;
     assert!(response["patch"].is_null(), "without a hold there is nothing to avoid");
@@ -167,7 +167,7 @@ proptest! {
 
     #[test]
     fn affinity_patch_always_applies_and_removes_nothing(affinity in any_affinity()) {
-        let webhook = protecting();
+        let webhook = protected_webhook();
         webhook.cache_handover_hold();
         let review = creation(Some(affinity.clone()));
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();

@@ -50,7 +50,7 @@ impl Webhook {
     }
 
     /// Returns the number of pods that got hints at creation.
-    fn stamped(&self) -> String {
+    fn pods_given_hints(&self) -> String {
         let text = self.handlers.metrics.encode().unwrap();
         let line = text.lines().find_map(|line| line.strip_prefix("belay_pods_stamped_total "));
         line.expect("the counter must be exported from startup").to_owned()
@@ -58,9 +58,9 @@ impl Webhook {
 }
 
 /// Returns the recorded pod creation, with its request modified by the closure.
-fn creation(bend: impl FnOnce(&mut Value)) -> Value {
+fn creation(modify: impl FnOnce(&mut Value)) -> Value {
     let mut review: Value = serde_json::from_str(CREATION).unwrap();
-    bend(&mut review["request"]);
+    modify(&mut review["request"]);
     review
 }
 
@@ -87,7 +87,7 @@ async fn new_pod_is_marked_safe_to_evict() {
     let mut expected = review["request"]["object"].clone();
     expected["metadata"]["annotations"] = json!({SAFE: "true", MANAGED: format!("{{\"{SAFE}\":\"true\"}}")});
     assert_eq!(patched(&review, &response), expected, "the patch must add only these annotations");
-    assert_eq!(webhook.stamped(), "1");
+    assert_eq!(webhook.pods_given_hints(), "1");
 }
 
 #[tokio::test]
@@ -109,7 +109,7 @@ async fn new_pod_of_busy_owner_gets_busy_hints() {
     );
     let since: jiff::Timestamp = annotations["belay.dev/busy-since"].as_str().unwrap().parse().unwrap();
     assert!(before.as_second() <= since.as_second() && since <= Clock::wall(), "{since}");
-    let written = json!({
+    let expected_hints = json!({
         SAFE: "false",
         "karpenter.sh/do-not-disrupt": "true",
         "descheduler.alpha.kubernetes.io/prefer-no-eviction": "true",
@@ -117,8 +117,8 @@ async fn new_pod_of_busy_owner_gets_busy_hints() {
     });
     let mut without_record = annotations.clone();
     let record = without_record.as_object_mut().unwrap().remove(MANAGED).unwrap();
-    assert_eq!(without_record, written);
-    let mut recorded = written;
+    assert_eq!(without_record, expected_hints);
+    let mut recorded = expected_hints;
     recorded["label:belay.dev/busy"] = json!("true");
     assert_eq!(serde_json::from_str::<Value>(record.as_str().unwrap()).unwrap(), recorded, "every hint is recorded");
 }
@@ -133,10 +133,10 @@ async fn metadata_maps_are_created_or_preserved() {
             let response = webhook.review(BUSY_PATH, review.to_string()).await;
             let pod = patched(&review, &response);
             for (field, given, added) in [("labels", labels, 3), ("annotations", annotations, 6)] {
-                let now = pod["metadata"][field].as_object().expect(field);
+                let after = pod["metadata"][field].as_object().expect(field);
                 let before = given.as_ref().and_then(Value::as_object).cloned().unwrap_or_default();
-                assert!(before.iter().all(|(key, value)| now.get(key) == Some(value)), "{field} of {pod}");
-                assert_eq!(now.len(), before.len() + added, "{field} of {pod}");
+                assert!(before.iter().all(|(key, value)| after.get(key) == Some(value)), "{field} of {pod}");
+                assert_eq!(after.len(), before.len() + added, "{field} of {pod}");
             }
         }
     }
@@ -154,18 +154,18 @@ async fn reinvocation_adds_nothing() {
         let again = webhook.review(BUSY_PATH, review.to_string()).await;
         assert!(again["patch"].is_null(), "{again}");
     }
-    assert_eq!(webhook.stamped(), "1");
+    assert_eq!(webhook.pods_given_hints(), "1");
 }
 
 #[tokio::test]
 async fn template_values_are_preserved_and_not_managed() {
     let webhook = webhook_with_rules();
-    let own = json!({SAFE: "false", "karpenter.sh/do-not-disrupt": "false"});
-    let review = creation_with_metadata(Some(json!({"belay.dev/busy": "maybe"})), Some(own.clone()));
+    let template_annotations = json!({SAFE: "false", "karpenter.sh/do-not-disrupt": "false"});
+    let review = creation_with_metadata(Some(json!({"belay.dev/busy": "maybe"})), Some(template_annotations.clone()));
     let response = webhook.review(BUSY_PATH, review.to_string()).await;
     let pod = patched(&review, &response);
     let annotations = &pod["metadata"]["annotations"];
-    for (key, value) in own.as_object().unwrap() {
+    for (key, value) in template_annotations.as_object().unwrap() {
         assert_eq!(annotations[key], *value);
     }
     assert_eq!(pod["metadata"]["labels"]["belay.dev/busy"], "maybe");
@@ -180,10 +180,10 @@ async fn template_values_are_preserved_and_not_managed() {
     ];
     assert_eq!(names, expected);
 
-    let all = creation_with_metadata(Some(json!({"app": "sleeping"})), Some(json!({SAFE: "false"})));
-    let response = webhook.review(BUSY_PATH, all.to_string()).await;
+    let already_hinted = creation_with_metadata(Some(json!({"app": "sleeping"})), Some(json!({SAFE: "false"})));
+    let response = webhook.review(BUSY_PATH, already_hinted.to_string()).await;
     assert!(response["patch"].is_null(), "with nothing to add there is nothing to record: {response}");
-    assert_eq!(webhook.stamped(), "1");
+    assert_eq!(webhook.pods_given_hints(), "1");
 }
 
 #[tokio::test]
@@ -215,11 +215,14 @@ async fn ineligible_pods_are_allowed_unchanged() {
         let response = webhook.review(BUSY_PATH, review.to_string()).await;
         assert_eq!((&response["allowed"], &response["patch"]), (&json!(true), &Value::Null), "{name}");
     }
-    assert_eq!(webhook.stamped(), "0");
-    let off = Webhook::new(&testing::config(""));
-    assert!(off.review(BUSY_PATH, CREATION).await["patch"].is_null(), "patched a pod although no busy rules exist");
-    let named_inside = creation(|request| drop(request.as_object_mut().unwrap().remove("namespace")));
-    let response = webhook.review(BUSY_PATH, named_inside.to_string()).await;
+    assert_eq!(webhook.pods_given_hints(), "0");
+    let without_rules = Webhook::new(&testing::config(""));
+    assert!(
+        without_rules.review(BUSY_PATH, CREATION).await["patch"].is_null(),
+        "patched a pod although no busy rules exist"
+    );
+    let no_request_namespace = creation(|request| drop(request.as_object_mut().unwrap().remove("namespace")));
+    let response = webhook.review(BUSY_PATH, no_request_namespace.to_string()).await;
     assert!(response["patch"].is_string(), "the pod's namespace is used if the request has none");
 }
 
@@ -229,23 +232,23 @@ async fn a_dry_run_gets_its_hints_and_is_not_counted() {
     let review = creation(|request| request["dryRun"] = json!(true));
     let response = webhook.review(BUSY_PATH, review.to_string()).await;
     assert_eq!(patched(&review, &response)["metadata"]["annotations"][SAFE], "true");
-    assert_eq!(webhook.stamped(), "0");
+    assert_eq!(webhook.pods_given_hints(), "0");
 }
 
 #[tokio::test]
 async fn pod_at_annotation_size_limit_is_allowed_unchanged() {
     let webhook = webhook_with_rules();
     // The API server allows 256 KiB of annotations in total, including keys.
-    let filled = |bytes: usize| {
+    let with_annotation_bytes = |bytes: usize| {
         creation_with_metadata(Some(json!({"app": "sleeping"})), Some(json!({"a": "x".repeat(bytes - 1)})))
     };
-    for (name, bytes, is_stamped) in
+    for (name, bytes, gets_hints) in
         [("half full", 128 << 10, true), ("nearly full", (256 << 10) - 100, false), ("full", 256 << 10, false)]
     {
-        let review = filled(bytes);
+        let review = with_annotation_bytes(bytes);
         let response = webhook.review(BUSY_PATH, review.to_string()).await;
-        assert_eq!(response["patch"].is_string(), is_stamped, "{name}");
-        if is_stamped {
+        assert_eq!(response["patch"].is_string(), gets_hints, "{name}");
+        if gets_hints {
             let pod = patched(&review, &response);
             let annotations = pod["metadata"]["annotations"].as_object().unwrap();
             let size: usize = annotations.iter().map(|(key, value)| key.len() + value.as_str().unwrap().len()).sum();
@@ -256,7 +259,7 @@ async fn pod_at_annotation_size_limit_is_allowed_unchanged() {
 
 /// Generates arbitrary JSON, biased toward the keys of a pod.
 fn any_object() -> impl Strategy<Value = Value> {
-    let mut words: Vec<String> = [
+    let mut keys: Vec<String> = [
         "metadata",
         "labels",
         "annotations",
@@ -271,8 +274,8 @@ fn any_object() -> impl Strategy<Value = Value> {
     ]
     .map(str::to_owned)
     .into();
-    words.extend(hints::keys().iter().map(|key| key.name().to_owned()));
-    let key = prop_oneof![4 => proptest::sample::select(words), 1 => "[a-z~/]{0,4}"];
+    keys.extend(hints::keys().iter().map(|key| key.name().to_owned()));
+    let key = prop_oneof![4 => proptest::sample::select(keys), 1 => "[a-z~/]{0,4}"];
     let leaf = prop_oneof![
         Just(Value::Null),
         any::<bool>().prop_map(Value::from),
@@ -286,9 +289,9 @@ fn any_object() -> impl Strategy<Value = Value> {
             3 => map.prop_map(|map| Value::Object(map.into_iter().collect())),
         ]
     });
-    let texts = || {
-        let words: Vec<_> = hints::keys().iter().map(|key| key.name().to_owned()).chain([MANAGED.to_owned()]).collect();
-        let key = prop_oneof![proptest::sample::select(words), "[a-z~/.]{0,4}"];
+    let string_maps = || {
+        let keys: Vec<_> = hints::keys().iter().map(|key| key.name().to_owned()).chain([MANAGED.to_owned()]).collect();
+        let key = prop_oneof![proptest::sample::select(keys), "[a-z~/.]{0,4}"];
         let texts = proptest::collection::btree_map(key, prop_oneof![Just("true".to_owned()), ".{0,5}"], 0..4);
         let texts = texts.prop_map(|texts: BTreeMap<_, _>| json!(texts));
         prop_oneof![3 => texts, 1 => Just(Value::Null)]
@@ -297,7 +300,7 @@ fn any_object() -> impl Strategy<Value = Value> {
         1 => object.clone(),
         2 => object.clone().prop_map(|meta| json!({ "metadata": meta })),
         // Pods that are valid enough to be patched.
-        3 => (texts(), texts(), object).prop_map(|(labels, annotations, status)| {
+        3 => (string_maps(), string_maps(), object).prop_map(|(labels, annotations, status)| {
             json!({"metadata": {"generateName": "w-", "labels": labels, "annotations": annotations}, "status": status})
         }),
     ]
@@ -312,8 +315,8 @@ fn only_adds(object: &Value, response: &Value) -> Result<(), String> {
         if operation["op"] != "add" || object.pointer(path).is_some_and(|present| !present.is_null()) {
             return Err(format!("{operation} overwrites or removes a value in {object}"));
         }
-        let one: json_patch::Patch = serde_json::from_value(json!([operation])).unwrap();
-        json_patch::patch(&mut object, &one).map_err(|error| format!("{operation} fails on {object}: {error}"))?;
+        let patch: json_patch::Patch = serde_json::from_value(json!([operation])).unwrap();
+        json_patch::patch(&mut object, &patch).map_err(|error| format!("{operation} fails on {object}: {error}"))?;
     }
     Ok(())
 }

@@ -14,8 +14,8 @@ const RULES: &str = "
 ";
 
 /// Returns a webhook that has the protected Deployment `web` in its cache.
-fn protecting(more: &str) -> Webhook {
-    let webhook = Webhook::new(&testing::config(more));
+fn protected_webhook(config: &str) -> Webhook {
+    let webhook = Webhook::new(&testing::config(config));
     webhook.cache_deployment();
     webhook.enable_lifecycle_api();
     webhook
@@ -50,9 +50,9 @@ impl Webhook {
 }
 
 /// Returns the recorded pod creation for a pod of `web`, with its request modified by the closure.
-fn web_pod_creation(bend: impl FnOnce(&mut Value)) -> Value {
+fn web_pod_creation(modify: impl FnOnce(&mut Value)) -> Value {
     let mut review: Value = serde_json::from_str(&CREATION.replace("rec-6dbcd878fd", "web-6dbcd878fd")).unwrap();
-    bend(&mut review["request"]);
+    modify(&mut review["request"]);
     review
 }
 
@@ -62,7 +62,7 @@ fn entry() -> Value {
 
 #[tokio::test]
 async fn protected_pod_gets_responder_entry() {
-    let webhook = protecting("");
+    let webhook = protected_webhook("");
     let review = web_pod_creation(|_| {});
     let mut expected = review["request"]["object"].clone();
     expected["spec"]["evictionResponders"] = json!([entry()]);
@@ -74,9 +74,9 @@ async fn protected_pod_gets_responder_entry() {
     assert_eq!(webhook.responders_added(), "1");
 
     webhook.cache_handover_hold();
-    let steered = webhook.created(PODS_PATH, &review).await;
-    assert_eq!(steered["spec"]["evictionResponders"], json!([entry()]));
-    assert!(steered["spec"]["affinity"]["nodeAffinity"].is_object(), "expected a node affinity too: {steered}");
+    let replacement = webhook.created(PODS_PATH, &review).await;
+    assert_eq!(replacement["spec"]["evictionResponders"], json!([entry()]));
+    assert!(replacement["spec"]["affinity"]["nodeAffinity"].is_object(), "expected a node affinity too: {replacement}");
 }
 
 #[tokio::test]
@@ -98,8 +98,9 @@ async fn other_pods_get_no_responder_entry() {
         request["object"]["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "x"});
     };
     let grouped = |request: &mut Value| request["object"]["spec"]["schedulingGroup"] = json!({"podGroupName": "g"});
-    let ten: Value = (0..10).map(|number| json!({"name": format!("a.io/{number}"), "priority": 2000})).collect();
-    let full = move |request: &mut Value| request["object"]["spec"]["evictionResponders"] = ten.clone();
+    let ten_responders: Value =
+        (0..10).map(|number| json!({"name": format!("a.io/{number}"), "priority": 2000})).collect();
+    let full = move |request: &mut Value| request["object"]["spec"]["evictionResponders"] = ten_responders.clone();
     let elsewhere = |request: &mut Value| request["namespace"] = json!("other");
     let excluded = "evictionHold: {excludedNamespaces: [default]}\n";
     let table: [(&str, &str, Value); 8] = [
@@ -117,10 +118,10 @@ async fn other_pods_get_no_responder_entry() {
         ("eviction holds are disabled", "evictionHold: {enabled: false}\n", web_pod_creation(|_| {})),
     ];
     for (name, config, review) in table {
-        let created = protecting(config).created(PODS_PATH, &review).await;
+        let created = protected_webhook(config).created(PODS_PATH, &review).await;
         assert_eq!(created, review["request"]["object"], "{name}");
     }
-    let unserved = protecting("");
+    let unserved = protected_webhook("");
     unserved.handlers.resources.set(&lifecycle::eviction(), None);
     let review = web_pod_creation(|_| {});
     assert_eq!(unserved.created(PODS_PATH, &review).await, review["request"]["object"], "the API is not served");
@@ -148,14 +149,14 @@ async fn other_pods_get_no_responder_entry() {
 
 /// Generates valid and invalid values of `evictionResponders`.
 fn any_responders() -> impl Strategy<Value = Value> {
-    let one = prop_oneof![
+    let responder = prop_oneof![
         3 => "[a-z]{1,2}".prop_map(|name| json!({"name": format!("{name}.io/x"), "priority": 2000})),
         1 => Just(json!({"name": RESPONDER, "priority": 7})),
         1 => Just(json!("x")),
         1 => Just(Value::Null),
     ];
     prop_oneof![
-        4 => proptest::collection::vec(one, 0..13).prop_map(Value::from),
+        4 => proptest::collection::vec(responder, 0..13).prop_map(Value::from),
         1 => Just(Value::Null),
         1 => Just(json!({})),
         1 => Just(json!("x")),
@@ -170,7 +171,7 @@ proptest! {
         let (webhook, path, mut review) = if by_rule {
             (webhook_with_rule(), BUSY_PATH, serde_json::from_str(CREATION).unwrap())
         } else {
-            (protecting(""), PODS_PATH, web_pod_creation(|_| {}))
+            (protected_webhook(""), PODS_PATH, web_pod_creation(|_| {}))
         };
         review["request"]["object"]["spec"]["evictionResponders"] = responders.clone();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();

@@ -28,7 +28,7 @@ async fn start_webhook(options: Options) -> Running {
 
 /// Asserts that the webhook works, by checking that it holds the recorded eviction.
 async fn assert_held(client: &mut Client) {
-    let got = client.post(webhook::EVICTION_PATH, EVICTION).await.unwrap();
-    let answer: serde_json::Value = serde_json::from_str(&got.text).unwrap();
-    assert_eq!((got.status, &answer["response"]["status"]["code"]), (StatusCode::OK, &429.into()), "{answer}");
+    let response = client.post(webhook::EVICTION_PATH, EVICTION).await.unwrap();
+    let answer: serde_json::Value = serde_json::from_str(&response.text).unwrap();
+    assert_eq!((response.status, &answer["response"]["status"]["code"]), (StatusCode::OK, &429.into()), "{answer}");
 }

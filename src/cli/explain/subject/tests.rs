@@ -53,8 +53,8 @@ fn name_and_namespace_are_parsed_in_every_form() {
             (Ok(object), Ok((namespace, name))) => {
                 assert_eq!(object, Object { namespace, name }, "{subject} {name}");
             }
-            (Err(error), Err(words)) => assert!(error.to_string().contains(words), "{error}"),
-            (found, _) => panic!("{subject} {name:?}: {found:?}"),
+            (Err(error), Err(expected_text)) => assert!(error.to_string().contains(expected_text), "{error}"),
+            (actual, _) => panic!("{subject} {name:?}: {actual:?}"),
         }
     }
 }

@@ -30,18 +30,18 @@ pub(super) struct Entry {
 
 /// Returns the entries of a list. String literals are sorted by name, and enum variants keep their order.
 pub(super) fn entries(title: &str) -> Vec<Entry> {
-    let mut all = Vec::new();
+    let mut collected = Vec::new();
     for (path, source) in &*SOURCES {
         for entry in module_entries(source, title) {
             let is_used = literals(source).any(|literal| literal == entry.name);
             assert!(is_used, "{} lists {}, but has no such string literal", path.display(), entry.name);
-            all.push(entry);
+            collected.push(entry);
         }
     }
-    all.sort();
-    all.extend(SOURCES.iter().flat_map(|(_, source)| enum_entries(source, title)));
-    assert!(!all.is_empty(), "no source file has the list {title:?}");
-    all
+    collected.sort();
+    collected.extend(SOURCES.iter().flat_map(|(_, source)| enum_entries(source, title)));
+    assert!(!collected.is_empty(), "no source file has the list {title:?}");
+    collected
 }
 
 /// Returns the string literals that consist of one CamelCase word.
@@ -93,7 +93,7 @@ fn enum_entries(source: &str, title: &str) -> Vec<Entry> {
 
 /// Returns the identifier and the first paragraph of the doc comment of each variant in an enum definition.
 pub(super) fn variants(definition: &str) -> Vec<Entry> {
-    let mut found = Vec::new();
+    let mut entries = Vec::new();
     let mut comment = Vec::new();
     // Only variants and their comments are indented by exactly one level.
     for line in definition.lines().filter_map(|line| line.strip_prefix("    ")) {
@@ -104,10 +104,10 @@ pub(super) fn variants(definition: &str) -> Vec<Entry> {
             let paragraph: Vec<_> =
                 std::mem::take(&mut comment).into_iter().take_while(|text| !text.is_empty()).collect();
             assert!(!paragraph.is_empty(), "the variant {name} needs a doc comment for the manual");
-            found.push(Entry { name, details: String::new(), description: paragraph.join("\n") });
+            entries.push(Entry { name, details: String::new(), description: paragraph.join("\n") });
         }
     }
-    found
+    entries
 }
 
 /// Returns the string literal of the first match arm that maps a variant to one.

@@ -55,6 +55,6 @@ fn page_is_up_to_date() {
     let declarations = encoded.lines().filter_map(|line| line.strip_prefix("# TYPE "));
     let mut rows: Vec<_> = declarations.map(|declaration| row(&encoded, declaration)).collect();
     rows.sort();
-    let all = table(&["Metric", "Type", "Labels", "Description"], &rows);
-    assert_page("metrics", "Metrics", &[INTRODUCTION.to_owned(), all, LABEL_VALUES.to_owned()]);
+    let metrics_table = table(&["Metric", "Type", "Labels", "Description"], &rows);
+    assert_page("metrics", "Metrics", &[INTRODUCTION.to_owned(), metrics_table, LABEL_VALUES.to_owned()]);
 }

@@ -7,7 +7,7 @@ use serde::de::DeserializeSeed as _;
 use serde_json::{Value, json};
 
 use crate::table::Table;
-use crate::{DRIVER, GPUS, SELECTOR, gpu, processor_time};
+use crate::{DRIVER, GPUS, SELECTOR, cpu_seconds, gpu};
 
 const NODES: usize = 5_000;
 const PENDING: usize = 10_000;
@@ -34,26 +34,26 @@ fn devices(count: usize) -> Value {
     json!({"devices": {"requests": [{"name": "gpu", "exactly": exactly}]}})
 }
 
-fn node(number: usize, take: &mut dyn FnMut(Value)) {
+fn add_node(number: usize, add_object: &mut dyn FnMut(Value)) {
     let name = format!("node-{number}");
     let labels = json!({"kubernetes.io/hostname": name, "eks.amazonaws.com/nodegroup": format!("group-{}", number % GROUPS),
         "topology.kubernetes.io/zone": format!("zone-{}", number % 3), "node.kubernetes.io/instance-type": "p5"});
     let status =
         json!({"allocatable": {"cpu": "32", "pods": "110"}, "conditions": [{"type": "Ready", "status": "True"}]});
-    take(json!({"kind": "Node", "metadata": {"name": name, "labels": labels}, "status": status}));
+    add_object(json!({"kind": "Node", "metadata": {"name": name, "labels": labels}, "status": status}));
     let gpus: Vec<Value> = (0..GPUS).map(|index| gpu(number, index)).collect();
     let slice =
         json!({"driver": DRIVER, "nodeName": name, "pool": {"name": name, "resourceSliceCount": 1}, "devices": gpus});
-    take(json!({"kind": "ResourceSlice", "metadata": {"name": name}, "spec": slice}));
+    add_object(json!({"kind": "ResourceSlice", "metadata": {"name": name}, "spec": slice}));
     for index in 0..RUNNING {
-        let its = format!("{name}-{index}");
-        let mut running = pod(&its, index, json!({"nodeName": name, "resourceClaims": claims("gpus-1")}));
-        running["status"] = json!({"resourceClaimStatuses": [{"name": "gpu", "resourceClaimName": its}]});
-        take(running);
+        let pod_name = format!("{name}-{index}");
+        let mut running = pod(&pod_name, index, json!({"nodeName": name, "resourceClaims": claims("gpus-1")}));
+        running["status"] = json!({"resourceClaimStatuses": [{"name": "gpu", "resourceClaimName": pod_name}]});
+        add_object(running);
         let results = json!([{"request": "gpu", "driver": DRIVER, "pool": name, "device": format!("gpu-{index}")}]);
         let status = json!({"allocation": {"devices": {"results": results}}});
-        take(
-            json!({"kind": "ResourceClaim", "metadata": {"name": its, "namespace": "ml"}, "spec": devices(1), "status": status}),
+        add_object(
+            json!({"kind": "ResourceClaim", "metadata": {"name": pod_name, "namespace": "ml"}, "spec": devices(1), "status": status}),
         );
     }
 }
@@ -62,31 +62,31 @@ fn node(number: usize, take: &mut dyn FnMut(Value)) {
 /// and some request more GPUs than any node has free.
 fn cluster(workloads: usize) -> Builder {
     let mut builder = Builder::default();
-    let mut take = |object: Value| {
+    let mut add_object = |object: Value| {
         let kind = Kind::ALL.iter().find(|kind| object["kind"] == kind.name()).expect("a supported kind");
         builder.add_object(kind.deserialize(object).expect("an object of its kind"));
     };
-    take(json!({"kind": "DeviceClass", "metadata": {"name": "gpu"}}));
-    take(json!({"kind": "DaemonSet", "metadata": {"name": "monitor", "namespace": "ml"},
+    add_object(json!({"kind": "DeviceClass", "metadata": {"name": "gpu"}}));
+    add_object(json!({"kind": "DaemonSet", "metadata": {"name": "monitor", "namespace": "ml"},
         "spec": {"template": {"spec": {"resourceClaims": claims("gpus-1")}}}}));
     let counts = [1, 2, 4, GPUS];
     for count in counts {
         let meta = json!({"name": format!("gpus-{count}"), "namespace": "ml"});
-        take(json!({"kind": "ResourceClaimTemplate", "metadata": meta, "spec": {"spec": devices(count)}}));
+        add_object(json!({"kind": "ResourceClaimTemplate", "metadata": meta, "spec": {"spec": devices(count)}}));
     }
-    (0..NODES).for_each(|number| node(number, &mut take));
+    (0..NODES).for_each(|number| add_node(number, &mut add_object));
     for number in 0..PENDING {
         let app = 100 + number % workloads;
         let mut spec = json!({"resourceClaims": claims(&format!("gpus-{}", counts[app % counts.len()]))});
-        let alike = json!({"matchLabels": {"app": format!("app-{app}")}});
+        let app_selector = json!({"matchLabels": {"app": format!("app-{app}")}});
         if app % 10 == 1 {
             spec["topologySpreadConstraints"] = json!([{"maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone",
-                "whenUnsatisfiable": "DoNotSchedule", "labelSelector": alike}]);
+                "whenUnsatisfiable": "DoNotSchedule", "labelSelector": app_selector}]);
         } else if app % 10 == 2 {
             spec["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
-                json!([{"topologyKey": "kubernetes.io/hostname", "labelSelector": alike}]);
+                json!([{"topologyKey": "kubernetes.io/hostname", "labelSelector": app_selector}]);
         }
-        take(pod(&format!("pending-{number}"), app, spec));
+        add_object(pod(&format!("pending-{number}"), app, spec));
     }
     builder
 }
@@ -94,16 +94,16 @@ fn cluster(workloads: usize) -> Builder {
 /// Measures the time from parsed objects to the report.
 pub(crate) fn measure(table: &mut Table) {
     for workloads in [200, PENDING] {
-        let (builder, began) = (cluster(workloads), processor_time());
+        let (builder, started) = (cluster(workloads), cpu_seconds());
         let report =
             fit(builder, jiff::Timestamp::UNIX_EPOCH, Options::default(), FitQuery::default()).expect("an answer");
-        let took = processor_time() - began;
-        let fresh: usize = report.fresh_nodes.iter().map(|nodes| nodes.count).sum();
+        let seconds = cpu_seconds() - started;
+        let new_nodes: usize = report.fresh_nodes.iter().map(|nodes| nodes.count).sum();
         let unfit = report.pods.iter().filter(|pod| !pod.fits).count();
-        let what = format!(
-            "fit {PENDING} pods of {workloads} workloads with ResourceClaims on {NODES} nodes: {fresh} new nodes, \
+        let label = format!(
+            "fit {PENDING} pods of {workloads} workloads with ResourceClaims on {NODES} nodes: {new_nodes} new nodes, \
              {unfit} pods do not fit"
         );
-        table.at_most(&what, took * 1e3, 5_000.0, "ms");
+        table.at_most(&label, seconds * 1e3, 5_000.0, "ms");
     }
 }

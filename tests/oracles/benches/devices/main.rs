@@ -26,19 +26,19 @@ const SELECTOR: &str = "device.attributes['gpu.example.com'].model == 'H100' && 
     device.capacity['gpu.example.com'].memory.compareTo(quantity('40Gi')) >= 0";
 
 /// Returns this thread's CPU time in seconds. Other load on the machine does not increase it.
-fn processor_time() -> f64 {
-    let counts = std::fs::read_to_string("/proc/thread-self/schedstat").expect("schedstat is readable");
-    counts.split(' ').next().and_then(|nanoseconds| nanoseconds.parse::<f64>().ok()).expect("a number") / 1e9
+fn cpu_seconds() -> f64 {
+    let schedstat = std::fs::read_to_string("/proc/thread-self/schedstat").expect("schedstat is readable");
+    schedstat.split(' ').next().and_then(|nanoseconds| nanoseconds.parse::<f64>().ok()).expect("a number") / 1e9
 }
 
 /// Returns the mean CPU time of one call, in seconds.
 fn time(mut work: impl FnMut()) -> f64 {
-    let (began, mut times) = (processor_time(), 0.0);
-    while processor_time() - began < SECONDS {
+    let (started, mut calls) = (cpu_seconds(), 0.0);
+    while cpu_seconds() - started < SECONDS {
         work();
-        times += 1.0;
+        calls += 1.0;
     }
-    (processor_time() - began) / times
+    (cpu_seconds() - started) / calls
 }
 
 fn gpu(node: usize, index: usize) -> Value {
@@ -64,9 +64,9 @@ fn partition(node: usize, index: usize) -> Value {
     device
 }
 
-fn claim(count: usize, more: &Value, constraints: &Value) -> Value {
+fn claim(count: usize, extra_fields: &Value, constraints: &Value) -> Value {
     let mut request = json!({"deviceClassName": "gpu", "allocationMode": "ExactCount", "count": count});
-    request.as_object_mut().expect("an object").extend(more.as_object().cloned().unwrap_or_default());
+    request.as_object_mut().expect("an object").extend(extra_fields.as_object().cloned().unwrap_or_default());
     json!({"spec": {"devices": {"requests": [{"name": "gpu", "exactly": request}], "constraints": constraints}}})
 }
 
@@ -99,15 +99,15 @@ fn cluster(device: fn(usize, usize) -> Value, claims: &[Value], pods: usize, sea
 
 /// Returns the pods per second of Belay and of upstream. Belay's time includes building the inventory and compiling the
 /// selectors.
-fn rates(kubernetes: &mut Kubernetes, question: &Value) -> (f64, f64) {
-    let case = Case::from_json(question);
+fn rates(kubernetes: &mut Kubernetes, case_json: &Value) -> (f64, f64) {
+    let case = Case::from_json(case_json);
     // The first run fills upstream's selector cache.
-    let (placements, first) = kubernetes.place(question);
+    let (placements, first_run_seconds) = kubernetes.place(case_json);
     assert!(
         case.place().iter().zip(&placements).all(|(ours, theirs)| ours.is_equivalent(theirs)),
         "allocations differ"
     );
-    let theirs = kubernetes.place(question).1.min(first);
+    let theirs = kubernetes.place(case_json).1.min(first_run_seconds);
     let ours = time(|| {
         let mut belay = case.prepare();
         for pod in &case.pods {
@@ -131,18 +131,18 @@ fn evaluations(kubernetes: &mut Kubernetes) -> (f64, f64) {
     while seconds < SECONDS {
         let mut belay = case.prepare();
         let spec = belay.catalog.intern_claim(&spec);
-        let began = processor_time();
+        let started = cpu_seconds();
         black_box(belay.inventory.selected(&belay.catalog, spec));
-        seconds += processor_time() - began;
+        seconds += cpu_seconds() - started;
         evaluations += belay.catalog.evaluations();
     }
     (evaluations as f64 / seconds, devices.len() as f64 / kubernetes.evaluate(&[expression], &slice).1)
 }
 
 /// Returns the time to reject a full node, in nanoseconds.
-fn rejection_nanos(question: &Value) -> f64 {
+fn rejection_nanos(case_json: &Value) -> f64 {
     const ROUNDS: usize = 1000;
-    let case = Case::from_json(question);
+    let case = Case::from_json(case_json);
     let mut belay = case.prepare();
     assert!(case.pods.iter().all(|pod| belay.place(pod).is_ok()));
     let claims = belay.specs(&case.pods[0]);
@@ -176,10 +176,10 @@ fn main() {
         ("backtracking: five GPUs of one NUMA node, rejected", 1.0, cluster(gpu, &[aligned(5)], 1, false)),
         ("backtracking: three claims of three GPUs, rejected", 1.0, cluster(gpu, &vec![plain(3); 3], 1, false)),
     ];
-    for (what, least, case) in &cases {
+    for (what, min_speedup, case) in &cases {
         let (ours, theirs) = rates(&mut kubernetes, case);
         let what = format!("allocate devices, {what}: {ours:.0} pods per second; kube-scheduler: {theirs:.0}");
-        table.at_least(&what, ours / theirs, *least, "times as fast");
+        table.at_least(&what, ours / theirs, *min_speedup, "times as fast");
     }
     table.note("time to reject a node with no free devices", format!("{:.0} ns", rejection_nanos(&cases[0].2)));
     let (ours, theirs) = evaluations(&mut kubernetes);

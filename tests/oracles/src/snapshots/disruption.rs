@@ -18,12 +18,12 @@ pub(super) fn pod_budgets(snapshot: &mut Snapshot, chance: &mut SeededRng) {
             2 => spec["minAvailable"] = 1.into(),
             _ => spec["maxUnavailable"] = 1.into(),
         }
-        let never = spec["maxUnavailable"] == 0 || spec["minAvailable"] == "100%";
+        let never_allows = spec["maxUnavailable"] == 0 || spec["minAvailable"] == "100%";
         if chance.one_in(3) {
             spec["unhealthyPodEvictionPolicy"] = "AlwaysAllow".into();
             for pod in snapshot.pods_of(&app) {
-                let ready = pod["status"]["conditions"].as_array_mut().into_iter().flatten();
-                for condition in ready.filter(|condition| condition["type"] == "Ready") {
+                let conditions = pod["status"]["conditions"].as_array_mut().into_iter().flatten();
+                for condition in conditions.filter(|condition| condition["type"] == "Ready") {
                     condition["status"] = chance.choose(&["True", "False"]).into();
                 }
             }
@@ -33,7 +33,7 @@ pub(super) fn pod_budgets(snapshot: &mut Snapshot, chance: &mut SeededRng) {
             "kind": "PodDisruptionBudget",
             "metadata": metadata("PodDisruptionBudget", Some("shop"), &format!("{app}-{number}")),
             "spec": spec,
-            "status": {"disruptionsAllowed": if never { 0 } else { allowed }},
+            "status": {"disruptionsAllowed": if never_allows { 0 } else { allowed }},
         }));
     }
 }
@@ -41,9 +41,9 @@ pub(super) fn pod_budgets(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 /// Annotates some pods with do-not-disrupt: permanently, for durations around the pod's age, or with invalid values.
 pub(super) fn do_not_disrupt(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     let pods: Vec<&mut Value> = snapshot.of_kind_mut("Pod").collect();
-    let often = 1 + pods.len() / 2;
+    let odds = 1 + pods.len() / 2;
     for pod in pods {
-        if chance.one_in(often) {
+        if chance.one_in(odds) {
             let value = chance.choose(&["true", "true", "1h", "9h59m", "10h", "10h1s", "1.5h", "yes", "-1h", "2d"]);
             pod["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] = value.into();
         }

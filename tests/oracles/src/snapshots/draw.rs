@@ -19,8 +19,8 @@ impl Snapshot {
     }
 
     /// Returns the object with this kind and name.
-    pub fn object_mut(&mut self, kind: &str, wanted: &str) -> &mut Value {
-        self.of_kind_mut(kind).find(|object| name(object) == wanted).expect("the object exists")
+    pub fn object_mut(&mut self, kind: &str, object_name: &str) -> &mut Value {
+        self.of_kind_mut(kind).find(|object| name(object) == object_name).expect("the object exists")
     }
 
     /// Returns the `app` label of a random pod, so Deployments with more pods are more likely.

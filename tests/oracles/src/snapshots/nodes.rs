@@ -44,17 +44,17 @@ pub(super) fn deleting(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 /// Pins one node's pods to it with a node selector, taints or cordons, and prevents new nodes.
 pub(super) fn pinned_pods(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     super::pools::full(snapshot, chance);
-    let home = snapshot.random_name("Node", chance);
-    let how = chance.below(3);
-    if how == 0 {
-        let hostname = snapshot.object_mut("Node", &home)["metadata"]["labels"][HOSTNAME].clone();
-        for pod in snapshot.of_kind_mut("Pod").filter(|pod| pod["spec"]["nodeName"] == *home) {
+    let pinned_node = snapshot.random_name("Node", chance);
+    let method = chance.below(3);
+    if method == 0 {
+        let hostname = snapshot.object_mut("Node", &pinned_node)["metadata"]["labels"][HOSTNAME].clone();
+        for pod in snapshot.of_kind_mut("Pod").filter(|pod| pod["spec"]["nodeName"] == *pinned_node) {
             pod["spec"]["nodeSelector"][HOSTNAME] = hostname.clone();
         }
         return;
     }
-    for node in snapshot.of_kind_mut("Node").filter(|node| name(node) != home) {
-        if how == 1 {
+    for node in snapshot.of_kind_mut("Node").filter(|node| name(node) != pinned_node) {
+        if method == 1 {
             push(&mut node["spec"]["taints"], json!({"key": "being-repaired", "effect": "NoSchedule"}));
         } else if node["spec"]["unschedulable"] != true {
             node["spec"]["unschedulable"] = true.into();
@@ -95,13 +95,13 @@ pub(super) fn not_ready(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 /// Nominates a node for a pending pod. The nomination is either recent or just expired.
 pub(super) fn nominated(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     let node = snapshot.random_name("Node", chance);
-    let waiting = snapshot.add_pod("meant", 0, "", 100);
-    waiting["spec"].as_object_mut().expect("a spec").remove("nodeName");
-    waiting["status"] = json!({"phase": "Pending", "conditions": [
+    let pending_pod = snapshot.add_pod("meant", 0, "", 100);
+    pending_pod["spec"].as_object_mut().expect("a spec").remove("nodeName");
+    pending_pod["status"] = json!({"phase": "Pending", "conditions": [
         {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"},
     ]});
-    let pod = waiting["metadata"].clone();
-    let at = chance.choose(&["2026-12-24T11:59:59Z", "2026-12-24T11:59:41Z", "2026-12-24T11:59:39Z"]);
+    let pod = pending_pod["metadata"].clone();
+    let nominated_at = chance.choose(&["2026-12-24T11:59:59Z", "2026-12-24T11:59:41Z", "2026-12-24T11:59:39Z"]);
     snapshot.add(json!({
         "apiVersion": "v1",
         "kind": "Event",
@@ -111,8 +111,8 @@ pub(super) fn nominated(snapshot: &mut Snapshot, chance: &mut SeededRng) {
         "reason": "Nominated",
         "message": format!("Pod should schedule on: nodeclaim/general-{node}, node/{node}"),
         "source": {"component": "karpenter"},
-        "firstTimestamp": at,
-        "lastTimestamp": at,
+        "firstTimestamp": nominated_at,
+        "lastTimestamp": nominated_at,
         "count": 1,
     }));
 }

@@ -84,16 +84,16 @@ pub(crate) fn condition(kind: &str, status: &str) -> Value {
 
 /// Returns metadata with a unique UID.
 pub(crate) fn metadata(kind: &str, namespace: Option<&str>, name: &str) -> Value {
-    let mut made = json!({
+    let mut object_meta = json!({
         "name": name,
         "uid": format!("{}-{}-{name}", kind.to_lowercase(), namespace.unwrap_or("cluster")),
         "creationTimestamp": EARLIER,
         "generation": 1,
     });
     if let Some(namespace) = namespace {
-        made["namespace"] = namespace.into();
+        object_meta["namespace"] = namespace.into();
     }
-    made
+    object_meta
 }
 
 fn node_class() -> Value {

@@ -14,7 +14,7 @@ const FAMILIES: [(&str, usize); 3] = [("c", 2), ("m", 4), ("r", 8)];
 /// than the equivalent small ones, or one large node would almost always be the best choice. No two types of a family have
 /// the same price per core, because ties make Karpenter nondeterministic.
 fn machines() -> Vec<Machine> {
-    let of_family = |&(family, ratio): &(&str, usize)| {
+    let family_machines = |&(family, ratio): &(&str, usize)| {
         SIZES.map(|cpu| Machine {
             name: format!("{family}.{cpu}"),
             cpu,
@@ -22,7 +22,7 @@ fn machines() -> Vec<Machine> {
             price: cpu * (400 + 50 * ratio) + 5 * cpu * cpu + ratio,
         })
     };
-    FAMILIES.iter().flat_map(of_family).collect()
+    FAMILIES.iter().flat_map(family_machines).collect()
 }
 
 impl Snapshot {
@@ -39,9 +39,9 @@ impl Snapshot {
 
     /// Adds an object, and returns a mutable reference to it.
     pub fn add(&mut self, object: Value) -> &mut Value {
-        let at = self.objects.len();
+        let index = self.objects.len();
         self.objects.push(object);
-        &mut self.objects[at]
+        &mut self.objects[index]
     }
 
     /// Adds a NodePool with a disruption budget of 100%.
@@ -51,7 +51,8 @@ impl Snapshot {
 
     /// Adds a node of an instance type with its NodeClaim, and returns the node.
     pub fn add_node(&mut self, name: &str, pool: &str, machine: &str, zone: &str) -> &mut Value {
-        let machine = machines().into_iter().find(|one| one.name == machine).expect("the instance type exists");
+        let machine =
+            machines().into_iter().find(|candidate| candidate.name == machine).expect("the instance type exists");
         let [node, claim] = objects::node(name, pool, &machine, zone);
         self.add(claim);
         self.add(node)
@@ -61,7 +62,8 @@ impl Snapshot {
     pub fn new_node(&self, name: &str, pool: &str, types: &[String], zones: &[String]) -> Option<Value> {
         let machine = machines().into_iter().find(|machine| Some(&machine.name) == types.first())?;
         let [mut node, _] = objects::node(name, pool, &machine, zones.first()?);
-        let template = &self.of_kind("NodePool").find(|one| objects::name(one) == pool)?["spec"]["template"];
+        let template =
+            &self.of_kind("NodePool").find(|node_pool| objects::name(node_pool) == pool)?["spec"]["template"];
         node["spec"]["taints"] = template["spec"]["taints"].clone();
         for (key, value) in template["metadata"]["labels"].as_object().into_iter().flatten() {
             node["metadata"]["labels"][key] = value.clone();
@@ -93,37 +95,37 @@ pub(super) fn cluster(chance: &mut SeededRng) -> Snapshot {
     for name in &names {
         snapshot.add_pool(name);
     }
-    let most = chance.choose(&[10, 10, 30]);
-    let nodes = 3 + chance.below(most - 2);
+    let max_nodes = chance.choose(&[10, 10, 30]);
+    let nodes = 3 + chance.below(max_nodes - 2);
     // Real clusters use only a few instance types.
     let common: Vec<&Machine> = (0..3).map(|_| &machines[chance.below(machines.len())]).collect();
-    let mut rooms = Vec::new();
+    let mut free_capacities = Vec::new();
     for number in 0..nodes {
         let (node, pool, zone) = (format!("node-{number:02}"), &names[chance.below(pools)], chance.choose(&ZONES));
         let machine = common[chance.below(common.len())];
         snapshot.objects.extend(objects::node(&node, pool, machine, zone));
-        rooms.push(FreeCapacity { node, cpu: machine.cpu * 900, memory: machine.memory * 920 });
+        free_capacities.push(FreeCapacity { node, cpu: machine.cpu * 900, memory: machine.memory * 920 });
     }
-    let whole: usize = rooms.iter().map(|room| room.cpu).sum();
+    let total_cpu: usize = free_capacities.iter().map(|free| free.cpu).sum();
     // Pods that do not fit are skipped, so filling a cluster needs a demand above 100%.
-    let mut wanted = whole * chance.choose(&[30, 60, 90, 120, 160, 250]) / 100;
+    let mut remaining_demand = total_cpu * chance.choose(&[30, 60, 90, 120, 160, 250]) / 100;
     for app in 0.. {
         let cpu = chance.choose(&[50, 100, 250, 250, 500, 500, 1_000, 1_500, 3_000]);
         let memory = cpu * chance.choose(&[1, 2, 4]) + chance.below(64);
         let replicas = 1 + chance.below(6);
         for number in 0..replicas {
-            let at = chance.below(rooms.len());
-            let room = &mut rooms[at];
-            if room.cpu >= cpu && room.memory >= memory {
-                room.cpu -= cpu;
-                room.memory -= memory;
-                snapshot.add(objects::pod(&format!("app-{app}"), number, &room.node, cpu, memory));
+            let node_index = chance.below(free_capacities.len());
+            let free = &mut free_capacities[node_index];
+            if free.cpu >= cpu && free.memory >= memory {
+                free.cpu -= cpu;
+                free.memory -= memory;
+                snapshot.add(objects::pod(&format!("app-{app}"), number, &free.node, cpu, memory));
             }
         }
-        if wanted < cpu * replicas {
+        if remaining_demand < cpu * replicas {
             break;
         }
-        wanted -= cpu * replicas;
+        remaining_demand -= cpu * replicas;
     }
     snapshot
 }

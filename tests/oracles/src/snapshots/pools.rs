@@ -94,8 +94,11 @@ pub(super) fn static_pool(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 /// Adds a requirement that restricts a NodePool's new nodes.
 pub(super) fn requirements(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     let pool = snapshot.random_name("NodePool", chance);
-    let types: Vec<String> =
-        snapshot.instance_types.iter().filter_map(|one| Some(one["name"].as_str()?.into())).collect();
+    let types: Vec<String> = snapshot
+        .instance_types
+        .iter()
+        .filter_map(|instance_type| Some(instance_type["name"].as_str()?.into()))
+        .collect();
     let requirement = match chance.below(6) {
         0 => json!({"key": ZONE, "operator": "In", "values": [chance.choose(&ZONES)]}),
         1 => json!({"key": ZONE, "operator": "NotIn", "values": [chance.choose(&ZONES)]}),

@@ -18,20 +18,20 @@ pub(super) fn taints(snapshot: &mut Snapshot, chance: &mut SeededRng) {
         push(&mut object["spec"]["taints"], taint.clone());
         tainted.push(object["metadata"]["name"].clone());
     }
-    let there = snapshot.of_kind("Pod").filter(|pod| tainted.contains(&pod["spec"]["nodeName"]));
-    let there: Vec<Value> = there.map(|pod| pod["metadata"]["labels"]["app"].clone()).collect();
+    let pods_in_pool = snapshot.of_kind("Pod").filter(|pod| tainted.contains(&pod["spec"]["nodeName"]));
+    let apps_in_pool: Vec<Value> = pods_in_pool.map(|pod| pod["metadata"]["labels"]["app"].clone()).collect();
     let toleration = match chance.below(3) {
         0 => json!({"operator": "Exists"}),
         1 => json!({"key": "team", "operator": "Exists"}),
         _ => json!({"key": "team", "operator": "Equal", "value": "data", "effect": effect}),
     };
-    for pod in snapshot.of_kind_mut("Pod").filter(|pod| there.contains(&pod["metadata"]["labels"]["app"])) {
+    for pod in snapshot.of_kind_mut("Pod").filter(|pod| apps_in_pool.contains(&pod["metadata"]["labels"]["app"])) {
         push(&mut pod["spec"]["tolerations"], toleration.clone());
     }
 }
 
 /// Adds a numeric `tier` label to each NodePool's template and nodes.
-fn tiers(snapshot: &mut Snapshot) {
+fn add_tier_labels(snapshot: &mut Snapshot) {
     for (tier, pool) in snapshot.names("NodePool").into_iter().enumerate() {
         let tier = tier.to_string();
         snapshot.object_mut("NodePool", &pool)["spec"]["template"]["metadata"]["labels"]["tier"] = tier.as_str().into();
@@ -47,21 +47,21 @@ fn expression(snapshot: &Snapshot, chance: &mut SeededRng) -> Value {
     let values: Vec<&Value> = snapshot.of_kind("Node").map(|node| &node["metadata"]["labels"][key]).collect();
     let values: Vec<&Value> = values.into_iter().filter(|value| value.is_string()).collect();
     let Some(last) = values.len().checked_sub(1) else { return json!({"key": key, "operator": "Exists"}) };
-    let (one, other) = (values[chance.below(last + 1)], values[last]);
+    let (random_value, last_value) = (values[chance.below(last + 1)], values[last]);
     match chance.below(8) {
-        0 => json!({"key": key, "operator": "NotIn", "values": [one]}),
+        0 => json!({"key": key, "operator": "NotIn", "values": [random_value]}),
         1 => json!({"key": key, "operator": "Exists"}),
         2 => json!({"key": "gpu", "operator": "DoesNotExist"}),
         3 => json!({"key": "tier", "operator": "Gt", "values": ["0"]}),
         4 => json!({"key": "tier", "operator": "Lt", "values": ["2"]}),
-        5 => json!({"key": key, "operator": "In", "values": [one]}),
-        _ => json!({"key": key, "operator": "In", "values": [one, other]}),
+        5 => json!({"key": key, "operator": "In", "values": [random_value]}),
+        _ => json!({"key": key, "operator": "In", "values": [random_value, last_value]}),
     }
 }
 
 /// Adds required node affinity with one or two terms to some Deployments.
 pub(super) fn node_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng) {
-    tiers(snapshot);
+    add_tier_labels(snapshot);
     for _ in 0..2 {
         let app = snapshot.random_app(chance);
         let mut terms = vec![json!({"matchExpressions": [expression(snapshot, chance)]})];
@@ -77,17 +77,17 @@ pub(super) fn node_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 
 /// Adds preferred node affinity to some Deployments.
 pub(super) fn preferred_node_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng) {
-    tiers(snapshot);
+    add_tier_labels(snapshot);
     for _ in 0..2 {
         let app = snapshot.random_app(chance);
-        let mut wishes = Vec::new();
+        let mut preferred_terms = Vec::new();
         for _ in 0..=chance.below(2) {
             let preference = json!({"matchExpressions": [expression(snapshot, chance)]});
-            wishes.push(json!({"weight": 1 + chance.below(100), "preference": preference}));
+            preferred_terms.push(json!({"weight": 1 + chance.below(100), "preference": preference}));
         }
         for pod in snapshot.pods_of(&app) {
             pod["spec"]["affinity"]["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"] =
-                wishes.clone().into();
+                preferred_terms.clone().into();
         }
     }
 }

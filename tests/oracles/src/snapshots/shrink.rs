@@ -9,80 +9,82 @@ use super::{Recipe, Snapshot};
 
 impl Recipe {
     /// Removes features, then nodes, then individual objects, as long as `reproduces` still returns true.
-    pub fn shrink(&self, shows: &mut dyn FnMut(&Snapshot) -> bool) -> (Self, Snapshot) {
+    pub fn shrink(&self, reproduces: &mut dyn FnMut(&Snapshot) -> bool) -> (Self, Snapshot) {
         let mut recipe = self.clone();
-        let mut at = 0;
-        while at < recipe.features.len() {
+        let mut index = 0;
+        while index < recipe.features.len() {
             let mut without = recipe.clone();
-            without.features.remove(at);
-            if shows(&without.snapshot()) {
+            without.features.remove(index);
+            if reproduces(&without.snapshot()) {
                 recipe = without;
             } else {
-                at += 1;
+                index += 1;
             }
         }
         let mut snapshot = recipe.snapshot();
-        snapshot.shrink(shows);
+        snapshot.shrink(reproduces);
         (recipe, snapshot)
     }
 }
 
 impl Snapshot {
-    fn shrink(&mut self, shows: &mut dyn FnMut(&Self) -> bool) {
-        let mut keep_if_smaller = |without: Self, whole: &mut Self| {
-            let smaller = shows(&without);
-            if smaller {
-                *whole = without;
+    fn shrink(&mut self, reproduces: &mut dyn FnMut(&Self) -> bool) {
+        let mut keep_if_reproduces = |smaller_snapshot: Self, current: &mut Self| {
+            let still_fails = reproduces(&smaller_snapshot);
+            if still_fails {
+                *current = smaller_snapshot;
             }
-            smaller
+            still_fails
         };
         for node in self.names("Node") {
-            keep_if_smaller(self.without(|object| belongs_to(object, &node)), self);
+            keep_if_reproduces(self.without(|object| belongs_to(object, &node)), self);
         }
         // Try removing half of the pods first, then quarters, and so on down to single pods.
-        let mut length = self.of_kind("Pod").count().div_ceil(2);
-        while length > 0 {
-            let mut at = 0;
-            while at < self.of_kind("Pod").count() {
+        let mut chunk_size = self.of_kind("Pod").count().div_ceil(2);
+        while chunk_size > 0 {
+            let mut start = 0;
+            while start < self.of_kind("Pod").count() {
                 let mut pods = 0..;
-                let some = self.without(|object| {
-                    object["kind"] == "Pod" && pods.next().is_some_and(|pod| (at..at + length).contains(&pod))
+                let without_chunk = self.without(|object| {
+                    object["kind"] == "Pod" && pods.next().is_some_and(|pod| (start..start + chunk_size).contains(&pod))
                 });
-                if !keep_if_smaller(some, self) {
-                    at += length;
+                if !keep_if_reproduces(without_chunk, self) {
+                    start += chunk_size;
                 }
             }
-            length /= 2;
+            chunk_size /= 2;
         }
         // Iterate in reverse, so that PersistentVolumeClaims are removed before their volumes and StorageClasses.
         for object in self.objects.clone().into_iter().rev() {
             if !self.needs(&object) {
-                keep_if_smaller(self.without(|other| *other == object), self);
+                keep_if_reproduces(self.without(|other| *other == object), self);
             }
         }
     }
 
-    pub fn without(&self, left_out: impl FnMut(&Value) -> bool) -> Self {
-        let mut left_out = left_out;
+    pub fn without(&self, is_removed: impl FnMut(&Value) -> bool) -> Self {
+        let mut should_remove = is_removed;
         let mut without = self.clone();
-        without.objects.retain(|object| !left_out(object));
+        without.objects.retain(|object| !should_remove(object));
         without
     }
 
     /// Returns whether the cluster would be invalid without an object, such as a node's NodePool or a pod's volume.
     fn needs(&self, object: &Value) -> bool {
-        let named = |text: &Value| *text == object["metadata"]["name"];
+        let refers_to_object = |text: &Value| *text == object["metadata"]["name"];
         match object["kind"].as_str() {
-            Some("NodePool") => self.of_kind("Node").any(|node| named(&node["metadata"]["labels"][NODE_POOL])),
+            Some("NodePool") => {
+                self.of_kind("Node").any(|node| refers_to_object(&node["metadata"]["labels"][NODE_POOL]))
+            }
             Some("PersistentVolumeClaim") => self
                 .of_kind("Pod")
                 .flat_map(|pod| pod["spec"]["volumes"].as_array().into_iter().flatten())
-                .any(|volume| named(&volume["persistentVolumeClaim"]["claimName"])),
+                .any(|volume| refers_to_object(&volume["persistentVolumeClaim"]["claimName"])),
             Some("PersistentVolume") => {
-                self.of_kind("PersistentVolumeClaim").any(|claim| named(&claim["spec"]["volumeName"]))
+                self.of_kind("PersistentVolumeClaim").any(|claim| refers_to_object(&claim["spec"]["volumeName"]))
             }
             Some("StorageClass") => {
-                self.of_kind("PersistentVolumeClaim").any(|claim| named(&claim["spec"]["storageClassName"]))
+                self.of_kind("PersistentVolumeClaim").any(|claim| refers_to_object(&claim["spec"]["storageClassName"]))
             }
             Some("DaemonSet" | "Event" | "PodDisruptionBudget" | "CSINode" | "Namespace") => false,
             _ => true,
@@ -149,11 +151,11 @@ impl fmt::Display for Snapshot {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(formatter, "preferences {}, spot to spot {}", self.preferences, self.spot_to_spot)?;
         for object in &self.objects {
-            let mut told = object.clone();
-            prune(&mut told);
-            let says_nothing = object["kind"] == "NodeClaim" && told["status"]["conditions"].is_null();
-            if !says_nothing || object["metadata"].get("deletionTimestamp").is_some() {
-                writeln!(formatter, "{told}")?;
+            let mut pruned = object.clone();
+            prune(&mut pruned);
+            let is_uninformative = object["kind"] == "NodeClaim" && pruned["status"]["conditions"].is_null();
+            if !is_uninformative || object["metadata"].get("deletionTimestamp").is_some() {
+                writeln!(formatter, "{pruned}")?;
             }
         }
         Ok(())

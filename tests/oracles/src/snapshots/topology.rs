@@ -8,7 +8,7 @@ use super::draw::push;
 use super::objects::{HOSTNAME, ZONE};
 
 /// Adds a topology spread constraint to a random Deployment.
-fn spread(snapshot: &mut Snapshot, chance: &mut SeededRng, hard: bool, more: impl Fn(&mut Value, &mut SeededRng)) {
+fn spread(snapshot: &mut Snapshot, chance: &mut SeededRng, hard: bool, customize: impl Fn(&mut Value, &mut SeededRng)) {
     let app = snapshot.random_app(chance);
     let mut constraint = json!({
         "topologyKey": chance.choose(&[ZONE, ZONE, HOSTNAME]),
@@ -16,7 +16,7 @@ fn spread(snapshot: &mut Snapshot, chance: &mut SeededRng, hard: bool, more: imp
         "whenUnsatisfiable": if hard { "DoNotSchedule" } else { "ScheduleAnyway" },
         "labelSelector": {"matchLabels": {"app": app}},
     });
-    more(&mut constraint, chance);
+    customize(&mut constraint, chance);
     for pod in snapshot.pods_of(&app) {
         push(&mut pod["spec"]["topologySpreadConstraints"], constraint.clone());
     }
@@ -70,7 +70,7 @@ fn term(app: &str, chance: &mut SeededRng) -> Value {
     term
 }
 
-fn namespaces(snapshot: &mut Snapshot) {
+fn add_namespaces(snapshot: &mut Snapshot) {
     if snapshot.of_kind("Namespace").next().is_none() {
         for name in ["shop", "other"] {
             let labels = json!({"team": name, "kubernetes.io/metadata.name": name});
@@ -82,7 +82,7 @@ fn namespaces(snapshot: &mut Snapshot) {
 
 /// Adds required pod affinity from a Deployment to itself or to another Deployment.
 pub(super) fn pod_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng) {
-    namespaces(snapshot);
+    add_namespaces(snapshot);
     if chance.one_in(2) {
         super::pools::full(snapshot, chance);
     }
@@ -100,7 +100,7 @@ pub(super) fn pod_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 /// Adds required pod anti-affinity from a Deployment to itself or to another Deployment. In the first case, only one of
 /// the Deployment's pods is kept on each node.
 pub(super) fn pod_anti_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng) {
-    namespaces(snapshot);
+    add_namespaces(snapshot);
     if chance.one_in(2) {
         super::pools::full(snapshot, chance);
     }
@@ -110,14 +110,14 @@ pub(super) fn pod_anti_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng)
     let mut term = term(&other, chance);
     if with_itself {
         term["topologyKey"] = HOSTNAME.into();
-        let mut taken: Vec<Value> = Vec::new();
+        let mut occupied_nodes: Vec<Value> = Vec::new();
         snapshot.objects.retain(|object| {
             if object["kind"] != "Pod" || object["metadata"]["labels"]["app"] != *app {
                 return true;
             }
-            let first = !taken.contains(&object["spec"]["nodeName"]);
-            taken.push(object["spec"]["nodeName"].clone());
-            first
+            let is_first_on_node = !occupied_nodes.contains(&object["spec"]["nodeName"]);
+            occupied_nodes.push(object["spec"]["nodeName"].clone());
+            is_first_on_node
         });
     }
     for pod in snapshot.pods_of(&app) {
@@ -130,13 +130,16 @@ pub(super) fn pod_anti_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng)
 
 /// Adds preferred pod affinity or anti-affinity.
 pub(super) fn preferred_pod_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng) {
-    namespaces(snapshot);
+    add_namespaces(snapshot);
     for _ in 0..=chance.below(2) {
         let (app, other) = (snapshot.random_app(chance), snapshot.random_app(chance));
-        let wish = json!({"weight": 1 + chance.below(100), "podAffinityTerm": term(&other, chance)});
+        let preferred_term = json!({"weight": 1 + chance.below(100), "podAffinityTerm": term(&other, chance)});
         let kind = chance.choose(&["podAffinity", "podAntiAffinity"]);
         for pod in snapshot.pods_of(&app) {
-            push(&mut pod["spec"]["affinity"][kind]["preferredDuringSchedulingIgnoredDuringExecution"], wish.clone());
+            push(
+                &mut pod["spec"]["affinity"][kind]["preferredDuringSchedulingIgnoredDuringExecution"],
+                preferred_term.clone(),
+            );
         }
     }
 }

@@ -10,7 +10,7 @@ use super::objects::{HOSTNAME, ZONE, metadata};
 const DRIVER: &str = "disk.example.com";
 
 fn storage_class(snapshot: &mut Snapshot, name: &str, provisioner: &str) {
-    if !snapshot.names("StorageClass").iter().any(|there| there == name) {
+    if !snapshot.names("StorageClass").iter().any(|existing| existing == name) {
         snapshot.add(json!({
             "apiVersion": "storage.k8s.io/v1",
             "kind": "StorageClass",
@@ -62,33 +62,34 @@ fn claim(snapshot: &mut Snapshot, pod: &str, class: &str, mode: &str, volume: Op
 }
 
 /// Returns a volume node affinity for nodes with this label.
-fn reachable(key: &str, value: &Value) -> Value {
+fn volume_node_affinity(key: &str, value: &Value) -> Value {
     json!({"required": {"nodeSelectorTerms": [
         {"matchExpressions": [{"key": key, "operator": "In", "values": [value]}]},
     ]}})
 }
 
 /// Returns the names of a random Deployment's scheduled pods, with the labels of their nodes.
-fn pods(snapshot: &mut Snapshot, chance: &mut SeededRng) -> Vec<(String, Value)> {
+fn random_app_pods(snapshot: &mut Snapshot, chance: &mut SeededRng) -> Vec<(String, Value)> {
     let app = snapshot.random_app(chance);
-    let there = snapshot.pods_of(&app).map(|pod| (pod["metadata"]["name"].clone(), pod["spec"]["nodeName"].clone()));
-    let there: Vec<(Value, Value)> = there.collect();
-    let mut found = Vec::new();
-    for (pod, node) in there {
+    let placements =
+        snapshot.pods_of(&app).map(|pod| (pod["metadata"]["name"].clone(), pod["spec"]["nodeName"].clone()));
+    let placements: Vec<(Value, Value)> = placements.collect();
+    let mut pods_with_labels = Vec::new();
+    for (pod, node) in placements {
         if let (Some(pod), Some(node)) = (pod.as_str(), node.as_str().filter(|node| !node.is_empty())) {
-            found.push((pod.to_owned(), snapshot.object_mut("Node", node)["metadata"]["labels"].clone()));
+            pods_with_labels.push((pod.to_owned(), snapshot.object_mut("Node", node)["metadata"]["labels"].clone()));
         }
     }
-    found
+    pods_with_labels
 }
 
 /// Gives each pod of a Deployment a volume in its zone.
 pub(super) fn zonal(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     storage_class(snapshot, "disk", DRIVER);
-    for (pod, labels) in pods(snapshot, chance) {
+    for (pod, labels) in random_app_pods(snapshot, chance) {
         let volume = json!({
             "csi": {"driver": DRIVER, "volumeHandle": pod},
-            "nodeAffinity": reachable(ZONE, &labels[ZONE]),
+            "nodeAffinity": volume_node_affinity(ZONE, &labels[ZONE]),
         });
         claim(snapshot, &pod, "disk", "ReadWriteOnce", Some(volume));
     }
@@ -97,10 +98,10 @@ pub(super) fn zonal(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 /// Gives one pod a local volume.
 pub(super) fn local(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     storage_class(snapshot, "local", "kubernetes.io/no-provisioner");
-    for (pod, labels) in pods(snapshot, chance).into_iter().take(1) {
+    for (pod, labels) in random_app_pods(snapshot, chance).into_iter().take(1) {
         let volume = json!({
             "local": {"path": "/mnt/data"},
-            "nodeAffinity": reachable(HOSTNAME, &labels[HOSTNAME]),
+            "nodeAffinity": volume_node_affinity(HOSTNAME, &labels[HOSTNAME]),
         });
         claim(snapshot, &pod, "local", "ReadWriteOnce", Some(volume));
     }
@@ -108,7 +109,7 @@ pub(super) fn local(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 
 /// Makes running pods refer to a deleted PersistentVolumeClaim.
 pub(super) fn missing(snapshot: &mut Snapshot, chance: &mut SeededRng) {
-    for (pod, _) in pods(snapshot, chance) {
+    for (pod, _) in random_app_pods(snapshot, chance) {
         let volume = json!({"name": "missing", "persistentVolumeClaim": {"claimName": "missing"}});
         push(&mut snapshot.object_mut("Pod", &pod)["spec"]["volumes"], volume);
     }
@@ -117,7 +118,7 @@ pub(super) fn missing(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 /// Gives each pod of a Deployment a ReadWriteOncePod volume.
 pub(super) fn read_write_once_pod(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     storage_class(snapshot, "single", DRIVER);
-    let owners = pods(snapshot, chance);
+    let owners = random_app_pods(snapshot, chance);
     for (pod, _) in &owners {
         claim(
             snapshot,
@@ -136,7 +137,7 @@ pub(super) fn limits(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     }
     storage_class(snapshot, "many", DRIVER);
     for _ in 0..3 {
-        for (pod, _) in pods(snapshot, chance) {
+        for (pod, _) in random_app_pods(snapshot, chance) {
             let name = format!("many-{pod}");
             if !snapshot.names("PersistentVolumeClaim").contains(&name) {
                 let volume = json!({"csi": {"driver": DRIVER, "volumeHandle": pod}});
@@ -160,9 +161,9 @@ pub(super) fn limits(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 pub(super) fn unbound(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     storage_class(snapshot, "late", DRIVER);
     let cpu = chance.choose(&[100, 500, 1_000]);
-    let waiting = snapshot.add_pod("late", 0, "", cpu);
-    waiting["spec"].as_object_mut().expect("a spec").remove("nodeName");
-    waiting["status"] = json!({"phase": "Pending", "conditions": [
+    let pending_pod = snapshot.add_pod("late", 0, "", cpu);
+    pending_pod["spec"].as_object_mut().expect("a spec").remove("nodeName");
+    pending_pod["status"] = json!({"phase": "Pending", "conditions": [
         {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"},
     ]});
     claim(snapshot, "late-0", "late", "ReadWriteOnce", None);

@@ -16,8 +16,8 @@ pub(super) fn daemon_sets(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for number in 0..=chance.below(2) {
         let name = format!("agent-{number}");
         let pool = chance.one_in(3).then(|| snapshot.random_name("NodePool", chance));
-        let mut made = pod(&name, 0, "", chance.choose(&[50, 100, 200]), 128);
-        let spec = &mut made["spec"];
+        let mut prototype = pod(&name, 0, "", chance.choose(&[50, 100, 200]), 128);
+        let spec = &mut prototype["spec"];
         if let Some(pool) = &pool {
             spec["nodeSelector"] = json!({NODE_POOL: pool});
         }
@@ -37,24 +37,24 @@ pub(super) fn daemon_sets(snapshot: &mut Snapshot, chance: &mut SeededRng) {
             "status": {},
         });
         set["spec"]["template"]["metadata"]["labels"] = json!({"app": name});
-        made["metadata"]["ownerReferences"] =
+        prototype["metadata"]["ownerReferences"] =
             owner("apps/v1", "DaemonSet", &name, set["metadata"]["uid"].as_str().expect("a UID"));
         snapshot.add(set);
         for (number, node) in snapshot.names("Node").into_iter().enumerate() {
-            let belongs = pool
+            let is_selected = pool
                 .as_ref()
                 .is_none_or(|pool| snapshot.object_mut("Node", &node)["metadata"]["labels"][NODE_POOL] == **pool);
-            if !belongs || chance.one_in(8) {
+            if !is_selected || chance.one_in(8) {
                 continue;
             }
-            let mut one = made.clone();
-            one["metadata"]["name"] = format!("{name}-{number}").into();
-            one["metadata"]["uid"] = format!("pod-shop-{name}-{number}").into();
-            one["spec"]["nodeName"] = node.as_str().into();
+            let mut daemon_pod = prototype.clone();
+            daemon_pod["metadata"]["name"] = format!("{name}-{number}").into();
+            daemon_pod["metadata"]["uid"] = format!("pod-shop-{name}-{number}").into();
+            daemon_pod["spec"]["nodeName"] = node.as_str().into();
             let pinned = json!({"key": "metadata.name", "operator": "In", "values": [node]});
-            one["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
+            daemon_pod["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
                 json!({"nodeSelectorTerms": [{"matchFields": [pinned]}]});
-            snapshot.add(one);
+            snapshot.add(daemon_pod);
         }
     }
 }
@@ -90,8 +90,8 @@ pub(super) fn stateful_sets(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 pub(super) fn pending(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for number in 0..=chance.below(4) {
         let cpu = chance.choose(&[100, 1_000, 5_000, 100_000]);
-        let waiting = snapshot.add_pod("waiting", number, "", cpu);
-        let spec = waiting["spec"].as_object_mut().expect("a spec");
+        let pending_pod = snapshot.add_pod("waiting", number, "", cpu);
+        let spec = pending_pod["spec"].as_object_mut().expect("a spec");
         spec.remove("nodeName");
         let mut scheduled = condition("PodScheduled", "False");
         scheduled["reason"] =
@@ -99,7 +99,7 @@ pub(super) fn pending(snapshot: &mut Snapshot, chance: &mut SeededRng) {
         if scheduled["reason"] == "SchedulingGated" {
             spec.insert("schedulingGates".into(), json!([{"name": "example.com/quota"}]));
         }
-        waiting["status"] = json!({"phase": "Pending", "conditions": [scheduled]});
+        pending_pod["status"] = json!({"phase": "Pending", "conditions": [scheduled]});
     }
 }
 
@@ -153,11 +153,11 @@ pub(super) fn host_ports(snapshot: &mut Snapshot, chance: &mut SeededRng) {
         if chance.one_in(3) {
             port["hostIP"] = chance.choose(&["127.0.0.1", "10.0.0.1", "0.0.0.0"]).into();
         }
-        let mut taken: Vec<Value> = Vec::new();
+        let mut occupied_nodes: Vec<Value> = Vec::new();
         for pod in snapshot.pods_of(&app) {
             // Two pods with the same host port cannot share a node.
-            if !taken.contains(&pod["spec"]["nodeName"]) {
-                taken.push(pod["spec"]["nodeName"].clone());
+            if !occupied_nodes.contains(&pod["spec"]["nodeName"]) {
+                occupied_nodes.push(pod["spec"]["nodeName"].clone());
                 push(&mut pod["spec"]["containers"][0]["ports"], port.clone());
             }
         }

@@ -45,11 +45,11 @@ impl Drop for Fake {
 #[test]
 fn programs_are_built_once_and_cached_by_version() {
     let fake = Fake::new("once");
-    let workshop = fake.builder("echo \"$9\" > \"$6\"; echo built >> built");
-    let programs = workshop.ensure(None).unwrap();
+    let builder = fake.builder("echo \"$9\" > \"$6\"; echo built >> built");
+    let programs = builder.ensure(None).unwrap();
     assert_eq!(programs.etcd, fake.folder.join("cache/etcd-v3.7.3"));
     assert_eq!(std::fs::read_to_string(&programs.helm).unwrap(), "helm.sh/helm/v4/cmd/helm\n");
-    workshop.ensure(None).unwrap();
+    builder.ensure(None).unwrap();
     let count = std::fs::read_to_string(fake.folder.join("built")).unwrap().lines().count();
     assert_eq!(count, SOURCES.len());
 }
@@ -61,8 +61,8 @@ fn interrupted_build_is_not_cached() {
     assert!(format!("{error:#}").contains("no space left"), "{error:#}");
     assert_eq!(fake.cached(), [".kube-apiserver.unfinished", ".lock"]);
     // Like Go, the script refuses to overwrite an incomplete binary.
-    let whole = fake.builder("test -e \"$6\" && exit 1; echo whole > \"$6\"");
-    let programs = whole.ensure(None).unwrap();
+    let working_builder = fake.builder("test -e \"$6\" && exit 1; echo whole > \"$6\"");
+    let programs = working_builder.ensure(None).unwrap();
     assert_eq!(std::fs::read_to_string(programs.kube_apiserver).unwrap(), "whole\n");
 }
 
@@ -102,10 +102,10 @@ fn program_is_rebuilt_when_source_changes() {
     let fake = Fake::new("own");
     std::fs::create_dir_all(fake.folder.join("removal-order")).unwrap();
     std::fs::write(fake.folder.join("go.sum"), "").unwrap();
-    let workshop = fake.builder("echo \"$9\" > \"$6\"; echo built >> built");
+    let builder = fake.builder("echo \"$9\" > \"$6\"; echo built >> built");
     let build = |source: &str| {
         std::fs::write(fake.folder.join("removal-order/main.go"), source).unwrap();
-        workshop.ensure_program(&REMOVAL_ORDER).unwrap()
+        builder.ensure_program(&REMOVAL_ORDER).unwrap()
     };
     let (first, again, second) = (build("one"), build("one"), build("two"));
     assert_eq!(first, again);
@@ -118,8 +118,8 @@ fn program_is_rebuilt_when_source_changes() {
 #[test]
 fn missing_go_gives_one_line_install_hint() {
     let fake = Fake::new("no-go");
-    let workshop = GoBuilder::new(fake.folder.clone(), FILE, fake.folder.join("cache"), None).unwrap();
-    let error = format!("{:#}", workshop.ensure(None).unwrap_err());
+    let builder = GoBuilder::new(fake.folder.clone(), FILE, fake.folder.join("cache"), None).unwrap();
+    let error = format!("{:#}", builder.ensure(None).unwrap_err());
     assert!(error.starts_with("Go is missing: install Go 1.26") && !error.contains('\n'), "{error}");
 }
 
@@ -134,10 +134,11 @@ fn reads_the_version_a_go_mod_requires() {
 
 #[test]
 fn every_program_has_a_pinned_version() {
-    let of_clusters = SOURCES.iter().map(|source| ("control-plane", FILE, source));
-    let of_our_own = [&REMOVAL_ORDER, &KARPENTER_KWOK, &DESCHEDULER_PROGRAM, &PROMQL].into_iter().chain(&ALL_SCHEMAS);
-    let of_our_own = of_our_own.map(|own| (own.folder, own.go_mod, &own.source));
-    for (module, go_mod, source) in of_clusters.chain(of_our_own) {
+    let control_plane_programs = SOURCES.iter().map(|source| ("control-plane", FILE, source));
+    let dedicated_programs =
+        [&REMOVAL_ORDER, &KARPENTER_KWOK, &DESCHEDULER_PROGRAM, &PROMQL].into_iter().chain(&ALL_SCHEMAS);
+    let dedicated_sources = dedicated_programs.map(|program| (program.folder, program.go_mod, &program.source));
+    for (module, go_mod, source) in control_plane_programs.chain(dedicated_sources) {
         let go_mod = std::fs::read_to_string(module_dir(module).join(go_mod)).unwrap();
         assert!(version_of(&go_mod, source.module).unwrap().starts_with('v'), "{}", source.program);
     }
@@ -145,12 +146,12 @@ fn every_program_has_a_pinned_version() {
 
 #[test]
 fn schemas_cover_every_version_up_to_control_plane() {
-    let version = |own: &GoProgram| own.version().unwrap();
+    let version = |program: &GoProgram| program.version().unwrap();
     let control_plane = std::fs::read_to_string(module_dir("control-plane").join(FILE)).unwrap();
     let kubernetes = version_of(&control_plane, KUBERNETES).unwrap();
     let newest = version(&ALL_SCHEMAS[ALL_SCHEMAS.len() - 1]);
     assert_eq!(newest.strip_prefix("v0."), kubernetes.strip_prefix("v1."));
-    let minor = |own: &GoProgram| version(own).split('.').nth(1).unwrap().parse::<u32>().unwrap();
+    let minor = |program: &GoProgram| version(program).split('.').nth(1).unwrap().parse::<u32>().unwrap();
     let minors: Vec<u32> = ALL_SCHEMAS.iter().map(minor).collect();
     assert_eq!(minors, (33..=37).collect::<Vec<u32>>());
 }

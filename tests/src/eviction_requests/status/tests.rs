@@ -35,13 +35,13 @@ fn run(requests: &[EvictionRequest], pod: Option<&Pod>, status: &Value, now: Tim
 fn states(status: &Value) -> Vec<(String, String)> {
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let targets = status["targetResponders"].as_array().unwrap();
-    targets.iter().map(|one| (text(&one["name"]), text(&one["state"]))).collect()
+    targets.iter().map(|target| (text(&target["name"]), text(&target["state"]))).collect()
 }
 
 fn reasons(status: &Value) -> (String, String) {
-    let of =
+    let condition =
         |index: usize| format!("{} {}", status["conditions"][index]["status"], status["conditions"][index]["reason"]);
-    (of(0), of(1))
+    (condition(0), condition(1))
 }
 
 #[test]
@@ -75,18 +75,21 @@ fn eviction_ends_when_pod_requests_or_responders_are_gone() {
     let gone = run(&requests, None, &status, at(1));
     assert_eq!(reasons(&gone), (r#""False" "Succeeded""#.into(), r#""True" "PodDeleted""#.into()));
     assert_eq!(states(&gone)[0].1, INTERRUPTED);
-    for rest in [&requests[1..], &[]] {
-        let withdrawn = run(rest, Some(&pod()), &status, at(1));
+    for remaining_requests in [&requests[1..], &[]] {
+        let withdrawn = run(remaining_requests, Some(&pod()), &status, at(1));
         assert_eq!(reasons(&withdrawn).0, r#""True" "CanceledDueToNoRequesters""#);
         assert_eq!(states(&withdrawn)[0].1, CANCELED);
-        let kept: Vec<_> = withdrawn["requesters"].as_array().unwrap().iter().map(|one| &one["intent"]).collect();
-        assert_eq!(kept, [WITHDRAWN, WITHDRAWN]);
+        let intents: Vec<_> = withdrawn["requesters"].as_array().unwrap().iter().map(|one| &one["intent"]).collect();
+        assert_eq!(intents, [WITHDRAWN, WITHDRAWN]);
     }
-    let plain: Pod = serde_json::from_value(json!({"metadata": {"name": "web", "uid": "p"}})).unwrap();
-    let mut last = run(&requests, Some(&plain), &json!({}), at(0));
-    assert_eq!(states(&last), [(IMPERATIVE.to_owned(), ACTIVE.to_owned())]);
-    let gone = run(&requests, None, &last, at(1));
+    let pod_without_responders: Pod = serde_json::from_value(json!({"metadata": {"name": "web", "uid": "p"}})).unwrap();
+    let mut last_responder_active = run(&requests, Some(&pod_without_responders), &json!({}), at(0));
+    assert_eq!(states(&last_responder_active), [(IMPERATIVE.to_owned(), ACTIVE.to_owned())]);
+    let gone = run(&requests, None, &last_responder_active, at(1));
     assert_eq!((states(&gone)[0].1.as_str(), reasons(&gone).1.as_str()), (COMPLETED, r#""True" "PodDeleted""#));
-    last["responders"][0]["completionTime"] = json!("2026-11-30T14:00:30Z");
-    assert_eq!(reasons(&run(&requests, Some(&plain), &last, at(30))).0, r#""True" "NoFurtherResponder""#);
+    last_responder_active["responders"][0]["completionTime"] = json!("2026-11-30T14:00:30Z");
+    assert_eq!(
+        reasons(&run(&requests, Some(&pod_without_responders), &last_responder_active, at(30))).0,
+        r#""True" "NoFurtherResponder""#
+    );
 }

@@ -2,7 +2,7 @@ use super::*;
 
 #[test]
 fn image_name_ignores_registry_and_version() {
-    for (image, without, short) in [
+    for (image, unversioned, short) in [
         ("belay", "belay", "belay"),
         ("belay:0.1.0", "belay", "belay"),
         ("registry.example/belay:0.1.0", "registry.example/belay", "belay"),
@@ -10,7 +10,7 @@ fn image_name_ignores_registry_and_version() {
         ("localhost:5000/belay:1@sha256:00", "localhost:5000/belay", "belay"),
         ("belay.dev/web", "belay.dev/web", "web"),
     ] {
-        assert_eq!(without_version(image), without, "{image}");
+        assert_eq!(without_version(image), unversioned, "{image}");
         assert_eq!(short_name(image), short, "{image}");
     }
 }

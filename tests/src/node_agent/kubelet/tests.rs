@@ -8,8 +8,8 @@ fn parses_log_requests_and_rejects_others() {
     assert_eq!((plain.follow, plain.tail), (false, None));
     let followed = read("/containerLogs/ns/web-0/c?follow=true&tailLines=5").unwrap();
     assert_eq!((followed.follow, followed.tail), (true, Some(5)));
-    for refused in ["/exec/ns/web-0/c", "/containerLogs/ns/web-0", "/containerLogs/ns/web-0/c?previous=true"] {
-        assert!(read(refused).is_err(), "{refused}");
+    for unsupported in ["/exec/ns/web-0/c", "/containerLogs/ns/web-0", "/containerLogs/ns/web-0/c?previous=true"] {
+        assert!(read(unsupported).is_err(), "{unsupported}");
     }
 }
 

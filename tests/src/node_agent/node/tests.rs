@@ -9,16 +9,16 @@ fn only_an_incomplete_status_is_patched() {
     let address = Ipv4Addr::new(10, 1, 1, 1);
     let ready = json!([{ "type": "Ready", "status": "True" }]);
     let unknown = json!([{ "type": "Ready", "status": "Unknown" }]);
-    let ours = json!([{ "type": "InternalIP", "address": "10.1.1.1" }]);
+    let addresses = json!([{ "type": "InternalIP", "address": "10.1.1.1" }]);
     let capacity = json!({ "cpu": "2" });
-    for (why, status, whole) in [
+    for (case, status, is_complete) in [
         ("new", json!({}), false),
-        ("not ready", json!({ "conditions": unknown, "addresses": ours, "capacity": capacity }), false),
-        ("no capacity", json!({ "conditions": ready, "addresses": ours }), false),
+        ("not ready", json!({ "conditions": unknown, "addresses": addresses, "capacity": capacity }), false),
+        ("no capacity", json!({ "conditions": ready, "addresses": addresses }), false),
         ("stale address", json!({ "conditions": ready, "capacity": capacity }), false),
-        ("complete", json!({ "conditions": ready, "addresses": ours, "capacity": capacity }), true),
+        ("complete", json!({ "conditions": ready, "addresses": addresses, "capacity": capacity }), true),
     ] {
-        assert_eq!(missing_status(&node(&status), address).is_none(), whole, "{why}");
+        assert_eq!(missing_status(&node(&status), address).is_none(), is_complete, "{case}");
     }
 }
 

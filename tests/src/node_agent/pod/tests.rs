@@ -4,7 +4,7 @@ use super::*;
 fn a_grace_period_can_only_be_shortened() {
     let now = Instant::now();
     let in_seconds = |seconds| Some(now + Duration::from_secs(seconds));
-    for (why, known, deadline, expected) in [
+    for (case, known, deadline, expected) in [
         ("not deleted", None, None, None),
         ("deleted", None, in_seconds(30), in_seconds(30)),
         ("deleted again with a shorter grace period", in_seconds(30), in_seconds(5), in_seconds(5)),
@@ -13,7 +13,7 @@ fn a_grace_period_can_only_be_shortened() {
     ] {
         let mut value = known;
         let changed = shorten(&mut value, deadline);
-        assert_eq!(value, expected, "{why}");
-        assert_eq!(changed, known != expected, "{why}");
+        assert_eq!(value, expected, "{case}");
+        assert_eq!(changed, known != expected, "{case}");
     }
 }

@@ -2,18 +2,18 @@ use super::*;
 
 #[test]
 fn files_are_replaced_atomically_and_only_on_change() {
-    let folder = std::env::temp_dir().join(format!("belay-volumes-{}", std::process::id()));
+    let dir = std::env::temp_dir().join(format!("belay-volumes-{}", std::process::id()));
     let write = |content: &str| {
-        replace_files(&folder, &Files::from([("a/b.yaml".to_owned(), content.as_bytes().to_vec())])).unwrap();
-        let path = folder.join("a/b.yaml");
+        replace_files(&dir, &Files::from([("a/b.yaml".to_owned(), content.as_bytes().to_vec())])).unwrap();
+        let path = dir.join("a/b.yaml");
         (std::fs::read_to_string(&path).unwrap(), std::fs::metadata(&path).unwrap().modified().unwrap())
     };
     let (first, written) = write("1");
     assert_eq!(first, "1");
     assert_eq!(write("1"), ("1".to_owned(), written));
     assert_eq!(write("2").0, "2");
-    assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 3, "only one version and two symlinks remain");
-    std::fs::remove_dir_all(&folder).unwrap();
+    assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 3, "only one version and two symlinks remain");
+    std::fs::remove_dir_all(&dir).unwrap();
 }
 
 #[test]

@@ -60,15 +60,15 @@ fn violations(findings: &[Finding]) -> Vec<(Invariant, &str)> {
 #[test]
 fn double_restart_is_detected_by_audit_log_or_revision() {
     let double = vec![(Invariant::DoubleRestart, "v1")];
-    let refused = Write { code: 409, ..restart(2, &["v1"]) };
+    let rejected = Write { code: 409, ..restart(2, &["v1"]) };
     let dry = Write { dry_run: true, ..restart(2, &["v1"]) };
-    let of_somebody = Write { user: "admin".into(), ..restart(2, &["v1"]) };
-    for (name, writes, end, expected) in [
+    let by_admin = Write { user: "admin".into(), ..restart(2, &["v1"]) };
+    for (name, writes, final_state, expected) in [
         ("once per pod", vec![restart(1, &["v1"]), restart(2, &["v1", "v2"])], deployment("3", &["v1", "v2"]), vec![]),
         ("two restarts for one pod", vec![restart(1, &["v1"]), restart(2, &["v1"])], deployment("3", &["v1"]), double),
-        ("the second was rejected", vec![restart(1, &["v1"]), refused], deployment("2", &["v1"]), vec![]),
+        ("the second was rejected", vec![restart(1, &["v1"]), rejected], deployment("2", &["v1"]), vec![]),
         ("the second was a dry run", vec![restart(1, &["v1"]), dry], deployment("2", &["v1"]), vec![]),
-        ("another user made the second", vec![restart(1, &["v1"]), of_somebody], deployment("2", &["v1"]), vec![]),
+        ("another user made the second", vec![restart(1, &["v1"]), by_admin], deployment("2", &["v1"]), vec![]),
         ("a restart is recorded but missing from the audit log", vec![], deployment("2", &["v1"]), vec![]),
         (
             "an extra revision is neither recorded nor in the audit log",
@@ -78,7 +78,7 @@ fn double_restart_is_detected_by_audit_log_or_revision() {
         ),
         ("rolled back", vec![restart(1, &["v1"]), restart(2, &["!v1"])], deployment("3", &["!v1"]), vec![]),
     ] {
-        assert_eq!(violations(&double_restarts(&writes, &[end])), expected, "{name}");
+        assert_eq!(violations(&double_restarts(&writes, &[final_state])), expected, "{name}");
     }
 }
 
@@ -122,11 +122,15 @@ fn late_denials_are_violations_and_faults_excuse_late_releases() {
 
 #[test]
 fn eviction_before_the_job_finishes_is_a_lost_job() {
-    let done = |second| write(second, "admin", "patch", "pods", "worker");
-    let by_belay = Write { user: CONTROLLER.into(), ..done(1) };
+    let job_finished = |second| write(second, "admin", "patch", "pods", "worker");
+    let by_belay = Write { user: CONTROLLER.into(), ..job_finished(1) };
     for (name, writes, lost) in [
-        ("evicted when idle", vec![eviction(1, "worker", 429, "no"), done(5), eviction(6, "worker", 201, "")], false),
-        ("evicted before the job finished", vec![eviction(4, "worker", 201, ""), done(5)], true),
+        (
+            "evicted when idle",
+            vec![eviction(1, "worker", 429, "no"), job_finished(5), eviction(6, "worker", 201, "")],
+            false,
+        ),
+        ("evicted before the job finished", vec![eviction(4, "worker", 201, ""), job_finished(5)], true),
         ("the job never finished", vec![eviction(4, "worker", 201, "")], true),
         ("a hint is not the end of a job", vec![by_belay, eviction(4, "worker", 201, "")], true),
         ("never evicted", vec![eviction(4, "worker", 429, "")], false),
@@ -137,26 +141,31 @@ fn eviction_before_the_job_finishes_is_a_lost_job() {
 
 #[test]
 fn endpoint_lag_requires_an_outage_before_the_endpoints_update() {
-    let goes = write(10, "system:serviceaccount:kube-system:replicaset-controller", "delete", "pods", "web-1");
-    let told = |second| write(second, "endpointslice-controller", "update", "endpointslices", "web-x7");
-    let dies = |second, api_server| FaultWindow { from: at(second), to: at(second + 9), api_server };
+    let deletion = write(10, "system:serviceaccount:kube-system:replicaset-controller", "delete", "pods", "web-1");
+    let slice_update = |second| write(second, "endpointslice-controller", "update", "endpointslices", "web-x7");
+    let fault_at = |second, api_server| FaultWindow { from: at(second), to: at(second + 9), api_server };
     for (name, writes, fault, expected) in [
-        ("API server killed, endpoints not updated", vec![goes.clone()], dies(11, true), true),
-        ("the pod was evicted instead of deleted", vec![eviction(10, "web-1", 201, "")], dies(11, true), true),
-        ("updated before the kill", vec![goes.clone(), told(11)], dies(12, true), false),
-        ("killed before the watch event was sent", vec![goes.clone(), told(11)], dies(11, true), true),
-        ("Belay was killed during the write", vec![goes.clone(), told(11)], dies(11, false), false),
-        ("updated too late, after recovery", vec![goes.clone(), told(21)], dies(11, true), true),
-        ("updated just before the request", vec![goes.clone(), told(15)], dies(11, true), true),
-        ("updated well before the request", vec![goes.clone(), told(13)], dies(11, true), false),
-        ("updated late without an outage", vec![goes.clone(), told(15)], dies(11, false), false),
-        ("of another Service", vec![goes.clone(), Write { name: "web2-x".into(), ..told(11) }], dies(12, true), true),
-        ("only Belay was killed", vec![goes.clone()], dies(11, false), false),
-        ("the outage ended before the eviction", vec![eviction(12, "web-1", 201, "")], dies(2, true), false),
-        ("only the API server had recovered", vec![eviction(10, "web-1", 201, "")], dies(2, true), true),
-        ("the controllers had recovered too", vec![goes.clone()], dies(2, true), false),
-        ("the outage started after the request", vec![goes], dies(18, true), false),
-        ("the pod was not deleted", vec![], dies(11, true), false),
+        ("API server killed, endpoints not updated", vec![deletion.clone()], fault_at(11, true), true),
+        ("the pod was evicted instead of deleted", vec![eviction(10, "web-1", 201, "")], fault_at(11, true), true),
+        ("updated before the kill", vec![deletion.clone(), slice_update(11)], fault_at(12, true), false),
+        ("killed before the watch event was sent", vec![deletion.clone(), slice_update(11)], fault_at(11, true), true),
+        ("Belay was killed during the write", vec![deletion.clone(), slice_update(11)], fault_at(11, false), false),
+        ("updated too late, after recovery", vec![deletion.clone(), slice_update(21)], fault_at(11, true), true),
+        ("updated just before the request", vec![deletion.clone(), slice_update(15)], fault_at(11, true), true),
+        ("updated well before the request", vec![deletion.clone(), slice_update(13)], fault_at(11, true), false),
+        ("updated late without an outage", vec![deletion.clone(), slice_update(15)], fault_at(11, false), false),
+        (
+            "of another Service",
+            vec![deletion.clone(), Write { name: "web2-x".into(), ..slice_update(11) }],
+            fault_at(12, true),
+            true,
+        ),
+        ("only Belay was killed", vec![deletion.clone()], fault_at(11, false), false),
+        ("the outage ended before the eviction", vec![eviction(12, "web-1", 201, "")], fault_at(2, true), false),
+        ("only the API server had recovered", vec![eviction(10, "web-1", 201, "")], fault_at(2, true), true),
+        ("the controllers had recovered too", vec![deletion.clone()], fault_at(2, true), false),
+        ("the outage started after the request", vec![deletion], fault_at(18, true), false),
+        ("the pod was not deleted", vec![], fault_at(11, true), false),
     ] {
         assert_eq!(is_endpoint_lag(&writes, &[fault], "web", "web-1", at(16)), expected, "{name}");
     }
@@ -164,10 +173,14 @@ fn endpoint_lag_requires_an_outage_before_the_endpoints_update() {
 
 #[test]
 fn evictions_are_counted_by_result_and_fail_open_is_detected() {
-    let open = Write { failed_open: 1, ..eviction(4, "web-1", 201, "") };
+    let allowed_unchecked = Write { failed_open: 1, ..eviction(4, "web-1", 201, "") };
     let unanswered = eviction(3, "web-1", 500, "Internal error occurred: failed calling webhook \"eviction.hold\"");
-    let writes =
-        [eviction(1, "web-1", 429, "belay: holding web-1"), unanswered, open, write(5, "x", "patch", "pods", "y")];
+    let writes = [
+        eviction(1, "web-1", 429, "belay: holding web-1"),
+        unanswered,
+        allowed_unchecked,
+        write(5, "x", "patch", "pods", "y"),
+    ];
     assert_eq!(evictions(&writes), EvictionCounts { asked: 3, held: 1, unanswered: 1, passed: 1 });
     assert_eq!(violations(&failed_open(&writes, 1)), [(Invariant::FailedOpen, "web-1")]);
     assert_eq!(failed_open(&writes, 3), [], "a standby entry responded");
@@ -175,19 +188,24 @@ fn evictions_are_counted_by_result_and_fail_open_is_detected() {
 
 #[test]
 fn second_restart_is_allowed_for_another_drain_or_after_undo() {
-    let again = |record: Value| {
+    let restart_with = |record: Value| {
         let mut write = restart(3, &[]);
         write.body["metadata"]["annotations"]["belay.dev/handovers"] = json!([record]).to_string().into();
         write
     };
     let undo = Write { body: json!([{"op": "replace"}]), ..write(2, "admin", "patch", "deployments", "web") };
-    let second = again(json!({"victim": "v1", "secondTry": true}));
-    for (name, more, revision, broken) in [
-        ("another drain", vec![restart(2, &["!v1"]), again(json!({"victim": "v1", "requestedAt": "later"}))], "4", 0),
+    let second = restart_with(json!({"victim": "v1", "secondTry": true}));
+    for (name, later_writes, revision, expected_violations) in [
+        (
+            "another drain",
+            vec![restart(2, &["!v1"]), restart_with(json!({"victim": "v1", "requestedAt": "later"}))],
+            "4",
+            0,
+        ),
         ("after an undo", vec![undo, second.clone()], "4", 0),
         ("a second try without an undo", vec![second], "3", 1),
     ] {
-        let writes = [vec![restart(1, &["v1"])], more].concat();
-        assert_eq!(double_restarts(&writes, &[deployment(revision, &[])]).len(), broken, "{name}");
+        let writes = [vec![restart(1, &["v1"])], later_writes].concat();
+        assert_eq!(double_restarts(&writes, &[deployment(revision, &[])]).len(), expected_violations, "{name}");
     }
 }

@@ -29,8 +29,11 @@ fn a_long_plan_has_every_target_and_every_fault() {
     let setbacks: BTreeSet<_> =
         scenes.iter().flat_map(|scene| &scene.drains).filter_map(|drain| drain.setback).collect();
     assert_eq!(setbacks.len(), 6, "{setbacks:?}");
-    let late = |scene: &&Scene| scene.drains.iter().any(|drain| drain.target == Target::Late);
-    assert!(scenes.iter().filter(late).all(|scene| scene.late), "a drain targets a workload that does not exist");
+    let has_late_drain = |scene: &&Scene| scene.drains.iter().any(|drain| drain.target == Target::Late);
+    assert!(
+        scenes.iter().filter(has_late_drain).all(|scene| scene.late),
+        "a drain targets a workload that does not exist"
+    );
     let faults: BTreeSet<_> = Faults::from_seed(1).take(200).map(|fault| fault.kind.label()).collect();
     assert_eq!(faults.len(), 9, "{faults:?}");
 }

@@ -16,17 +16,17 @@ fn run_is_clean_if_complete_and_without_violations() {
     assert!(!Tally { planned: 3, ..clean_tally() }.is_clean(), "a drain is missing");
     assert!(!Tally { requests: 0, ..clean_tally() }.is_clean(), "no requests were sent");
     assert!(!Tally { evictions: EvictionCounts::default(), ..clean_tally() }.is_clean(), "nothing was held");
-    let many = Tally {
+    let long_run = Tally {
         planned: MIN_DRAINS_WITH_FAULT,
         drains: [(Target::Single, MIN_DRAINS_WITH_FAULT)].into(),
         ..clean_tally()
     };
-    assert!(!many.is_clean(), "no fault was injected");
-    assert!(Tally { faults: [("leader", 1)].into(), ..many }.is_clean());
-    for law in Invariant::ALL {
-        let mut broken = clean_tally();
-        broken.record_finding(&Finding::new(law, "web", String::new()));
-        assert!(!broken.is_clean(), "{law}");
+    assert!(!long_run.is_clean(), "no fault was injected");
+    assert!(Tally { faults: [("leader", 1)].into(), ..long_run }.is_clean());
+    for invariant in Invariant::ALL {
+        let mut violated = clean_tally();
+        violated.record_finding(&Finding::new(invariant, "web", String::new()));
+        assert!(!violated.is_clean(), "{invariant}");
     }
 }
 
@@ -35,8 +35,8 @@ fn table_has_a_row_per_invariant_and_aligned_columns() {
     let mut tally = clean_tally();
     tally.record_finding(&Finding { times: 3, ..Finding::new(Invariant::LostRequest, "web", String::new()) });
     let table = tally.to_string();
-    for law in Invariant::ALL {
-        assert!(table.contains(&format!("| **{law}**")), "{table}");
+    for invariant in Invariant::ALL {
+        assert!(table.contains(&format!("| **{invariant}**")), "{table}");
     }
     assert!(table.lines().any(|line| line.starts_with("| **lost requests**") && line.contains("**3**")), "{table}");
     let widths: Vec<usize> = table.lines().map(|line| line.chars().count()).collect();

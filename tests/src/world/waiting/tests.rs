@@ -6,11 +6,11 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 
 #[test]
 fn waits_until_it_holds() {
-    let mut asked = 0;
+    let mut calls = 0;
     let value = block_on(eventually("three", Duration::from_secs(1), async || {
-        asked += 1;
-        anyhow::ensure!(asked >= 3, "only {asked}");
-        Ok(asked)
+        calls += 1;
+        anyhow::ensure!(calls >= 3, "only {calls}");
+        Ok(calls)
     }));
     assert_eq!(value.unwrap(), 3);
 }
@@ -36,12 +36,12 @@ fn hanging_check_does_not_outlast_the_deadline() {
 
 #[test]
 fn throughout_reports_when_the_condition_fails() {
-    let mut left = 5;
-    let gone = block_on(throughout("the light", Duration::from_secs(10), async || {
-        left -= 1;
-        anyhow::ensure!(left > 0, "the bulb broke");
+    let mut remaining = 5;
+    let result = block_on(throughout("the light", Duration::from_secs(10), async || {
+        remaining -= 1;
+        anyhow::ensure!(remaining > 0, "the bulb broke");
         Ok(())
     }));
-    assert_eq!(format!("{:#}", gone.unwrap_err()), "no longer true after 0.2 s: the light: the bulb broke");
+    assert_eq!(format!("{:#}", result.unwrap_err()), "no longer true after 0.2 s: the light: the bulb broke");
     block_on(throughout("the sun", Duration::from_secs(10), async || Ok(()))).unwrap();
 }

@@ -3,7 +3,7 @@ use super::*;
 #[test]
 fn a_rollout_is_complete_when_every_replica_is_new_and_available() {
     let complete = json!({ "observedGeneration": 2, "replicas": 2, "updatedReplicas": 2, "availableReplicas": 2 });
-    for (why, change, expected) in [
+    for (case, change, expected) in [
         ("complete", json!({}), true),
         ("stale status", json!({ "observedGeneration": 1 }), false),
         ("old replicas remain", json!({ "replicas": 3 }), false),
@@ -18,6 +18,6 @@ fn a_rollout_is_complete_when_every_replica_is_new_and_available() {
             "status": status,
         }))
         .unwrap();
-        assert_eq!(ensure_complete(&deployment).is_ok(), expected, "{why}");
+        assert_eq!(ensure_complete(&deployment).is_ok(), expected, "{case}");
     }
 }

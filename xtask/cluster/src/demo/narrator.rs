@@ -12,15 +12,15 @@ use super::stage::{Environment, WorkloadState};
 
 /// The state that was already reported, so that each change is printed once.
 pub(super) struct Narrator {
-    began: Instant,
+    started: Instant,
     use_color: bool,
-    lines: usize,
+    reported_lines: usize,
     held: usize,
-    last_hold: String,
+    last_denial: String,
     pods: BTreeMap<String, PodState>,
     holds: BTreeMap<String, String>,
     restart_annotation: Value,
-    gone: BTreeSet<String>,
+    deleted_pods: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -44,21 +44,21 @@ enum Actor {
 }
 
 impl Narrator {
-    pub(super) async fn start(stage: &Environment, victim: &PodInfo) -> anyhow::Result<Self> {
-        let seen = stage.observe().await?;
+    pub(super) async fn start(environment: &Environment, evicted_pod: &PodInfo) -> anyhow::Result<Self> {
+        let state = environment.observe().await?;
         let narrator = Self {
-            began: Instant::now(),
+            started: Instant::now(),
             use_color: std::io::stdout().is_terminal(),
-            lines: 0,
+            reported_lines: 0,
             held: 0,
-            last_hold: String::new(),
-            pods: seen.pods.iter().map(|pod| (pod.name.clone(), PodState::of(pod))).collect(),
-            holds: seen.holds.iter().map(|hold| (name_of(hold), phase_of(hold))).collect(),
-            restart_annotation: seen.restart_annotation,
-            gone: BTreeSet::new(),
+            last_denial: String::new(),
+            pods: state.pods.iter().map(|pod| (pod.name.clone(), PodState::of(pod))).collect(),
+            holds: state.holds.iter().map(|hold| (name_of(hold), phase_of(hold))).collect(),
+            restart_annotation: state.restart_annotation,
+            deleted_pods: BTreeSet::new(),
         };
-        narrator.print_event(Actor::Cluster, &format!("{} is serving on node {}", victim.name, victim.node));
-        narrator.print_event(Actor::Kubectl, &format!("kubectl drain {}", victim.node));
+        narrator.print_event(Actor::Cluster, &format!("{} is serving on node {}", evicted_pod.name, evicted_pod.node));
+        narrator.print_event(Actor::Kubectl, &format!("kubectl drain {}", evicted_pod.node));
         Ok(narrator)
     }
 
@@ -67,69 +67,70 @@ impl Narrator {
         self.held
     }
 
-    fn print_event(&self, who: Actor, what: &str) {
-        let (name, colour) = match who {
+    fn print_event(&self, actor: Actor, message: &str) {
+        let (name, color) = match actor {
             Actor::Kubectl => ("kubectl", "36"),
             Actor::Belay => ("belay", "32"),
             Actor::Cluster => ("cluster", "90"),
         };
-        let seconds = self.began.elapsed().as_secs_f64();
+        let seconds = self.started.elapsed().as_secs_f64();
         if self.use_color {
-            println!("  {seconds:6.1} s  \x1b[{colour}m{name:<8}\x1b[0m {what}");
+            println!("  {seconds:6.1} s  \x1b[{color}m{name:<8}\x1b[0m {message}");
         } else {
-            println!("  {seconds:6.1} s  {name:<8} {what}");
+            println!("  {seconds:6.1} s  {name:<8} {message}");
         }
     }
 
     /// Reports new output of `kubectl drain`.
     pub(super) fn report_drain_output(&mut self, lines: &[Line]) {
-        for line in lines.iter().skip(self.lines) {
-            if let Some((_, refusal)) = line.text.split_once("denied the request: ") {
+        for line in lines.iter().skip(self.reported_lines) {
+            if let Some((_, denial)) = line.text.split_once("denied the request: ") {
                 self.held += 1;
                 // kubectl repeats the denial every five seconds. Print it only when it changes.
-                if self.last_hold != refusal {
+                if self.last_denial != denial {
                     self.print_event(Actor::Kubectl, "eviction denied, will retry");
-                    self.print_event(Actor::Belay, refusal.strip_prefix("belay: ").unwrap_or(refusal));
+                    self.print_event(Actor::Belay, denial.strip_prefix("belay: ").unwrap_or(denial));
                 }
-                refusal.clone_into(&mut self.last_hold);
+                denial.clone_into(&mut self.last_denial);
             } else if line.text.ends_with(" drained") || line.text.ends_with(" evicted") {
                 self.print_event(Actor::Kubectl, &line.text);
             }
         }
-        self.lines = lines.len();
+        self.reported_lines = lines.len();
     }
 
     /// Reports what changed in the cluster since the last call.
-    pub(super) fn report_changes(&mut self, seen: &WorkloadState) {
-        if self.restart_annotation != seen.restart_annotation {
+    pub(super) fn report_changes(&mut self, state: &WorkloadState) {
+        if self.restart_annotation != state.restart_annotation {
             self.print_event(Actor::Belay, "restarted the Deployment to create a replacement pod");
-            self.restart_annotation.clone_from(&seen.restart_annotation);
+            self.restart_annotation.clone_from(&state.restart_annotation);
         }
-        for pod in &seen.pods {
-            let before = self.pods.get(&pod.name).copied();
-            let now = PodState::of(pod);
-            let was = before.unwrap_or_default();
-            if before.is_none() || (now.bound && !was.bound) {
-                let place = if now.bound { format!("on node {}", pod.node) } else { "(not scheduled yet)".to_owned() };
-                self.print_event(Actor::Cluster, &format!("{} was created {place}", pod.name));
+        for pod in &state.pods {
+            let known = self.pods.get(&pod.name).copied();
+            let current = PodState::of(pod);
+            let previous = known.unwrap_or_default();
+            if known.is_none() || (current.bound && !previous.bound) {
+                let placement =
+                    if current.bound { format!("on node {}", pod.node) } else { "(not scheduled yet)".to_owned() };
+                self.print_event(Actor::Cluster, &format!("{} was created {placement}", pod.name));
             }
-            if now.ready && !was.ready {
+            if current.ready && !previous.ready {
                 self.print_event(Actor::Cluster, &format!("{} is ready", pod.name));
             }
-            if now.terminating && !was.terminating {
+            if current.terminating && !previous.terminating {
                 self.print_event(Actor::Cluster, &format!("{} is terminating", pod.name));
             }
-            self.pods.insert(pod.name.clone(), now);
+            self.pods.insert(pod.name.clone(), current);
         }
-        let there: BTreeSet<_> = seen.pods.iter().map(|pod| pod.name.clone()).collect();
-        let missing: Vec<_> = self.pods.keys().filter(|name| !there.contains(*name)).cloned().collect();
+        let current_names: BTreeSet<_> = state.pods.iter().map(|pod| pod.name.clone()).collect();
+        let missing: Vec<_> = self.pods.keys().filter(|name| !current_names.contains(*name)).cloned().collect();
         for name in missing {
             self.pods.remove(&name);
-            if self.gone.insert(name.clone()) {
+            if self.deleted_pods.insert(name.clone()) {
                 self.print_event(Actor::Cluster, &format!("{name} was deleted"));
             }
         }
-        for hold in &seen.holds {
+        for hold in &state.holds {
             let (name, phase) = (name_of(hold), phase_of(hold));
             if self.holds.get(&name) == Some(&phase) {
                 continue;

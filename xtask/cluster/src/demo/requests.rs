@@ -72,24 +72,24 @@ pub(super) struct Proxied {
 #[derive(Default)]
 struct Count {
     tally: Tally,
-    last: Option<Instant>,
+    last_success: Option<Instant>,
 }
 
 impl Proxied {
     pub(super) fn start(client: Client, namespace: &str, service: &str) -> Self {
         let count: Arc<Mutex<Count>> = Arc::default();
         let uri = format!("/api/v1/namespaces/{namespace}/services/{service}:80/proxy/");
-        let counting = count.clone();
+        let shared_count = count.clone();
         let task = tokio::spawn(async move {
             let mut ticks = tokio::time::interval(Duration::from_secs(1) / RATE);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
             loop {
                 ticks.tick().await;
-                let (client, uri, counting) = (client.clone(), uri.clone(), counting.clone());
+                let (client, uri, counting) = (client.clone(), uri.clone(), shared_count.clone());
                 tokio::spawn(async move {
                     let Ok(request) = http::Request::get(uri).body(Vec::new()) else { return };
-                    let answer = client.request_text(request).await;
-                    counting.lock().record(answer.is_ok());
+                    let response = client.request_text(request).await;
+                    counting.lock().record(response.is_ok());
                 });
             }
         });
@@ -97,14 +97,14 @@ impl Proxied {
     }
 
     async fn wait_for_responses(&self) -> anyhow::Result<()> {
-        let flowing = async {
+        let first_responses = async {
             while self.count.lock().tally.answered < u64::from(RATE) {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
             // Failures before the first responses are unrelated to the drain.
             self.count.lock().tally = Tally::default();
         };
-        tokio::time::timeout(FIRST_RESPONSES_TIMEOUT, flowing).await.context("the web server is not responding")
+        tokio::time::timeout(FIRST_RESPONSES_TIMEOUT, first_responses).await.context("the web server is not responding")
     }
 
     fn stop(self) -> Tally {
@@ -116,18 +116,18 @@ impl Proxied {
 }
 
 impl Count {
-    fn record(&mut self, answered: bool) {
-        if answered {
+    fn record(&mut self, succeeded: bool) {
+        if succeeded {
             self.tally.answered += 1;
             self.update_longest_gap();
-            self.last = Some(Instant::now());
+            self.last_success = Some(Instant::now());
         } else {
             self.tally.failed += 1;
         }
     }
 
     fn update_longest_gap(&mut self) {
-        let gap = self.last.map(|last| last.elapsed()).unwrap_or_default();
+        let gap = self.last_success.map(|last| last.elapsed()).unwrap_or_default();
         self.tally.longest_gap = self.tally.longest_gap.max(gap);
     }
 }

@@ -38,7 +38,7 @@ pub(super) struct Environment {
     namespace: String,
     client: Client,
     tools: Tools,
-    place: ClusterKind,
+    kind: ClusterKind,
 }
 
 enum ClusterKind {
@@ -79,7 +79,7 @@ impl Environment {
     }
 
     fn start_local() -> anyhow::Result<Self> {
-        let began = Instant::now();
+        let started = Instant::now();
         println!("Starting a control plane: etcd, kube-apiserver, kube-controller-manager, kube-scheduler.");
         let cluster = Cluster::start_with(Programs::ready_made()?, Options::default())?;
         let namespace = cluster.block_on(async {
@@ -88,7 +88,7 @@ impl Environment {
             anyhow::Ok(namespace)
         })?;
         let version = cluster.block_on(cluster.client().apiserver_version())?.git_version;
-        println!("Ready in {:.1?}: Kubernetes {version}, two simulated nodes.", began.elapsed());
+        println!("Ready in {:.1?}: Kubernetes {version}, two simulated nodes.", started.elapsed());
         let tools = Tools {
             spawner: cluster.control_plane().spawner().clone(),
             kubectl: cluster.programs().kubectl.clone(),
@@ -97,7 +97,7 @@ impl Environment {
         };
         let client = cluster.client();
         let name = namespace.name().to_owned();
-        Ok(Self { namespace: name, client, tools, place: ClusterKind::Local { cluster, namespace } })
+        Ok(Self { namespace: name, client, tools, kind: ClusterKind::Local { cluster, namespace } })
     }
 
     fn connect(args: &DemoArgs, kubeconfig: &Path) -> anyhow::Result<Self> {
@@ -114,43 +114,46 @@ impl Environment {
         let tools = Tools { spawner: Arc::new(Spawner::new(runtime.handle().clone())?), kubectl, helm, kubeconfig };
         let namespace = "belay-demo".to_owned();
         let client = runtime.block_on(async {
-            let read = kube::config::Kubeconfig::read_from(&tools.kubeconfig)?;
-            let mut config = Config::from_custom_kubeconfig(read, &kube::config::KubeConfigOptions::default()).await?;
+            let parsed = kube::config::Kubeconfig::read_from(&tools.kubeconfig)?;
+            let mut config =
+                Config::from_custom_kubeconfig(parsed, &kube::config::KubeConfigOptions::default()).await?;
             config.default_retry = false;
             let client = Client::try_from(config)?;
             let nodes: Api<Node> = Api::all(client.clone());
-            let all = nodes.list(&ListParams::default()).await.context("cannot list the cluster's nodes")?;
-            let open = all.iter().filter(|node| {
+            let node_list = nodes.list(&ListParams::default()).await.context("cannot list the cluster's nodes")?;
+            let schedulable = node_list.iter().filter(|node| {
                 node.spec.as_ref().is_some_and(|spec| {
                     spec.unschedulable != Some(true)
                         && spec.taints.iter().flatten().all(|taint| taint.effect != "NoSchedule")
                 })
             });
-            ensure!(open.count() >= 2, "the demo needs at least two schedulable nodes");
+            ensure!(schedulable.count() >= 2, "the demo needs at least two schedulable nodes");
             anyhow::Ok(client)
         })?;
-        let place = ClusterKind::Existing {
+        let kind = ClusterKind::Existing {
             runtime,
             image: args.image.clone(),
             web_image: args.web_image.clone(),
             web_port: args.web_port,
         };
-        let stage = Self { namespace, client, tools, place };
-        stage.block_on(async {
-            stage.apply(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": stage.namespace}})).await
+        let environment = Self { namespace, client, tools, kind };
+        environment.block_on(async {
+            environment
+                .apply(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": environment.namespace}}))
+                .await
         })?;
-        Ok(stage)
+        Ok(environment)
     }
 
     pub(super) fn block_on<F: Future>(&self, future: F) -> F::Output {
-        match &self.place {
+        match &self.kind {
             ClusterKind::Local { cluster, .. } => cluster.block_on(future),
             ClusterKind::Existing { runtime, .. } => runtime.block_on(future),
         }
     }
 
     fn kubectl(&self, args: &[&str]) -> Tool {
-        match &self.place {
+        match &self.kind {
             ClusterKind::Local { cluster, .. } => cluster.kubectl(args),
             ClusterKind::Existing { .. } => self.tools.tool(&self.tools.kubectl, args),
         }
@@ -167,10 +170,11 @@ impl Environment {
     /// Creates the Deployment and its Service, and waits until the Deployment is available.
     pub(super) async fn create_workload(&self) -> anyhow::Result<()> {
         println!("Creating a single-replica Deployment: ready after {STARTS_IN} s, preStop sleep of {PRE_STOP} s.");
-        match &self.place {
+        match &self.kind {
             ClusterKind::Local { namespace, .. } => {
-                let starts = Duration::from_secs(u64::from(STARTS_IN));
-                let web = namespace.web(WORKLOAD).ready_after(starts).pre_stop(i64::from(PRE_STOP)).create().await?;
+                let startup_time = Duration::from_secs(u64::from(STARTS_IN));
+                let web =
+                    namespace.web(WORKLOAD).ready_after(startup_time).pre_stop(i64::from(PRE_STOP)).create().await?;
                 web.available(AVAILABLE_WITHIN).await?;
             }
             ClusterKind::Existing { web_image, web_port, .. } => {
@@ -189,8 +193,8 @@ impl Environment {
 
     /// Installs Belay with Helm, unless the user's cluster has it.
     pub(super) async fn install_belay(&self) -> anyhow::Result<()> {
-        let began = Instant::now();
-        match &self.place {
+        let started = Instant::now();
+        match &self.kind {
             ClusterKind::Local { cluster, .. } => {
                 println!(
                     "Building Belay (slow the first time), then: helm install belay charts/belay -n {BELAY_NAMESPACE}"
@@ -198,12 +202,12 @@ impl Environment {
                 cluster.belay().await?;
             }
             ClusterKind::Existing { image, .. } => {
-                let found = self
+                let get_crd = self
                     .tools
                     .tool(&self.tools.kubectl, &["get", "crd", "handoverpolicies.belay.dev"])
                     .output()
                     .await?;
-                if found.success() && image.is_none() {
+                if get_crd.success() && image.is_none() {
                     println!("Belay is already installed in this cluster.");
                     return Ok(());
                 }
@@ -219,7 +223,7 @@ impl Environment {
                 self.tools.tool(&self.tools.helm, &args).ok().await?;
             }
         }
-        println!("Ready in {:.1?}: two webhook replicas, two controllers.", began.elapsed());
+        println!("Ready in {:.1?}: two webhook replicas, two controllers.", started.elapsed());
         Ok(())
     }
 
@@ -237,7 +241,8 @@ impl Environment {
         eventually("Belay to protect the Deployment", AVAILABLE_WITHIN, async || {
             let policy = policies.get(WORKLOAD).await?;
             let conditions = policy.data["status"]["conditions"].as_array().cloned().unwrap_or_default();
-            let protected = conditions.iter().any(|one| one["type"] == "Protected" && one["status"] == "True");
+            let protected =
+                conditions.iter().any(|condition| condition["type"] == "Protected" && condition["status"] == "True");
             ensure!(protected, "its status is {}", policy.data["status"]);
             Ok(())
         })
@@ -246,13 +251,13 @@ impl Environment {
 
     /// Returns the Deployment's ready pod.
     pub(super) async fn ready_pod(&self) -> anyhow::Result<PodInfo> {
-        let seen = self.observe().await?;
-        let mut serving = seen.pods.into_iter().filter(|pod| pod.ready && !pod.terminating);
+        let state = self.observe().await?;
+        let mut serving = state.pods.into_iter().filter(|pod| pod.ready && !pod.terminating);
         serving.next().context("the Deployment has no ready pod")
     }
 
     pub(super) async fn requests(&self) -> anyhow::Result<Requests> {
-        Ok(match &self.place {
+        Ok(match &self.kind {
             ClusterKind::Local { namespace, .. } => Requests::Endpoints(namespace.load(WORKLOAD, RATE).await?),
             ClusterKind::Existing { .. } => {
                 Requests::Proxy(Proxied::start(self.client.clone(), &self.namespace, WORKLOAD))
@@ -263,7 +268,7 @@ impl Environment {
     /// Starts `kubectl drain`. On an existing cluster, it evicts only the demo's pods.
     pub(super) async fn drain(&self, node: &str) -> anyhow::Result<Running> {
         let mut args = vec!["drain", node, "--ignore-daemonsets", "--delete-emptydir-data"];
-        if matches!(self.place, ClusterKind::Existing { .. }) {
+        if matches!(self.kind, ClusterKind::Existing { .. }) {
             args.push("--pod-selector=app=web");
         }
         self.kubectl(&args).start().await
@@ -275,7 +280,7 @@ impl Environment {
 
     /// Reads the current state of the workload.
     pub(super) async fn observe(&self) -> anyhow::Result<WorkloadState> {
-        let pods = match &self.place {
+        let pods = match &self.kind {
             ClusterKind::Local { namespace, .. } => Workload::named(namespace, WORKLOAD).pods().await?,
             ClusterKind::Existing { .. } => {
                 let api: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
@@ -292,8 +297,8 @@ impl Environment {
         };
         let deployments: Api<Deployment> = Api::namespaced(self.client.clone(), &self.namespace);
         let deployment = serde_json::to_value(deployments.get(WORKLOAD).await?)?;
-        let slot = deployment["spec"]["template"]["metadata"]["annotations"]["belay.dev/restart"].clone();
-        Ok(WorkloadState { pods, holds, restart_annotation: slot })
+        let restart_annotation = deployment["spec"]["template"]["metadata"]["annotations"]["belay.dev/restart"].clone();
+        Ok(WorkloadState { pods, holds, restart_annotation })
     }
 
     fn objects(&self, kind: &str, plural: &str) -> Api<DynamicObject> {
@@ -324,8 +329,8 @@ impl Environment {
 
     /// Removes what the demo created. A local cluster stops when the process exits.
     pub(super) fn clean_up(self) {
-        if let ClusterKind::Existing { image, .. } = &self.place {
-            let cleared = self.block_on(async {
+        if let ClusterKind::Existing { image, .. } = &self.kind {
+            let result = self.block_on(async {
                 self.kubectl(&["delete", "namespace", &self.namespace]).ok().await?;
                 if image.is_some() {
                     let args = ["uninstall", "belay", "--namespace", BELAY_NAMESPACE, "--wait"];
@@ -333,7 +338,7 @@ impl Environment {
                 }
                 anyhow::Ok(())
             });
-            if let Err(error) = cleared {
+            if let Err(error) = result {
                 println!("cleanup failed: {error:#}");
             }
         }

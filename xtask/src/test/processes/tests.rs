@@ -4,16 +4,16 @@ use super::*;
 
 #[test]
 fn process_is_found_by_environment_variable() {
-    let mark = format!("{RUN}=test-of-{}", std::process::id());
-    let (name, value) = mark.split_once('=').unwrap();
-    assert_eq!(marked_processes(&mark), [] as [String; 0]);
+    let marker = format!("{RUN}=test-of-{}", std::process::id());
+    let (name, value) = marker.split_once('=').unwrap();
+    assert_eq!(marked_processes(&marker), [] as [String; 0]);
     let mut child = Command::new("sleep").arg("60").env(name, value).spawn().unwrap();
     // A process's environment is briefly unreadable after exec.
-    let began = Instant::now();
-    let mut found = marked_processes(&mark);
-    while found.is_empty() && began.elapsed() < GONE_WITHIN {
+    let started = Instant::now();
+    let mut found = marked_processes(&marker);
+    while found.is_empty() && started.elapsed() < GONE_WITHIN {
         std::thread::yield_now();
-        found = marked_processes(&mark);
+        found = marked_processes(&marker);
     }
     child.kill().unwrap();
     child.wait().unwrap();

@@ -6,15 +6,15 @@ use super::*;
 #[test]
 fn jobs_that_fit_run_concurrently_and_never_exceed_the_budget() {
     // Each job waits for a second one, so the run only ends if two run concurrently.
-    let (pair, running, most) = (Barrier::new(2), AtomicUsize::new(0), AtomicUsize::new(0));
+    let (barrier, running, max_running) = (Barrier::new(2), AtomicUsize::new(0), AtomicUsize::new(0));
     let work = || {
-        most.fetch_max(running.fetch_add(1, SeqCst) + 1, SeqCst);
-        pair.wait();
+        max_running.fetch_max(running.fetch_add(1, SeqCst) + 1, SeqCst);
+        barrier.wait();
         running.fetch_sub(1, SeqCst);
         true
     };
     assert!(run((0..6).map(|_| Job { load: 40, run: Box::new(work) }).collect(), 100, false));
-    assert_eq!(most.into_inner(), 2);
+    assert_eq!(max_running.into_inner(), 2);
 }
 
 #[test]
@@ -23,11 +23,11 @@ fn failure_stops_later_jobs_unless_keep_going_is_set() {
         [(false, false, &[0, 1][..]), (true, false, &[0, 1, 2]), (false, true, &[0, 1])]
     {
         let started = &Mutex::new(Vec::new());
-        let job = |number| {
+        let job = |index| {
             let work = move || {
-                started.lock().unwrap().push(number);
-                assert!(number != 1 || !panics);
-                number != 1
+                started.lock().unwrap().push(index);
+                assert!(index != 1 || !panics);
+                index != 1
             };
             Job { load: 300, run: Box::new(work) }
         };

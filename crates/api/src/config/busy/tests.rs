@@ -96,16 +96,16 @@ fn assert_errors(table: &[ErrorCase<'_>]) {
 
 #[test]
 fn busy_hints_are_disabled_by_default() {
-    let (rules, selects) = compiled("");
-    assert!(rules.is_empty() && selects.is_empty());
+    let (rules, selectors) = compiled("");
+    assert!(rules.is_empty() && selectors.is_empty());
     // A disabled section can be incomplete, because the chart always renders `rules`.
-    let (rules, selects) = compiled("busyHints: {enabled: false, rules: []}");
-    assert!(rules.is_empty() && selects.is_empty());
+    let (rules, selectors) = compiled("busyHints: {enabled: false, rules: []}");
+    assert!(rules.is_empty() && selectors.is_empty());
 }
 
 #[test]
 fn omitted_rule_keys_use_documented_defaults() {
-    let (rules, selects) = compiled(&busy_when("true", ""));
+    let (rules, selectors) = compiled(&busy_when("true", ""));
     let expected = RuleSpec {
         name: "one".into(),
         owner: None,
@@ -129,12 +129,12 @@ fn omitted_rule_keys_use_documented_defaults() {
         on_idle: OnIdle::Allow,
     };
     assert_eq!(rules[0].spec, expected);
-    assert!(selects[0].covers("any namespace"));
+    assert!(selectors[0].covers("any namespace"));
 }
 
 #[test]
 fn every_rule_key_is_copied_to_rule_spec() {
-    let (rules, selects) = compiled(FULL);
+    let (rules, selectors) = compiled(FULL);
     let expected = RuleSpec {
         name: "runner".into(),
         owner: Some(OwnerRule {
@@ -177,9 +177,9 @@ fn every_rule_key_is_copied_to_rule_spec() {
         ("a pod excluded by matchExpressions", "ci", labels(&[("app", "runner"), ("tier", "test")]), false),
     ];
     for (name, namespace, labels, expected) in table {
-        assert_eq!(selects[0].matches(namespace, &labels), expected, "{name}");
+        assert_eq!(selectors[0].matches(namespace, &labels), expected, "{name}");
     }
-    assert!(selects[1].matches("anywhere", &labels(&[("runner-pod", "x")])));
+    assert!(selectors[1].matches("anywhere", &labels(&[("runner-pod", "x")])));
 }
 
 #[test]
@@ -195,16 +195,16 @@ fn every_chart_preset_parses_and_compiles() {
 
 #[test]
 fn invalid_rule_error_includes_key_and_fix() {
-    let good = "states: [{state: Busy, when: 'true'}]";
+    let valid_states = "states: [{state: Busy, when: 'true'}]";
     let with = |rest: &str| busy_when("true", &format!(", {rest}"));
-    let named = |name: &str| rules(&[&format!("name: {name}, podSelector: {{matchLabels: {{a: b}}}}, {good}")]);
-    let selecting = |selector: &str| rules(&[&format!("name: one, podSelector: {selector}, {good}")]);
+    let named = |name: &str| rules(&[&format!("name: {name}, podSelector: {{matchLabels: {{a: b}}}}, {valid_states}")]);
+    let selecting = |selector: &str| rules(&[&format!("name: one, podSelector: {selector}, {valid_states}")]);
     let table: &[ErrorCase<'_>] = &[
         ("an unknown key", "busyHints: {enable: true}".into(), &["enable", "enabled"]),
         ("an unknown key of a rule", with("debounce: 5s"), &["debounce", "idleDebounce"]),
         ("an unknown hint", with("hints: {kured: true}"), &["kured", "busyLabel"]),
-        ("no name", rules(&[&format!("podSelector: {{matchLabels: {{a: b}}}}, {good}")]), &["name"]),
-        ("no selector", rules(&[&format!("name: one, {good}")]), &["podSelector"]),
+        ("no name", rules(&[&format!("podSelector: {{matchLabels: {{a: b}}}}, {valid_states}")]), &["name"]),
+        ("no selector", rules(&[&format!("name: one, {valid_states}")]), &["podSelector"]),
         ("no states", rule("maxBusy: 1h"), &["states"]),
         ("a state that does not exist", rule("states: [{state: Working, when: 'true'}]"), &["Working", "Busy", "Idle"]),
         ("a state without a condition", rule("states: [{state: Busy}]"), &["when"]),
@@ -223,8 +223,8 @@ fn invalid_rule_error_includes_key_and_fix() {
         (
             "two rules with the same name",
             rules(&[
-                &format!("name: one, podSelector: {{matchLabels: {{a: b}}}}, {good}"),
-                &format!("name: one, podSelector: {{matchLabels: {{a: c}}}}, {good}"),
+                &format!("name: one, podSelector: {{matchLabels: {{a: b}}}}, {valid_states}"),
+                &format!("name: one, podSelector: {{matchLabels: {{a: c}}}}, {valid_states}"),
             ]),
             &["busyHints.rules", "duplicate rule name \"one\""],
         ),
@@ -334,10 +334,10 @@ fn expression_error_includes_rule_state_and_position() {
         assert!(error.contains("invalid configuration config.yaml: busyHints.rules: "), "{name}: {error}");
         assert!(error.contains(expected), "{name}: {error}");
     }
-    let second = rules(&[
+    let invalid_second_rule = rules(&[
         "name: one, podSelector: {matchLabels: {a: b}}, states: [{state: Busy, when: 'true'}]",
         "name: two, podSelector: {matchLabels: {a: c}}, states: [{state: Done, when: 'true'}, {state: Idle, when: '1 +'}]",
     ]);
-    let error = parse(&second).unwrap_err().to_string();
+    let error = parse(&invalid_second_rule).unwrap_err().to_string();
     assert!(error.contains("rule two: states[1] (Idle): line 1, column"), "{error}");
 }

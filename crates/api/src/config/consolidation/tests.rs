@@ -14,26 +14,26 @@ fn parse(section: &str) -> Result<Consolidation, String> {
 
 #[test]
 fn every_key_is_copied_to_options() {
-    let read = parse(
+    let parsed = parse(
         "{coverage: NodePoolAZ, isolation: NodePoolAZStrict, destinations: NodePool, deadline: 5s,
           preferences: Ignore, spotToSpot: true,
           zoneBudgets: [{nodePool: general, zone: a, nodes: '1'}, {nodePool: general, nodes: 10%}]}",
     );
-    let read = read.unwrap();
-    assert_eq!(read.deadline, Duration::from_secs(5));
-    let options = read.options();
+    let section = parsed.unwrap();
+    assert_eq!(section.deadline, Duration::from_secs(5));
+    let options = section.options();
     assert_eq!(options.coverage, Coverage::NodePoolAz);
     assert_eq!(options.isolation, Isolation::NodePoolAzStrict);
     assert_eq!(options.destinations, Destinations::NodePool);
     assert_eq!(options.zone_budgets.len(), 2);
-    let rules = read.simulation_options(Options::default());
-    assert_eq!((rules.preferences, rules.spot_to_spot), (Preferences::Ignore, true));
+    let simulation = section.simulation_options(Options::default());
+    assert_eq!((simulation.preferences, simulation.spot_to_spot), (Preferences::Ignore, true));
     assert_eq!(parse("{}").unwrap(), Consolidation::default());
 }
 
 #[test]
 fn invalid_value_error_includes_key() {
-    for (section, words) in [
+    for (section, expected) in [
         ("{coverage: Pool}", "NodePoolAZ"),
         ("{deadline: 0s}", "consolidation.deadline"),
         ("{interval: 0s}", "consolidation.interval"),
@@ -42,7 +42,7 @@ fn invalid_value_error_includes_key() {
         ("{zoneBudgets: [{nodePool: a}]}", "nodes"),
     ] {
         let error = parse(section).unwrap_err();
-        assert!(error.contains(words), "{section}: {error}");
+        assert!(error.contains(expected), "{section}: {error}");
     }
 }
 

@@ -5,12 +5,12 @@ use serde_json::{Value, json};
 use super::*;
 use crate::testing;
 
-fn mistakes(more: &Value, schemas: &Schemas) -> Vec<String> {
+fn mistakes(rule_patch: &Value, schemas: &Schemas) -> Vec<String> {
     let mut rule = json!({
         "name": "one", "podSelector": {"matchLabels": {"app": "press"}}, "states": [{"state": "Busy", "when": "true"}],
         "owner": {"group": "batch", "kind": "Job"}, "linkedPods": {"labelKey": "of"},
     });
-    json_patch::merge(&mut rule, more);
+    json_patch::merge(&mut rule, rule_patch);
     let config = testing::config(&format!("busyHints: {}", json!({"enabled": true, "rules": [rule]})));
     config.mistakes(schemas).iter().map(ToString::to_string).collect()
 }
@@ -72,9 +72,9 @@ fn faulty_rule_parses_and_reports_one_mistake() {
         (json!({"namespaces": ["kube-system"]}), "is excluded"),
     ];
     let schemas = Schemas::built_in();
-    for (more, expected) in table {
-        let found = mistakes(&more, &schemas);
-        assert!(matches!(&found[..], [only] if only.contains(expected)), "{more}: {found:?}");
+    for (rule_patch, expected) in table {
+        let reported = mistakes(&rule_patch, &schemas);
+        assert!(matches!(&reported[..], [only] if only.contains(expected)), "{rule_patch}: {reported:?}");
     }
 }
 
@@ -102,12 +102,12 @@ fn plausible_expressions_report_no_mistakes() {
 
 #[test]
 fn custom_owner_fields_are_checked_if_schema_is_known() {
-    let mut read = Schemas::built_in();
+    let mut with_worker = Schemas::built_in();
     let status = json!({"type": "object", "properties": {"task": {"type": "string"},
         "free": {"type": "object", "properties": {}, "x-kubernetes-preserve-unknown-fields": true}}});
     let worker = json!({"type": "object", "x-kubernetes-group-version-kind": [{"group": "ci.example", "kind": "Worker"}],
         "properties": {"status": {"allOf": [{"$ref": "#/components/schemas/status"}]}}});
-    read.add(
+    with_worker.add(
         &GroupKind::new("ci.example", "Worker"),
         json!({"components": {"schemas": {"w": worker, "status": status}}}),
     );
@@ -120,10 +120,10 @@ fn custom_owner_fields_are_checked_if_schema_is_known() {
         ("!has(owner.status) || !has(owner.status.jobId)", 0, 1),
         ("has(owner.metadata.lables)", 1, 1),
     ];
-    for (expression, without, with) in table {
+    for (expression, without_schema, with_schema) in table {
         let mut rule = when(expression);
         rule["owner"] = json!({"group": "ci.example", "kind": "Worker"});
-        let found = [&Schemas::built_in(), &read].map(|schemas| mistakes(&rule, schemas).len());
-        assert_eq!(found, [without, with], "{expression}");
+        let counts = [&Schemas::built_in(), &with_worker].map(|schemas| mistakes(&rule, schemas).len());
+        assert_eq!(counts, [without_schema, with_schema], "{expression}");
     }
 }

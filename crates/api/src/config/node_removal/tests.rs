@@ -7,14 +7,14 @@ use crate::testing::{self, REQUIRED_KEYS};
 
 #[test]
 fn default_is_30s_stability_without_soft_signals() {
-    let doom = testing::config("").eviction_hold.doom;
-    assert_eq!((doom.stability(), doom.soft_signals), (SignedDuration::from_secs(30), false));
-    assert_eq!(doom.signals(), belay_decide::node_removal::Signals::default());
+    let node_removal = testing::config("").eviction_hold.doom;
+    assert_eq!((node_removal.stability(), node_removal.soft_signals), (SignedDuration::from_secs(30), false));
+    assert_eq!(node_removal.signals(), belay_decide::node_removal::Signals::default());
 }
 
 #[test]
 fn custom_taints_and_conditions_are_signals() {
-    let doom = testing::config(
+    let node_removal = testing::config(
         "evictionHold:
   doom:
     signalStability: 1m
@@ -25,11 +25,11 @@ fn custom_taints_and_conditions_are_signals() {
     )
     .eviction_hold
     .doom;
-    assert_eq!((doom.stability(), doom.soft_signals), (SignedDuration::from_secs(60), true));
-    let signals = doom.signals();
+    assert_eq!((node_removal.stability(), node_removal.soft_signals), (SignedDuration::from_secs(60), true));
+    let signals = node_removal.signals();
     assert_eq!(signals.conditions, ["KernelDeadlock"]);
-    let soon = Some(SignedDuration::from_secs(45));
-    assert_eq!(signals.taints, [("example.com/going".to_owned(), None), ("example.com/soon".to_owned(), soon)]);
+    let notice = Some(SignedDuration::from_secs(45));
+    assert_eq!(signals.taints, [("example.com/going".to_owned(), None), ("example.com/soon".to_owned(), notice)]);
 }
 
 #[test]

@@ -27,7 +27,7 @@ fn strip_unused(schema: &Value) -> Value {
 fn built_in_schemas_match_api_types() {
     let generator = &mut SchemaGenerator::default();
     let metadata = generator.subschema_for::<ObjectMeta>();
-    let mut all = BTreeMap::from([
+    let mut schemas = BTreeMap::from([
         (
             ANY_KIND.to_owned(),
             json!({"type": "object", "properties": {"metadata": metadata}, "additionalProperties": true}),
@@ -41,8 +41,9 @@ fn built_in_schemas_match_api_types() {
         kind::<batch::v1::CronJob>(generator),
         kind::<batch::v1::Job>(generator),
     ]);
-    all.extend(generator.definitions().clone());
-    let lines: Vec<_> = all.iter().map(|(name, schema)| format!("{}: {}", json!(name), strip_unused(schema))).collect();
+    schemas.extend(generator.definitions().clone());
+    let lines: Vec<_> =
+        schemas.iter().map(|(name, schema)| format!("{}: {}", json!(name), strip_unused(schema))).collect();
     let expected = format!("{{\n{}\n}}\n", lines.join(",\n"));
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         return std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/src/config/schemas.json"), expected).unwrap();

@@ -8,13 +8,15 @@ fn node(labels: &Value, taints: &Value) -> DynamicObject {
 
 #[test]
 fn taint_patch_preserves_other_taints_and_is_idempotent() {
-    let theirs = json!({"key": "karpenter.sh/disrupted", "effect": "NoExecute", "timeAdded": "2026-01-01T00:00:00Z"});
-    let (without, with) = (json!([theirs]), json!([theirs, {"key": CONSOLIDATING, "effect": "NoSchedule"}]));
-    let written = |has: &Value, is_wanted| {
-        taint_patch(&node(&json!({}), has), is_wanted).map(|patch| patch["spec"]["taints"].clone())
+    let other_taint =
+        json!({"key": "karpenter.sh/disrupted", "effect": "NoExecute", "timeAdded": "2026-01-01T00:00:00Z"});
+    let (untainted, tainted) =
+        (json!([other_taint]), json!([other_taint, {"key": CONSOLIDATING, "effect": "NoSchedule"}]));
+    let patched_taints = |taints: &Value, is_wanted| {
+        taint_patch(&node(&json!({}), taints), is_wanted).map(|patch| patch["spec"]["taints"].clone())
     };
-    assert_eq!((written(&without, true), written(&with, true)), (Some(with.clone()), None));
-    assert_eq!((written(&with, false), written(&without, false)), (Some(without.clone()), None));
+    assert_eq!((patched_taints(&untainted, true), patched_taints(&tainted, true)), (Some(tainted.clone()), None));
+    assert_eq!((patched_taints(&tainted, false), patched_taints(&untainted, false)), (Some(untainted.clone()), None));
 }
 
 #[test]

@@ -11,11 +11,11 @@ fn long_ago() -> Timestamp {
 }
 
 /// Returns the node with this number, in the pool with the same number.
-fn node(at: usize) -> NodeFacts {
+fn node(number: usize) -> NodeFacts {
     NodeFacts {
-        node: NodeView { name: format!("n{at}").into(), ..NodeView::default() },
+        node: NodeView { name: format!("n{number}").into(), ..NodeView::default() },
         created: long_ago(),
-        pool: Some(format!("pool{at}").into()),
+        pool: Some(format!("pool{number}").into()),
         topology: Arc::default(),
         leaving: false,
         drifted: false,
@@ -26,15 +26,15 @@ fn node(at: usize) -> NodeFacts {
 }
 
 /// Returns a pod on the node with this number.
-fn pod(at: usize) -> KnownPod {
-    let name = at.to_string();
+fn pod(number: usize) -> KnownPod {
+    let name = number.to_string();
     KnownPod {
         pod: CostPod {
             namespace: "shop".into(),
-            name: format!("web-{at}").into(),
-            uid: format!("web-{at}-uid").into(),
-            set: Some(format!("set{at}").into()),
-            node: Some(format!("n{at}").into()),
+            name: format!("web-{number}").into(),
+            uid: format!("web-{number}-uid").into(),
+            set: Some(format!("set{number}").into()),
+            node: Some(format!("n{number}").into()),
             phase: PodPhase::Running,
             terminating: false,
             readiness: Readiness::Ready(Some(long_ago())),
@@ -55,13 +55,13 @@ fn pod(at: usize) -> KnownPod {
     }
 }
 
-fn set(at: usize) -> KnownSet {
+fn set(number: usize) -> KnownSet {
     let set = SetView {
         kind: SetKind::ReplicaSet,
         skip_reason: None,
         namespace: "shop".into(),
-        name: format!("web-{at}").into(),
-        uid: format!("set{at}").into(),
+        name: format!("web-{number}").into(),
+        uid: format!("set{number}").into(),
         replicas: 2,
         constraints: Vec::new(),
         paused: false,
@@ -70,14 +70,14 @@ fn set(at: usize) -> KnownSet {
 }
 
 /// Returns an exhausted PodDisruptionBudget for the pod with this number.
-fn budget(at: usize) -> Budget {
-    let name = at.to_string();
+fn budget(number: usize) -> Budget {
+    let name = number.to_string();
     let selects: Selects = Arc::new(move |labels| labels.get("app") == Some(&name));
     Budget {
         namespace: "shop".into(),
-        name: format!("web-{at}").into(),
+        name: format!("web-{number}").into(),
         created: long_ago(),
-        selector: at.to_string().into(),
+        selector: number.to_string().into(),
         selects,
         exhausted_since: Some(long_ago()),
         lets_unready_go: false,
@@ -85,21 +85,21 @@ fn budget(at: usize) -> Budget {
 }
 
 /// Returns a drifted NodeClaim for the node with this number.
-fn claim(at: usize) -> Claim {
-    Claim { name: format!("c{at}").into(), node: Some(format!("n{at}").into()), leaving: false, drifted: true }
+fn claim(number: usize) -> Claim {
+    Claim { name: format!("c{number}").into(), node: Some(format!("n{number}").into()), leaving: false, drifted: true }
 }
 
-fn pool(at: usize) -> Pool {
-    Pool { name: format!("pool{at}").into(), never_consolidates: true }
+fn pool(number: usize) -> Pool {
+    Pool { name: format!("pool{number}").into(), never_consolidates: true }
 }
 
 /// Returns a cache with three nodes and three pods.
 fn filled() -> DeletionCostCache {
     let costs = DeletionCostCache::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)));
     costs.write(|cluster| {
-        for at in 1..=3 {
-            cluster.put_node(node(at));
-            cluster.put_pod(pod(at), Clock::wall());
+        for number in 1..=3 {
+            cluster.put_node(node(number));
+            cluster.put_pod(pod(number), Clock::wall());
         }
     });
     costs
@@ -114,15 +114,15 @@ fn assert_sink_updates_cache<V: Send>(
     what: &str,
     costs: &DeletionCostCache,
     make: impl Fn(usize) -> V,
-    is_seen: impl Fn(&Cluster, usize) -> bool,
+    is_cached: impl Fn(&Cluster, usize) -> bool,
 ) where
     CostSink: Sink<V>,
 {
     let mut sink = CostSink(Some(costs.clone()));
     let expect = |step: &str, expected: &[usize]| {
         costs.write(|cluster| cluster.reconcile(Clock::wall()));
-        let seen: Vec<_> = costs.read(|cluster| (1..=3).filter(|at| is_seen(cluster, *at)).collect());
-        assert_eq!(seen, expected, "{what}: {step}");
+        let cached: Vec<_> = costs.read(|cluster| (1..=3).filter(|at| is_cached(cluster, *at)).collect());
+        assert_eq!(cached, expected, "{what}: {step}");
         assert!(costs.changed().now_or_never().is_some(), "{what}: {step} notifies");
         assert!(costs.changed().now_or_never().is_none(), "{what}: {step} notifies once; a reconcile does not notify");
     };
@@ -143,48 +143,51 @@ fn assert_sink_updates_cache<V: Send>(
 
 #[test]
 fn watch_events_update_cache_and_notify() {
-    let is_blocked = |cluster: &Cluster, at: usize| {
-        let verdict = cluster.ranking().verdict(&format!("n{at}"));
+    let is_blocked = |cluster: &Cluster, number: usize| {
+        let verdict = cluster.ranking().verdict(&format!("n{number}"));
         matches!(verdict, Some(Verdict::Protected(Protection::Budget { .. })))
     };
-    let of_node = |cluster: &Cluster, at: usize| cluster.node(&format!("n{at}")).cloned();
-    assert_sink_updates_cache("nodes", &empty(), node, |cluster, at| of_node(cluster, at).is_some());
-    assert_sink_updates_cache("pods", &empty(), pod, |cluster, at| {
-        cluster.known_set_of("shop", &format!("web-{at}")).is_some()
+    let cached_node = |cluster: &Cluster, number: usize| cluster.node(&format!("n{number}")).cloned();
+    assert_sink_updates_cache("nodes", &empty(), node, |cluster, number| cached_node(cluster, number).is_some());
+    assert_sink_updates_cache("pods", &empty(), pod, |cluster, number| {
+        cluster.known_set_of("shop", &format!("web-{number}")).is_some()
     });
-    assert_sink_updates_cache("ReplicaSets", &empty(), set, |cluster, at| cluster.set(&format!("set{at}")).is_some());
+    assert_sink_updates_cache("ReplicaSets", &empty(), set, |cluster, number| {
+        cluster.set(&format!("set{number}")).is_some()
+    });
     assert_sink_updates_cache("budgets", &filled(), budget, is_blocked);
-    assert_sink_updates_cache("NodeClaims", &filled(), claim, |cluster, at| {
-        of_node(cluster, at).is_some_and(|node| node.drifted)
+    assert_sink_updates_cache("NodeClaims", &filled(), claim, |cluster, number| {
+        cached_node(cluster, number).is_some_and(|node| node.drifted)
     });
-    let is_still =
-        |cluster: &Cluster, at| of_node(cluster, at).and_then(|node| node.keep) == Some(KeepReason::ConsolidationOff);
-    assert_sink_updates_cache("NodePools", &filled(), pool, is_still);
+    let is_consolidation_off = |cluster: &Cluster, number| {
+        cached_node(cluster, number).and_then(|node| node.keep) == Some(KeepReason::ConsolidationOff)
+    };
+    assert_sink_updates_cache("NodePools", &filled(), pool, is_consolidation_off);
 }
 
 #[test]
 fn relist_applies_changes() {
     let costs = filled();
     let mut sink = CostSink(Some(costs.clone()));
-    let is = |ask: &dyn Fn(&Cluster) -> bool| costs.read(ask);
+    let cache_satisfies = |predicate: &dyn Fn(&Cluster) -> bool| costs.read(predicate);
     sink.replace(vec![pool(1)]);
     sink.replace(vec![Pool { never_consolidates: false, ..pool(1) }]);
-    assert!(is(&|cluster| cluster.node("n1").unwrap().keep.is_none()));
+    assert!(cache_satisfies(&|cluster| cluster.node("n1").unwrap().keep.is_none()));
     sink.replace(vec![claim(1)]);
     sink.replace(vec![Claim { node: Some("n2".into()), ..claim(1) }]);
-    assert!(is(&|cluster| !cluster.node("n1").unwrap().drifted && cluster.node("n2").unwrap().drifted));
+    assert!(cache_satisfies(&|cluster| !cluster.node("n1").unwrap().drifted && cluster.node("n2").unwrap().drifted));
     sink.replace(vec![NodeFacts { leaving: true, ..node(1) }]);
-    assert!(is(&|cluster| cluster.node("n1").unwrap().leaving && cluster.node("n2").is_none()));
+    assert!(cache_satisfies(&|cluster| cluster.node("n1").unwrap().leaving && cluster.node("n2").is_none()));
     let mut bigger = set(1);
     bigger.set.replicas = 9;
     sink.replace(vec![set(1)]);
     sink.replace(vec![bigger]);
-    assert!(is(&|cluster| cluster.set("set1").unwrap().replicas == 9));
-    let mut moved = pod(1);
-    moved.pod.set = None;
-    for list in [vec![moved.clone()], vec![pod(1), moved]] {
+    assert!(cache_satisfies(&|cluster| cluster.set("set1").unwrap().replicas == 9));
+    let mut orphaned = pod(1);
+    orphaned.pod.set = None;
+    for list in [vec![orphaned.clone()], vec![pod(1), orphaned]] {
         sink.replace(list);
-        assert!(is(&|cluster| cluster.known_set_of("shop", "web-1") == Some(None)));
+        assert!(cache_satisfies(&|cluster| cluster.known_set_of("shop", "web-1") == Some(None)));
     }
 }
 
@@ -236,16 +239,16 @@ impl Sink<u8> for Log {
 #[test]
 fn tee_sink_feeds_each_cache_its_own_objects() {
     let (first, second) = (Log::default(), Log::default());
-    let mut pair = TeeSink(first.clone(), second.clone());
-    let both: [(Option<u8>, Option<u8>); 4] = [(Some(1), Some(11)), (Some(2), None), (None, Some(12)), (None, None)];
-    pair.replace(both.to_vec());
-    for one in both {
-        pair.apply(one);
+    let mut tee = TeeSink(first.clone(), second.clone());
+    let objects: [(Option<u8>, Option<u8>); 4] = [(Some(1), Some(11)), (Some(2), None), (None, Some(12)), (None, None)];
+    tee.replace(objects.to_vec());
+    for object in objects {
+        tee.apply(object);
     }
-    for one in both {
-        pair.delete(one);
+    for object in objects {
+        tee.delete(object);
     }
-    pair.replace(vec![(None, Some(13))]);
+    tee.replace(vec![(None, Some(13))]);
     assert_eq!(*first.0.lock(), ["all [1, 2]", "put 1", "put 2", "take 1", "take 2", "all []"]);
     assert_eq!(*second.0.lock(), ["all [11, 12]", "put 11", "put 12", "take 11", "take 12", "all [13]"]);
 }

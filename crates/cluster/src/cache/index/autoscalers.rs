@@ -29,8 +29,8 @@ pub(super) struct Autoscalers {
 impl Autoscalers {
     /// Returns the autoscaler that governs this Deployment.
     pub(super) fn governing(&self, key: &WorkloadKey) -> Option<&AutoscalerView> {
-        let all = self.by_target.get(key)?.iter();
-        all.min_by_key(|one| (one.surge.is_none(), Reverse(one.scaler_kind), one.object.name.as_str()))
+        let views = self.by_target.get(key)?.iter();
+        views.min_by_key(|view| (view.surge.is_none(), Reverse(view.scaler_kind), view.object.name.as_str()))
     }
 
     /// Stores an autoscaler and returns its previous view.
@@ -49,10 +49,11 @@ impl Autoscalers {
     fn take(&mut self, scaler_kind: ScalerKind, namespace: &str, name: &str) -> Option<AutoscalerView> {
         let target = self.targets.remove(&(scaler_kind, namespace.into(), name.into()))?;
         let key = WorkloadKey { namespace: namespace.into(), name: target };
-        let all = self.by_target.get_mut(&key)?;
-        let at = all.iter().position(|one| one.scaler_kind == scaler_kind && one.object.name == name)?;
-        let view = all.swap_remove(at);
-        if all.is_empty() {
+        let views = self.by_target.get_mut(&key)?;
+        let index =
+            views.iter().position(|candidate| candidate.scaler_kind == scaler_kind && candidate.object.name == name)?;
+        let view = views.swap_remove(index);
+        if views.is_empty() {
             self.by_target.remove(&key);
         }
         Some(view)
@@ -88,12 +89,12 @@ impl State {
     }
 
     fn put_autoscaler(&mut self, autoscaler: Autoscaler, touched: &mut Affected) {
-        let now = autoscaler.view.clone();
+        let after = autoscaler.view.clone();
         let before = self.autoscalers.put(autoscaler);
         // An autoscaler updates its status constantly. The new resourceVersion only matters to a reconcile that is
         // about to write to the autoscaler.
-        let is_news = before.as_ref().map(unversioned) != now.as_ref().map(unversioned);
-        self.autoscaler_changed(before.iter().chain(&now), is_news, touched);
+        let has_changed = before.as_ref().map(unversioned) != after.as_ref().map(unversioned);
+        self.autoscaler_changed(before.iter().chain(&after), has_changed, touched);
     }
 
     fn take_autoscaler(&mut self, autoscaler: &Autoscaler, touched: &mut Affected) {
@@ -104,16 +105,16 @@ impl State {
     fn autoscaler_changed<'a>(
         &mut self,
         views: impl Iterator<Item = &'a AutoscalerView>,
-        is_news: bool,
+        has_changed: bool,
         touched: &mut Affected,
     ) {
         for view in views {
             let key = WorkloadKey::new(&view.object.namespace, &view.target);
             self.update_surged(&key);
-            if is_news {
+            if has_changed {
                 touched.policies.push(key.namespace.clone());
             }
-            if is_news || self.surged.contains(&key) || self.holds_by_workload.contains_key(&key) {
+            if has_changed || self.surged.contains(&key) || self.holds_by_workload.contains_key(&key) {
                 touched.workloads.push(key);
             }
         }
@@ -137,9 +138,9 @@ impl Sink<Autoscaler> for AutoscalerSink {
         self.index.change(|state, touched| {
             let listed: HashSet<_> = objects.iter().map(|object| (&object.namespace, &object.name)).collect();
             let known = state.autoscalers.targets.keys().filter(|(scaler_kind, ..)| *scaler_kind == self.scaler_kind);
-            let gone: Vec<_> =
+            let deleted: Vec<_> =
                 known.filter(|(_, namespace, name)| !listed.contains(&(namespace, name))).cloned().collect();
-            for (scaler_kind, namespace, name) in gone {
+            for (scaler_kind, namespace, name) in deleted {
                 state.take_autoscaler(&Autoscaler { scaler_kind, namespace, name, view: None }, touched);
             }
             for object in objects {

@@ -50,46 +50,46 @@ pub(super) struct BusyIndex {
 }
 
 impl BusyIndex {
-    fn put_pod(&mut self, rule: usize, pod: BusyPod, touched: &mut Affected) {
-        self.take_pod(rule, &pod, touched);
+    fn put_pod(&mut self, rule_index: usize, pod: BusyPod, touched: &mut Affected) {
+        self.take_pod(rule_index, &pod, touched);
         if let Some(controller) = &pod.controller {
             let pods = self.pods_by_controller.entry(controller.uid.clone()).or_default();
             pods.insert(PodKey::new(&pod.namespace, &pod.name));
         }
         let (namespace, name) = (pod.namespace.clone(), pod.name.clone());
         match self.pods.get_mut(&namespace).and_then(|pods| pods.get_mut(&name)) {
-            Some(views) => drop(views.insert(rule, pod)),
-            None => drop(insert(&mut self.pods, &namespace, &name, BTreeMap::from([(rule, pod)]))),
+            Some(views) => drop(views.insert(rule_index, pod)),
+            None => drop(insert(&mut self.pods, &namespace, &name, BTreeMap::from([(rule_index, pod)]))),
         }
     }
 
-    fn take_pod(&mut self, rule: usize, pod: &BusyPod, touched: &mut Affected) {
+    fn take_pod(&mut self, rule_index: usize, pod: &BusyPod, touched: &mut Affected) {
         let key = PodKey::new(&pod.namespace, &pod.name);
-        self.forget_pod(rule, &key);
+        self.forget_pod(rule_index, &key);
         touched.pods.push(key);
     }
 
-    fn forget_pod(&mut self, rule: usize, key: &PodKey) {
+    fn forget_pod(&mut self, rule_index: usize, key: &PodKey) {
         let Some(views) = self.pods.get_mut(&key.namespace).and_then(|pods| pods.get_mut(&key.name)) else { return };
-        let gone = views.remove(&rule).and_then(|gone| gone.controller);
+        let old_controller = views.remove(&rule_index).and_then(|gone| gone.controller);
         // Several rules can select the pod, and each has its own watch. The pod stays indexed under its controller while
         // another rule's view of it still has that controller.
-        let is_left = |uid: &str| {
+        let is_referenced = |uid: &str| {
             views.values().any(|pod| pod.controller.as_ref().is_some_and(|controller| *controller.uid == *uid))
         };
-        let gone = gone.filter(|gone| !is_left(&gone.uid));
+        let unreferenced = old_controller.filter(|gone| !is_referenced(&gone.uid));
         if views.is_empty() {
             remove(&mut self.pods, &key.namespace, &key.name);
         }
-        if let Some(controller) = gone {
+        if let Some(controller) = unreferenced {
             remove_from_set(&mut self.pods_by_controller, &controller.uid, key);
         }
     }
 
     /// Enqueues the pods that this object owns, directly or through an intermediate owner.
     fn enqueue_pods_of_owner(&self, uid: &str, touched: &mut Affected) {
-        let through = self.owned.get(uid).into_iter().flatten();
-        for uid in through.map(|uid| &**uid).chain([uid]) {
+        let intermediates = self.owned.get(uid).into_iter().flatten();
+        for uid in intermediates.map(|uid| &**uid).chain([uid]) {
             touched.pods.extend(self.pods_by_controller.get(uid).into_iter().flatten().cloned());
         }
     }
@@ -112,10 +112,10 @@ impl BusyIndex {
     /// Removes the owner cached under this name, regardless of the deleted object's final state.
     fn take_owner(&mut self, kind: &GroupKind, owner: &Owner, touched: &mut Affected) {
         let Some(owners) = self.owners.get_mut(kind) else { return };
-        let Some(gone) = remove(owners, &owner.namespace, &owner.name) else { return };
-        self.enqueue_pods_of_owner(&gone.uid, touched);
-        if let Some(controller) = gone.controller {
-            remove_from_set(&mut self.owned, &controller.uid, &gone.uid);
+        let Some(removed) = remove(owners, &owner.namespace, &owner.name) else { return };
+        self.enqueue_pods_of_owner(&removed.uid, touched);
+        if let Some(controller) = removed.controller {
+            remove_from_set(&mut self.owned, &controller.uid, &removed.uid);
         }
     }
 
@@ -124,20 +124,20 @@ impl BusyIndex {
             return;
         }
         self.take_linked(label, &pod, touched);
-        let to = PodKey::new(&pod.namespace, &pod.to);
-        self.linked_to.entry((label.into(), to.clone())).or_default().insert(pod.name.clone());
-        touched.pods.push(to);
+        let target = PodKey::new(&pod.namespace, &pod.to);
+        self.linked_to.entry((label.into(), target.clone())).or_default().insert(pod.name.clone());
+        touched.pods.push(target);
         let (namespace, name) = (pod.namespace.clone(), pod.name.clone());
         insert(self.linked.entry(label.into()).or_default(), &namespace, &name, pod);
     }
 
     fn take_linked(&mut self, label: &str, pod: &LinkedPod, touched: &mut Affected) {
-        let Some(named) = self.linked.get_mut(label) else { return };
+        let Some(by_name) = self.linked.get_mut(label) else { return };
         // The label may have changed, so use the cached value.
-        if let Some(gone) = remove(named, &pod.namespace, &pod.name) {
-            let to = PodKey::new(&gone.namespace, &gone.to);
-            remove_from_set(&mut self.linked_to, &(label.into(), to.clone()), &gone.name);
-            touched.pods.push(to);
+        if let Some(removed) = remove(by_name, &pod.namespace, &pod.name) {
+            let target = PodKey::new(&removed.namespace, &removed.to);
+            remove_from_set(&mut self.linked_to, &(label.into(), target.clone()), &removed.name);
+            touched.pods.push(target);
         }
     }
 
@@ -150,22 +150,22 @@ impl BusyIndex {
     }
 
     fn lookup_owner<'a>(&'a self, rule: &Rule, pod: &BusyPod) -> OwnerLookup<'a> {
-        let Some(asked) = &rule.spec.owner else { return OwnerLookup::NotConfigured };
-        let controller = match &asked.through {
+        let Some(owner_rule) = &rule.spec.owner else { return OwnerLookup::NotConfigured };
+        let controller = match &owner_rule.through {
             None => pod.controller.as_ref(),
             Some(through) => self
                 .owner_of(through, &pod.namespace, pod.controller.as_ref())
                 .and_then(|through| through.controller.as_ref()),
         };
-        self.owner_of(&asked.kind, &pod.namespace, controller).map_or(OwnerLookup::Missing, OwnerLookup::Owner)
+        self.owner_of(&owner_rule.kind, &pod.namespace, controller).map_or(OwnerLookup::Missing, OwnerLookup::Owner)
     }
 
     fn linked<'a>(&'a self, rule: &Rule, pod: &BusyPod) -> Vec<&'a serde_json::Value> {
         let Some(label) = rule.spec.linked_label.as_deref() else { return Vec::new() };
         let key = (label.into(), PodKey::new(&pod.namespace, &pod.name));
-        let Some(named) = self.linked.get(label) else { return Vec::new() };
-        let pods_to = self.linked_to.get(&key).into_iter().flatten();
-        let pods = pods_to.filter_map(|name| get(named, &pod.namespace, name));
+        let Some(by_name) = self.linked.get(label) else { return Vec::new() };
+        let linked_names = self.linked_to.get(&key).into_iter().flatten();
+        let pods = linked_names.filter_map(|name| get(by_name, &pod.namespace, name));
         pods.filter(|linked| linked.applies_to(pod)).map(|linked| &linked.object).collect()
     }
 
@@ -178,7 +178,11 @@ impl BusyIndex {
         let keys = self.pods_by_controller.get(&controller.uid).into_iter().flatten();
         let pods = keys.filter_map(|key| self.governed(&key.namespace, &key.name)).map(|(_, pod)| pod);
         let others = pods.filter(|other| other.uid != pod.uid && !other.is_finished());
-        others.filter(|other| other.controller.as_ref().is_some_and(|its| its.uid == controller.uid)).count()
+        others
+            .filter(|other| {
+                other.controller.as_ref().is_some_and(|other_controller| other_controller.uid == controller.uid)
+            })
+            .count()
     }
 
     fn governed(&self, namespace: &str, name: &str) -> Option<(usize, &BusyPod)> {
@@ -221,28 +225,28 @@ impl Index {
     }
 
     /// Calls `query` with a pod's busy facts, under the read lock.
-    pub fn busy<R>(&self, key: &PodKey, ask: impl FnOnce(BusyFacts<'_>) -> R) -> R {
+    pub fn busy<R>(&self, key: &PodKey, query: impl FnOnce(BusyFacts<'_>) -> R) -> R {
         let state = self.state.read();
         let selected = state
             .busy
             .governed(&key.namespace, &key.name)
             .filter(|_| !state.ignored_namespaces.contains(&*key.namespace));
-        let governed = selected.and_then(|(number, pod)| {
-            let rule = self.rules.get(number)?;
-            let seen =
+        let governed = selected.and_then(|(rule_index, pod)| {
+            let rule = self.rules.get(rule_index)?;
+            let inputs =
                 StateInputs { pod, owner: state.busy.lookup_owner(rule, pod), linked: state.busy.linked(rule, pod) };
             let node = state.nodes.drain_state(pod.node.as_deref());
-            Some(GovernedPod { rule_index: number, rule, inputs: seen, siblings: state.busy.siblings(rule, pod), node })
+            Some(GovernedPod { rule_index, rule, inputs, siblings: state.busy.siblings(rule, pod), node })
         });
         let names = state.busy.holds_by_pod.get(key).into_iter().flatten();
         let holds = names.filter_map(|name| get(&state.holds, &key.namespace, name)).collect();
-        let living = get(&state.pods, &key.namespace, &key.name).and_then(|pod| uid_if_active(pod));
-        ask(BusyFacts { governed, active_uid: living, holds })
+        let active_uid = get(&state.pods, &key.namespace, &key.name).and_then(|pod| uid_if_active(pod));
+        query(BusyFacts { governed, active_uid, holds })
     }
 
     /// Calls `query` with the cached owner of a pod that is being created.
-    pub fn owner_of_new_pod<R>(&self, rule: &Rule, pod: &BusyPod, ask: impl FnOnce(OwnerLookup<'_>) -> R) -> R {
-        ask(self.state.read().busy.lookup_owner(rule, pod))
+    pub fn owner_of_new_pod<R>(&self, rule: &Rule, pod: &BusyPod, query: impl FnOnce(OwnerLookup<'_>) -> R) -> R {
+        query(self.state.read().busy.lookup_owner(rule, pod))
     }
 
     /// Returns whether the pod has non-handover holds.
@@ -266,10 +270,12 @@ impl Index {
     /// Returns the pods that are busy or starting, and all pods of the rules for which `is_known` returns false.
     pub fn busy_or_starting_pods(&self, is_known: impl Fn(usize) -> bool, now: Timestamp) -> Vec<(String, String)> {
         use belay_decide::busy::State::{Busy, Starting};
-        let works = |GovernedPod { rule_index: number, rule, inputs: seen, .. }: GovernedPod<'_>| {
-            !is_known(number) || matches!(belay_decide::busy::evaluate_state(rule, &seen, now).state, Busy | Starting)
+        let may_be_busy = |GovernedPod { rule_index, rule, inputs, .. }: GovernedPod<'_>| {
+            !is_known(rule_index)
+                || matches!(belay_decide::busy::evaluate_state(rule, &inputs, now).state, Busy | Starting)
         };
-        let keys = self.busy_pods().into_iter().filter(|key| self.busy(key, |facts| facts.governed.is_some_and(works)));
+        let keys =
+            self.busy_pods().into_iter().filter(|key| self.busy(key, |facts| facts.governed.is_some_and(may_be_busy)));
         keys.map(|key| (key.namespace.into(), key.name.into())).collect()
     }
 
@@ -316,23 +322,14 @@ impl BusyIndex {
     /// Returns whether every map is empty, including the secondary indexes.
     pub(super) fn is_empty(&self) -> bool {
         // Exhaustive destructuring, so that a new field cannot be missed.
-        let Self {
-            pods,
-            pods_by_controller: pods_of,
-            owners,
-            owned,
-            linked,
-            linked_to,
-            holds_by_pod: holds_of,
-            with_hints,
-        } = self;
+        let Self { pods, pods_by_controller, owners, owned, linked, linked_to, holds_by_pod, with_hints } = self;
         pods.is_empty()
-            && pods_of.is_empty()
+            && pods_by_controller.is_empty()
             && owners.values().all(HashMap::is_empty)
             && owned.is_empty()
             && linked.values().all(HashMap::is_empty)
             && linked_to.is_empty()
-            && holds_of.is_empty()
+            && holds_by_pod.is_empty()
             && with_hints.is_empty()
     }
 }

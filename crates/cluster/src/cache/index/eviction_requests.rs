@@ -55,9 +55,9 @@ impl Requests {
 
     fn forget_eviction(&mut self, eviction: &EvictionView, touched: &mut Affected) {
         let object = &eviction.object;
-        let Some(gone) = remove(&mut self.evictions, &object.namespace, &object.name) else { return };
-        let pod = pod_of(&gone);
-        remove_from_set(&mut self.evictions_by_pod, &pod, gone.object.name.as_str());
+        let Some(removed) = remove(&mut self.evictions, &object.namespace, &object.name) else { return };
+        let pod = pod_of(&removed);
+        remove_from_set(&mut self.evictions_by_pod, &pod, removed.object.name.as_str());
         touched.requests.push(pod);
     }
 }
@@ -105,21 +105,24 @@ pub struct PodEvictions<'a> {
 
 impl Index {
     /// Calls `query` with the Evictions of pods with this name, under the read lock.
-    pub fn with_evictions<R>(&self, key: &PodKey, ask: impl FnOnce(&PodEvictions<'_>) -> R) -> R {
+    pub fn with_evictions<R>(&self, key: &PodKey, query: impl FnOnce(&PodEvictions<'_>) -> R) -> R {
         let state = self.state.read();
         let requests = &state.requests;
         let names = requests.evictions_by_pod.get(key).into_iter().flatten();
         let evictions: Vec<_> = names.filter_map(|name| get(&requests.evictions, &key.namespace, name)).collect();
-        let of_handovers =
-            evictions.iter().map(|one| hold_name(HoldReason::Handover, &key.name, &one.pod_uid).into_boxed_str());
-        let others =
-            [&requests.holds_by_pod, &state.busy.holds_by_pod].into_iter().filter_map(|of| of.get(key)).flatten();
-        let names: BTreeSet<Box<str>> = of_handovers.chain(others.cloned()).collect();
+        let handover_holds = evictions
+            .iter()
+            .map(|eviction| hold_name(HoldReason::Handover, &key.name, &eviction.pod_uid).into_boxed_str());
+        let other_holds = [&requests.holds_by_pod, &state.busy.holds_by_pod]
+            .into_iter()
+            .filter_map(|by_pod| by_pod.get(key))
+            .flatten();
+        let names: BTreeSet<Box<str>> = handover_holds.chain(other_holds.cloned()).collect();
         let holds = names.iter().filter_map(|name| get(&state.holds, &key.namespace, name)).collect();
         let pod = get(&state.pods, &key.namespace, &key.name);
         let deployment = pod.and_then(|pod| state.deployment_of(pod));
         let workload = deployment.map(|deployment| state.workload(deployment));
-        ask(&PodEvictions { evictions, holds, workload: workload.as_ref() })
+        query(&PodEvictions { evictions, holds, workload: workload.as_ref() })
     }
 
     /// Enqueues every pod that has an Eviction, or a hold that an Eviction triggered.
@@ -137,7 +140,7 @@ impl Requests {
     /// Returns whether every map is empty, including the secondary indexes.
     pub(super) fn is_empty(&self) -> bool {
         // Exhaustive destructuring, so that a new field cannot be missed.
-        let Self { evictions, evictions_by_pod: of, holds_by_pod: holds_of } = self;
-        evictions.is_empty() && of.is_empty() && holds_of.is_empty()
+        let Self { evictions, evictions_by_pod, holds_by_pod } = self;
+        evictions.is_empty() && evictions_by_pod.is_empty() && holds_by_pod.is_empty()
     }
 }

@@ -43,7 +43,7 @@ impl Nodes {
     pub(super) fn drain_state(&self, name: Option<&str>) -> NodeDrain {
         match name.and_then(|name| self.signalled.get(name)) {
             Some(node) if node.taints.iter().any(|taint| REMOVING.contains(&&**taint)) => NodeDrain::Removing,
-            Some(node) if evaluate_signals(node, &self.signals).is_some_and(|judged| !judged.soft) => {
+            Some(node) if evaluate_signals(node, &self.signals).is_some_and(|removal| !removal.soft) => {
                 NodeDrain::Cordoned
             }
             _ if self.is_listed => NodeDrain::None,
@@ -70,8 +70,8 @@ impl State {
     pub(super) fn remove_pod_from_node(&mut self, pod: &PodView) {
         let (Some(node), Some(set)) = (&pod.node, &pod.replica_set) else { return };
         let Some(sets) = self.sets_by_node.get_mut(node) else { return };
-        if let Some(at) = sets.iter().position(|uid| **uid == **set) {
-            sets.swap_remove(at);
+        if let Some(index) = sets.iter().position(|uid| **uid == **set) {
+            sets.swap_remove(index);
         }
         if sets.is_empty() {
             self.sets_by_node.remove(node);
@@ -103,19 +103,19 @@ impl State {
         }
     }
 
-    fn evaluate_signals(&mut self, node: &str, at: Timestamp, touched: &mut Affected) {
-        let judged = self.nodes.signalled.get(node).and_then(|view| evaluate_signals(view, &self.nodes.signals));
+    fn evaluate_signals(&mut self, node: &str, observed_at: Timestamp, touched: &mut Affected) {
+        let evaluated = self.nodes.signalled.get(node).and_then(|view| evaluate_signals(view, &self.nodes.signals));
         let before = self.node_removals.get(node);
-        let now = judged.map(|judged| NodeRemoval::observe(before, judged, at));
-        if before == now.as_ref() {
+        let after = evaluated.map(|signal| NodeRemoval::observe(before, signal, observed_at));
+        if before == after.as_ref() {
             return;
         }
-        let is_going = |removal: Option<&NodeRemoval>| removal.is_some_and(|removal| !removal.soft);
-        if is_going(before) != is_going(now.as_ref()) {
+        let is_being_removed = |removal: Option<&NodeRemoval>| removal.is_some_and(|removal| !removal.soft);
+        if is_being_removed(before) != is_being_removed(after.as_ref()) {
             // This can affect any handover, because a replacement pod does not count if its node is being removed.
             touched.all_with_holds(self, None);
         }
-        match now {
+        match after {
             Some(removal) => drop(self.node_removals.insert(node.into(), removal)),
             None => drop(self.node_removals.remove(node)),
         }
@@ -148,8 +148,9 @@ impl Indexed for ObservedNode {
     fn put(self, state: &mut State, touched: &mut Affected) {
         let Self { view, at } = self;
         let name = view.name.clone();
-        let tells = view.unschedulable || view.unreachable || !view.taints.is_empty() || !view.conditions.is_empty();
-        if tells {
+        let has_signal =
+            view.unschedulable || view.unreachable || !view.taints.is_empty() || !view.conditions.is_empty();
+        if has_signal {
             state.nodes.signalled.insert(name.clone(), view);
         } else {
             state.nodes.signalled.remove(&name);
@@ -167,17 +168,17 @@ impl Indexed for ObservedNode {
     }
 
     /// Updates nodes individually, to preserve the time at which each removal was first observed.
-    fn replace(all: Vec<Self>, state: &mut State, touched: &mut Affected) {
+    fn replace(listed: Vec<Self>, state: &mut State, touched: &mut Affected) {
         Self::known(state, touched);
         state.nodes.is_listed = true;
-        let names: HashSet<_> = all.iter().map(|one| one.view.name.clone()).collect();
-        let gone: Vec<_> = state.nodes.signalled.keys().filter(|name| !names.contains(*name)).cloned().collect();
-        for name in gone {
+        let names: HashSet<_> = listed.iter().map(|node| node.view.name.clone()).collect();
+        let deleted: Vec<_> = state.nodes.signalled.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        for name in deleted {
             state.nodes.signalled.remove(&name);
             state.node_removals.remove(&name);
         }
-        for one in all {
-            one.put(state, touched);
+        for node in listed {
+            node.put(state, touched);
         }
     }
 }

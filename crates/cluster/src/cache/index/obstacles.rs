@@ -31,15 +31,16 @@ impl Index {
     pub fn annotation_errors(&self, namespace: &str) -> Vec<(Reference, String)> {
         let state = self.state.read();
         let deployments = state.deployments.get(namespace).into_iter().flatten();
-        let annotation_error =
-            deployments.filter_map(|(_, one)| policy::annotation_error(one).map(|why| (Reference::workload(one), why)));
-        let sets = state.stateful_sets.get(namespace).into_iter().flatten().filter_map(|(name, set)| {
+        let deployment_errors = deployments.filter_map(|(_, deployment)| {
+            policy::annotation_error(deployment).map(|error| (Reference::workload(deployment), error))
+        });
+        let stateful_set_errors = state.stateful_sets.get(namespace).into_iter().flatten().filter_map(|(name, set)| {
             Some((
                 Reference { kind: "StatefulSet", ..Reference::deployment(name, &set.object.uid) },
                 set.annotation_error.clone()?,
             ))
         });
-        annotation_error.chain(sets).collect()
+        deployment_errors.chain(stateful_set_errors).collect()
     }
 }
 

@@ -28,17 +28,17 @@ pub(super) trait Indexed: Sized {
     /// Adds to `touched` the cached keys that a re-list of this kind affects.
     fn known(state: &State, touched: &mut Affected);
     /// Replaces all objects of this kind after a re-list.
-    fn replace(all: Vec<Self>, state: &mut State, touched: &mut Affected) {
+    fn replace(objects: Vec<Self>, state: &mut State, touched: &mut Affected) {
         Self::known(state, touched);
         Self::clear(state);
-        for one in all {
-            one.put(state, touched);
+        for object in objects {
+            object.put(state, touched);
         }
         Self::known(state, touched);
     }
     /// Takes the write lock and replaces all objects of this kind.
-    fn replace_in(index: &Index, all: Vec<Self>) {
-        index.change(|state, touched| Self::replace(all, state, touched));
+    fn replace_in(index: &Index, objects: Vec<Self>) {
+        index.change(|state, touched| Self::replace(objects, state, touched));
     }
 }
 
@@ -64,9 +64,9 @@ impl Affected {
 
     /// Adds the workloads with a handover in progress. Only those depend directly on nodes and policies.
     pub(super) fn all_with_holds(&mut self, state: &State, namespace: Option<&str>) {
-        let concerned =
+        let in_handover =
             state.workloads_in_handover().filter(|key| namespace.is_none_or(|namespace| &*key.namespace == namespace));
-        self.workloads.extend(concerned.cloned());
+        self.workloads.extend(in_handover.cloned());
     }
 }
 
@@ -131,11 +131,11 @@ impl Indexed for PodView {
         let before = state.pods.entry(Arc::clone(&namespace)).or_default().insert(Arc::clone(&name), Box::new(self));
         // A pod can be relabeled out of its ReplicaSet, or recreated with the same name.
         if let Some(before) = before {
-            let now =
+            let current_set =
                 state.pods.get(&namespace).and_then(|pods| pods.get(&name)).and_then(|pod| pod.replica_set.clone());
             state.remove_pod_from_node(&before);
-            if before.replica_set != now {
-                forget_pod_of(state, &before, touched);
+            if before.replica_set != current_set {
+                unlink_pod_from_set(state, &before, touched);
             }
         }
     }
@@ -145,35 +145,37 @@ impl Indexed for PodView {
     }
 
     /// Applies the list in batches, so that no admission request waits for 100,000 pods to be stored.
-    fn replace_in(index: &Index, mut all: Vec<Self>) {
+    fn replace_in(index: &Index, mut listed: Vec<Self>) {
         index.change(|state, touched| Self::known(state, touched));
-        let names: HashSet<_> = all.iter().map(|pod| (&pod.namespace, &pod.name)).collect();
+        let names: HashSet<_> = listed.iter().map(|pod| (&pod.namespace, &pod.name)).collect();
         // Read one namespace at a time. A long read also blocks requests, which queue behind any waiting writer.
         let namespaces: Vec<Arc<str>> = index.state.read().pods.keys().cloned().collect();
-        let mut gone = Vec::new();
+        let mut deleted = Vec::new();
         for namespace in namespaces {
             let known: Vec<Arc<str>> =
                 index.state.read().pods.get(&namespace).into_iter().flat_map(HashMap::keys).cloned().collect();
             let missing = known.into_iter().filter(|name| !names.contains(&(&namespace, name)));
-            gone.extend(missing.map(|name| (Arc::clone(&namespace), name)));
+            deleted.extend(missing.map(|name| (Arc::clone(&namespace), name)));
         }
-        for part in gone.chunks(LIST_BATCH_SIZE) {
+        for batch in deleted.chunks(LIST_BATCH_SIZE) {
             index.change(|state, touched| {
-                for (namespace, name) in part {
+                for (namespace, name) in batch {
                     take_pod(state, namespace, name, touched);
                 }
             });
         }
         // Skip unchanged pods, which are the majority: a thread that is preempted while it holds the write lock blocks
         // all requests. If a pod is listed twice, the last entry wins, even if it equals the cached pod.
-        if names.len() == all.len() {
-            all.retain(|pod| {
+        if names.len() == listed.len() {
+            listed.retain(|pod| {
                 get(&index.state.read().pods, &pod.namespace, &pod.name).is_none_or(|known| **known != *pod)
             });
         }
-        let mut all = all.into_iter();
-        while all.len() > 0 {
-            index.change(|state, touched| all.by_ref().take(LIST_BATCH_SIZE).for_each(|pod| pod.put(state, touched)));
+        let mut remaining = listed.into_iter();
+        while remaining.len() > 0 {
+            index.change(|state, touched| {
+                remaining.by_ref().take(LIST_BATCH_SIZE).for_each(|pod| pod.put(state, touched))
+            });
         }
         index.change(|state, touched| Self::known(state, touched));
     }
@@ -190,13 +192,13 @@ fn take_pod(state: &mut State, namespace: &str, name: &str, touched: &mut Affect
     state.set_has_hints(key, false, touched);
     if let Some(pod) = remove(&mut state.pods, namespace, name) {
         state.remove_pod_from_node(&pod);
-        forget_pod_of(state, &pod, touched);
+        unlink_pod_from_set(state, &pod, touched);
     }
     // A hold can outlive the link from its pod to the ReplicaSet.
     touched.all_with_holds(state, Some(namespace));
 }
 
-fn forget_pod_of(state: &mut State, pod: &PodView, touched: &mut Affected) {
+fn unlink_pod_from_set(state: &mut State, pod: &PodView, touched: &mut Affected) {
     let Some(set) = &pod.replica_set else { return };
     touched.replica_set(state, set);
     remove_from_set(&mut state.pods_by_set, &**set, &pod.name);
@@ -226,7 +228,7 @@ impl Indexed for ReplicaSetView {
                 state.set_owner.remove(&before.uid);
             }
             if before.deployment != deployment {
-                forget_set_of(state, &before, touched);
+                unlink_set_from_deployment(state, &before, touched);
             }
         }
     }
@@ -234,7 +236,7 @@ impl Indexed for ReplicaSetView {
     fn take(self, state: &mut State, touched: &mut Affected) {
         let Some(set) = remove(&mut state.replica_sets, &self.namespace, &self.name) else { return };
         state.set_owner.remove(&set.uid);
-        forget_set_of(state, &set, touched);
+        unlink_set_from_deployment(state, &set, touched);
     }
 
     fn known(state: &State, touched: &mut Affected) {
@@ -242,7 +244,7 @@ impl Indexed for ReplicaSetView {
     }
 }
 
-fn forget_set_of(state: &mut State, set: &ReplicaSetView, touched: &mut Affected) {
+fn unlink_set_from_deployment(state: &mut State, set: &ReplicaSetView, touched: &mut Affected) {
     let Some(deployment) = &set.deployment else { return };
     touched.deployment_uid(state, deployment);
     remove_from_set(&mut state.sets_by_deployment, deployment, &set.name);
@@ -267,8 +269,8 @@ impl Indexed for DeploymentView {
     }
 
     fn take(self, state: &mut State, touched: &mut Affected) {
-        if let Some(gone) = remove(&mut state.deployments, &self.namespace, &self.kind.qualified(&self.name)) {
-            state.deployment_names.remove(gone.uid.as_str());
+        if let Some(removed) = remove(&mut state.deployments, &self.namespace, &self.kind.qualified(&self.name)) {
+            state.deployment_names.remove(removed.uid.as_str());
         }
         let key = WorkloadKey::for_workload(&self);
         state.update_surged(&key);
@@ -308,8 +310,8 @@ impl Indexed for Rollout {
 
     /// Adds only Rollouts, because an empty list arrives every 30 seconds if the kind is not served.
     fn known(state: &State, touched: &mut Affected) {
-        let all = state.deployments.values().flatten();
-        for (_, rollout) in all.filter(|(_, workload)| workload.kind == WorkloadKind::Rollout) {
+        let workloads = state.deployments.values().flatten();
+        for (_, rollout) in workloads.filter(|(_, workload)| workload.kind == WorkloadKind::Rollout) {
             touched.policies.push(rollout.namespace.as_str().into());
             touched.workloads.push(WorkloadKey::for_workload(rollout));
         }
@@ -390,12 +392,14 @@ pub(super) fn victim_of(hold: &HoldView) -> PodKey {
 
 /// Removes the hold cached under this name. Uses the cached spec, because `hold` may be a new object with that name.
 fn forget_hold(state: &mut State, hold: &HoldView, touched: &mut Affected) {
-    let Some(gone) = remove(&mut state.holds, &hold.namespace, &hold.name) else { return };
-    enqueue_for_hold(&gone, touched);
-    state.requests.take_hold(&gone, touched);
-    match gone.spec.reason {
-        HoldReason::Handover => remove_from_set(&mut state.holds_by_workload, &workload_of(&gone), gone.name.as_str()),
-        _ => remove_from_set(&mut state.busy.holds_by_pod, &victim_of(&gone), gone.name.as_str()),
+    let Some(removed) = remove(&mut state.holds, &hold.namespace, &hold.name) else { return };
+    enqueue_for_hold(&removed, touched);
+    state.requests.take_hold(&removed, touched);
+    match removed.spec.reason {
+        HoldReason::Handover => {
+            remove_from_set(&mut state.holds_by_workload, &workload_of(&removed), removed.name.as_str())
+        }
+        _ => remove_from_set(&mut state.busy.holds_by_pod, &victim_of(&removed), removed.name.as_str()),
     }
 }
 

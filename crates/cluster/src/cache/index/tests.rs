@@ -35,8 +35,8 @@ fn names() -> impl Strategy<Value = &'static str> {
 }
 
 /// Returns a UID for an object. `generation` distinguishes objects that are deleted and recreated with the same name.
-fn uid(what: &str, name: &str, generation: u8) -> String {
-    format!("{what} {name} {generation}")
+fn uid(kind: &str, name: &str, generation: u8) -> String {
+    format!("{kind} {name} {generation}")
 }
 
 fn pod(name: &str, generation: u8, set: Option<(&str, u8)>) -> PodView {
@@ -123,14 +123,14 @@ fn policy(name: &str) -> Policy {
 }
 
 fn objects() -> impl Strategy<Value = Object> {
-    let of = || (names(), 0..2_u8);
+    let identities = || (names(), 0..2_u8);
     prop_oneof![
-        3 => (of(), proptest::option::of(of()), proptest::option::of(names())).prop_map(|((name, generation), set, node)| {
+        3 => (identities(), proptest::option::of(identities()), proptest::option::of(names())).prop_map(|((name, generation), set, node)| {
             Object::Pod(PodView { node: node.map(Into::into), ..pod(name, generation, set) })
         }),
-        3 => (of(), proptest::option::of(of()))
-            .prop_map(|((name, generation), above)| Object::ReplicaSet(replica_set(name, generation, above))),
-        2 => (of(), any::<bool>())
+        3 => (identities(), proptest::option::of(identities()))
+            .prop_map(|((name, generation), owner)| Object::ReplicaSet(replica_set(name, generation, owner))),
+        2 => (identities(), any::<bool>())
             .prop_map(|((name, generation), surged)| Object::Deployment(deployment(name, generation, surged))),
         2 => (select(SCALER_KINDS.to_vec()), names(), proptest::option::of(names()), any::<bool>()).prop_map(
             |(scaler_kind, name, target, surged)| Object::Autoscaler(autoscaler(scaler_kind, name, target, surged))
@@ -173,18 +173,18 @@ proptest! {
     #[test]
     fn deleting_all_objects_empties_cache(changes in proptest::collection::vec((any::<bool>(), objects()), 1..60)) {
         let index = Index::default();
-        for (comes, object) in changes {
-            if comes { put(&index, object) } else { take(&index, object) }
+        for (is_applied, object) in changes {
+            if is_applied { put(&index, object) } else { take(&index, object) }
         }
         for name in NAMES {
-            let last = [
+            let final_states = [
                 Object::Pod(pod(name, 9, None)),
                 Object::ReplicaSet(replica_set(name, 9, None)),
                 Object::Deployment(deployment(name, 9, false)),
                 Object::Node(node(name, false)),
                 Object::Policy(policy(name)),
             ];
-            for object in last {
+            for object in final_states {
                 take(&index, object);
             }
             for scaler_kind in SCALER_KINDS {

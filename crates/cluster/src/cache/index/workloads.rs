@@ -126,13 +126,13 @@ impl State {
 
     fn selected<'a>(&'a self, deployment: &'a DeploymentView, default: &DefaultPolicy) -> SelectedWorkload<'a> {
         let key = WorkloadKey::for_workload(deployment);
-        let stands = |hold: &&HoldView| {
+        let has_live_pod = |hold: &&HoldView| {
             self.pod_of_uid(&hold.namespace, &hold.spec.victim_name, &hold.spec.victim_uid)
                 .is_some_and(|pod| !pod.terminating)
         };
         SelectedWorkload {
             exclusive_claim: self.exclusive_claim(deployment),
-            live_holds: self.holds_of(&key).filter(stands).collect(),
+            live_holds: self.holds_of(&key).filter(has_live_pod).collect(),
             deployment,
             protection: self.protection(deployment, default),
             autoscaler: self.autoscalers.governing(&key),
@@ -141,8 +141,8 @@ impl State {
 
     fn holds_of<'a>(&'a self, key: &WorkloadKey) -> impl Iterator<Item = &'a HoldView> + use<'a> {
         let names = self.holds_by_workload.get(key).into_iter().flatten();
-        let namespace = self.holds.get(&key.namespace);
-        names.filter_map(move |name| namespace?.get(name))
+        let holds_in_namespace = self.holds.get(&key.namespace);
+        names.filter_map(move |name| holds_in_namespace?.get(name))
     }
 
     /// Returns the workloads with a handover in progress: those with holds, or with a surge to revert. A workload can
@@ -170,15 +170,15 @@ impl State {
             .collect();
         let key = WorkloadKey::for_workload(deployment);
         // After a hold is released, its node can receive pods again, unless the node also has a removal signal.
-        let victims = self
+        let held_pod_nodes = self
             .holds_of(&key)
             .filter(|hold| !hold.status.phase.is_released())
             .map(|hold| hold.spec.victim_node.as_str())
             .filter(|node| !node.is_empty());
         let autoscaler = self.autoscalers.governing(&key);
         let node_removals = self.node_removals(&pods);
-        let going = node_removals.iter().filter(|(_, removal)| !removal.soft).map(|(node, _)| *node);
-        let leaving_nodes: BTreeSet<&str> = going.chain(victims).collect();
+        let being_removed = node_removals.iter().filter(|(_, removal)| !removal.soft).map(|(node, _)| *node);
+        let leaving_nodes: BTreeSet<&str> = being_removed.chain(held_pod_nodes).collect();
         let nodes = pods.iter().filter_map(|pod| pod.node.as_deref());
         let unreachable_nodes = nodes.filter(|node| self.nodes.is_unreachable(node)).collect();
         let exclusive_claim = self.exclusive_claim(deployment);
@@ -223,21 +223,21 @@ impl Index {
         name: &str,
         default: &DefaultPolicy,
         synced: bool,
-        ask: impl FnOnce(&Facts<'_>) -> R,
+        query: impl FnOnce(&Facts<'_>) -> R,
     ) -> R {
         let state = self.state.read();
         let Some(victim) = get(&state.pods, namespace, name) else {
-            return ask(&Facts { synced, ..Facts::default() });
+            return query(&Facts { synced, ..Facts::default() });
         };
         let deployment = state.deployment_of(victim);
         let protection = deployment.and_then(|deployment| state.protection(deployment, default));
         let workload = deployment.filter(|_| protection.is_some()).map(|deployment| state.workload(deployment));
         let hold = get(&state.holds, namespace, &hold_name(HoldReason::Handover, &victim.name, &victim.uid))
             .filter(|hold| hold.spec.victim_uid == *victim.uid);
-        let mistake = if protection.is_none() { state.annotation_error_for(victim) } else { None };
+        let opt_in_error = if protection.is_none() { state.annotation_error_for(victim) } else { None };
         let controller = self.controller.as_deref().and_then(|key| get(&state.deployments, &key.namespace, &key.name));
-        ask(&Facts {
-            opt_in_error: mistake.as_deref(),
+        query(&Facts {
+            opt_in_error: opt_in_error.as_deref(),
             controller_is_stopped: controller.is_some_and(|controller| controller.replicas == 0),
             synced,
             victim: Some(victim),
@@ -253,7 +253,7 @@ impl Index {
         &self,
         key: &WorkloadKey,
         default: &DefaultPolicy,
-        ask: impl FnOnce(Option<&Workload<'_>>, Option<&Protection>, Vec<(&HoldView, Option<&PodView>)>) -> R,
+        query: impl FnOnce(Option<&Workload<'_>>, Option<&Protection>, Vec<(&HoldView, Option<&PodView>)>) -> R,
     ) -> Option<R> {
         let state = self.state.read();
         let holds: Vec<_> = state
@@ -270,7 +270,7 @@ impl Index {
         let protection = deployment.and_then(|deployment| state.protection(deployment, default));
         let workload = deployment.map(|deployment| state.workload(deployment));
         // A Deployment recreated with the same name is a different workload. The old one's holds treat it as deleted.
-        Some(ask(workload.as_ref(), protection.as_ref(), holds))
+        Some(query(workload.as_ref(), protection.as_ref(), holds))
     }
 
     /// Calls `query` with a Deployment, whether or not it has a handover. Returns `None` if it is not cached.
@@ -278,12 +278,12 @@ impl Index {
         &self,
         key: &WorkloadKey,
         default: &DefaultPolicy,
-        ask: impl FnOnce(&SelectedWorkload<'_>, &Workload<'_>, Vec<&HoldView>) -> R,
+        query: impl FnOnce(&SelectedWorkload<'_>, &Workload<'_>, Vec<&HoldView>) -> R,
     ) -> Option<R> {
         let state = self.state.read();
         let deployment = get(&state.deployments, &key.namespace, &key.name)?;
         let holds = state.holds_of(key).collect();
-        Some(ask(&state.selected(deployment, default), &state.workload(deployment), holds))
+        Some(query(&state.selected(deployment, default), &state.workload(deployment), holds))
     }
 
     /// Calls `query` with the holds of a new pod's workload (see [`derive_workload_name`]). Returns `None` if no
@@ -292,12 +292,12 @@ impl Index {
         &self,
         namespace: &str,
         workload: &str,
-        ask: impl FnOnce(&HandoverState<'_>) -> R,
+        query: impl FnOnce(&HandoverState<'_>) -> R,
     ) -> Option<R> {
         let state = self.state.read();
         let holds: Vec<_> = state.holds_of(&WorkloadKey::new(namespace, workload)).collect();
-        let runs = holds.iter().any(|hold| hold.status.phase != Phase::Completed);
-        runs.then(|| ask(&HandoverState { holds: &holds, leaving_nodes: &state.nodes_being_removed() }))
+        let is_in_progress = holds.iter().any(|hold| hold.status.phase != Phase::Completed);
+        is_in_progress.then(|| query(&HandoverState { holds: &holds, leaving_nodes: &state.nodes_being_removed() }))
     }
 
     /// Returns whether a new pod's workload is protected. Returns false if the workload is not cached yet.
@@ -328,30 +328,30 @@ impl Index {
         &self,
         namespace: &str,
         default: &DefaultPolicy,
-        mut ask: impl FnMut(&PolicyState<'_>) -> R,
+        mut query: impl FnMut(&PolicyState<'_>) -> R,
     ) -> Vec<R> {
         let state = self.state.read();
         let Some(policies) = state.policies.get(namespace) else { return Vec::new() };
         let mut policies: Vec<_> = policies.values().collect();
         policies.sort_by(|a, b| a.view.name.cmp(&b.view.name));
-        let mut answers = Vec::with_capacity(policies.len());
+        let mut results = Vec::with_capacity(policies.len());
         for policy in policies {
-            let all = state.deployments.get(namespace);
-            let mut deployments: Vec<_> = all
+            let in_namespace = state.deployments.get(namespace);
+            let mut deployments: Vec<_> = in_namespace
                 .into_iter()
                 .flat_map(|deployments| deployments.values())
                 .filter(|deployment| policy.target.selects(deployment))
                 .map(|deployment| state.selected(deployment, default))
                 .collect();
             deployments.sort_by(|one, other| one.deployment.name.cmp(&other.deployment.name));
-            let last = deployments
+            let last_released = deployments
                 .iter()
                 .flat_map(|selected| state.holds_of(&WorkloadKey::for_workload(selected.deployment)))
                 .filter(|hold| hold.status.released_at.is_some())
                 .max_by_key(|hold| (hold.status.released_at, &hold.name));
-            answers.push(ask(&PolicyState { policy, deployments, last_released: last }));
+            results.push(query(&PolicyState { policy, deployments, last_released }));
         }
-        answers
+        results
     }
 
     /// Enqueues every workload whose handover is in progress or can start because of node removal.

@@ -25,9 +25,9 @@ struct EntryData {
     key: Box<str>,
     version: Box<str>,
     /// The object as JSON, or only the [`PerPodFields`] of a pod. The error explains why the object cannot be read.
-    own: Result<Box<str>, Box<str>>,
+    own_json: Result<Box<str>, Box<str>>,
     /// The remaining fields of a pod, shared with other pods.
-    common: Option<Arc<str>>,
+    shared_json: Option<Arc<str>>,
 }
 
 pub(super) fn key(namespace: &str, name: &str) -> Box<str> {
@@ -38,27 +38,27 @@ impl Entry {
     pub(super) fn new(mut object: Object, share: impl FnOnce(&str) -> Arc<str>) -> Self {
         let (kind, meta) = (object.kind(), object.metadata_mut());
         let (key, version) = (key(&meta.namespace, &meta.name), meta.resource_version.as_str().into());
-        let (own, common) = match &mut object {
+        let (own_json, shared_json) = match &mut object {
             Object::Pod(pod) => {
                 strip_unused_fields(pod);
-                let own = serde_json::to_string(&take_per_pod_fields(pod));
+                let per_pod = serde_json::to_string(&take_per_pod_fields(pod));
                 match serde_json::to_string(pod) {
-                    Ok(common) => (own, Some(share(&common))),
+                    Ok(remaining) => (per_pod, Some(share(&remaining))),
                     Err(error) => (Err(error), None),
                 }
             }
             other => (serde_json::to_string(other), None),
         };
         // Copy the string, because shrinking it in place may not free the excess capacity.
-        let own = own.map(|json| json.as_str().into()).map_err(|error| error.to_string().into());
-        Self(Arc::new(EntryData { kind, key, version, own, common }))
+        let own_json = own_json.map(|json| json.as_str().into()).map_err(|error| error.to_string().into());
+        Self(Arc::new(EntryData { kind, key, version, own_json, shared_json }))
     }
 
     /// Creates an entry for an object that cannot be parsed. If the object were skipped instead, the planner would compute
     /// a plan from an incomplete cluster without noticing.
-    pub fn unreadable(kind: Kind, namespace: &str, name: &str, why: &str) -> Self {
-        let (key, own) = (key(namespace, name), Err(why.into()));
-        Self(Arc::new(EntryData { kind, key, version: Box::default(), own, common: None }))
+    pub fn unreadable(kind: Kind, namespace: &str, name: &str, reason: &str) -> Self {
+        let (key, own_json) = (key(namespace, name), Err(reason.into()));
+        Self(Arc::new(EntryData { kind, key, version: Box::default(), own_json, shared_json: None }))
     }
 
     pub fn kind(&self) -> Kind {
@@ -72,13 +72,14 @@ impl Entry {
 
     /// Deserializes the object, including its `resourceVersion`.
     pub fn object(&self) -> serde_json::Result<Object> {
-        let EntryData { kind, key, version, own, common } = &*self.0;
-        let own = own.as_ref().map_err(serde_json::Error::custom)?;
-        let mut object = kind.deserialize(&mut serde_json::Deserializer::from_str(common.as_deref().unwrap_or(own)))?;
+        let EntryData { kind, key, version, own_json, shared_json } = &*self.0;
+        let own_json = own_json.as_ref().map_err(serde_json::Error::custom)?;
+        let mut object =
+            kind.deserialize(&mut serde_json::Deserializer::from_str(shared_json.as_deref().unwrap_or(own_json)))?;
         if let Object::Pod(pod) = &mut object {
             let Pod { metadata: meta, spec, status } = &mut **pod;
             (meta.uid, spec.node_name, meta.creation_timestamp, status.start_time, meta.annotations) =
-                serde_json::from_str::<PerPodFields>(own)?;
+                serde_json::from_str::<PerPodFields>(own_json)?;
             key.split_once(SEPARATOR).unwrap_or_default().1.clone_into(&mut meta.name);
         }
         object.metadata_mut().resource_version = version.to_string();
@@ -87,7 +88,7 @@ impl Entry {
 
     /// Returns whether the entries are equal in every field that the planner reads.
     pub(super) fn is_equivalent(&self, other: &Self) -> bool {
-        self == other && self.0.own == other.0.own && self.0.common == other.0.common
+        self == other && self.0.own_json == other.0.own_json && self.0.shared_json == other.0.shared_json
     }
 }
 

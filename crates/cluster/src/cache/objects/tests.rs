@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 
 use super::*;
 
-fn pod(number: usize, over: &Value) -> Object {
+fn pod(number: usize, patch: &Value) -> Object {
     let mut pod = json!({
         "metadata": {"name": format!("web-{number}"), "namespace": "shop", "uid": format!("uid-{number}"),
             "resourceVersion": "7", "labels": {"app": "web"}, "creationTimestamp": "2026-12-24T00:00:00Z",
@@ -13,7 +13,7 @@ fn pod(number: usize, over: &Value) -> Object {
         "status": {"phase": "Running", "startTime": "2026-12-24T00:00:01Z",
             "conditions": [{"type": "Ready", "status": "True"}]},
     });
-    json_patch::merge(&mut pod, over);
+    json_patch::merge(&mut pod, patch);
     Kind::Pod.deserialize(&pod).unwrap()
 }
 
@@ -33,12 +33,12 @@ fn workload_pods_share_json_and_unused_json_is_freed() {
     let (objects, _) = cache();
     let token = |number| json!({"spec": {"volumes": [{"name": format!("kube-api-access-{number}")}]}});
     objects.sink(Kind::Pod).replace((0..50).map(|number| objects.entry(pod(number, &token(number)))).collect());
-    assert_eq!((objects.all().len(), objects.common.lock().texts.len()), (50, 1));
+    assert_eq!((objects.all().len(), objects.shared_json.lock().texts.len()), (50, 1));
     for release in 0..GC_SLACK * 4 {
         let labels = json!({"metadata": {"labels": {"release": release.to_string()}}});
         objects.sink(Kind::Pod).apply(objects.entry(pod(0, &labels)));
     }
-    assert!(objects.common.lock().texts.len() < GC_SLACK * 2);
+    assert!(objects.shared_json.lock().texts.len() < GC_SLACK * 2);
 }
 
 #[test]
@@ -51,20 +51,20 @@ fn only_planner_fields_count_as_change_and_version_is_latest() {
         (json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}), true),
         (json!({"spec": {"nodeName": "another"}}), true),
     ];
-    for (mut over, is_change) in table {
-        json_patch::merge(&mut over, &json!({"metadata": {"resourceVersion": "8"}}));
+    for (mut patch, is_change) in table {
+        json_patch::merge(&mut patch, &json!({"metadata": {"resourceVersion": "8"}}));
         for is_listed in [false, true] {
             let (objects, count) = cache();
-            let (mut sink, new) = (objects.sink(Kind::Pod), objects.entry(pod(1, &over)));
+            let (mut sink, new) = (objects.sink(Kind::Pod), objects.entry(pod(1, &patch)));
             sink.apply(objects.entry(pod(1, &json!({}))));
             if is_listed {
                 sink.replace(vec![new]);
             } else {
                 sink.apply(new);
             }
-            assert_eq!(*count.borrow(), 1 + u64::from(is_change), "{over}");
-            let kept = objects.get(Kind::Pod, "shop", "web-1").unwrap().object().unwrap();
-            assert_eq!(kept.metadata().resource_version, "8");
+            assert_eq!(*count.borrow(), 1 + u64::from(is_change), "{patch}");
+            let cached = objects.get(Kind::Pod, "shop", "web-1").unwrap().object().unwrap();
+            assert_eq!(cached.metadata().resource_version, "8");
         }
     }
 }

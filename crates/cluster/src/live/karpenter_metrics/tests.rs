@@ -22,7 +22,7 @@ async fn labeled_pod_in_other_namespace_does_not_replace_karpenter() {
                 "spec": {"containers": [{"name": "c", "ports": [{"name": "http-metrics", "containerPort": 8080}]}]}})
         };
         let pods = json!({"metadata": {}, "items": namespaces.iter().map(pod).collect::<Vec<_>>()});
-        let api = ApiServer::start(move |asked| match &*asked.method_and_path {
+        let api = ApiServer::start(move |request| match &*request.method_and_path {
             "GET /api/v1/pods" => Reply::Json(pods.clone()),
             _ => Reply::Status(403, "forbidden"),
         });

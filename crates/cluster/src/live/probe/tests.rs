@@ -8,7 +8,7 @@ use super::*;
 use crate::testing::{ApiServer, RecordedRequest, Reply};
 
 const CONFIGURATION: &str = "GET /apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/belay";
-const ALL: &str = "GET /apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
+const LIST_CONFIGURATIONS: &str = "GET /apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
 const EVICT: &str = "POST /api/v1/namespaces/belay-system/pods/belay-canary/eviction";
 
 /// Returns the chart's webhook configuration with the `caBundle` set.
@@ -40,50 +40,50 @@ fn prober(api: &ApiServer) -> Prober {
 }
 
 /// Returns a reply with an unrelated warning followed by a replica's echo.
-fn answered(asked: &RecordedRequest) -> Reply {
-    let nonce = asked.body["metadata"]["annotations"][ANNOTATION].as_str().unwrap();
+fn echo_reply(request: &RecordedRequest) -> Reply {
+    let nonce = request.body["metadata"]["annotations"][ANNOTATION].as_str().unwrap();
     Reply::NoSuchPod(vec!["policy/v1beta1 is old".into(), echo(nonce, "belay-webhook-1").unwrap()])
 }
 
 /// Runs a probe against these replies. Returns the outcome and the number of eviction requests.
 async fn run_probe(configuration: Reply, evict: fn(&RecordedRequest) -> Reply) -> (ProbeOutcome, usize) {
-    let api = ApiServer::start(move |asked| match &*asked.method_and_path {
+    let api = ApiServer::start(move |request| match &*request.method_and_path {
         CONFIGURATION => configuration.clone(),
-        EVICT => evict(asked),
+        EVICT => evict(request),
         what => panic!("{what}"),
     })
     .await;
-    let report = prober(&api).probe().await;
-    let evictions = api.take_requests().into_iter().filter(|asked| asked.method_and_path == EVICT);
-    (report, evictions.count())
+    let outcome = prober(&api).probe().await;
+    let evictions = api.take_requests().into_iter().filter(|request| request.method_and_path == EVICT);
+    (outcome, evictions.count())
 }
 
 #[tokio::test]
 async fn probe_eviction_is_a_dry_run() {
-    let api = ApiServer::start(|asked| match &*asked.method_and_path {
+    let api = ApiServer::start(|request| match &*request.method_and_path {
         CONFIGURATION => Reply::Json(configuration()),
-        _ => answered(asked),
+        _ => echo_reply(request),
     })
     .await;
     let verdict = Verdict::Reached { replica: "belay-webhook-1".into() };
     assert_eq!(prober(&api).probe().await, ProbeOutcome { verdict, unread: None });
-    let asked = api.take_requests();
-    assert_eq!(asked.iter().map(|asked| &*asked.method_and_path).collect::<Vec<_>>(), [CONFIGURATION, EVICT]);
-    assert_eq!(asked[1].query["dryRun"], "All");
-    let nonce = asked[1].body["metadata"]["annotations"][ANNOTATION].clone();
+    let requests = api.take_requests();
+    assert_eq!(requests.iter().map(|request| &*request.method_and_path).collect::<Vec<_>>(), [CONFIGURATION, EVICT]);
+    assert_eq!(requests[1].query["dryRun"], "All");
+    let nonce = requests[1].body["metadata"]["annotations"][ANNOTATION].clone();
     let eviction = json!({
         "apiVersion": "policy/v1", "kind": "Eviction",
         "metadata": { "name": "belay-canary", "namespace": "belay-system", "annotations": { "belay.dev/probe": nonce } },
         "deleteOptions": { "dryRun": ["All"] },
     });
-    assert_eq!(asked[1].body, eviction);
+    assert_eq!(requests[1].body, eviction);
     assert_eq!(prober(&api).probe().await.verdict.result(), "Reached");
     assert_ne!(api.take_requests()[1].body["metadata"]["annotations"][ANNOTATION], nonce, "a nonce is never reused");
 }
 
 #[tokio::test]
 async fn api_server_responses_map_to_verdicts() {
-    let good = || Reply::Json(configuration());
+    let valid = || Reply::Json(configuration());
     let without = |name: &str| {
         let mut configuration = configuration();
         configuration["webhooks"].as_array_mut().unwrap().retain(|entry| entry["name"] != name);
@@ -95,22 +95,28 @@ async fn api_server_responses_map_to_verdicts() {
         Reply::Json(configuration)
     };
     let silent: fn(&RecordedRequest) -> Reply = |_| Reply::NoSuchPod(Vec::new());
-    let missed = Verdict::NotReached;
+    let not_reached = Verdict::NotReached;
     let table = [
-        ("the webhook was not called", good(), silent, missed(NotReachedReason::Silent), 1),
-        ("no configuration", Reply::Status(404, "not found"), silent, missed(NotReachedReason::NoConfiguration), 0),
+        ("the webhook was not called", valid(), silent, not_reached(NotReachedReason::Silent), 1),
+        (
+            "no configuration",
+            Reply::Status(404, "not found"),
+            silent,
+            not_reached(NotReachedReason::NoConfiguration),
+            0,
+        ),
         (
             "no canary entry, so no eviction is sent",
             without(CANARY_ENTRY),
             silent,
-            missed(NotReachedReason::NoCanaryEntry),
+            not_reached(NotReachedReason::NoCanaryEntry),
             0,
         ),
-        ("no eviction entry", without(EVICTION_ENTRY), answered, missed(NotReachedReason::NoEvictionEntry), 1),
-        ("a different CA", untrusted(), answered, missed(NotReachedReason::OtherAuthority), 1),
+        ("no eviction entry", without(EVICTION_ENTRY), echo_reply, not_reached(NotReachedReason::NoEvictionEntry), 1),
+        ("a different CA", untrusted(), echo_reply, not_reached(NotReachedReason::OtherAuthority), 1),
         (
             "a missing permission",
-            good(),
+            valid(),
             |_| Reply::Status(403, "pods belay-canary is forbidden"),
             Verdict::Refused { message: "HTTP 403: pods belay-canary is forbidden".into() },
             1,
@@ -124,7 +130,7 @@ async fn api_server_responses_map_to_verdicts() {
         ),
         (
             "an API server that fails during the probe",
-            good(),
+            valid(),
             |_| Reply::Status(500, "etcd is away"),
             Verdict::Unreachable { message: "HTTP 500: etcd is away".into() },
             1,
@@ -141,9 +147,9 @@ async fn api_server_responses_map_to_verdicts() {
 
 #[tokio::test]
 async fn unreadable_configuration_is_reported_with_verdict() {
-    let (report, _) = run_probe(Reply::Status(403, "you may not"), answered).await;
-    assert_eq!(report.verdict, Verdict::Reached { replica: "belay-webhook-1".into() });
-    assert!(report.unread.as_ref().is_some_and(|why| why.contains("you may not")), "{report:?}");
+    let (outcome, _) = run_probe(Reply::Status(403, "you may not"), echo_reply).await;
+    assert_eq!(outcome.verdict, Verdict::Reached { replica: "belay-webhook-1".into() });
+    assert!(outcome.unread.as_ref().is_some_and(|why| why.contains("you may not")), "{outcome:?}");
 }
 
 #[tokio::test]
@@ -154,14 +160,14 @@ async fn installations_are_found_by_canary_or_eviction_entry() {
         configuration["webhooks"][1]["clientConfig"]["service"]["namespace"] = json!(namespace);
         configuration
     };
-    let mut other = named("other", "elsewhere");
-    other["webhooks"].as_array_mut().unwrap().pop();
+    let mut without_canary = named("other", "elsewhere");
+    without_canary["webhooks"].as_array_mut().unwrap().pop();
     let mut foreign = named("foreign", "elsewhere");
     foreign["webhooks"] = json!([]);
-    let items = json!([named("belay", "belay-system"), other, foreign, named("rope", "platform")]);
+    let items = json!([named("belay", "belay-system"), without_canary, foreign, named("rope", "platform")]);
     let list = json!({ "kind": "ValidatingWebhookConfigurationList", "metadata": {}, "items": items });
-    let api = ApiServer::start(move |asked| match &*asked.method_and_path {
-        ALL => Reply::Json(list.clone()),
+    let api = ApiServer::start(move |request| match &*request.method_and_path {
+        LIST_CONFIGURATIONS => Reply::Json(list.clone()),
         what => panic!("{what}"),
     })
     .await;

@@ -34,9 +34,9 @@ fn empty() -> Reply {
 }
 
 async fn read(
-    answer: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static,
+    respond: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static,
 ) -> (kube::Result<Cluster>, Vec<RecordedRequest>) {
-    let api = ApiServer::serving(&SERVED, answer).await;
+    let api = ApiServer::serving(&SERVED, respond).await;
     let cluster = super::read(&api.client, "belay-system", NOW).await;
     (cluster, api.take_requests())
 }
@@ -71,26 +71,34 @@ async fn lists_are_paginated_and_forbidden_kinds_are_recorded() {
     assert_eq!(names(cluster), ["a", "b", "c"]);
 
     assert!(asked.iter().all(|asked| asked.method_and_path.starts_with("GET ")), "{asked:?}");
-    let of =
+    let query_for =
         |path: &str| asked.iter().find(|asked| asked.method_and_path == format!("GET {path}")).unwrap().query.clone();
-    assert_eq!(of("/api/v1/pods")["limit"], "500");
-    assert_eq!(of("/api/v1/events")["fieldSelector"], "reason=Nominated");
-    assert_eq!(of("/apis/policy/v1/poddisruptionbudgets")["limit"], "500");
-    assert_eq!(of("/api/v1/namespaces/belay-system/configmaps")["labelSelector"], "app.kubernetes.io/part-of=belay");
+    assert_eq!(query_for("/api/v1/pods")["limit"], "500");
+    assert_eq!(query_for("/api/v1/events")["fieldSelector"], "reason=Nominated");
+    assert_eq!(query_for("/apis/policy/v1/poddisruptionbudgets")["limit"], "500");
+    assert_eq!(
+        query_for("/api/v1/namespaces/belay-system/configmaps")["labelSelector"],
+        "app.kubernetes.io/part-of=belay"
+    );
 }
 
 #[tokio::test]
 async fn expired_list_is_restarted_once() {
     let expire = |times: usize| {
-        let left = std::sync::atomic::AtomicUsize::new(times);
-        move |asked: &RecordedRequest| match (&*asked.method_and_path, asked.query.get("continue").map(String::as_str))
-        {
+        let remaining_expiries = std::sync::atomic::AtomicUsize::new(times);
+        move |request: &RecordedRequest| match (
+            &*request.method_and_path,
+            request.query.get("continue").map(String::as_str),
+        ) {
             ("GET /version", _) => version(),
             ("GET /api/v1/pods", None) => page("Pod", &["a"], "2"),
             ("GET /api/v1/pods", Some(_)) => {
-                let count = |left: usize| left.checked_sub(1);
-                let has_expired =
-                    left.fetch_update(std::sync::atomic::Ordering::SeqCst, std::sync::atomic::Ordering::SeqCst, count);
+                let decrement = |left: usize| left.checked_sub(1);
+                let has_expired = remaining_expiries.fetch_update(
+                    std::sync::atomic::Ordering::SeqCst,
+                    std::sync::atomic::Ordering::SeqCst,
+                    decrement,
+                );
                 if has_expired.is_ok() { Reply::Status(410, "too old") } else { page("Pod", &["b"], "") }
             }
             _ => empty(),
@@ -105,7 +113,7 @@ async fn expired_list_is_restarted_once() {
 
 #[tokio::test]
 async fn missing_permissions_are_reported() {
-    let (cluster, _) = read(|asked| match &*asked.method_and_path {
+    let (cluster, _) = read(|request| match &*request.method_and_path {
         "GET /version" => version(),
         _ => Reply::Status(403, "it is forbidden"),
     })
@@ -124,14 +132,16 @@ async fn device_kinds_are_read_in_their_served_version() {
         Served::namespaced(["resource.k8s.io", "v1beta1", "ResourceClaim", "resourceclaims"]),
         Served::cluster_scoped(["resource.k8s.io", "v1alpha3", "DeviceTaintRule", "devicetaintrules"]),
     ];
-    let one = |version: &str, kind: &str, name: &str| {
+    let single_item_list = |version: &str, kind: &str, name: &str| {
         Reply::Json(json!({"kind": format!("{kind}List"), "apiVersion": format!("resource.k8s.io/{version}"),
             "items": [{"metadata": {"name": name}}]}))
     };
-    let api = ApiServer::serving(&DEVICES, move |asked: &RecordedRequest| match &*asked.method_and_path {
+    let api = ApiServer::serving(&DEVICES, move |request: &RecordedRequest| match &*request.method_and_path {
         "GET /version" => version(),
-        "GET /apis/resource.k8s.io/v1beta1/resourceslices" => one("v1beta1", "ResourceSlice", "slice"),
-        "GET /apis/resource.k8s.io/v1alpha3/devicetaintrules" => one("v1alpha3", "DeviceTaintRule", "rule"),
+        "GET /apis/resource.k8s.io/v1beta1/resourceslices" => single_item_list("v1beta1", "ResourceSlice", "slice"),
+        "GET /apis/resource.k8s.io/v1alpha3/devicetaintrules" => {
+            single_item_list("v1alpha3", "DeviceTaintRule", "rule")
+        }
         "GET /apis/resource.k8s.io/v1beta1/resourceclaims" => Reply::Status(403, "resourceclaims is forbidden"),
         _ => empty(),
     })

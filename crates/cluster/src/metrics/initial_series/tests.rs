@@ -20,6 +20,8 @@ fn series_used_by_alerts_start_at_zero() {
         r#"belay_hold_records_total{result="QueueFull"}"#,
         r#"belay_hold_records_total{result="Forbidden"}"#,
         r#"belay_writes_total{kind="Pod",result="Refused"}"#,
+        r#"belay_writes_total{kind="HorizontalPodAutoscaler",result="Forbidden"}"#,
+        r#"belay_writes_total{kind="ConsolidationPlanStatus",result="Forbidden"}"#,
         r#"belay_writes_total{kind="Event",result="QueueFull"}"#,
         "belay_hint_conflicts_total",
         "belay_deletion_cost_conflicts_total",
@@ -30,6 +32,6 @@ fn series_used_by_alerts_start_at_zero() {
         r#"belay_webhook_requests_unserved_total{reason="Overloaded"}"#,
     ] {
         let line = format!("{series} 0");
-        assert!(text.lines().any(|one| one == line), "`{line}` is not served");
+        assert!(text.lines().any(|exported| exported == line), "`{line}` is not served");
     }
 }

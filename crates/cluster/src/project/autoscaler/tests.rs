@@ -5,14 +5,14 @@ use serde_json::{Value, json};
 use super::*;
 use crate::testing;
 
-fn horizontal_of(meta: &Value, spec: &Value) -> Autoscaler {
+fn project_hpa(meta: &Value, spec: &Value) -> Autoscaler {
     let mut object = json!({"metadata": {"namespace": "shop", "name": "web", "uid": "h", "resourceVersion": "7"}});
     json_patch::merge(&mut object["metadata"], meta);
     object["spec"] = spec.clone();
     horizontal(&serde_json::from_value(object).unwrap())
 }
 
-fn scaled_of(annotations: &Value, spec: &Value) -> Autoscaler {
+fn project_scaled_object(annotations: &Value, spec: &Value) -> Autoscaler {
     let object = json!({"apiVersion": "keda.sh/v1alpha1", "kind": "ScaledObject", "spec": spec,
         "metadata": {"namespace": "shop", "name": "web", "uid": "s", "resourceVersion": "7", "annotations": annotations}});
     scaled_object(&serde_json::from_value(object).unwrap())
@@ -25,17 +25,17 @@ fn target(autoscaler: &Autoscaler) -> Option<&str> {
 #[test]
 fn autoscaler_governs_its_target_deployment() {
     let spec = |version: &str, kind: &str| json!({"scaleTargetRef": {"apiVersion": version, "kind": kind, "name": "web"}, "minReplicas": 2, "maxReplicas": 9});
-    let web = horizontal_of(&json!({}), &spec("apps/v1", "Deployment")).view.unwrap();
+    let web = project_hpa(&json!({}), &spec("apps/v1", "Deployment")).view.unwrap();
     assert_eq!((web.scaler_kind, web.target.as_str()), (ScalerKind::HorizontalPodAutoscaler, "web"));
     assert_eq!((web.minimum, web.maximum, web.paused, web.surge), (Some(2), 9, false, None));
     assert_eq!((web.object.uid.as_str(), web.object.resource_version.as_str()), ("h", "7"));
     for (version, kind) in
         [("apps/v1", "StatefulSet"), ("v1", "ReplicationController"), ("argoproj.io/v1", "Deployment")]
     {
-        let other = horizontal_of(&json!({}), &spec(version, kind));
+        let other = project_hpa(&json!({}), &spec(version, kind));
         assert_eq!((target(&other), &*other.name), (None, "web"), "{version} {kind}");
         let surged = json!({"annotations": { surge::SURGE_ANNOTATION: surge::render(&testing::surge(Some(2))) }});
-        let surged = horizontal_of(&surged, &spec(version, kind)).view.unwrap();
+        let surged = project_hpa(&surged, &spec(version, kind)).view.unwrap();
         assert_eq!(
             (&*surged.target, surged.surge),
             ("", Some(testing::surge(Some(2)))),
@@ -52,23 +52,25 @@ fn keda_owned_hpa_is_ignored_even_with_surge() {
         json!({"ownerReferences": [{"apiVersion": version, "kind": "ScaledObject", "name": "web", "uid": "s",
             "controller": controller}]})
     };
-    assert_eq!(target(&horizontal_of(&owner("keda.sh/v1alpha1", true), &spec)), None);
-    assert_eq!(target(&horizontal_of(&owner("keda.sh/v1alpha1", false), &spec)), Some("web"));
-    assert_eq!(target(&horizontal_of(&owner("example.com/v1", true), &spec)), Some("web"));
+    assert_eq!(target(&project_hpa(&owner("keda.sh/v1alpha1", true), &spec)), None);
+    assert_eq!(target(&project_hpa(&owner("keda.sh/v1alpha1", false), &spec)), Some("web"));
+    assert_eq!(target(&project_hpa(&owner("example.com/v1", true), &spec)), Some("web"));
     let mut surged = owner("keda.sh/v1alpha1", true);
     surged["annotations"] = json!({ surge::SURGE_ANNOTATION: surge::render(&testing::surge(Some(2))) });
-    assert_eq!(target(&horizontal_of(&surged, &spec)), None, "KEDA copied the surge annotation from the ScaledObject");
+    assert_eq!(target(&project_hpa(&surged, &spec)), None, "KEDA copied the surge annotation from the ScaledObject");
 }
 
 #[test]
 fn scaled_object_uses_keda_defaults() {
-    let bare = scaled_of(&json!({}), &json!({"scaleTargetRef": {"name": "web"}})).view.unwrap();
+    let bare = project_scaled_object(&json!({}), &json!({"scaleTargetRef": {"name": "web"}})).view.unwrap();
     assert_eq!((bare.scaler_kind, bare.target.as_str()), (ScalerKind::ScaledObject, "web"));
     assert_eq!((bare.minimum, bare.maximum, bare.paused), (None, 100, false));
     let full = json!({"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"},
         "minReplicaCount": 2, "maxReplicaCount": 5});
     let full =
-        scaled_of(&json!({ surge::SURGE_ANNOTATION: surge::render(&testing::surge(Some(2))) }), &full).view.unwrap();
+        project_scaled_object(&json!({ surge::SURGE_ANNOTATION: surge::render(&testing::surge(Some(2))) }), &full)
+            .view
+            .unwrap();
     assert_eq!((full.minimum, full.maximum, full.surge), (Some(2), 5, Some(testing::surge(Some(2)))));
     for other in [
         json!({"kind": "StatefulSet", "name": "web"}),
@@ -76,7 +78,7 @@ fn scaled_object_uses_keda_defaults() {
         json!({}),
         json!(null),
     ] {
-        assert_eq!(target(&scaled_of(&json!({}), &json!({ "scaleTargetRef": other }))), None, "{other}");
+        assert_eq!(target(&project_scaled_object(&json!({}), &json!({ "scaleTargetRef": other }))), None, "{other}");
     }
 }
 
@@ -93,7 +95,7 @@ fn scaled_object_pause_follows_keda_annotations() {
         (json!({"autoscaling.keda.sh/paused-scale-down": "true"}), false),
     ];
     for (annotations, paused) in table {
-        let view = scaled_of(&annotations, &json!({"scaleTargetRef": {"name": "web"}})).view.unwrap();
+        let view = project_scaled_object(&annotations, &json!({"scaleTargetRef": {"name": "web"}})).view.unwrap();
         assert_eq!(view.paused, paused, "{annotations}");
     }
 }

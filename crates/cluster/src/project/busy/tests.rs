@@ -72,9 +72,9 @@ fn owner_keeps_read_fields_and_job_write_times() {
     assert_eq!((&*owner.namespace, &*owner.name), ("ci", "linux-x64-abcde-runner-f7k2p"));
     assert_eq!(&*owner.uid, "8a0f7f52-3f0c-4a9e-9f0d-0b9d3c1d2e4f");
     assert!(!owner.terminating);
-    let above = owner.controller.unwrap();
-    assert_eq!(above.kind, GroupKind::new("actions.github.com", "EphemeralRunnerSet"));
-    assert_eq!((&*above.name, &*above.uid), ("linux-x64-abcde", "5f9b"));
+    let controller = owner.controller.unwrap();
+    assert_eq!(controller.kind, GroupKind::new("actions.github.com", "EphemeralRunnerSet"));
+    assert_eq!((&*controller.name, &*controller.uid), ("linux-x64-abcde", "5f9b"));
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn expression_input_omits_managed_fields() {
 
 #[test]
 fn last_written_uses_latest_manager() {
-    let ledger: Vec<ManagedFieldsEntry> = serde_json::from_value(json!([
+    let entries: Vec<ManagedFieldsEntry> = serde_json::from_value(json!([
         {"manager": "a", "time": "2026-11-30T10:00:00Z", "fieldsV1": {"f:status": {"f:job": {"f:id": {}}}}},
         {"manager": "b", "time": "2026-11-30T11:00:00Z", "fieldsV1": {"f:status": {"f:job": {"f:name": {}}, "f:run": {}}}},
         {"manager": "b", "time": "2026-11-30T10:30:00Z", "fieldsV1": {"f:status": {"f:run": {}}}},
@@ -109,7 +109,7 @@ fn last_written_uses_latest_manager() {
         ("a path with one segment", "spec", Some("2026-11-30T12:00:00Z")),
     ];
     for (name, path, expected) in table {
-        assert_eq!(last_written(&ledger, path), expected.map(at), "{name}");
+        assert_eq!(last_written(&entries, path), expected.map(at), "{name}");
     }
     assert_eq!(last_written(&[], "status"), None);
 }
@@ -156,10 +156,10 @@ fn runner_pod() -> Value {
 
 #[test]
 fn pod_keeps_fields_that_rule_reads_and_belay_writes() {
-    let of_spec = testing::rules(
+    let rules_reading_phase = testing::rules(
         "- {name: one, podSelector: {matchLabels: {a: b}}, states: [{state: Busy, when: pod.status.phase == 'x'}]}",
     );
-    let pod = pod(&object(runner_pod()), &of_spec.0[0], now());
+    let pod = pod(&object(runner_pod()), &rules_reading_phase.0[0], now());
     let expected = BusyPod {
         namespace: "ci".into(),
         name: "linux-x64-abcde-runner-f7k2p".into(),
@@ -185,15 +185,15 @@ fn pod_keeps_fields_that_rule_reads_and_belay_writes() {
         object: json!({"status": {"phase": "Running"}}),
     };
     assert_eq!(pod, expected);
-    let of_runner = super::pod(&object(runner_pod()), &runner_rule(), now());
-    assert_eq!(of_runner, BusyPod { object: json!({}), ..expected }, "the rule reads no pod fields");
+    let under_runner_rule = super::pod(&object(runner_pod()), &runner_rule(), now());
+    assert_eq!(under_runner_rule, BusyPod { object: json!({}), ..expected }, "the rule reads no pod fields");
 }
 
 #[test]
 fn malformed_pod_is_projected_with_defaults() {
     let rule = runner_rule();
-    let seen = |json: Value| pod(&object(json), &rule, now());
-    let nothing = BusyPod {
+    let project_pod = |json: Value| pod(&object(json), &rule, now());
+    let defaults = BusyPod {
         namespace: "".into(),
         name: "".into(),
         uid: "".into(),
@@ -210,25 +210,25 @@ fn malformed_pod_is_projected_with_defaults() {
         object: json!({}),
     };
     let ready = |ready: Value| json!({"status": {"conditions": [{"type": "PodScheduled"}, ready]}});
-    let since = |at: Timestamp| BusyPod { ready_since: Some(at), ..nothing.clone() };
+    let since = |at: Timestamp| BusyPod { ready_since: Some(at), ..defaults.clone() };
     let table = [
-        ("an empty object", json!({}), nothing.clone()),
-        ("nulls", json!({"metadata": {}, "spec": null, "status": null}), nothing.clone()),
+        ("an empty object", json!({}), defaults.clone()),
+        ("nulls", json!({"metadata": {}, "spec": null, "status": null}), defaults.clone()),
         (
             "nulls in nested fields",
             json!({"metadata": {"labels": null, "annotations": null, "ownerReferences": null, "managedFields": null,
                 "creationTimestamp": null, "deletionTimestamp": null, "uid": null},
                 "spec": {"nodeName": null}, "status": {"phase": null, "conditions": null}}),
-            nothing.clone(),
+            defaults.clone(),
         ),
         (
             "values of the wrong type",
             json!({"spec": [], "status": {"phase": 7, "conditions": {"Ready": true}}}),
-            nothing.clone(),
+            defaults.clone(),
         ),
-        ("an empty node name", json!({"spec": {"nodeName": ""}}), nothing.clone()),
-        ("an unknown phase", json!({"status": {"phase": "Dreaming"}}), nothing.clone()),
-        ("not ready", ready(json!({"type": "Ready", "status": "False"})), nothing.clone()),
+        ("an empty node name", json!({"spec": {"nodeName": ""}}), defaults.clone()),
+        ("an unknown phase", json!({"status": {"phase": "Dreaming"}}), defaults.clone()),
+        ("not ready", ready(json!({"type": "Ready", "status": "False"})), defaults.clone()),
         (
             "ready without a transition time",
             ready(json!({"type": "Ready", "status": "True"})),
@@ -244,7 +244,7 @@ fn malformed_pod_is_projected_with_defaults() {
             json!({"metadata": {"ownerReferences": [
                 {"apiVersion": "v1", "kind": "Node", "name": "n", "uid": "u", "controller": false},
                 {"apiVersion": "v1", "kind": "Node", "name": "n", "uid": "u", "controller": null}]}}),
-            nothing.clone(),
+            defaults.clone(),
         ),
         (
             "a controller of the core group",
@@ -256,22 +256,22 @@ fn malformed_pod_is_projected_with_defaults() {
                     name: "n".into(),
                     uid: "u".into(),
                 }),
-                ..nothing.clone()
+                ..defaults.clone()
             },
         ),
         (
             "the mirror of a static pod",
             json!({"metadata": {"annotations": {"kubernetes.io/config.mirror": "x"}}}),
-            BusyPod { mirror: true, ..nothing.clone() },
+            BusyPod { mirror: true, ..defaults.clone() },
         ),
         (
             "terminating",
             json!({"metadata": {"deletionTimestamp": "2026-11-30T12:00:00Z"}}),
-            BusyPod { terminating: true, ..nothing.clone() },
+            BusyPod { terminating: true, ..defaults.clone() },
         ),
     ];
     for (name, json, expected) in table {
-        assert_eq!(seen(json), expected, "{name}");
+        assert_eq!(project_pod(json), expected, "{name}");
     }
 }
 
@@ -295,9 +295,9 @@ fn malformed_owner_is_projected_with_defaults() {
         let owner = owner(&object(json), &fields);
         assert_eq!((owner.object, owner.written), (expected, BTreeMap::new()), "{name}");
     }
-    let going = owner(&object(json!({"metadata": {"deletionTimestamp": "2026-11-30T12:00:00Z"}})), &fields);
-    assert!(going.terminating);
-    assert_eq!(going.object["metadata"]["deletionTimestamp"], "2026-11-30T12:00:00Z");
+    let deleted = owner(&object(json!({"metadata": {"deletionTimestamp": "2026-11-30T12:00:00Z"}})), &fields);
+    assert!(deleted.terminating);
+    assert_eq!(deleted.object["metadata"]["deletionTimestamp"], "2026-11-30T12:00:00Z");
 }
 
 #[test]
@@ -310,7 +310,7 @@ fn linked_pod_target_comes_from_label() {
             "status": {"phase": phase},
         }))
     };
-    let of = |labels, phase| linked(&pod(labels, phase), "runner-pod", &fields);
+    let project_linked = |labels, phase| linked(&pod(labels, phase), "runner-pod", &fields);
     let expected = LinkedPod {
         namespace: "ci".into(),
         name: "w-workflow".into(),
@@ -320,14 +320,22 @@ fn linked_pod_target_comes_from_label() {
         object: json!({}),
     };
     let to_w = || json!({"runner-pod": "w", "more": ""});
-    assert_eq!(of(to_w(), json!("Running")), Some(expected.clone()));
-    assert_eq!(of(to_w(), json!(null)), Some(expected.clone()), "a pod that has not started is active");
-    assert_eq!(of(to_w(), json!("Unknown")), Some(expected.clone()), "a pod on an unreachable node may be active");
+    assert_eq!(project_linked(to_w(), json!("Running")), Some(expected.clone()));
+    assert_eq!(project_linked(to_w(), json!(null)), Some(expected.clone()), "a pod that has not started is active");
+    assert_eq!(
+        project_linked(to_w(), json!("Unknown")),
+        Some(expected.clone()),
+        "a pod on an unreachable node may be active"
+    );
     for phase in ["Succeeded", "Failed"] {
-        assert_eq!(of(to_w(), json!(phase)), Some(LinkedPod { finished: true, ..expected.clone() }), "{phase}");
+        assert_eq!(
+            project_linked(to_w(), json!(phase)),
+            Some(LinkedPod { finished: true, ..expected.clone() }),
+            "{phase}"
+        );
     }
     for labels in [json!(null), json!({}), json!({"other": "w"})] {
-        assert_eq!(of(labels.clone(), json!("Running")), None, "{labels}");
+        assert_eq!(project_linked(labels.clone(), json!("Running")), None, "{labels}");
     }
     let bare =
         linked(&object(json!({"metadata": {"labels": {"runner-pod": "w"}}})), "runner-pod", &Fields::All).unwrap();
@@ -353,7 +361,7 @@ fn marks_keeps_only_keys_that_belay_writes() {
 
 #[test]
 fn pod_deleted_while_running_stays_running() {
-    let of = |deleted: Value, finished: &[&str]| {
+    let phase_for = |deleted: Value, finished: &[&str]| {
         let containers: Vec<_> =
             finished.iter().map(|at| json!({"state": {"terminated": {"finishedAt": at}}})).collect();
         let mut meta = deleted;
@@ -376,6 +384,6 @@ fn pod_deleted_while_running_stays_running() {
         ("no finish time", deleted(), &[], PodPhase::Succeeded),
     ];
     for (name, meta, finished, expected) in table {
-        assert_eq!(of(meta, finished), expected, "{name}");
+        assert_eq!(phase_for(meta, finished), expected, "{name}");
     }
 }

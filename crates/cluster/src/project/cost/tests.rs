@@ -48,18 +48,18 @@ fn raw_pod() -> Value {
     })
 }
 
-fn with(merge: &Value) -> Value {
+fn patched_pod(patch: &Value) -> Value {
     let mut pod = raw_pod();
-    json_patch::merge(&mut pod, merge);
+    json_patch::merge(&mut pod, patch);
     pod
 }
 
 fn annotated(annotations: &Value) -> Value {
-    with(&json!({"metadata": {"annotations": annotations}}))
+    patched_pod(&json!({"metadata": {"annotations": annotations}}))
 }
 
-fn read_as(raw: Value, left_out: &CostExclusions) -> KnownPod {
-    pod(&serde_json::from_value(raw).unwrap(), left_out, now())
+fn read_as(raw: Value, exclusions: &CostExclusions) -> KnownPod {
+    pod(&serde_json::from_value(raw).unwrap(), exclusions, now())
 }
 
 fn read(raw: Value) -> KnownPod {
@@ -104,20 +104,21 @@ fn empty_pod_is_new_unbound_and_unowned() {
     assert_eq!((&pod.set, &pod.node, pod.phase, pod.created), (&None, &None, PodPhase::Pending, now()));
     assert_eq!((pod.readiness, pod.priority, pod.cost_owner), (Readiness::NotReady(None), 0, CostOwner::Absent));
     assert_eq!((known.present, known.managed), (None, None));
-    assert_eq!(read(with(&json!({"spec": {"nodeName": ""}}))).pod.node, None, "an empty name means unbound");
+    assert_eq!(read(patched_pod(&json!({"spec": {"nodeName": ""}}))).pod.node, None, "an empty name means unbound");
 }
 
 #[test]
 fn readiness_includes_transition_time() {
-    let ready = |conditions: Value| read(with(&json!({"status": {"conditions": conditions}}))).pod.readiness;
+    let ready = |conditions: Value| read(patched_pod(&json!({"status": {"conditions": conditions}}))).pod.readiness;
     let nine = Some(at("2026-11-30T09:00:00Z"));
-    let of = |status: &str| json!([{"type": "Ready", "status": status, "lastTransitionTime": "2026-11-30T09:00:00Z"}]);
+    let ready_condition =
+        |status: &str| json!([{"type": "Ready", "status": status, "lastTransitionTime": "2026-11-30T09:00:00Z"}]);
     let other = json!([{"type": "ContainersReady", "status": "True"}]);
     let table = [
-        ("Ready is True", of("True"), Readiness::Ready(nine)),
+        ("Ready is True", ready_condition("True"), Readiness::Ready(nine)),
         ("Ready is True without a time", json!([{"type": "Ready", "status": "True"}]), Readiness::Ready(None)),
-        ("Ready is False", of("False"), Readiness::NotReady(nine)),
-        ("Ready is Unknown", of("Unknown"), Readiness::NotReady(nine)),
+        ("Ready is False", ready_condition("False"), Readiness::NotReady(nine)),
+        ("Ready is Unknown", ready_condition("Unknown"), Readiness::NotReady(nine)),
         ("another condition", other, Readiness::NotReady(None)),
     ];
     for (name, conditions, expected) in table {
@@ -127,15 +128,15 @@ fn readiness_includes_transition_time() {
 
 #[test]
 fn terminating_and_finished_pods_are_detected() {
-    assert!(read(with(&json!({"metadata": {"deletionTimestamp": "2026-11-30T11:59:00Z"}}))).pod.terminating);
+    assert!(read(patched_pod(&json!({"metadata": {"deletionTimestamp": "2026-11-30T11:59:00Z"}}))).pod.terminating);
     assert!(!read(raw_pod()).pod.terminating);
-    assert_eq!(read(with(&json!({"status": {"phase": "Succeeded"}}))).pod.phase, PodPhase::Succeeded);
+    assert_eq!(read(patched_pod(&json!({"status": {"phase": "Succeeded"}}))).pod.phase, PodPhase::Succeeded);
 }
 
 #[test]
 fn priority_is_preserved() {
     for priority in [i32::MIN, -10, 0, 2_000_001_000] {
-        assert_eq!(read(with(&json!({"spec": {"priority": priority}}))).pod.priority, priority);
+        assert_eq!(read(patched_pod(&json!({"spec": {"priority": priority}}))).pod.priority, priority);
     }
 }
 
@@ -152,9 +153,9 @@ const BUSY: &str = "
 ";
 
 fn test_exclusions() -> CostExclusions {
-    let (rules, selects) = testing::rules(BUSY);
+    let (rules, selectors) = testing::rules(BUSY);
     let excluded = Rules { excluded_namespaces: vec!["shut".to_owned()], ..Rules::default() };
-    CostExclusions::new(excluded, &selects, &rules)
+    CostExclusions::new(excluded, &selectors, &rules)
 }
 
 #[test]
@@ -178,12 +179,12 @@ fn cost_owner_follows_record_and_busy_rules() {
         ),
         ("an invalid record", json!({COST: "-9", MANAGED: "-9"}), theirs(-9, false), theirs(-9, false)),
     ];
-    let left_out = test_exclusions();
+    let exclusions = test_exclusions();
     for (name, annotations, ranked, busy) in table {
         let cost_owner = |labels: Value, namespace: &str| {
             let mut raw = annotated(&annotations);
             json_patch::merge(&mut raw, &json!({"metadata": {"labels": labels, "namespace": namespace}}));
-            read_as(raw, &left_out).pod.cost_owner
+            read_as(raw, &exclusions).pod.cost_owner
         };
         let costs = json!({"costs": "yes"});
         assert_eq!(cost_owner(json!({}), "shop"), ranked, "{name}: no rule");
@@ -206,9 +207,9 @@ fn pod_belongs_to_replica_set_unless_namespace_is_excluded() {
         ("the ReplicaSet is in another API group", owner("apps.example/v1", "ReplicaSet", true), "shop", false),
         ("no owner", json!([]), "shop", false),
     ];
-    for (name, owners, namespace, is_of_set) in table {
-        let raw = with(&json!({"metadata": {"ownerReferences": owners, "namespace": namespace}}));
-        assert_eq!(read_as(raw, &test_exclusions()).pod.set.is_some(), is_of_set, "{name}");
+    for (name, owners, namespace, has_set) in table {
+        let raw = patched_pod(&json!({"metadata": {"ownerReferences": owners, "namespace": namespace}}));
+        assert_eq!(read_as(raw, &test_exclusions()).pod.set.is_some(), has_set, "{name}");
     }
 }
 
@@ -220,7 +221,7 @@ fn restarts_are_maximum_per_container_type() {
     let sidecar = |name: &str| json!({"name": name, "restartPolicy": "Always"});
     let init =
         json!([{"name": "migrate"}, sidecar("proxy"), sidecar("logs"), {"name": "once", "restartPolicy": "Never"}]);
-    let raw = with(&json!({
+    let raw = patched_pod(&json!({
         "spec": {"initContainers": init},
         "status": {
             "containerStatuses": statuses(&[("a", 2), ("b", 5), ("c", 0)]),
@@ -229,36 +230,36 @@ fn restarts_are_maximum_per_container_type() {
     }));
     let pod = read(raw).pod;
     assert_eq!((pod.restarts, pod.sidecar_restarts), (5, 3), "a regular init container is not a sidecar");
-    let untold = read(with(&json!({"status": {"containerStatuses": [{"name": "a"}]}}))).pod;
-    assert_eq!((untold.restarts, untold.sidecar_restarts), (0, 0));
+    let without_counts = read(patched_pod(&json!({"status": {"containerStatuses": [{"name": "a"}]}}))).pod;
+    assert_eq!((without_counts.restarts, without_counts.sidecar_restarts), (0, 0));
 }
 
 #[test]
 fn pod_annotations_block_node_removal_until_expiry() {
     let forever = |hold: PodHold| (Some(hold), None);
     let until = |time: &str| (Some(PodHold::DoNotDisrupt), Some(at(time)));
-    let nothing = (None, None);
+    let no_hold = (None, None);
     let disrupt = |value: &str| json!({DO_NOT_DISRUPT: value});
     let table = [
-        ("no annotation", json!({}), nothing),
+        ("no annotation", json!({}), no_hold),
         ("do-not-disrupt is true", disrupt("true"), forever(PodHold::DoNotDisrupt)),
-        ("do-not-disrupt is false", disrupt("false"), nothing),
-        ("do-not-disrupt is a capitalized True", disrupt("True"), nothing),
-        ("do-not-disrupt is empty", disrupt(""), nothing),
+        ("do-not-disrupt is false", disrupt("false"), no_hold),
+        ("do-not-disrupt is a capitalized True", disrupt("True"), no_hold),
+        ("do-not-disrupt is empty", disrupt(""), no_hold),
         ("a duration since the pod's start that has not elapsed", disrupt("3h"), until("2026-11-30T12:01:00Z")),
         ("a duration with several units", disrupt("2h59m30s"), until("2026-11-30T12:00:30Z")),
-        ("a duration that has just elapsed", disrupt("2h59m"), nothing),
-        ("a duration that elapsed long ago", disrupt("5m"), nothing),
+        ("a duration that has just elapsed", disrupt("2h59m"), no_hold),
+        ("a duration that elapsed long ago", disrupt("5m"), no_hold),
         ("the longest duration in hours that Go parses", disrupt("2562047h"), until("2319-03-12T08:01:00Z")),
-        ("a duration that overflows in Go", disrupt("2562048h"), nothing),
-        ("a number without a unit", disrupt("300"), nothing),
-        ("a duration in words, which Go rejects", disrupt("4 hours"), nothing),
-        ("an ISO 8601 duration", disrupt("PT4H"), nothing),
-        ("a duration in days", disrupt("1d"), nothing),
-        ("a zero duration", disrupt("0"), nothing),
-        ("a negative duration", disrupt("-3h"), nothing),
+        ("a duration that overflows in Go", disrupt("2562048h"), no_hold),
+        ("a number without a unit", disrupt("300"), no_hold),
+        ("a duration in words, which Go rejects", disrupt("4 hours"), no_hold),
+        ("an ISO 8601 duration", disrupt("PT4H"), no_hold),
+        ("a duration in days", disrupt("1d"), no_hold),
+        ("a zero duration", disrupt("0"), no_hold),
+        ("a negative duration", disrupt("-3h"), no_hold),
         ("safe-to-evict is false", json!({SAFE: "false"}), forever(PodHold::NotSafeToEvict)),
-        ("safe-to-evict is true", json!({SAFE: "true"}), nothing),
+        ("safe-to-evict is true", json!({SAFE: "true"}), no_hold),
         (
             "do-not-disrupt is a duration, and safe-to-evict is false",
             json!({DO_NOT_DISRUPT: "4h", SAFE: "false"}),
@@ -274,7 +275,7 @@ fn pod_annotations_block_node_removal_until_expiry() {
         let known = read(annotated(&annotations));
         assert_eq!((known.pod.hold, known.hold_until), expected, "{name}");
     }
-    for (value, expected) in [("1s", forever(PodHold::DoNotDisrupt)), ("-3h", nothing), ("0", nothing), ("x", nothing)]
+    for (value, expected) in [("1s", forever(PodHold::DoNotDisrupt)), ("-3h", no_hold), ("0", no_hold), ("x", no_hold)]
     {
         let mut unstarted = annotated(&disrupt(value));
         unstarted["status"].as_object_mut().unwrap().remove("startTime");
@@ -287,16 +288,16 @@ fn pod_annotations_block_node_removal_until_expiry() {
 fn only_reschedulable_pods_are_movable_and_need_controller() {
     let mirror = json!({MIRROR_ANNOTATION: "m"});
     let unsafe_mirror = json!({MIRROR_ANNOTATION: "m", SAFE: "false"});
-    let stays = json!({MIRROR_ANNOTATION: "m", DO_NOT_DISRUPT: "true"});
+    let do_not_disrupt_mirror = json!({MIRROR_ANNOTATION: "m", DO_NOT_DISRUPT: "true"});
     let daemon = owner("apps/v1", "DaemonSet", true);
-    let unsafe_ = json!({SAFE: "false"});
+    let not_safe_to_evict = json!({SAFE: "false"});
     let table = [
         ("a ReplicaSet's pod", owner("apps/v1", "ReplicaSet", true), json!({}), true, None),
         ("a Job's pod", owner("batch/v1", "Job", true), json!({}), true, None),
         ("a pod without an owner", json!([]), json!({}), true, Some(PodHold::Unmanaged)),
         ("an owned pod with no controller", owner("v1", "ConfigMap", false), json!({}), true, Some(PodHold::Unmanaged)),
         ("a DaemonSet's pod", daemon.clone(), json!({}), false, None),
-        ("a DaemonSet's pod with safe-to-evict=false", daemon.clone(), unsafe_, false, None),
+        ("a DaemonSet's pod with safe-to-evict=false", daemon.clone(), not_safe_to_evict, false, None),
         (
             "a DaemonSet's pod with do-not-disrupt",
             daemon,
@@ -307,10 +308,10 @@ fn only_reschedulable_pods_are_movable_and_need_controller() {
         ("a third-party DaemonSet's pod", owner("apps.kruise.io/v1alpha1", "DaemonSet", true), json!({}), true, None),
         ("a mirror pod", json!([]), mirror, false, None),
         ("a mirror pod with safe-to-evict=false", owner("v1", "Node", true), unsafe_mirror, false, None),
-        ("a mirror pod with do-not-disrupt", json!([]), stays, false, Some(PodHold::DoNotDisrupt)),
+        ("a mirror pod with do-not-disrupt", json!([]), do_not_disrupt_mirror, false, Some(PodHold::DoNotDisrupt)),
     ];
     for (name, owners, annotations, movable, hold) in table {
-        let raw = with(&json!({"metadata": {"ownerReferences": owners, "annotations": annotations}}));
+        let raw = patched_pod(&json!({"metadata": {"ownerReferences": owners, "annotations": annotations}}));
         let pod = read(raw).pod;
         assert_eq!((pod.movable, pod.hold), (movable, hold), "{name}");
     }
@@ -318,14 +319,17 @@ fn only_reschedulable_pods_are_movable_and_need_controller() {
 
 #[test]
 fn pod_without_ready_condition_uses_scheduling_time() {
-    let since = |conditions: Value| {
+    let readiness_for = |conditions: Value| {
         let raw = json!({"metadata": {"namespace": "shop", "name": "web-1"}, "status": {"conditions": conditions}});
         pod(&serde_json::from_value(raw).unwrap(), &CostExclusions::default(), now()).pod.readiness
     };
-    let of = |kind: &str, status: &str, hour: u32| json!({"type": kind, "status": status, "lastTransitionTime": format!("2026-11-30T{hour:02}:00:00Z")});
+    let pod_condition = |kind: &str, status: &str, hour: u32| json!({"type": kind, "status": status, "lastTransitionTime": format!("2026-11-30T{hour:02}:00:00Z")});
     let at_nine = Readiness::NotReady(Some(at("2026-11-30T09:00:00Z")));
     let at_ten = Readiness::NotReady(Some(at("2026-11-30T10:00:00Z")));
-    assert_eq!(since(json!([of("PodScheduled", "True", 9)])), at_nine);
-    assert_eq!(since(json!([of("PodScheduled", "True", 9), of("Ready", "False", 10)])), at_ten);
-    assert_eq!(since(json!([of("PodScheduled", "False", 9)])), Readiness::NotReady(None));
+    assert_eq!(readiness_for(json!([pod_condition("PodScheduled", "True", 9)])), at_nine);
+    assert_eq!(
+        readiness_for(json!([pod_condition("PodScheduled", "True", 9), pod_condition("Ready", "False", 10)])),
+        at_ten
+    );
+    assert_eq!(readiness_for(json!([pod_condition("PodScheduled", "False", 9)])), Readiness::NotReady(None));
 }

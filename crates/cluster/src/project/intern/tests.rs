@@ -14,14 +14,14 @@ fn equal_values_are_shared_and_unused_values_are_purged() {
     for other in 2..=3 * MIN_PURGE_SIZE {
         pool.intern(&Arc::new(other));
     }
-    assert!(pool.0.lock().all.len() <= MIN_PURGE_SIZE);
+    assert!(pool.0.lock().values.len() <= MIN_PURGE_SIZE);
     assert!(Arc::ptr_eq(&one, &pool.intern(&Arc::new(1))));
 }
 
 #[test]
 fn strings_are_shared_across_pods_and_caches() {
     let interner = Interner::default();
-    let see = |name: &str| {
+    let project_and_intern = |name: &str| {
         let pod: PodSubset = serde_json::from_value(json!({
             "metadata": {"namespace": "shop", "name": name, "uid": name, "labels": {"pod-template-hash": "abc"},
                 "ownerReferences": [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-abc", "uid": "set",
@@ -36,32 +36,36 @@ fn strings_are_shared_across_pods_and_caches() {
         assert_eq!((&view, &known), (&before.0, &before.1), "interning changes no value");
         (view, known)
     };
-    let ((one, of_one), (other, of_other)) = (see("web-1"), see("web-2"));
+    let ((first_view, first_cost_pod), (second_view, second_cost_pod)) =
+        (project_and_intern("web-1"), project_and_intern("web-2"));
     let texts = |view: &PodView| [view.node.clone(), view.replica_set.clone(), view.template_hash.clone()];
-    let pairs = texts(&one).into_iter().zip(texts(&other)).map(|(one, other)| one.zip(other).unwrap());
-    for (one, other) in pairs.chain([(one.namespace.clone(), other.namespace.clone())]) {
-        assert!(Arc::ptr_eq(&one, &other), "{one}");
+    let pairs = texts(&first_view)
+        .into_iter()
+        .zip(texts(&second_view))
+        .map(|(first_view, other)| first_view.zip(other).unwrap());
+    for (first_view, other) in pairs.chain([(first_view.namespace.clone(), second_view.namespace.clone())]) {
+        assert!(Arc::ptr_eq(&first_view, &other), "{first_view}");
     }
-    let pod = &of_one.pod;
+    let pod = &first_cost_pod.pod;
     let pairs = [
-        (&one.namespace, &pod.namespace),
-        (&one.name, &pod.name),
-        (&one.uid, &pod.uid),
-        (one.node.as_ref().unwrap(), pod.node.as_ref().unwrap()),
-        (one.replica_set.as_ref().unwrap(), pod.set.as_ref().unwrap()),
+        (&first_view.namespace, &pod.namespace),
+        (&first_view.name, &pod.name),
+        (&first_view.uid, &pod.uid),
+        (first_view.node.as_ref().unwrap(), pod.node.as_ref().unwrap()),
+        (first_view.replica_set.as_ref().unwrap(), pod.set.as_ref().unwrap()),
     ];
     for (view, known) in pairs {
         assert!(Arc::ptr_eq(view, known), "{view}");
     }
-    assert!(Arc::ptr_eq(&of_one.labels, &of_other.labels));
+    assert!(Arc::ptr_eq(&first_cost_pod.labels, &second_cost_pod.labels));
     // A pod that is only in the deletion cost cache, and a node.
-    let mut alone = of_other.clone();
+    let mut alone = second_cost_pod.clone();
     alone.pod.node = Some("n1".into());
     interner.pod(None, Some(&mut alone));
     let mut node = NodeView { name: "n1".into(), ..NodeView::default() };
     interner.node(&mut node);
     for name in [alone.pod.node.as_ref().unwrap(), &node.name] {
-        assert!(Arc::ptr_eq(name, one.node.as_ref().unwrap()));
+        assert!(Arc::ptr_eq(name, first_view.node.as_ref().unwrap()));
     }
 }
 

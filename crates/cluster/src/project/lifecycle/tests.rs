@@ -55,15 +55,15 @@ fn eviction_is_projected_for_belays_responder() {
 
 #[test]
 fn unparsable_fields_fall_back_to_defaults() {
-    let without = |pointer: &str, value: Value| {
+    let with_field = |pointer: &str, value: Value| {
         let mut object = full_eviction();
         *object.pointer_mut(pointer).expect("the JSON pointer matches a field") = value;
         project(&object)
     };
-    assert_eq!(without("/status", Value::Null).state, None);
-    assert_eq!(without("/status/targetResponders", json!("x")).state, None);
-    assert_eq!(without("/status/targetResponders", json!([])).state, None);
-    assert_eq!(without("/spec/target", json!({})).pod, "");
-    assert_eq!(without("/status/responders", json!([])).reported, ResponderStatus::default());
-    assert_eq!(without("/status/targetResponders/1/state", json!("Paused")).state, Some(State::Inactive));
+    assert_eq!(with_field("/status", Value::Null).state, None);
+    assert_eq!(with_field("/status/targetResponders", json!("x")).state, None);
+    assert_eq!(with_field("/status/targetResponders", json!([])).state, None);
+    assert_eq!(with_field("/spec/target", json!({})).pod, "");
+    assert_eq!(with_field("/status/responders", json!([])).reported, ResponderStatus::default());
+    assert_eq!(with_field("/status/targetResponders/1/state", json!("Paused")).state, Some(State::Inactive));
 }

@@ -44,13 +44,13 @@ async fn pinned_lookup_finds_only_that_version() {
 async fn track_served_uses_only_discovery() {
     let (api, watches) = watches().await;
     let resources = Resources::default();
-    let known = |kind: &str, version: &'static str| {
+    let start_tracking = |kind: &str, version: &'static str| {
         let kind = GroupKind::new("ci.example", kind);
         let health = track_served(&watches, resources.clone(), WatchedKind::only_in(kind.clone(), version));
         (kind, health)
     };
     for (kind, version, expected) in [("Runner", "v1", true), ("Pool", "v1", true), ("Pool", "v2", false)] {
-        let (kind, health) = known(kind, version);
+        let (kind, health) = start_tracking(kind, version);
         assert!(watch::settled([&health].into_iter(), &watches.stop).await);
         assert!(health.is_synced(), "{version}: synced whether or not the kind is served");
         assert_eq!(resources.get(&kind).is_some(), expected, "{kind} in {version}");

@@ -7,9 +7,9 @@ struct Volume(PathBuf);
 
 impl Volume {
     fn new(name: &str) -> Self {
-        let folder = std::env::temp_dir().join(format!("belay-mounted-{}-{name}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
-        Self(folder)
+        let directory = std::env::temp_dir().join(format!("belay-mounted-{}-{name}", std::process::id()));
+        std::fs::create_dir_all(&directory).unwrap();
+        Self(directory)
     }
 
     fn swap(&self, version: &str, files: &[(&str, &str)]) {

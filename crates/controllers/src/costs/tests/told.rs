@@ -2,25 +2,25 @@
 
 use super::*;
 
-fn own() -> String {
+fn own_pod_object() -> String {
     "Pod belay-system/belay-controller-0".to_owned()
 }
 
-fn completed() -> (String, String) {
-    ("RankingCompleted".to_owned(), own())
+fn ranking_completed() -> (String, String) {
+    ("RankingCompleted".to_owned(), own_pod_object())
 }
 
 #[tokio::test]
 async fn changed_order_is_reported_at_most_once_a_minute() {
     let stage = fixture().await;
-    let began = Clock::wall();
-    let after = |seconds| began + SignedDuration::from_secs(seconds);
-    stage.controller.rank(began);
-    let told = stage.take_events().await;
-    assert_eq!(told.len(), 1);
-    let event = &told[0];
+    let start = Clock::wall();
+    let after = |seconds| start + SignedDuration::from_secs(seconds);
+    stage.controller.rank(start);
+    let events = stage.take_events().await;
+    assert_eq!(events.len(), 1);
+    let event = &events[0];
     assert_eq!((event["type"].as_str(), event["reason"].as_str()), (Some("Normal"), Some("RankingCompleted")));
-    assert_eq!((event_object(event), &event["regarding"]["uid"]), (own(), &json!("own")));
+    assert_eq!((event_object(event), &event["regarding"]["uid"]), (own_pod_object(), &json!("own")));
     assert_eq!(
         event["note"],
         "Ranked 3 node(s) (3 normal); scale-downs delete pods from these nodes first: n1, n2, n3"
@@ -32,10 +32,10 @@ async fn changed_order_is_reported_at_most_once_a_minute() {
         assert_eq!(stage.events().await, [], "{seconds} s later");
     }
     stage.controller.rank(after(60));
-    let told = stage.take_events().await;
-    assert_eq!(told.len(), 1, "reported after a minute without a further change");
+    let events = stage.take_events().await;
+    assert_eq!(events.len(), 1, "reported after a minute without a further change");
     let note = "Ranked 3 node(s) (1 draining, 2 normal); scale-downs delete pods from these nodes first: n3, n1, n2";
-    assert_eq!((&told[0]["note"], &told[0]["series"]), (&json!(note), &Value::Null), "a new Event, not a series");
+    assert_eq!((&events[0]["note"], &events[0]["series"]), (&json!(note), &Value::Null), "a new Event, not a series");
     // A new pod does not change the order, but a different set of ranked nodes does.
     stage.stored.lock().pods.insert("web-6".into(), pod("web", "web-6", "n3"));
     stage.sync_pod("web-6");
@@ -43,7 +43,7 @@ async fn changed_order_is_reported_at_most_once_a_minute() {
     assert_eq!(stage.events().await, []);
     stage.sync_node("n1", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
     stage.controller.rank(after(300));
-    assert_eq!(stage.events().await, [completed()]);
+    assert_eq!(stage.events().await, [ranking_completed()]);
     // A new leader reports the next change, not the existing order.
     stage.controller.observe(false);
     stage.controller.rank(after(301));
@@ -52,7 +52,7 @@ async fn changed_order_is_reported_at_most_once_a_minute() {
     assert_eq!(stage.events().await, []);
     stage.sync_node("n1", &json!({}));
     stage.controller.rank(after(303));
-    assert_eq!(stage.events().await, [completed()]);
+    assert_eq!(stage.events().await, [ranking_completed()]);
 }
 
 #[tokio::test]
@@ -62,11 +62,11 @@ async fn new_leader_counts_nodes_with_outdated_pod_costs() {
     stage.controller.observe(false);
     stage.controller.rank_if_synced();
     assert_eq!(changed().as_deref(), Some("0"), "a follower counts no changes");
-    for written in [false, true] {
+    for already_written in [false, true] {
         stage.controller.observe(true);
         stage.controller.enqueue_all();
-        assert_eq!(stage.rank_and_reconcile().await.is_empty(), written);
-        assert_eq!(changed().as_deref(), Some("3"), "{written}");
+        assert_eq!(stage.rank_and_reconcile().await.is_empty(), already_written);
+        assert_eq!(changed().as_deref(), Some("3"), "{already_written}");
         stage.controller.observe(false);
     }
 }
@@ -74,8 +74,8 @@ async fn new_leader_counts_nodes_with_outdated_pod_costs() {
 #[tokio::test]
 async fn order_summary_lists_groups_and_first_nodes() {
     let stage = fixture().await;
-    for at in 4..=6 {
-        stage.sync_node(&format!("n{at}"), &json!({"spec": {"unschedulable": at == 4}}));
+    for number in 4..=6 {
+        stage.sync_node(&format!("n{number}"), &json!({"spec": {"unschedulable": number == 4}}));
     }
     stage.controller.rank_if_synced();
     let described = || stage.controller.costs.read(events::describe_order);
@@ -83,9 +83,9 @@ async fn order_summary_lists_groups_and_first_nodes() {
         described(),
         "Ranked 6 node(s) (1 draining, 5 normal); scale-downs delete pods from these nodes first: n4, n5, n6, n1, n2, …"
     );
-    for at in 1..=6 {
-        let still = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
-        stage.sync_node(&format!("n{at}"), &still);
+    for number in 1..=6 {
+        let do_not_disrupt = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
+        stage.sync_node(&format!("n{number}"), &do_not_disrupt);
     }
     stage.controller.rank_if_synced();
     assert_eq!(described(), "No nodes ranked for scale-down: no node is currently eligible");
@@ -107,22 +107,22 @@ async fn leader_reports_each_watch_failure_once() {
     for _ in 0..3 {
         assert_eq!(stage.controller.rank_if_synced(), keys(&[]));
     }
-    let told = stage.take_events().await;
-    assert_eq!(told.len(), 1, "{told:?}");
-    let event = &told[0];
+    let events = stage.take_events().await;
+    assert_eq!(events.len(), 1, "{events:?}");
+    let event = &events[0];
     assert_eq!((event["type"].as_str(), event["reason"].as_str()), (Some("Warning"), Some("RankingFailed")));
-    assert_eq!(event_object(event), own());
+    assert_eq!(event_object(event), own_pod_object());
     let note = text(&event["note"]);
     assert!(note.contains("Stopped ranking nodes and updating pod deletion costs"), "{note}");
     assert!(note.contains("cannot watch poddisruptionbudgets: missing permission"), "{note}");
     health.report_error("missing permission: poddisruptionbudgets is still forbidden", true);
     stage.controller.rank_if_synced();
-    let told = stage.take_events().await;
-    let notes: Vec<_> = told.iter().map(|event| text(&event["note"])).collect();
+    let events = stage.take_events().await;
+    let notes: Vec<_> = events.iter().map(|event| text(&event["note"])).collect();
     assert!(notes.len() == 1 && notes[0].contains("is still forbidden"), "{notes:?}");
     health.mark_absent();
     stage.controller.rank_if_synced();
-    assert_eq!(stage.events().await, [completed()]);
+    assert_eq!(stage.events().await, [ranking_completed()]);
 }
 
 #[tokio::test]
@@ -139,9 +139,9 @@ async fn changed_cost_is_yielded_reported_and_counted() {
         "only the record is removed"
     );
     assert_eq!(stage.annotations("web-1"), json!({COST: "5"}));
-    let told = stage.take_events().await;
-    assert_eq!(told.len(), 1, "{told:?}");
-    let event = &told[0];
+    let events = stage.take_events().await;
+    assert_eq!(events.len(), 1, "{events:?}");
+    let event = &events[0];
     assert_eq!((event["type"].as_str(), event["reason"].as_str()), (Some("Warning"), Some("DeletionCostConflict")));
     assert_eq!((event_object(event), &event["regarding"]["uid"]), ("Pod shop/web-1".to_owned(), &json!("web-1-uid")));
     let note = text(&event["note"]);
@@ -161,24 +161,25 @@ async fn changed_cost_is_yielded_reported_and_counted() {
 #[tokio::test]
 async fn competing_controller_pauses_replica_set_with_event() {
     let stage = fixture().await;
-    let began = Clock::wall();
-    let taken = stage.controller.rank(began);
-    stage.reconcile_all(&taken).await;
+    let start = Clock::wall();
+    let enqueued = stage.controller.rank(start);
+    stage.reconcile_all(&enqueued).await;
     stage.events().await;
     for (name, seconds) in [("web-1", 0), ("web-2", 0), ("web-4", 60)] {
-        stage.annotate_at(name, &json!({COST: "100"}), began + SignedDuration::from_secs(seconds));
+        stage.annotate_at(name, &json!({COST: "100"}), start + SignedDuration::from_secs(seconds));
     }
-    let taken = stage.controller.rank(began + SignedDuration::from_secs(61));
-    stage.reconcile_all(&taken).await;
-    let told = stage.take_events().await;
-    let stood_down: Vec<_> = told.iter().filter(|event| event["reason"] == "DeletionCostStoodDown").collect();
-    assert_eq!(stood_down.iter().map(|event| event_object(event)).collect::<Vec<_>>(), ["ReplicaSet shop/web"]);
-    assert_eq!((&stood_down[0]["type"], &stood_down[0]["regarding"]["uid"]), (&json!("Warning"), &json!("web")));
-    let until = began + SignedDuration::from_mins(11);
-    let note = text(&stood_down[0]["note"]);
-    let said: Timestamp = note.rsplit_once(' ').unwrap().1.parse().expect("the note must end with a timestamp");
-    assert!((until.duration_since(said)).as_secs().abs() < 60, "{note}");
-    let conflicts = told.iter().filter(|event| event["reason"] == "DeletionCostConflict").count();
+    let enqueued = stage.controller.rank(start + SignedDuration::from_secs(61));
+    stage.reconcile_all(&enqueued).await;
+    let events = stage.take_events().await;
+    let pause_events: Vec<_> = events.iter().filter(|event| event["reason"] == "DeletionCostStoodDown").collect();
+    assert_eq!(pause_events.iter().map(|event| event_object(event)).collect::<Vec<_>>(), ["ReplicaSet shop/web"]);
+    assert_eq!((&pause_events[0]["type"], &pause_events[0]["regarding"]["uid"]), (&json!("Warning"), &json!("web")));
+    let until = start + SignedDuration::from_mins(11);
+    let note = text(&pause_events[0]["note"]);
+    let reported_until: Timestamp =
+        note.rsplit_once(' ').unwrap().1.parse().expect("the note must end with a timestamp");
+    assert!((until.duration_since(reported_until)).as_secs().abs() < 60, "{note}");
+    let conflicts = events.iter().filter(|event| event["reason"] == "DeletionCostConflict").count();
     assert_eq!((conflicts, stage.metric("conflicts_total").as_deref()), (3, Some("3")));
     assert_eq!(stage.metric("stood_down{kind=\"ReplicaSet\"}").as_deref(), Some("1"));
     assert_eq!(stage.metric("stood_down{kind=\"Node\"}").as_deref(), Some("0"));
@@ -187,10 +188,10 @@ async fn competing_controller_pauses_replica_set_with_event() {
     }
     assert_eq!(stage.annotations("api-1"), managed_cost(stage.rank("n1")), "other ReplicaSets keep their costs");
 
-    let taken = stage.controller.rank(began + SignedDuration::from_mins(12));
-    assert_eq!(taken, keys(&["web-3", "web-5"]), "the other controller's costs are not overwritten");
-    let told = stage.take_events().await;
-    let resumed: Vec<_> = told.iter().filter(|event| event["reason"] == "DeletionCostResumed").collect();
+    let enqueued = stage.controller.rank(start + SignedDuration::from_mins(12));
+    assert_eq!(enqueued, keys(&["web-3", "web-5"]), "the other controller's costs are not overwritten");
+    let events = stage.take_events().await;
+    let resumed: Vec<_> = events.iter().filter(|event| event["reason"] == "DeletionCostResumed").collect();
     assert_eq!(resumed.iter().map(|event| event_object(event)).collect::<Vec<_>>(), ["ReplicaSet shop/web"]);
     assert_eq!(resumed[0]["type"], "Normal");
     assert_eq!(stage.metric("stood_down{kind=\"ReplicaSet\"}").as_deref(), Some("0"));
@@ -201,15 +202,15 @@ async fn competing_controller_pauses_node_with_event() {
     let stage = fixture().await;
     stage.rank_and_reconcile().await;
     stage.events().await;
-    let began = Clock::wall();
+    let start = Clock::wall();
     for (name, seconds) in [("web-2", 0), ("web-3", 0), ("api-2", 60)] {
-        stage.annotate_at(name, &json!({COST: null}), began + SignedDuration::from_secs(seconds));
+        stage.annotate_at(name, &json!({COST: null}), start + SignedDuration::from_secs(seconds));
     }
     stage.rank_and_reconcile().await;
-    let told = stage.take_events().await;
-    let stood_down: Vec<_> = told.iter().filter(|event| event["reason"] == "DeletionCostStoodDown").collect();
-    assert_eq!(stood_down.iter().map(|event| event_object(event)).collect::<Vec<_>>(), ["Node default/n2"]);
-    assert_eq!(stood_down[0]["regarding"]["uid"], "n2", "the UID is the node name, as in kubelet Events");
+    let events = stage.take_events().await;
+    let pause_events: Vec<_> = events.iter().filter(|event| event["reason"] == "DeletionCostStoodDown").collect();
+    assert_eq!(pause_events.iter().map(|event| event_object(event)).collect::<Vec<_>>(), ["Node default/n2"]);
+    assert_eq!(pause_events[0]["regarding"]["uid"], "n2", "the UID is the node name, as in kubelet Events");
     assert_eq!(stage.metric("stood_down{kind=\"Node\"}").as_deref(), Some("1"));
     assert_eq!(stage.metric("nodes{group=\"Protected\"}").as_deref(), Some("1"));
     for name in ["web-2", "web-3", "api-2"] {

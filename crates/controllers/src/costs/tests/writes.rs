@@ -6,9 +6,9 @@ use super::*;
 async fn each_outdated_pod_is_patched_once() {
     let stage = fixture().await;
     stage.annotate("web-2", &json!({COST: "77"}));
-    let taken = stage.controller.rank_if_synced();
+    let enqueued = stage.controller.rank_if_synced();
     assert_eq!(
-        taken,
+        enqueued,
         keys(&["api-1", "api-2", "api-3", "web-1", "web-3", "web-4", "web-5"]),
         "a pod with a user's cost is not enqueued"
     );
@@ -22,8 +22,8 @@ async fn each_outdated_pod_is_patched_once() {
     };
     assert_eq!(stage.patches(), [expected]);
     stage.sync_pod("api-2");
-    stage.reconcile_all(&taken).await;
-    assert_eq!(stage.patches().len(), taken.len() - 1, "expected one patch for each remaining pod");
+    stage.reconcile_all(&enqueued).await;
+    assert_eq!(stage.patches().len(), enqueued.len() - 1, "expected one patch for each remaining pod");
     for (name, node) in [("web-1", "n1"), ("web-3", "n2"), ("web-4", "n3"), ("api-3", "n3")] {
         assert_eq!(stage.annotations(name), managed_cost(stage.rank(node)), "{name}");
     }
@@ -45,8 +45,8 @@ async fn node_change_patches_only_its_pods() {
     stage.patches();
     stage.sync_node("n2", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
     assert_eq!(stage.rank_and_reconcile().await, keys(&["api-2", "web-2", "web-3"]));
-    let nothing = json!({COST: null, MANAGED: null});
-    assert!(stage.patches().iter().all(|patch| patch.body["metadata"]["annotations"] == nothing));
+    let removal = json!({COST: null, MANAGED: null});
+    assert!(stage.patches().iter().all(|patch| patch.body["metadata"]["annotations"] == removal));
     assert_eq!(stage.annotations("web-2"), json!({}), "pods on a protected node have no cost");
     assert_eq!((changed.as_str(), stage.metric("changed_nodes_total").as_deref()), ("3", Some("4")));
     stage.sync_node("n2", &json!({}));
@@ -69,12 +69,14 @@ async fn pod_is_skipped_until_cache_reflects_write() {
 async fn write_conflict_leads_to_new_decision() {
     let stage = fixture().await;
     stage.controller.rank_if_synced();
-    for (name, theirs, decided) in [("web-1", json!({COST: "5"}), 0), ("web-2", json!({"note": "x"}), 1)] {
-        stage.stored.lock().write(name, &json!({"metadata": {"annotations": theirs}}));
+    for (name, user_annotations, expected_patches) in
+        [("web-1", json!({COST: "5"}), 0), ("web-2", json!({"note": "x"}), 1)]
+    {
+        stage.stored.lock().write(name, &json!({"metadata": {"annotations": user_annotations}}));
         assert_eq!(stage.reconcile(name).await, (1, Some(2)), "{name}: a conflict must requeue the pod");
-        assert_eq!(stage.annotations(name), theirs, "{name}: the conflicting patch must change nothing");
+        assert_eq!(stage.annotations(name), user_annotations, "{name}: the conflicting patch must change nothing");
         stage.sync_pod(name);
-        assert_eq!(stage.reconcile(name).await, (decided, None), "{name}");
+        assert_eq!(stage.reconcile(name).await, (expected_patches, None), "{name}");
     }
     assert_eq!(stage.annotations("web-1"), json!({COST: "5"}), "the user set it first, so it is not a conflict");
     assert_eq!(stage.annotations("web-2")[COST], stage.rank("n2").to_string());
@@ -100,18 +102,18 @@ async fn recreated_pod_is_not_patched_from_stale_cache() {
 
 #[tokio::test]
 async fn retry_delay_depends_on_patch_error() {
-    let gone = "Pod \"web-1\" is invalid: metadata.uid: Invalid value";
+    let uid_mismatch = "Pod \"web-1\" is invalid: metadata.uid: Invalid value";
     let table = [
         ("Gone", Reply::Status(404, "pods \"web-1\" not found"), 2),
-        ("Gone", Reply::Status(422, gone), 2),
+        ("Gone", Reply::Status(422, uid_mismatch), 2),
         ("Forbidden", Reply::Status(403, "pods \"web-1\" is forbidden"), 15),
         ("Unreachable", Reply::Status(500, "etcdserver: request timed out"), 2),
         ("Refused", Reply::Status(422, "metadata.annotations: Too long"), 300),
     ];
-    for (label, trouble, seconds) in table {
+    for (label, error_reply, seconds) in table {
         let stage = fixture().await;
         stage.controller.rank_if_synced();
-        stage.stored.lock().patch_error = Some(trouble);
+        stage.stored.lock().patch_error = Some(error_reply);
         assert_eq!(stage.reconcile("web-1").await, (1, Some(seconds)), "{label}");
         assert_eq!(stage.metric(&format!("writes_total{{result=\"{label}\"}}")).as_deref(), Some("1"));
         stage.stored.lock().patch_error = None;
@@ -127,15 +129,15 @@ async fn repeated_patch_failures_back_off_per_pod() {
     ];
     let stage = fixture().await;
     stage.controller.rank_if_synced();
-    for (trouble, pauses) in table {
-        stage.stored.lock().patch_error = Some(trouble.clone());
-        for pause in pauses {
-            assert_eq!(stage.reconcile("web-1").await, (1, Some(*pause)), "{trouble:?}");
+    for (error_reply, delays) in table {
+        stage.stored.lock().patch_error = Some(error_reply.clone());
+        for delay in delays {
+            assert_eq!(stage.reconcile("web-1").await, (1, Some(*delay)), "{error_reply:?}");
         }
-        assert_eq!(stage.reconcile("web-2").await, (1, Some(pauses[0])), "the backoff is per pod");
+        assert_eq!(stage.reconcile("web-2").await, (1, Some(delays[0])), "the backoff is per pod");
         stage.stored.lock().patch_error = None;
         for name in ["web-1", "web-2"] {
-            assert_eq!(stage.reconcile(name).await, (1, None), "{trouble:?}");
+            assert_eq!(stage.reconcile(name).await, (1, None), "{error_reply:?}");
             stage.annotate(name, &json!({COST: null}));
         }
         stage.controller.rank_if_synced();
@@ -145,26 +147,27 @@ async fn repeated_patch_failures_back_off_per_pod() {
 #[tokio::test]
 async fn missing_permission_backs_off_all_pods_with_one_event() {
     let stage = fixture().await;
-    let missing = "pods \"web\" is forbidden: User \"belay\" cannot patch resource \"pods\" in API group \"\"";
-    let taken = stage.controller.rank_if_synced();
+    let forbidden_message =
+        "pods \"web\" is forbidden: User \"belay\" cannot patch resource \"pods\" in API group \"\"";
+    let enqueued = stage.controller.rank_if_synced();
     stage.events().await;
-    stage.stored.lock().patch_error = Some(Reply::Status(403, missing));
-    for (seconds, next) in [(0, 5), (5, 10), (10, 20), (20, 40)] {
+    stage.stored.lock().patch_error = Some(Reply::Status(403, forbidden_message));
+    for (seconds, expected_backoff) in [(0, 5), (5, 10), (10, 20), (20, 40)] {
         tokio::time::pause();
         tokio::time::advance(Duration::from_secs(seconds)).await;
         tokio::time::resume();
         let mut patches = 0;
-        for key in &taken {
-            let (count, wake) = stage.reconcile(&key.name).await;
-            assert_eq!(wake, Some(next), "{key}");
+        for key in &enqueued {
+            let (count, requeue_seconds) = stage.reconcile(&key.name).await;
+            assert_eq!(requeue_seconds, Some(expected_backoff), "{key}");
             patches += count;
         }
-        assert_eq!(patches, 1, "expected one attempt for all {} pods after {seconds} s", taken.len());
+        assert_eq!(patches, 1, "expected one attempt for all {} pods after {seconds} s", enqueued.len());
         stage.controller.rank_if_synced();
     }
     assert_eq!(stage.metric("writes_total{result=\"Forbidden\"}").as_deref(), Some("4"));
-    let told = stage.take_events().await;
-    let notes: Vec<_> = told.iter().map(|event| (text(&event["reason"]), text(&event["note"]))).collect();
+    let events = stage.take_events().await;
+    let notes: Vec<_> = events.iter().map(|event| (text(&event["reason"]), text(&event["note"]))).collect();
     let [(reason, note)] = notes.as_slice() else { panic!("{notes:?}") };
     assert_eq!(reason, "RankingFailed");
     assert!(note.contains("cannot patch resource \"pods\"") && note.contains("grant it"), "{note}");
@@ -173,7 +176,7 @@ async fn missing_permission_backs_off_all_pods_with_one_event() {
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(40)).await;
     tokio::time::resume();
-    assert_eq!(stage.reconcile_all(&taken).await, taken);
+    assert_eq!(stage.reconcile_all(&enqueued).await, enqueued);
     assert_eq!(stage.events().await, []);
 }
 
@@ -181,9 +184,9 @@ async fn missing_permission_backs_off_all_pods_with_one_event() {
 async fn ranking_is_debounced_for_every_wakeup() {
     let stage = fixture().await;
     let passes = |result: &str| stage.metric(&format!("passes_total{{result=\"{result}\"}}"));
-    let began = Instant::now();
+    let start = Instant::now();
     stage.controller.changed().await;
-    assert_eq!(began.elapsed(), DEBOUNCE, "changes are batched");
+    assert_eq!(start.elapsed(), DEBOUNCE, "changes are batched");
     assert_eq!(stage.controller.take(), keys(&RANKED));
     for _ in 0..50 {
         assert_eq!(stage.controller.take(), keys(&[]), "a wakeup after a write must not rank again");
@@ -193,17 +196,17 @@ async fn ranking_is_debounced_for_every_wakeup() {
     tokio::time::advance(DEBOUNCE * 2).await;
     assert_eq!(stage.controller.take(), keys(&[]));
     assert_eq!(passes("Unchanged").as_deref(), Some("1"));
-    let began = Instant::now();
+    let start = Instant::now();
     stage.sync_node("n2", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
     for _ in 0..4 {
         tokio::select! {
-            () = stage.controller.changed() => panic!("woke before the debounce ended, after {:?}", began.elapsed()),
+            () = stage.controller.changed() => panic!("woke before the debounce ended, after {:?}", start.elapsed()),
             () = tokio::time::sleep(DEBOUNCE / 5) => {}
         }
         assert_eq!(stage.controller.take(), keys(&[]));
     }
     stage.controller.changed().await;
-    assert_eq!(began.elapsed(), DEBOUNCE);
+    assert_eq!(start.elapsed(), DEBOUNCE);
     assert_eq!(passes("Ranked").as_deref(), Some("1"));
     stage.controller.take();
     assert_eq!(passes("Ranked").as_deref(), Some("2"));
@@ -215,13 +218,13 @@ async fn ranking_is_debounced_for_every_wakeup() {
 async fn raising_a_cost_has_priority_over_lowering() {
     let stage = fixture().await;
     let urgent = || RANKED.into_iter().filter(|name| stage.controller.is_urgent(&key(name))).collect::<Vec<_>>();
-    let taken = stage.controller.rank_if_synced();
+    let enqueued = stage.controller.rank_if_synced();
     assert_eq!(urgent(), [""; 0], "an unset cost is treated as the highest");
-    stage.reconcile_all(&taken).await;
+    stage.reconcile_all(&enqueued).await;
     stage.sync_node("n1", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
-    let taken = stage.controller.rank_if_synced();
+    let enqueued = stage.controller.rank_if_synced();
     assert_eq!(urgent(), ["api-1", "web-1"], "their node is now protected");
-    stage.reconcile_all(&taken).await;
+    stage.reconcile_all(&enqueued).await;
     stage.sync_node("n1", &json!({}));
     assert!(stage.controller.rank_if_synced().is_superset(&keys(&["api-1", "web-1"])));
     assert_eq!(urgent().iter().filter(|name| ["api-1", "web-1"].contains(name)).count(), 0, "lowering is not urgent");
@@ -297,61 +300,62 @@ async fn watch_failure_stops_writes_and_recovery_resyncs() {
 #[tokio::test]
 async fn follower_writes_nothing() {
     let stage = fixture().await;
-    let taken = stage.controller.rank_if_synced();
+    let enqueued = stage.controller.rank_if_synced();
     stage.leadership.lose();
-    for key in &taken {
+    for key in &enqueued {
         assert_eq!(stage.reconcile(&key.name).await, (0, Some(2)), "{key}");
     }
     assert_eq!(stage.metric("writes_total{result=\"NotLeading\"}").as_deref(), Some("8"));
     stage.leadership.win();
-    assert_eq!(stage.reconcile_all(&taken).await, keys(&RANKED));
+    assert_eq!(stage.reconcile_all(&enqueued).await, keys(&RANKED));
 }
 
 #[tokio::test]
 async fn new_leader_resyncs_and_former_leader_stops() {
-    let Fixture { stored, leadership, controller: work, _api } = fixture().await;
+    let Fixture { stored, leadership, controller, _api } = fixture().await;
     leadership.lose();
-    let (costs, metrics, stop) = (work.costs.clone(), Arc::clone(&work.shared.metrics), CancellationToken::new());
-    let running = tokio::spawn(work.run(stop.clone()));
-    let until = async |what: &str, is_so: &dyn Fn() -> bool| {
-        let so = async {
-            while !is_so() {
+    let (costs, metrics, stop) =
+        (controller.costs.clone(), Arc::clone(&controller.shared.metrics), CancellationToken::new());
+    let running = tokio::spawn(controller.run(stop.clone()));
+    let wait_until = async |what: &str, condition: &dyn Fn() -> bool| {
+        let poll = async {
+            while !condition() {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(TIMEOUT, so).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
+        tokio::time::timeout(TIMEOUT, poll).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
     };
     let sink = || CostSink(Some(costs.clone()));
-    let see_node = |name: &str, more: &Value| {
-        sink().apply(project::cost::node(&serde_json::from_value(node(name, more)).unwrap(), Clock::wall()));
+    let sync_node = |name: &str, overrides: &Value| {
+        sink().apply(project::cost::node(&serde_json::from_value(node(name, overrides)).unwrap(), Clock::wall()));
     };
-    let count = || costs.read(|cluster| cluster.ranking().order().count());
-    until("the follower ranks nodes", &|| count() == 3).await;
-    see_node("n4", &json!({}));
-    until("the follower ranks the new node", &|| count() == 4).await;
-    let told = {
+    let ranked_nodes = || costs.read(|cluster| cluster.ranking().order().count());
+    wait_until("the follower ranks nodes", &|| ranked_nodes() == 3).await;
+    sync_node("n4", &json!({}));
+    wait_until("the follower ranks the new node", &|| ranked_nodes() == 4).await;
+    let write_counts = {
         let stored = stored.lock();
         (stored.patches.len(), stored.events.len())
     };
-    assert_eq!(told, (0, 0), "a follower writes no patches or Events");
+    assert_eq!(write_counts, (0, 0), "a follower writes no patches or Events");
     assert!(!metrics.encode().unwrap().contains("deletion_cost_nodes{"));
 
     leadership.win();
-    until("all pods have a deletion cost", &|| stored.lock().patches.len() == 8).await;
+    wait_until("all pods have a deletion cost", &|| stored.lock().patches.len() == 8).await;
     leadership.lose();
-    until("the node counts are cleared", &|| !metrics.encode().unwrap().contains("deletion_cost_nodes{")).await;
+    wait_until("the node counts are cleared", &|| !metrics.encode().unwrap().contains("deletion_cost_nodes{")).await;
     // The cache has not seen the patches yet. Sync it so that later patches use the current pods.
     let pods: Vec<_> = stored.lock().pods.values().cloned().collect();
     for pod in pods {
         let pod = serde_json::from_value(pod).unwrap();
         sink().apply(project::cost::pod(&pod, &CostExclusions::default(), Clock::wall()));
     }
-    see_node("n2", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
-    until("n2 has no rank", &|| count() == 3).await;
+    sync_node("n2", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
+    wait_until("n2 has no rank", &|| ranked_nodes() == 3).await;
     assert_eq!(stored.lock().patches.len(), 8);
     leadership.win();
-    until("the costs of n2's pods are removed", &|| stored.lock().patches.len() == 11).await;
-    until("the node counts are exported", &|| metrics.encode().unwrap().contains("deletion_cost_nodes{")).await;
+    wait_until("the costs of n2's pods are removed", &|| stored.lock().patches.len() == 11).await;
+    wait_until("the node counts are exported", &|| metrics.encode().unwrap().contains("deletion_cost_nodes{")).await;
     stop.cancel();
     tokio::time::timeout(TIMEOUT, running).await.expect("the controller did not stop").unwrap();
     assert_eq!(stored.lock().patches.len(), 11);
@@ -375,8 +379,8 @@ async fn writes_are_rate_limited_and_decided_after_waiting() {
         "a pod that needs no patch does not wait"
     );
     let started = Instant::now();
-    let (looked, ()) = tokio::join!(stage.reconcile("web-3"), async { stage.annotate("web-3", &json!({COST: "5"})) });
-    assert_eq!(looked, (0, None), "a user set the cost during the wait");
+    let (outcome, ()) = tokio::join!(stage.reconcile("web-3"), async { stage.annotate("web-3", &json!({COST: "5"})) });
+    assert_eq!(outcome, (0, None), "a user set the cost during the wait");
     assert_eq!(stage.reconcile("web-4").await, (1, None));
     assert!(started.elapsed() >= Duration::from_millis(1900), "two rate-limit waits took only {:?}", started.elapsed());
 }

@@ -5,12 +5,12 @@ use super::*;
 
 #[test]
 fn pod_matches_only_with_same_uid_annotation_and_node() {
-    let question = ValidationRequest { nodes: vec!["n1".into()], node_pools: Vec::new(), launch: None, started: None };
+    let request = ValidationRequest { nodes: vec!["n1".into()], node_pools: Vec::new(), launch: None, started: None };
     let meta = |uid: &str, annotations: Value| json!({"name": "db-0", "uid": uid, "annotations": annotations});
-    let mut basis = ValidationInputs::default();
+    let mut inputs = ValidationInputs::default();
     for (uid, node) in [("old", "n1"), ("elsewhere", "n2")] {
         let pod = json!({"metadata": meta(uid, json!({})), "spec": {"nodeName": node}});
-        basis.record(&question, &serde_json::from_value::<Pod>(pod).unwrap().into());
+        inputs.record(&request, &serde_json::from_value::<Pod>(pod).unwrap().into());
     }
     let table = [
         (meta("old", json!({"other": "1"})), true),
@@ -19,6 +19,6 @@ fn pod_matches_only_with_same_uid_annotation_and_node() {
         (meta("elsewhere", json!({})), false),
     ];
     for (live, expected) in table {
-        assert_eq!(basis.matches_pod(&serde_json::from_value(live.clone()).unwrap()), expected, "{live}");
+        assert_eq!(inputs.matches_pod(&serde_json::from_value(live.clone()).unwrap()), expected, "{live}");
     }
 }

@@ -10,12 +10,12 @@ fn removed_copy_is_rewritten_once_per_record() {
         let (kind, workload) = (WorkloadKind::Deployment, object_ref(&kube::api::ObjectMeta::default()));
         let sequence =
             [Action::CopySurge { kind, workload, record: RaisedField::Minimum.parse_label(Some(label), "", None) }];
-        let is_due = !copies.exceeds_write_limit(&key, &sequence);
-        if is_due {
+        let is_allowed = !copies.exceeds_write_limit(&key, &sequence);
+        if is_allowed {
             copies.record_success(&key, &sequence);
         }
-        is_due
+        is_allowed
     };
-    let (one, next) = ("minimum.3.3.1.50", "minimum.3.3.1.90");
-    assert_eq!([one, one, one, one, next, "none"].map(is_written), [true, true, false, false, true, true]);
+    let (first, second) = ("minimum.3.3.1.50", "minimum.3.3.1.90");
+    assert_eq!([first, first, first, first, second, "none"].map(is_written), [true, true, false, false, true, true]);
 }

@@ -35,8 +35,8 @@ impl Stored {
 
     /// Applies a merge patch, increments the resource version and returns the object.
     fn write(&self, path: &str, merge: &Value) -> Value {
-        let mut all = self.0.lock();
-        let object = all.get_mut(path).expect("the mock API server has no object at this path");
+        let mut objects = self.0.lock();
+        let object = objects.get_mut(path).expect("the mock API server has no object at this path");
         json_patch::merge(object, merge);
         let version: u64 = object["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
         object["metadata"]["resourceVersion"] = json!((version + 1).to_string());
@@ -44,12 +44,12 @@ impl Stored {
     }
 
     fn pods(&self) -> Vec<Value> {
-        let all = self.0.lock();
-        all.iter().filter(|(path, _)| path.starts_with(PODS)).map(|(_, pod)| pod.clone()).collect()
+        let objects = self.0.lock();
+        objects.iter().filter(|(path, _)| path.starts_with(PODS)).map(|(_, pod)| pod.clone()).collect()
     }
 
-    fn answer(&self, asked: &RecordedRequest) -> Reply {
-        let (method, path) = asked.method_and_path.split_once(' ').unwrap();
+    fn respond(&self, request: &RecordedRequest) -> Reply {
+        let (method, path) = request.method_and_path.split_once(' ').unwrap();
         let path = path.strip_suffix("/status").unwrap_or(path);
         if (method, path) == ("GET", PODS) {
             return Reply::Json(json!({"kind": "PodList", "apiVersion": "v1", "metadata": {"resourceVersion": "9"},
@@ -62,11 +62,11 @@ impl Stored {
         if method != "PATCH" || stored.is_null() {
             return Reply::Status(404, "there is no such thing");
         }
-        let wanted = &asked.body["metadata"];
-        if ["uid", "resourceVersion"].iter().any(|field| stored["metadata"][field] != wanted[field]) {
+        let preconditions = &request.body["metadata"];
+        if ["uid", "resourceVersion"].iter().any(|field| stored["metadata"][field] != preconditions[field]) {
             return Reply::Status(409, "the object has been modified");
         }
-        Reply::Json(self.write(path, &asked.body))
+        Reply::Json(self.write(path, &request.body))
     }
 
     /// Delivers all stored objects to the cache.
@@ -86,7 +86,7 @@ fn ago(minutes: i64) -> Timestamp {
 }
 
 /// Returns the path and object of a Deployment pod that has been ready since `since`, on a dedicated node.
-fn serving(name: &str, since: Timestamp) -> (String, Value) {
+fn ready_pod(name: &str, since: Timestamp) -> (String, Value) {
     let name = format!("web-{name}");
     let pod = json!({
         "apiVersion": "v1", "kind": "Pod",
@@ -107,7 +107,9 @@ fn replica_status(replicas: i32) -> Value {
 }
 
 /// Creates a Deployment with three replicas and a hold for `web-a`. `on_request` runs before each response is sent.
-async fn drained(on_request: impl Fn(&Stored, &Index, &RecordedRequest) + Send + Sync + 'static) -> (Fixture, Stored) {
+async fn fixture_with_hold(
+    on_request: impl Fn(&Stored, &Index, &RecordedRequest) + Send + Sync + 'static,
+) -> (Fixture, Stored) {
     let stored = Stored::default();
     stored.put(
         DEPLOYMENT,
@@ -120,7 +122,7 @@ async fn drained(on_request: impl Fn(&Stored, &Index, &RecordedRequest) + Send +
     );
     stored.write(DEPLOYMENT, &replica_status(3));
     for name in ["a", "b", "c"] {
-        let (path, pod) = serving(name, ago(60));
+        let (path, pod) = ready_pod(name, ago(60));
         stored.put(&path, pod);
     }
     stored.put(
@@ -133,12 +135,12 @@ async fn drained(on_request: impl Fn(&Stored, &Index, &RecordedRequest) + Send +
                 "workload": {"group": "apps", "kind": "Deployment", "name": "web", "uid": "d"}},
         }),
     );
-    let shared: Arc<std::sync::OnceLock<Index>> = Arc::default();
-    let (answering, index) = (stored.clone(), Arc::clone(&shared));
-    let stage = super::fixture(move |asked| {
-        let reply = answering.answer(asked);
+    let index_cell: Arc<std::sync::OnceLock<Index>> = Arc::default();
+    let (server_state, index) = (stored.clone(), Arc::clone(&index_cell));
+    let stage = super::fixture(move |request| {
+        let reply = server_state.respond(request);
         if let Some(index) = index.get() {
-            on_request(&answering, index, asked);
+            on_request(&server_state, index, request);
         }
         reply
     })
@@ -147,32 +149,33 @@ async fn drained(on_request: impl Fn(&Stored, &Index, &RecordedRequest) + Send +
         "annotations": {"deployment.kubernetes.io/revision": "1"}, "labels": {"pod-template-hash": "1"},
         "ownerReferences": [{"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": "d",
             "controller": true}]}});
-    let seen = stage.controller.shared.index.clone();
-    IndexSink(seen.clone()).apply(project::replica_set(&serde_json::from_value::<ReplicaSetSubset>(set).unwrap()));
-    shared.set(seen).ok().expect("the index was already set");
+    let controller_index = stage.controller.shared.index.clone();
+    IndexSink(controller_index.clone())
+        .apply(project::replica_set(&serde_json::from_value::<ReplicaSetSubset>(set).unwrap()));
+    index_cell.set(controller_index).ok().expect("the index was already set");
     (stage, stored)
 }
 
 /// Returns the requests since the last call, except for Events, which are sent asynchronously.
 fn take_requests(stage: &Fixture) -> Vec<String> {
-    let asked = stage.api.take_requests().into_iter().map(|asked| asked.method_and_path);
-    asked.filter(|what| !what.contains("events.k8s.io")).collect()
+    let requests = stage.api.take_requests().into_iter().map(|asked| asked.method_and_path);
+    requests.filter(|request| !request.contains("events.k8s.io")).collect()
 }
 
 /// Reconciles until nothing is written. Returns the requests in order.
 async fn settle(stage: &Fixture, stored: &Stored) -> Vec<String> {
-    let mut all = Vec::new();
+    let mut all_requests = Vec::new();
     for _ in 0..20 {
         stored.sync_cache(&stage.controller.shared.index);
         stage.controller.reconcile(&key()).await;
-        let asked = take_requests(stage);
-        let is_quiet = !asked.iter().any(|what| what.starts_with("PATCH"));
-        all.extend(asked);
-        if is_quiet {
-            return all;
+        let requests = take_requests(stage);
+        let wrote_nothing = !requests.iter().any(|request| request.starts_with("PATCH"));
+        all_requests.extend(requests);
+        if wrote_nothing {
+            return all_requests;
         }
     }
-    panic!("the controller did not converge: {all:#?}");
+    panic!("the controller did not converge: {all_requests:#?}");
 }
 
 fn patched(path: &str) -> String {
@@ -181,26 +184,26 @@ fn patched(path: &str) -> String {
 
 #[tokio::test]
 async fn surge_marks_pod_releases_hold_and_restores_replicas() {
-    let (stage, stored) = drained(|_, _, _| {}).await;
+    let (stage, stored) = fixture_with_hold(|_, _, _| {}).await;
     let status = patched(&format!("{HOLD}/status"));
     let (deployment, victim) = (patched(DEPLOYMENT), patched(&format!("{PODS}/web-a")));
     let list = format!("GET {PODS}");
 
-    let asked = settle(&stage, &stored).await;
-    assert_eq!(asked[..2], [status.clone(), deployment.clone()], "the hold's version is checked before the surge");
-    let raised = stored.get(DEPLOYMENT);
-    assert_eq!(raised["spec"]["replicas"], 4);
-    assert!(raised["metadata"]["annotations"][SURGE_ANNOTATION].is_string());
-    assert!(asked.contains(&victim), "{asked:#?}");
+    let requests = settle(&stage, &stored).await;
+    assert_eq!(requests[..2], [status.clone(), deployment.clone()], "the hold's version is checked before the surge");
+    let scaled_up = stored.get(DEPLOYMENT);
+    assert_eq!(scaled_up["spec"]["replicas"], 4);
+    assert!(scaled_up["metadata"]["annotations"][SURGE_ANNOTATION].is_string());
+    assert!(requests.contains(&victim), "{requests:#?}");
     assert_eq!(stored.get(&format!("{PODS}/web-a"))["metadata"]["annotations"][COST_ANNOTATION], "-1048576");
 
     // Pods that were ready before the surge do not count as replacements.
     assert_eq!(stored.get(HOLD)["status"]["phase"], "Active");
-    let (path, stand_in) = serving("d", Clock::wall());
-    stored.put(&path, stand_in);
+    let (path, surge_pod) = ready_pod("d", Clock::wall());
+    stored.put(&path, surge_pod);
     stored.write(DEPLOYMENT, &replica_status(4));
-    let asked = settle(&stage, &stored).await;
-    assert_eq!(asked[..3], [list, deployment.clone(), status], "list pods, update the record, then release");
+    let requests = settle(&stage, &stored).await;
+    assert_eq!(requests[..3], [list, deployment.clone(), status], "list pods, update the record, then release");
     assert_eq!(stored.get(DEPLOYMENT)["spec"]["replicas"], 3, "the ReplicaSet deletes the held pod");
     let hold = stored.get(HOLD);
     assert_eq!((&hold["status"]["phase"], &hold["status"]["outcome"]), (&json!("Released"), &json!("HandedOver")));
@@ -208,33 +211,36 @@ async fn surge_marks_pod_releases_hold_and_restores_replicas() {
     stored.remove(&format!("{PODS}/web-a"));
     stored.write(DEPLOYMENT, &replica_status(3));
     settle(&stage, &stored).await;
-    let quiet = stored.get(DEPLOYMENT);
-    assert_eq!((&quiet["spec"]["replicas"], quiet["metadata"]["annotations"].get(SURGE_ANNOTATION)), (&json!(3), None));
+    let restored = stored.get(DEPLOYMENT);
+    assert_eq!(
+        (&restored["spec"]["replicas"], restored["metadata"]["annotations"].get(SURGE_ANNOTATION)),
+        (&json!(3), None)
+    );
     assert_eq!(stored.get(HOLD)["status"]["phase"], "Completed");
 }
 
 #[tokio::test]
 async fn rejected_surge_is_reported_in_hold_and_one_event() {
-    let (stage, stored) = drained(|_, _, _| {}).await;
+    let (stage, stored) = fixture_with_hold(|_, _, _| {}).await;
     stored.put(REFUSED, json!(true));
-    let look = async || {
+    let reconcile_once = async || {
         stored.sync_cache(&stage.controller.shared.index);
         let before = Clock::wall();
-        let wake = stage.controller.reconcile(&key()).await.expect("the workload was not requeued");
-        (wake.duration_since(before).as_secs_f64().round() as i64, stored.get(HOLD)["status"]["message"].clone())
+        let requeue_at = stage.controller.reconcile(&key()).await.expect("the workload was not requeued");
+        (requeue_at.duration_since(before).as_secs_f64().round() as i64, stored.get(HOLD)["status"]["message"].clone())
     };
-    let (again, message) = look().await;
-    assert_eq!((again, message), (2, json!("waiting for Belay to add a surge replica to Deployment web")));
-    let refused = "cannot add a surge replica (retrying): missing permission for Deployment \
+    let (requeue_seconds, message) = reconcile_once().await;
+    assert_eq!((requeue_seconds, message), (2, json!("waiting for Belay to add a surge replica to Deployment web")));
+    let rejection_message = "cannot add a surge replica (retrying): missing permission for Deployment \
         shop/web: deployments.apps \"web\" is forbidden; grant it in the chart's RBAC";
     for _ in 0..2 {
-        assert_eq!(look().await, (15, json!(refused)));
+        assert_eq!(reconcile_once().await, (15, json!(rejection_message)));
         assert_eq!(stored.get(HOLD)["status"]["conditions"][0]["type"], "WriteRejected");
     }
     let events = async {
         loop {
-            let asked = stage.api.take_requests().into_iter().map(|asked| asked.body);
-            let reasons: Vec<_> = asked.filter_map(|body| body["reason"].as_str().map(str::to_owned)).collect();
+            let bodies = stage.api.take_requests().into_iter().map(|asked| asked.body);
+            let reasons: Vec<_> = bodies.filter_map(|body| body["reason"].as_str().map(str::to_owned)).collect();
             if !reasons.is_empty() {
                 return reasons;
             }
@@ -254,7 +260,7 @@ async fn rejected_surge_is_reported_in_hold_and_one_event() {
 
 #[tokio::test]
 async fn live_pods_are_discarded_if_deployment_changed() {
-    let (stage, stored) = drained(|stored, index, asked| {
+    let (stage, stored) = fixture_with_hold(|stored, index, asked| {
         // Another client updates the Deployment during the pod list, and the watch delivers that update first.
         if asked.method_and_path == format!("GET {PODS}") && stored.pods().len() == 4 {
             stored.write(DEPLOYMENT, &json!({"metadata": {"labels": {"team": "shop"}}}));
@@ -263,13 +269,16 @@ async fn live_pods_are_discarded_if_deployment_changed() {
     })
     .await;
     settle(&stage, &stored).await;
-    let (path, stand_in) = serving("d", Clock::wall());
-    stored.put(&path, stand_in);
+    let (path, surge_pod) = ready_pod("d", Clock::wall());
+    stored.put(&path, surge_pod);
     stored.write(DEPLOYMENT, &replica_status(4));
     stored.sync_cache(&stage.controller.shared.index);
     let before = Clock::wall();
-    let wake = stage.controller.reconcile(&key()).await.expect("the workload was not requeued");
-    assert!(wake.duration_since(before) <= RETRY + SignedDuration::from_secs(1), "the requeue is later than RETRY");
+    let requeue_at = stage.controller.reconcile(&key()).await.expect("the workload was not requeued");
+    assert!(
+        requeue_at.duration_since(before) <= RETRY + SignedDuration::from_secs(1),
+        "the requeue is later than RETRY"
+    );
     let asked = take_requests(&stage);
     assert!(asked.contains(&format!("GET {PODS}")), "{asked:#?}");
     assert!(!asked.contains(&patched(DEPLOYMENT)), "the stale pod list is not used: {asked:#?}");
@@ -278,17 +287,20 @@ async fn live_pods_are_discarded_if_deployment_changed() {
 
 #[tokio::test]
 async fn disabling_holds_restores_replicas() {
-    let (stage, stored) = drained(|_, _, _| {}).await;
+    let (stage, stored) = fixture_with_hold(|_, _, _| {}).await;
     settle(&stage, &stored).await;
     assert_eq!(stored.get(DEPLOYMENT)["spec"]["replicas"], 4);
-    let off = Settings::from_config(&testing::config("evictionHold: {enabled: false}"), "belay-system");
-    stage.controller.shared.settings.store(Arc::new(off));
+    let holds_disabled = Settings::from_config(&testing::config("evictionHold: {enabled: false}"), "belay-system");
+    stage.controller.shared.settings.store(Arc::new(holds_disabled));
     stage.controller.shared.dirty.take_workloads();
     stage.controller.enqueue_all();
     assert_eq!(stage.controller.take(), BTreeSet::from([key()]), "a configuration change enqueues the workload");
     settle(&stage, &stored).await;
-    let back = stored.get(DEPLOYMENT);
-    assert_eq!((&back["spec"]["replicas"], back["metadata"]["annotations"].get(SURGE_ANNOTATION)), (&json!(3), None));
+    let restored = stored.get(DEPLOYMENT);
+    assert_eq!(
+        (&restored["spec"]["replicas"], restored["metadata"]["annotations"].get(SURGE_ANNOTATION)),
+        (&json!(3), None)
+    );
     let hold = stored.get(HOLD);
     assert_eq!((&hold["status"]["phase"], &hold["status"]["outcome"]), (&json!("Released"), &json!("NotNeeded")));
     let cost = stored.get(&format!("{PODS}/web-a"))["metadata"]["annotations"].get(COST_ANNOTATION).cloned();

@@ -57,35 +57,35 @@ fn large_plan_is_truncated_and_counts_omitted_entries() {
     assert_eq!((small.left_out, small.total), (None, Total { nodes: 6, savings_per_hour: Some("0.5000".into()) }));
     let large = published(&plan(5000), Vec::new());
     assert!((MAX_PLAN_BYTES / 2..=MAX_PLAN_BYTES).contains(&size(&large)), "{}", size(&large));
-    let (left_out, cut) = (large.left_out.unwrap(), large.plan);
-    assert_eq!(cut.excluded.len() + left_out.excluded, 5000);
-    assert_eq!(cut.lanes[0].obstacles.len() + cut.lanes[0].obstacles_left_out, 5000);
-    assert_eq!(commands(&cut).map(|command| command.moves.len()).sum::<usize>() + left_out.moves, 10_000);
-    assert_eq!((left_out.nodes, left_out.further, large.total.nodes), (0, 0, 200));
+    let (omitted, truncated) = (large.left_out.unwrap(), large.plan);
+    assert_eq!(truncated.excluded.len() + omitted.excluded, 5000);
+    assert_eq!(truncated.lanes[0].obstacles.len() + truncated.lanes[0].obstacles_left_out, 5000);
+    assert_eq!(commands(&truncated).map(|command| command.moves.len()).sum::<usize>() + omitted.moves, 10_000);
+    assert_eq!((omitted.nodes, omitted.further, large.total.nodes), (0, 0, 200));
 }
 
 #[test]
 fn timestamp_and_set_counts_do_not_cause_a_write() {
-    let standing = fields(&published(&plan(3), Vec::new()));
+    let stored = fields(&published(&plan(3), Vec::new()));
     let mut later = plan(3);
     (later.planned_for, later.lanes[0].sets) = (jiff::Timestamp::MAX, 9);
     later.diagnosis = vec![format!("{TIME_WAS_UP} after 9 sets")];
-    assert_eq!(patch(&standing, &published(&later, Vec::new())), None);
+    assert_eq!(patch(&stored, &published(&later, Vec::new())), None);
     later.exhausted = false;
-    assert!(patch(&standing, &published(&later, Vec::new())).is_some());
+    assert!(patch(&stored, &published(&later, Vec::new())).is_some());
 }
 
 #[test]
 fn patch_replaces_plan_and_keeps_execution_status() {
-    let (mut unpriced, mut nothing) = (plan(2), plan(0));
+    let (mut unpriced, mut empty) = (plan(2), plan(0));
     unpriced.command.as_mut().unwrap().savings_per_hour = None;
-    (nothing.command, nothing.further) = (None, Vec::new());
+    (empty.command, empty.further) = (None, Vec::new());
     let refused = json!([{"nodePool": "general", "message": "no"}]);
     let mut status = json!({"refused": refused});
-    for plan in [plan(3), unpriced, nothing] {
+    for plan in [plan(3), unpriced, empty] {
         let new = published(&plan, Vec::new());
-        let standing: ConsolidationPlanStatus = serde_json::from_value(status.clone()).unwrap();
-        json_patch::merge(&mut status, &patch(&standing.plan, &new).unwrap().into());
+        let stored: ConsolidationPlanStatus = serde_json::from_value(status.clone()).unwrap();
+        json_patch::merge(&mut status, &patch(&stored.plan, &new).unwrap().into());
         let mut expected = json!(new);
         expected["refused"] = refused.clone();
         assert_eq!(status, expected);
@@ -95,19 +95,19 @@ fn patch_replaces_plan_and_keeps_execution_status() {
 
 #[test]
 fn pool_blocker_is_reported_once_regardless_of_message() {
-    let kept = |by: &str, message: &str| KeptBy { node_pool: "a".into(), by: by.into(), message: message.into() };
-    let standing = fields(&published(&plan(1), vec![kept("the pod a/b", "so")]));
-    let new = published(&plan(1), vec![kept("the pod a/b", "otherwise"), kept("the pod a/c", "so")]);
-    assert_eq!(new_blockers(&standing, &new), [&kept("the pod a/c", "so")]);
+    let blocker = |by: &str, message: &str| KeptBy { node_pool: "a".into(), by: by.into(), message: message.into() };
+    let stored = fields(&published(&plan(1), vec![blocker("the pod a/b", "so")]));
+    let new = published(&plan(1), vec![blocker("the pod a/b", "otherwise"), blocker("the pod a/c", "so")]);
+    assert_eq!(new_blockers(&stored, &new), [&blocker("the pod a/c", "so")]);
 }
 
 #[test]
 fn timed_out_search_replaces_plan_only_if_better() {
-    let cut = |entries| Plan { next_lane: Some("Cluster".into()), ..plan(entries) };
-    for (new, expected) in [(cut(2), true), (cut(3), true), (cut(4), false), (plan(2), false)] {
-        assert_eq!(is_no_better(&cut(3), &new), expected);
+    let timed_out = |entries| Plan { next_lane: Some("Cluster".into()), ..plan(entries) };
+    for (new, expected) in [(timed_out(2), true), (timed_out(3), true), (timed_out(4), false), (plan(2), false)] {
+        assert_eq!(is_no_better(&timed_out(3), &new), expected);
     }
-    let (nothing, mut unpriced) = (Plan { command: None, further: Vec::new(), ..cut(3) }, cut(3));
+    let (empty, mut unpriced) = (Plan { command: None, further: Vec::new(), ..timed_out(3) }, timed_out(3));
     unpriced.command.iter_mut().chain(&mut unpriced.further).for_each(|command| command.savings_per_hour = None);
-    assert!(is_no_better(&unpriced, &nothing) && !is_no_better(&nothing, &unpriced));
+    assert!(is_no_better(&unpriced, &empty) && !is_no_better(&empty, &unpriced));
 }

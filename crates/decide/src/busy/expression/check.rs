@@ -22,15 +22,15 @@ pub(super) fn mistakes(root: &IdedExpr, pod: Schema<'_>, owner: Schema<'_>) -> V
     let linked = Type::List(Box::new(pod.type_of()));
     let scope =
         vec![("pod", pod.type_of()), ("owner", owner.type_of()), ("linked", linked), ("now", Type::Scalar(Time))];
-    let mut check = TypeChecker { scope, found: Vec::new(), owner_fields: 0 };
-    check.condition(root);
-    let mut found: Vec<String> = Vec::new();
-    for mistake in check.found {
-        if !found.contains(&mistake.text) {
-            found.push(mistake.text);
+    let mut checker = TypeChecker { scope, mistakes: Vec::new(), owner_fields: 0 };
+    checker.condition(root);
+    let mut messages: Vec<String> = Vec::new();
+    for mistake in checker.mistakes {
+        if !messages.contains(&mistake.text) {
+            messages.push(mistake.text);
         }
     }
-    found
+    messages
 }
 
 struct Mistake {
@@ -41,28 +41,28 @@ struct Mistake {
 
 struct TypeChecker<'a> {
     scope: Vec<(&'a str, Type<'a>)>,
-    found: Vec<Mistake>,
+    mistakes: Vec<Mistake>,
     /// Number of reads of nested owner fields, such as those in `spec` and `status`.
     owner_fields: usize,
 }
 
 impl<'a> TypeChecker<'a> {
     fn report(&mut self, text: String) {
-        self.found.push(Mistake { text, may_be_of_another_version: false });
+        self.mistakes.push(Mistake { text, may_be_of_another_version: false });
     }
 
     fn condition(&mut self, expression: &'a IdedExpr) {
-        if let Some([asked, one, other]) = arguments(expression, op::CONDITIONAL) {
-            let outside = self.found.len();
-            self.condition(asked);
-            let is_this_version = self.is_sound_alternative(one) && self.found.len() == outside;
-            let is_sound = self.is_sound_alternative(other) || is_this_version;
-            return self.drop_version_mistakes(outside, is_sound);
+        if let Some([test, if_true, if_false]) = arguments(expression, op::CONDITIONAL) {
+            let earlier_mistakes = self.mistakes.len();
+            self.condition(test);
+            let is_this_version = self.is_sound_alternative(if_true) && self.mistakes.len() == earlier_mistakes;
+            let is_sound = self.is_sound_alternative(if_false) || is_this_version;
+            return self.drop_version_mistakes(earlier_mistakes, is_sound);
         }
-        let found = self.type_of(expression);
-        if !matches!(found, Type::Any | Type::Scalar(Bool)) {
-            let what = path(expression).unwrap_or_else(|| "a condition".to_owned());
-            self.report(format!("{what} is {}, but must be a boolean; add a comparison", found.as_str()));
+        let actual_type = self.type_of(expression);
+        if !matches!(actual_type, Type::Any | Type::Scalar(Bool)) {
+            let subject = path(expression).unwrap_or_else(|| "a condition".to_owned());
+            self.report(format!("{subject} is {}, but must be a boolean; add a comparison", actual_type.as_str()));
         }
     }
 
@@ -73,15 +73,18 @@ impl<'a> TypeChecker<'a> {
             Expr::Literal(LiteralValue::Int(_) | LiteralValue::UInt(_) | LiteralValue::Double(_)) => {
                 Type::Scalar(Number)
             }
-            Expr::Ident(name) => {
-                self.scope.iter().rev().find(|(known, _)| known == name).map_or(Type::Any, |(_, found)| found.clone())
-            }
+            Expr::Ident(name) => self
+                .scope
+                .iter()
+                .rev()
+                .find(|(known, _)| known == name)
+                .map_or(Type::Any, |(_, variable_type)| variable_type.clone()),
             Expr::Select(select) => {
                 let field = self.select(select);
                 if select.test { Type::Scalar(Bool) } else { field }
             }
             Expr::Call(call) => self.call(call, expression),
-            Expr::Comprehension(one) => self.comprehension(one),
+            Expr::Comprehension(comprehension) => self.comprehension(comprehension),
             Expr::List(_) => match self.types_of(expression).as_slice() {
                 [only] => Type::List(Box::new(only.clone())),
                 [first @ Type::Scalar(_), rest @ ..] if rest.iter().all(|other| other.as_str() == first.as_str()) => {
@@ -101,94 +104,100 @@ impl<'a> TypeChecker<'a> {
     }
 
     fn select(&mut self, select: &'a SelectExpr) -> Type<'a> {
-        let (of, name) = (path(&select.operand).unwrap_or_else(|| "the operand".to_owned()), &select.field);
-        self.owner_fields += usize::from(of.starts_with("owner."));
+        let (parent, name) = (path(&select.operand).unwrap_or_else(|| "the operand".to_owned()), &select.field);
+        self.owner_fields += usize::from(parent.starts_with("owner."));
         match self.type_of(&select.operand) {
             Type::Any => {}
             Type::Object(schema) => match schema.field(name) {
                 Ok(field) => return field,
-                Err(fields) => self.unknown_field(&of, name, &fields.keys().map(String::as_str).collect::<Vec<_>>()),
+                Err(fields) => {
+                    self.unknown_field(&parent, name, &fields.keys().map(String::as_str).collect::<Vec<_>>())
+                }
             },
-            other => self.report(format!("{of} is {} and has no field {name}", other.as_str())),
+            other => self.report(format!("{parent} is {} and has no field {name}", other.as_str())),
         }
         Type::Any
     }
 
-    fn unknown_field(&mut self, of: &str, name: &str, fields: &[&str]) {
+    fn unknown_field(&mut self, parent: &str, name: &str, fields: &[&str]) {
         let distance = |field: &str| strsim::osa_distance(&field.to_lowercase(), &name.to_lowercase());
-        let meant = fields
+        let suggestion = fields
             .iter()
             .map(|field| (distance(field), field))
             .min()
             .filter(|(distance, _)| *distance <= MAX_SUGGESTION_DISTANCE);
-        let help = match meant {
+        let help = match suggestion {
             Some((_, field)) => format!("did you mean {field}?"),
             None if fields.len() <= MAX_LISTED_FIELDS => format!("valid fields: {}", fields.join(", ")),
-            None => format!("if it exists in another API version, test '{name}' in {of} and read {of}['{name}']"),
+            None => {
+                format!("if it exists in another API version, test '{name}' in {parent} and read {parent}['{name}']")
+            }
         };
-        let may_be_of_another_version = meant.is_none() && of.starts_with("owner");
-        self.found.push(Mistake { text: format!("{of} has no field {name}; {help}"), may_be_of_another_version });
+        let may_be_of_another_version = suggestion.is_none() && parent.starts_with("owner");
+        self.mistakes
+            .push(Mistake { text: format!("{parent} has no field {name}; {help}"), may_be_of_another_version });
     }
 
-    fn comprehension(&mut self, one: &'a ComprehensionExpr) -> Type<'a> {
-        let element = match self.type_of(&one.iter_range) {
-            Type::List(element) if one.iter_var2.is_none() => *element,
+    fn comprehension(&mut self, comprehension: &'a ComprehensionExpr) -> Type<'a> {
+        let element = match self.type_of(&comprehension.iter_range) {
+            Type::List(element) if comprehension.iter_var2.is_none() => *element,
             Type::Object(_) => Type::Scalar(Text),
             _ => Type::Any,
         };
-        let collected = self.type_of(&one.accu_init);
-        let before = self.scope.len();
-        self.scope.extend([(one.iter_var.as_str(), element), (one.accu_var.as_str(), collected)]);
-        self.scope.extend(one.iter_var2.as_deref().map(|name| (name, Type::Any)));
+        let accumulator_type = self.type_of(&comprehension.accu_init);
+        let outer_scope_len = self.scope.len();
+        self.scope
+            .extend([(comprehension.iter_var.as_str(), element), (comprehension.accu_var.as_str(), accumulator_type)]);
+        self.scope.extend(comprehension.iter_var2.as_deref().map(|name| (name, Type::Any)));
         // For `map` and `filter`, the step's type gives the element type of the result.
-        let step = self.type_of(&one.loop_step);
-        let result = if matches!(step, Type::List(_)) { step } else { self.type_of(&one.result) };
-        self.scope.truncate(before);
+        let step = self.type_of(&comprehension.loop_step);
+        let result = if matches!(step, Type::List(_)) { step } else { self.type_of(&comprehension.result) };
+        self.scope.truncate(outer_scope_len);
         result
     }
 
-    fn call(&mut self, call: &'a CallExpr, whole: &'a IdedExpr) -> Type<'a> {
+    fn call(&mut self, call: &'a CallExpr, expression: &'a IdedExpr) -> Type<'a> {
         match (call.func_name.as_str(), call.args.as_slice()) {
             (op::LOGICAL_OR, alternatives) => self.alternatives(alternatives),
-            (op::LOGICAL_AND | op::LOGICAL_NOT, all) => all.iter().for_each(|part| self.condition(part)),
-            (op::CONDITIONAL, [asked, one, other]) => {
-                self.condition(asked);
-                return match (self.type_of(one), self.type_of(other)) {
+            (op::LOGICAL_AND | op::LOGICAL_NOT, operands) => operands.iter().for_each(|part| self.condition(part)),
+            (op::CONDITIONAL, [test, if_true, if_false]) => {
+                self.condition(test);
+                return match (self.type_of(if_true), self.type_of(if_false)) {
                     (Type::Scalar(one), Type::Scalar(other)) if one == other => Type::Scalar(one),
-                    (list @ Type::List(_), _) if is_accumulator(other) => list,
+                    (list @ Type::List(_), _) if is_accumulator(if_false) => list,
                     _ => Type::Any,
                 };
             }
-            _ => return self.function(call, whole),
+            _ => return self.function(call, expression),
         }
         Type::Scalar(Bool)
     }
 
     /// Checks the operands of `||`. A rule can support several versions of an operator, so one valid operand is enough.
     fn alternatives(&mut self, alternatives: &'a [IdedExpr]) {
-        let outside = self.found.len();
+        let earlier_mistakes = self.mistakes.len();
         let sound = alternatives.iter().filter(|alternative| self.is_sound_alternative(alternative)).count();
-        self.drop_version_mistakes(outside, sound > 0);
+        self.drop_version_mistakes(earlier_mistakes, sound > 0);
     }
 
     /// Checks a condition, and returns whether it has no errors and reads a nested field of the owner.
     fn is_sound_alternative(&mut self, alternative: &'a IdedExpr) -> bool {
-        let before = (self.found.len(), self.owner_fields);
+        let before = (self.mistakes.len(), self.owner_fields);
         self.condition(alternative);
-        self.found.len() == before.0 && self.owner_fields > before.1
+        self.mistakes.len() == before.0 && self.owner_fields > before.1
     }
 
     fn drop_version_mistakes(&mut self, from: usize, has_alternative: bool) {
-        let inside = self.found.split_off(from).into_iter();
-        self.found.extend(inside.filter(|mistake| !(has_alternative && mistake.may_be_of_another_version)));
+        let new_mistakes = self.mistakes.split_off(from).into_iter();
+        self.mistakes.extend(new_mistakes.filter(|mistake| !(has_alternative && mistake.may_be_of_another_version)));
     }
 
-    fn function(&mut self, call: &'a CallExpr, whole: &'a IdedExpr) -> Type<'a> {
+    fn function(&mut self, call: &'a CallExpr, expression: &'a IdedExpr) -> Type<'a> {
         let text = call.args.last().and_then(string_literal);
         if let Some(problem) = text.and_then(|text| invalid_literal_error(call, text)) {
             self.report(problem);
         }
-        let types = self.types_of(whole);
+        let types = self.types_of(expression);
         if let Some(problem) = argument_type_error(&call.func_name, &types) {
             self.report(problem);
             return Type::Any;
@@ -197,8 +206,8 @@ impl<'a> TypeChecker<'a> {
             (op::ADD, [_, list @ Type::List(_)]) if call.args.first().is_some_and(is_accumulator) => {
                 return list.clone();
             }
-            (op::IN, [one, Type::List(element)]) => {
-                self.check_same_type(call, one, element);
+            (op::IN, [needle, Type::List(element)]) => {
+                self.check_same_type(call, needle, element);
                 Bool
             }
             (ORDERED, [range]) => return range.clone(),
@@ -209,9 +218,9 @@ impl<'a> TypeChecker<'a> {
             }
             (
                 op::EQUALS | op::NOT_EQUALS | op::LESS | op::LESS_EQUALS | op::GREATER | op::GREATER_EQUALS,
-                [one, other],
+                [left, right],
             ) => {
-                self.check_same_type(call, one, other);
+                self.check_same_type(call, left, right);
                 Bool
             }
             (op::SUBSTRACT, [Type::Scalar(Time), Type::Scalar(Time)]) | ("duration", _) => Duration,
@@ -220,8 +229,8 @@ impl<'a> TypeChecker<'a> {
                 [Type::Scalar(Time), Type::Scalar(Duration)] | [Type::Scalar(Duration), Type::Scalar(Time)],
             )
             | ("timestamp", _) => Time,
-            (op::ADD | op::SUBSTRACT, [one @ Type::Scalar(_), other @ Type::Scalar(_)]) => {
-                return if self.check_same_type(call, one, other) { one.clone() } else { Type::Any };
+            (op::ADD | op::SUBSTRACT, [left @ Type::Scalar(_), right @ Type::Scalar(_)]) => {
+                return if self.check_same_type(call, left, right) { left.clone() } else { Type::Any };
             }
             (op::IN | "contains" | "startsWith" | "endsWith" | "matches", _) => Bool,
             ("string", _) => Text,
@@ -236,16 +245,18 @@ impl<'a> TypeChecker<'a> {
         let help = match (one, other) {
             (Type::Any, _) | (_, Type::Any) => return true,
             _ if one.as_str() == other.as_str() => return true,
-            (Type::Scalar(Text), Type::Scalar(with)) | (Type::Scalar(with), Type::Scalar(Text)) => match with {
-                Time | Duration => "; convert the string with timestamp() or duration()",
-                Number => "; convert the string with int(), or check the quotes",
-                _ => "; check the quotes",
-            },
+            (Type::Scalar(Text), Type::Scalar(other_scalar)) | (Type::Scalar(other_scalar), Type::Scalar(Text)) => {
+                match other_scalar {
+                    Time | Duration => "; convert the string with timestamp() or duration()",
+                    Number => "; convert the string with int(), or check the quotes",
+                    _ => "; check the quotes",
+                }
+            }
             _ => "",
         };
         let (operator, one, other) = (call.func_name.trim_matches(['_', '@']), one.as_str(), other.as_str());
-        let at = call.args.iter().rev().find_map(path).map(|path| format!(" at {path}")).unwrap_or_default();
-        self.report(format!("mismatched types for {operator}{at}: {one} and {other}{help}"));
+        let location = call.args.iter().rev().find_map(path).map(|path| format!(" at {path}")).unwrap_or_default();
+        self.report(format!("mismatched types for {operator}{location}: {one} and {other}{help}"));
         false
     }
 }
@@ -288,7 +299,7 @@ fn invalid_literal_error(call: &CallExpr, text: &str) -> Option<String> {
         };
         std::panic::catch_unwind(std::panic::AssertUnwindSafe(run)).unwrap_or(true)
     };
-    let wanted = match call.func_name.as_str() {
+    let expected = match call.func_name.as_str() {
         // The interpreter ignores trailing text: it would parse `1h 30m` as one hour.
         "duration" if belay_core::duration::parse(text).is_none() || fails(None) => {
             "a valid duration, such as 30s, 10m or 1h30m"
@@ -297,7 +308,7 @@ fn invalid_literal_error(call: &CallExpr, text: &str) -> Option<String> {
         "matches" if fails(call.args.last()) => "a valid regular expression",
         _ => return None,
     };
-    Some(format!("{text:?} is not {wanted}"))
+    Some(format!("{text:?} is not {expected}"))
 }
 
 fn string_literal(expression: &IdedExpr) -> Option<&str> {

@@ -21,7 +21,7 @@ impl Names {
     }
 
     fn collect<'e>(&mut self, expression: &'e IdedExpr, bound: &mut Vec<&'e str>) {
-        let before = bound.len();
+        let outer_len = bound.len();
         match &expression.expr {
             Expr::Ident(name) if !bound.contains(&name.as_str()) => {
                 self.variables.insert(name.clone());
@@ -33,14 +33,18 @@ impl Names {
             Expr::Struct(object) => {
                 self.variables.insert(object.type_name.clone());
             }
-            Expr::Comprehension(one) => {
-                self.collect(&one.iter_range, bound);
-                self.collect(&one.accu_init, bound);
-                bound.extend([&*one.iter_var, &*one.accu_var].into_iter().chain(one.iter_var2.as_deref()));
-                for part in [&one.loop_cond, &one.loop_step, &one.result] {
+            Expr::Comprehension(comprehension) => {
+                self.collect(&comprehension.iter_range, bound);
+                self.collect(&comprehension.accu_init, bound);
+                bound.extend(
+                    [&*comprehension.iter_var, &*comprehension.accu_var]
+                        .into_iter()
+                        .chain(comprehension.iter_var2.as_deref()),
+                );
+                for part in [&comprehension.loop_cond, &comprehension.loop_step, &comprehension.result] {
                     self.collect(part, bound);
                 }
-                bound.truncate(before);
+                bound.truncate(outer_len);
                 return;
             }
             _ => {}
@@ -53,12 +57,12 @@ impl Names {
 
 /// Returns the 1-based line and column of the first use of `name`: as a function if `called`, otherwise as a variable.
 pub(super) fn position(text: &str, name: &str, called: bool) -> (usize, usize) {
-    let stands = |(_, word, is_field, is_called): &(usize, &str, bool, bool)| {
+    let is_matching_use = |(_, word, is_field, is_called): &(usize, &str, bool, bool)| {
         *word == name && *is_called == called && (called || !is_field)
     };
-    let found = identifiers(text).into_iter().find(stands).map(|(at, ..)| at);
-    let at = found.or_else(|| text.find(name)).unwrap_or_default();
-    let before = text.get(..at).unwrap_or_default();
+    let found = identifiers(text).into_iter().find(is_matching_use).map(|(at, ..)| at);
+    let offset = found.or_else(|| text.find(name)).unwrap_or_default();
+    let before = text.get(..offset).unwrap_or_default();
     let line = before.rsplit('\n').next().unwrap_or_default();
     (before.matches('\n').count() + 1, line.chars().count() + 1)
 }
@@ -69,7 +73,7 @@ fn identifiers(text: &str) -> Vec<(usize, &str, bool, bool)> {
     let mut rest = text;
     let mut last = ' ';
     while let Some(first) = rest.chars().next() {
-        let at = text.len() - rest.len();
+        let offset = text.len() - rest.len();
         let length = if rest.starts_with("//") {
             rest.find('\n').unwrap_or(rest.len())
         } else if matches!(first, '\'' | '"') {
@@ -81,7 +85,7 @@ fn identifiers(text: &str) -> Vec<(usize, &str, bool, bool)> {
         };
         let (word, after) = rest.split_at_checked(length).unwrap_or((rest, ""));
         if is_identifier_char(first) && !first.is_ascii_digit() {
-            words.push((at, word, last == '.', after.trim_start().starts_with('(')));
+            words.push((offset, word, last == '.', after.trim_start().starts_with('(')));
         }
         if !first.is_whitespace() {
             last = word.chars().next_back().unwrap_or(last);
@@ -95,13 +99,13 @@ fn identifiers(text: &str) -> Vec<(usize, &str, bool, bool)> {
 fn literal_length(text: &str, quote: char, raw: bool) -> usize {
     let triple = [quote; 3].iter().collect::<String>();
     let end = if text.starts_with(&triple) { triple } else { quote.to_string() };
-    let mut at = end.len();
-    while let Some(rest) = text.get(at..).filter(|rest| !rest.is_empty()) {
+    let mut offset = end.len();
+    while let Some(rest) = text.get(offset..).filter(|rest| !rest.is_empty()) {
         if rest.starts_with(&end) {
-            return at + end.len();
+            return offset + end.len();
         }
         let escaped = !raw && rest.starts_with('\\');
-        at += rest.chars().take(1 + usize::from(escaped)).map(char::len_utf8).sum::<usize>();
+        offset += rest.chars().take(1 + usize::from(escaped)).map(char::len_utf8).sum::<usize>();
     }
     text.len()
 }

@@ -42,7 +42,7 @@ impl<'a> Schema<'a> {
     pub(super) fn type_of(self) -> Type<'a> {
         let schema = self.resolved();
         match schema.node["type"].as_str() {
-            Some("array") => Type::List(Box::new(schema.at(&schema.node["items"]).resolved().type_of_item())),
+            Some("array") => Type::List(Box::new(schema.with_node(&schema.node["items"]).resolved().type_of_item())),
             _ => schema.type_of_item(),
         }
     }
@@ -61,16 +61,16 @@ impl<'a> Schema<'a> {
 
     /// Returns the type of a field, or the valid fields if the schema does not allow this name.
     pub(super) fn field(self, name: &str) -> Result<Type<'a>, &'a Map<String, Json>> {
-        let others = &self.node["additionalProperties"];
-        let is_open = !others.is_null() || self.node["x-kubernetes-preserve-unknown-fields"] == true;
+        let additional = &self.node["additionalProperties"];
+        let is_open = !additional.is_null() || self.node["x-kubernetes-preserve-unknown-fields"] == true;
         match self.node["properties"].as_object().map(|fields| (fields, fields.get(name))) {
-            Some((_, Some(field))) => Ok(self.at(field).type_of()),
+            Some((_, Some(field))) => Ok(self.with_node(field).type_of()),
             Some((fields, None)) if !is_open => Err(fields),
-            _ => Ok(self.at(others).type_of()),
+            _ => Ok(self.with_node(additional).type_of()),
         }
     }
 
-    fn at(self, node: &'a Json) -> Self {
+    fn with_node(self, node: &'a Json) -> Self {
         Self { node, ..self }
     }
 

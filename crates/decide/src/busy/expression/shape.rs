@@ -45,12 +45,12 @@ impl Cost {
             // An accumulator, whose cost is counted with its comprehension.
             Expr::Ident(name) if name.starts_with('@') => Self::scalar(steps),
             Expr::Ident(_) | Expr::Select(_) => Self::read(steps),
-            Expr::Call(call) => Self::of_call(&call.func_name, &parts, steps),
+            Expr::Call(call) => Self::estimate_call(&call.func_name, &parts, steps),
             Expr::List(_) | Expr::Map(_) | Expr::Struct(_) => {
                 let size = parts.iter().map(|part| part.size).fold(1, u64::saturating_add);
                 Self { steps, size, length: parts.len() as u64 }
             }
-            Expr::Comprehension(one) => Self::of_loop(one, &parts),
+            Expr::Comprehension(comprehension) => Self::estimate_loop(comprehension, &parts),
         }
     }
 
@@ -64,15 +64,15 @@ impl Cost {
         Self { steps, size: READ_SIZE, length: MAX_ENTRIES as u64 }
     }
 
-    fn of_call(name: &str, parts: &[Self], steps: u64) -> Self {
+    fn estimate_call(name: &str, parts: &[Self], steps: u64) -> Self {
         match (name, parts) {
             (operators::ADD, [left, right]) => Self {
                 steps,
                 size: left.size.saturating_add(right.size),
                 length: left.length.saturating_add(right.length),
             },
-            (operators::CONDITIONAL, [_, one, other]) => {
-                Self { steps, size: one.size.max(other.size), length: one.length.max(other.length) }
+            (operators::CONDITIONAL, [_, if_true, if_false]) => {
+                Self { steps, size: if_true.size.max(if_false.size), length: if_true.length.max(if_false.length) }
             }
             (operators::INDEX, _) => Self::read(steps),
             ("matches", _) => Self::scalar(steps.saturating_add(MATCH_STEPS)),
@@ -80,11 +80,11 @@ impl Cost {
         }
     }
 
-    fn of_loop(one: &ComprehensionExpr, parts: &[Self]) -> Self {
+    fn estimate_loop(comprehension: &ComprehensionExpr, parts: &[Self]) -> Self {
         let [range, _, condition, step, _] = parts else { return Self::scalar(u64::MAX) };
-        let each = step.steps.saturating_add(condition.steps);
-        let visits = range.steps.saturating_add(range.length.saturating_mul(each));
-        if !matches!(one.accu_init.expr, Expr::List(_)) {
+        let steps_per_entry = step.steps.saturating_add(condition.steps);
+        let visits = range.steps.saturating_add(range.length.saturating_mul(steps_per_entry));
+        if !matches!(comprehension.accu_init.expr, Expr::List(_)) {
             return Self::scalar(visits);
         }
         // `map` and `filter` copy the entire accumulator for each entry.
@@ -102,8 +102,14 @@ pub(in crate::busy) fn parts(expression: &IdedExpr) -> Vec<&IdedExpr> {
         Expr::List(list) => list.elements.iter().collect(),
         Expr::Map(map) => map.entries.iter().flat_map(|entry| entry_parts(&entry.expr)).collect(),
         Expr::Struct(object) => object.entries.iter().flat_map(|entry| entry_parts(&entry.expr)).collect(),
-        Expr::Comprehension(one) => {
-            vec![&one.iter_range, &one.accu_init, &one.loop_cond, &one.loop_step, &one.result]
+        Expr::Comprehension(comprehension) => {
+            vec![
+                &comprehension.iter_range,
+                &comprehension.accu_init,
+                &comprehension.loop_cond,
+                &comprehension.loop_step,
+                &comprehension.result,
+            ]
         }
     }
 }
@@ -124,9 +130,15 @@ pub(super) fn parts_mut(expression: &mut IdedExpr) -> Vec<&mut IdedExpr> {
         Expr::List(list) => list.elements.iter_mut().collect(),
         Expr::Map(map) => map.entries.iter_mut().flat_map(|entry| entry_parts_mut(&mut entry.expr)).collect(),
         Expr::Struct(object) => object.entries.iter_mut().flat_map(|entry| entry_parts_mut(&mut entry.expr)).collect(),
-        Expr::Comprehension(one) => {
-            let one = &mut **one;
-            vec![&mut one.iter_range, &mut one.accu_init, &mut one.loop_cond, &mut one.loop_step, &mut one.result]
+        Expr::Comprehension(boxed) => {
+            let comprehension = &mut **boxed;
+            vec![
+                &mut comprehension.iter_range,
+                &mut comprehension.accu_init,
+                &mut comprehension.loop_cond,
+                &mut comprehension.loop_step,
+                &mut comprehension.result,
+            ]
         }
     }
 }

@@ -44,7 +44,7 @@ pub(super) fn reconcile(input: &Input<'_>, observed: Option<Observed<'_>>, plan:
     let mut holds = input.holds.clone();
     holds.sort_by(|a, b| (a.spec.requested_at, &a.name).cmp(&(b.spec.requested_at, &b.name)));
     for hold in holds {
-        let observed = observed.filter(|(_, seen, ..)| *seen.pod.uid == *hold.spec.victim_uid);
+        let observed = observed.filter(|(_, inputs, ..)| *inputs.pod.uid == *hold.spec.victim_uid);
         let sequence = match (hold.status.phase, observed) {
             (Phase::Completed, None) => delete_after_ttl(input, hold, plan),
             (_, None) => complete_hold(input, hold, plan),
@@ -60,16 +60,16 @@ pub(super) fn reconcile(input: &Input<'_>, observed: Option<Observed<'_>>, plan:
 
 /// Completes the hold of a pod that no longer exists or that no rule selects any more.
 fn complete_hold(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
-    let is_there = input.existing_uid == Some(hold.spec.victim_uid.as_str());
+    let pod_exists = input.existing_uid == Some(hold.spec.victim_uid.as_str());
     let until = saturating_add(hold.spec.requested_at, UNGOVERNED_GRACE);
-    if is_there && input.now < until {
+    if pod_exists && input.now < until {
         plan.wake(Some(until));
         return Vec::new();
     }
     let (outcome, message) = match (hold.status.outcome, hold.spec.reason) {
-        (Some(known), _) if !is_there => (known, "no longer exists"),
+        (Some(known), _) if !pod_exists => (known, "no longer exists"),
         (Some(known), _) => (known, "is no longer selected by a busy rule"),
-        (None, _) if is_there => (Outcome::NotNeeded, "is no longer selected by a busy rule"),
+        (None, _) if pod_exists => (Outcome::NotNeeded, "is no longer selected by a busy rule"),
         (None, HoldReason::Retire) => (Outcome::Retired, "no longer exists"),
         (None, _) if is_job_finished(&hold.status.reason) => (Outcome::JobEnded, "no longer exists"),
         (None, _) => (Outcome::VictimGone, "no longer exists"),
@@ -101,15 +101,15 @@ fn delete_after_ttl(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<
 
 /// Deletes the hold of an idle pod whose eviction is no longer requested.
 fn delete_if_abandoned(input: &Input<'_>, hold: &HoldView, observed: Observed<'_>, plan: &mut Plan) -> Vec<Action> {
-    let (_, seen, verdict, memory) = observed;
-    let Some(since) = memory.idle_since.filter(|_| verdict.state == State::Idle && !seen.pod.terminating) else {
+    let (_, inputs, verdict, memory) = observed;
+    let Some(idle_since) = memory.idle_since.filter(|_| verdict.state == State::Idle && !inputs.pod.terminating) else {
         return Vec::new();
     };
     // A worker with a full queue is never idle for that long. Its drain is over if the hold was released that long ago
     // and the node is schedulable. On a cordoned node, a PodDisruptionBudget may still be blocking the drain.
     let released =
         hold.status.released_at.filter(|_| hold.spec.reason == HoldReason::Busy && input.node == NodeDrain::None);
-    let until = saturating_add(released.map_or(since, |released| released.min(since)), DRAIN_ABANDONED_AFTER);
+    let until = saturating_add(released.map_or(idle_since, |released| released.min(idle_since)), DRAIN_ABANDONED_AFTER);
     if input.now < until {
         plan.wake(Some(until));
         return Vec::new();
@@ -118,29 +118,29 @@ fn delete_if_abandoned(input: &Input<'_>, hold: &HoldView, observed: Observed<'_
 }
 
 fn reconcile_open_hold(input: &Input<'_>, hold: &HoldView, observed: Observed<'_>, plan: &mut Plan) -> Vec<Action> {
-    let (rule, seen, verdict, _) = observed;
+    let (rule, inputs, verdict, _) = observed;
     let now = input.now;
     if hold.spec.reason == HoldReason::Busy && rule.spec.on_busy == OnBusy::Allow {
         let message = format!("busy rule {} no longer holds busy pods", rule.spec.name);
-        return release(hold, seen, Outcome::NotNeeded, message, now);
+        return release(hold, inputs, Outcome::NotNeeded, message, now);
     }
     if hold.spec.reason == HoldReason::Retire && rule.spec.on_idle != OnIdle::DeleteOwner {
         let message = format!("busy rule {} no longer deletes the owners of idle pods", rule.spec.name);
-        return release(hold, seen, Outcome::NotNeeded, message, now);
+        return release(hold, inputs, Outcome::NotNeeded, message, now);
     }
     if now >= hold.spec.deadline {
         let message = match hold.spec.reason {
             HoldReason::Retire => "timed out waiting for the deletion of the pod's owner".to_owned(),
             _ => format!("timed out waiting for the job to finish (maxBusy of busy rule {})", rule.spec.name),
         };
-        return release(hold, seen, Outcome::Expired, message, now);
+        return release(hold, inputs, Outcome::Expired, message, now);
     }
     plan.wake(Some(hold.spec.deadline));
     match hold.spec.reason {
-        HoldReason::Retire => retire(input, rule, hold, seen),
+        HoldReason::Retire => retire(input, rule, hold, inputs),
         _ => {
-            let forgotten = delete_if_abandoned(input, hold, observed, plan);
-            if forgotten.is_empty() { update_busy_status(rule, hold, seen, verdict) } else { forgotten }
+            let deletion = delete_if_abandoned(input, hold, observed, plan);
+            if deletion.is_empty() { update_busy_status(rule, hold, inputs, verdict) } else { deletion }
         }
     }
 }
@@ -150,28 +150,28 @@ fn reconcile_open_hold(input: &Input<'_>, hold: &HoldView, observed: Observed<'_
 /// The object must be the owner that the rule resolves, be namespaced, and have no other pods: a hold does not
 /// authorize deleting whatever it specifies. A hold that stays pending stops blocking the eviction
 /// (`RETIRE_PICKUP_TIMEOUT` in `busy::eviction`).
-fn retire(input: &Input<'_>, rule: &Rule, hold: &HoldView, seen: &StateInputs<'_>) -> Vec<Action> {
-    let named = &hold.spec.workload;
-    let kind = GroupKind::new(&named.group, &named.kind);
+fn retire(input: &Input<'_>, rule: &Rule, hold: &HoldView, inputs: &StateInputs<'_>) -> Vec<Action> {
+    let hold_owner = &hold.spec.workload;
+    let kind = GroupKind::new(&hold_owner.group, &hold_owner.kind);
     let is_owner = rule.spec.owner.as_ref().is_some_and(|owner| owner.kind == kind)
-        && matches!(seen.owner, OwnerLookup::Owner(owner) if *owner.uid == *named.uid && !owner.namespace.is_empty());
+        && matches!(inputs.owner, OwnerLookup::Owner(owner) if *owner.uid == *hold_owner.uid && !owner.namespace.is_empty());
     if hold.status.phase == Phase::Active || !is_owner || input.siblings > 0 {
         return Vec::new();
     }
     let owner = &hold.spec.workload;
-    let what = format!("{} {}", owner.kind, owner.name);
+    let owner_title = format!("{} {}", owner.kind, owner.name);
     let status = HoldStatus {
         phase: Phase::Active,
         reason: "OwnerRetiring".to_owned(),
-        message: format!("waiting for the deletion of {what} to remove the pod"),
+        message: format!("waiting for the deletion of {owner_title} to remove the pod"),
         ..hold.status.clone()
     };
-    if matches!(seen.owner, OwnerLookup::Owner(owner) if owner.terminating) {
+    if matches!(inputs.owner, OwnerLookup::Owner(owner) if owner.terminating) {
         // Another client already deleted the owner.
         return vec![Action::UpdateHold { hold: hold.object(), status }];
     }
     let note = format!(
-        "Deleted {what} instead of evicting its idle pod, so that no job is lost (eviction requested by {})",
+        "Deleted {owner_title} instead of evicting its idle pod, so that no job is lost (eviction requested by {})",
         evictor_name(&hold.spec.evictor)
     );
     vec![
@@ -185,13 +185,13 @@ fn retire(input: &Input<'_>, rule: &Rule, hold: &HoldView, seen: &StateInputs<'_
             },
         },
         Action::UpdateHold { hold: hold.object(), status },
-        event(seen, false, "OwnerRetired", "DeleteOwner", note, None),
+        event(inputs, false, "OwnerRetired", "DeleteOwner", note, None),
     ]
 }
 
-fn update_busy_status(rule: &Rule, hold: &HoldView, seen: &StateInputs<'_>, verdict: &Verdict) -> Vec<Action> {
+fn update_busy_status(rule: &Rule, hold: &HoldView, inputs: &StateInputs<'_>, verdict: &Verdict) -> Vec<Action> {
     // The state of a terminating pod does not show whether its job finished.
-    if seen.pod.terminating && !seen.pod.is_finished() && hold.status.phase == Phase::Active {
+    if inputs.pod.terminating && !inputs.pod.is_finished() && hold.status.phase == Phase::Active {
         return Vec::new();
     }
     let reason = if verdict.reason.is_unknown() { "Unknown" } else { verdict.state.as_str() };
@@ -210,12 +210,12 @@ fn update_busy_status(rule: &Rule, hold: &HoldView, seen: &StateInputs<'_>, verd
         let note = format!(
             "Holding eviction requested by {evictor} while the pod's state is {reason}, until {until} at the latest"
         );
-        sequence.push(event(seen, false, "EvictionHeld", "Hold", note, None));
-        if let Some(impatient) =
+        sequence.push(event(inputs, false, "EvictionHeld", "Hold", note, None));
+        if let Some(timeout_warning) =
             evictor_timeout_warning(&hold.spec.evictor, hold.spec.deadline.duration_since(hold.spec.requested_at))
         {
-            let note = format!("The drain may time out before the pod's job finishes: {impatient}");
-            sequence.push(event(seen, true, "DrainMayNotWait", "Hold", note, None));
+            let note = format!("The drain may time out before the pod's job finishes: {timeout_warning}");
+            sequence.push(event(inputs, true, "DrainMayNotWait", "Hold", note, None));
         }
     }
     sequence
@@ -225,10 +225,16 @@ fn evictor_name(evictor: &str) -> &str {
     if evictor.is_empty() { "an unknown client" } else { evictor }
 }
 
-fn release(hold: &HoldView, seen: &StateInputs<'_>, outcome: Outcome, message: String, now: Timestamp) -> Vec<Action> {
+fn release(
+    hold: &HoldView,
+    inputs: &StateInputs<'_>,
+    outcome: Outcome,
+    message: String,
+    now: Timestamp,
+) -> Vec<Action> {
     let note = format!("Hold released: {message}");
     let status = hold.status.released(outcome, message, now);
     let (reason, warning) = if outcome.is_failure() { ("HoldExpired", true) } else { ("EvictionReleased", false) };
-    let told = event(seen, warning, reason, "Release", note, None);
-    vec![Action::UpdateHold { hold: hold.object(), status }, told]
+    let release_event = event(inputs, warning, reason, "Release", note, None);
+    vec![Action::UpdateHold { hold: hold.object(), status }, release_event]
 }

@@ -12,7 +12,7 @@ use crate::testing::after;
 use crate::view::PodPhase;
 
 /// Returns a pod as it appears in its create request, without a UID, node or status.
-fn new(phase: &str) -> Scene {
+fn new_pod(phase: &str) -> Scene {
     Scene::new(phase).with(|scene| {
         scene.pod.uid = "".into();
         scene.pod.resource_version = "".into();
@@ -21,7 +21,7 @@ fn new(phase: &str) -> Scene {
     })
 }
 
-fn first(scene: &Scene) -> Vec<String> {
+fn initial_hints(scene: &Scene) -> Vec<String> {
     let adds = first_hints(&scene.compiled(), &scene.state_inputs(), scene.now);
     adds.iter().map(|(key, value)| format!("{key}={value}")).collect()
 }
@@ -30,19 +30,19 @@ const SAFE: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict=true";
 
 #[test]
 fn initial_hints_match_state_at_creation() {
-    let free = [r#"belay.dev/managed={"cluster-autoscaler.kubernetes.io/safe-to-evict":"true"}"#, SAFE];
-    let missing = new("Idle").with(|scene| scene.owner = None);
-    let unreadable = new("Idle").with(|scene| scene.owner.as_mut().unwrap().object = json!({}));
+    let idle_hints = [r#"belay.dev/managed={"cluster-autoscaler.kubernetes.io/safe-to-evict":"true"}"#, SAFE];
+    let missing = new_pod("Idle").with(|scene| scene.owner = None);
+    let unreadable = new_pod("Idle").with(|scene| scene.owner.as_mut().unwrap().object = json!({}));
     for (name, scene) in [
-        ("idle", new("Idle")),
-        ("starting", new("Starting")),
-        ("done", new("Done")),
+        ("idle", new_pod("Idle")),
+        ("starting", new_pod("Starting")),
+        ("done", new_pod("Done")),
         ("its owner is not in the cache yet", missing),
         ("its owner has no status yet", unreadable),
     ] {
-        assert_eq!(first(&scene), free, "{name}");
+        assert_eq!(initial_hints(&scene), idle_hints, "{name}");
     }
-    let busy = first(&new("Busy"));
+    let busy = initial_hints(&new_pod("Busy"));
     let expected = [
         "belay.dev/busy-since=2026-11-30T14:00:00Z",
         "cluster-autoscaler.kubernetes.io/safe-to-evict=false",
@@ -55,7 +55,7 @@ fn initial_hints_match_state_at_creation() {
 
 #[test]
 fn value_in_create_request_is_not_managed() {
-    let scene = new("Busy").with(|scene| {
+    let scene = new_pod("Busy").with(|scene| {
         scene.pod.marks.insert(Key::annotation(DO_NOT_DISRUPT), "true".into());
         scene.pod.marks.insert(Key::annotation(SAFE_TO_EVICT), "true".into());
     });
@@ -68,29 +68,30 @@ fn value_in_create_request_is_not_managed() {
         record,
         r#"{"belay.dev/busy-since":"2026-11-30T14:00:00Z","descheduler.alpha.kubernetes.io/prefer-no-eviction":"true","label:belay.dev/busy":"true"}"#
     );
-    let all = new("Idle").with(|scene| drop(scene.pod.marks.insert(Key::annotation(SAFE_TO_EVICT), "false".into())));
-    assert_eq!(first(&all), Vec::<String>::new(), "no record if Belay writes no key");
+    let all_keys_set =
+        new_pod("Idle").with(|scene| drop(scene.pod.marks.insert(Key::annotation(SAFE_TO_EVICT), "false".into())));
+    assert_eq!(initial_hints(&all_keys_set), Vec::<String>::new(), "no record if Belay writes no key");
 }
 
 #[test]
 fn pod_that_needs_no_hints_gets_none() {
     for (name, scene) in [
-        ("a static pod's mirror", new("Busy").with(|scene| scene.pod.mirror = true)),
+        ("a static pod's mirror", new_pod("Busy").with(|scene| scene.pod.mirror = true)),
         // The controller determines whose record it is.
-        ("the pod already has a record", new("Busy").with(|scene| scene.pod.managed = Some("{}".into()))),
+        ("the pod already has a record", new_pod("Busy").with(|scene| scene.pod.managed = Some("{}".into()))),
         (
             "no hint is enabled for idle pods",
-            new("Idle").with(|scene| scene.rule.hints.cluster_autoscaler = crate::busy::AutoscalerHint::None),
+            new_pod("Idle").with(|scene| scene.rule.hints.cluster_autoscaler = crate::busy::AutoscalerHint::None),
         ),
     ] {
-        assert_eq!(first(&scene), Vec::<String>::new(), "{name}");
+        assert_eq!(initial_hints(&scene), Vec::<String>::new(), "{name}");
     }
 }
 
 #[test]
 fn runner_without_job_is_never_patched() {
     for hints in [all_hints(), crate::busy::HintSwitches::default()] {
-        let mut scene = new("Starting").with(|scene| {
+        let mut scene = new_pod("Starting").with(|scene| {
             scene.rule = preset_rule("arc-runner");
             scene.rule.hints = hints;
             scene.owner = None;
@@ -122,6 +123,6 @@ fn runner_without_job_is_never_patched() {
 
 #[test]
 fn initial_hints_are_deterministic() {
-    let scene = new("Busy").with(|scene| scene.rule.hints = all_hints());
-    assert_eq!(first(&scene), first(&scene.clone()));
+    let scene = new_pod("Busy").with(|scene| scene.rule.hints = all_hints());
+    assert_eq!(initial_hints(&scene), initial_hints(&scene.clone()));
 }

@@ -118,8 +118,8 @@ fn evaluation_errors_are_concise() {
         ("now", "expression returned timestamp instead of a boolean"),
         ("owner.x", "owner does not support these argument types"),
     ] {
-        let problem = evaluate(text, &object(), &[]).expect_err(text).to_string();
-        assert_eq!(problem, expected, "{text}");
+        let message = evaluate(text, &object(), &[]).expect_err(text).to_string();
+        assert_eq!(message, expected, "{text}");
     }
 }
 
@@ -138,8 +138,8 @@ fn errors_do_not_leak_object_values() {
         "{pod.list: 1} == {}",
         "size(pod.secret, 1) == 1",
     ] {
-        let problem = evaluate(text, &pod, &[]).expect_err(text).to_string();
-        assert!(!problem.contains("hunter2"), "{text}: {problem}");
+        let message = evaluate(text, &pod, &[]).expect_err(text).to_string();
+        assert!(!message.contains("hunter2"), "{text}: {message}");
     }
     // An error can include a key, but is truncated.
     let long = evaluate("pod[pod.secret] == 1", &pod, &[]).expect_err("there is no such key").to_string();
@@ -150,7 +150,7 @@ fn errors_do_not_leak_object_values() {
 fn input_size_is_limited() {
     let list = |length: usize| json!({"a": {"b": vec![0; length]}});
     let map = |length: usize| {
-        let entries: serde_json::Map<_, _> = (0..length).map(|one| (one.to_string(), json!(one))).collect();
+        let entries: serde_json::Map<_, _> = (0..length).map(|index| (index.to_string(), json!(index))).collect();
         json!({"a": [entries]})
     };
     let wide = |length: usize| json!({"a": (0..length).map(|_| vec![0; 255]).collect::<Vec<_>>()});
@@ -180,7 +180,7 @@ fn input_size_is_limited() {
 /// The interpreter's own map order is random.
 #[test]
 fn map_iteration_is_deterministic() {
-    let entries: serde_json::Map<_, _> = (0..20).map(|one| (format!("k{one:02}"), json!(one))).collect();
+    let entries: serde_json::Map<_, _> = (0..20).map(|index| (format!("k{index:02}"), json!(index))).collect();
     let mut pod = json!({"map": entries});
     pod["map"]["k10"] = json!("no number");
     for (text, expected) in [
@@ -235,7 +235,7 @@ fn the_deepest_expression_needs_little_stack() {
 
 /// Generates sequences of valid and invalid tokens.
 fn token_sequences() -> impl Strategy<Value = String> {
-    let words = prop::sample::select(vec![
+    let tokens = prop::sample::select(vec![
         "pod",
         "owner",
         "linked",
@@ -321,7 +321,7 @@ fn token_sequences() -> impl Strategy<Value = String> {
         "$",
         "{'a': ",
     ]);
-    prop::collection::vec(words, 0..24).prop_map(|bits| bits.concat())
+    prop::collection::vec(tokens, 0..24).prop_map(|bits| bits.concat())
 }
 
 /// Generates preset expressions with a few characters changed.
@@ -329,20 +329,20 @@ fn mutated() -> impl Strategy<Value = String> {
     let texts: Vec<String> = preset_rules().into_iter().flat_map(|rule| rule.states).map(|(_, text)| text).collect();
     let change = (any::<prop::sample::Index>(), 0..4_u8, any::<char>(), any::<prop::sample::Index>());
     (prop::sample::select(texts), prop::collection::vec(change, 1..4)).prop_map(|(text, changes)| {
-        let mut all: Vec<char> = text.chars().collect();
-        for (at, kind, new, other) in changes {
-            if all.is_empty() {
+        let mut chars: Vec<char> = text.chars().collect();
+        for (position, kind, new, other) in changes {
+            if chars.is_empty() {
                 break;
             }
-            let (at, other) = (at.index(all.len()), other.index(all.len()));
+            let (position, other) = (position.index(chars.len()), other.index(chars.len()));
             match kind {
-                0 => all[at] = new,
-                1 => drop(all.remove(at)),
-                2 => all.swap(at, other),
-                _ => all.insert(at, all[other]),
+                0 => chars[position] = new,
+                1 => drop(chars.remove(position)),
+                2 => chars.swap(position, other),
+                _ => chars.insert(position, chars[other]),
             }
         }
-        all.into_iter().collect()
+        chars.into_iter().collect()
     })
 }
 

@@ -34,16 +34,16 @@ struct Case {
 const FAILED: ReadSource<'static> = ReadSource::Failed("the API server does not answer");
 
 impl Case {
-    fn of(scene: Scene) -> Self {
+    fn cached(scene: Scene) -> Self {
         Self { scene, read: ReadSource::Cached, uid: None, evictor: "drainer", memory: None, uptime: 10_000 }
     }
 
     fn live(scene: Scene) -> Self {
-        Self { read: ReadSource::Live, ..Self::of(scene) }
+        Self { read: ReadSource::Live, ..Self::cached(scene) }
     }
 
-    fn with(mut self, bend: impl FnOnce(&mut Self)) -> Self {
-        bend(&mut self);
+    fn with(mut self, modify: impl FnOnce(&mut Self)) -> Self {
+        modify(&mut self);
         self
     }
 
@@ -61,12 +61,12 @@ impl Case {
 
     fn step(&self) -> Step {
         let rule = self.scene.compiled();
-        let of = |reason| self.scene.holds.iter().find(|hold| hold.spec.reason == reason);
+        let hold_for = |reason| self.scene.holds.iter().find(|hold| hold.spec.reason == reason);
         let facts = Facts {
             rule: &rule,
             state_inputs: self.scene.state_inputs(),
-            busy: of(HoldReason::Busy),
-            retire: of(HoldReason::Retire),
+            busy: hold_for(HoldReason::Busy),
+            retire: hold_for(HoldReason::Retire),
             source: self.read,
         };
         let request = Request { namespace: "ci", name: "w", uid: self.uid, dry_run: false, evictor: self.evictor };
@@ -187,18 +187,18 @@ fn decision_follows_rule_for_each_state() {
     ];
     for (state, phase, allow, delete) in table {
         for (on_idle, expected) in [(OnIdle::Allow, allow), (OnIdle::DeleteOwner, delete)] {
-            let ways = [
+            let combinations = [
                 (OnBusy::Hold, ReadSource::Cached),
                 (OnBusy::Hold, ReadSource::Live),
                 (OnBusy::Allow, ReadSource::Cached),
                 (OnBusy::Allow, ReadSource::Live),
             ];
-            for ((on_busy, read), expected) in ways.into_iter().zip(expected) {
+            for ((on_busy, read), expected) in combinations.into_iter().zip(expected) {
                 let scene = Scene::settled(state).with(|scene| {
                     scene.pod.phase = phase;
                     (scene.rule.on_busy, scene.rule.on_idle) = (on_busy, on_idle);
                 });
-                let step = Case { read, ..Case::of(scene) }.step();
+                let step = Case { read, ..Case::cached(scene) }.step();
                 assert_eq!(format_step(&step), expected, "{state} {phase:?} {on_busy:?} {on_idle:?} {read:?}");
             }
         }
@@ -210,7 +210,7 @@ fn unknown_state_follows_on_unknown() {
     let missing = |scene: &mut Scene| scene.owner = None;
     let broken = |scene: &mut Scene| scene.owner.as_mut().unwrap().object = json!({});
     let young = |scene: &mut Scene| (scene.owner, scene.pod.created) = (None, after(-10));
-    for (name, bend, read, busy, idle) in [
+    for (name, modify, read, busy, idle) in [
         ("no owner", missing as fn(&mut Scene), ReadSource::Cached, "hold PodStateUnknown", "read"),
         ("no owner, live read", missing, ReadSource::Live, "hold PodStateUnknown", "pass"),
         ("no status", broken, ReadSource::Cached, "hold PodStateUnknown", "read"),
@@ -221,22 +221,22 @@ fn unknown_state_follows_on_unknown() {
         ("no owner in the cache", missing, FAILED, "hold PodStateUnknown", "pass"),
     ] {
         for (on_unknown, expected) in [(OnUnknown::Busy, busy), (OnUnknown::Idle, idle)] {
-            let scene = Scene::settled("Idle").with(bend).with(|scene| scene.rule.on_unknown = on_unknown);
-            let step = Case { read, ..Case::of(scene) }.step();
+            let scene = Scene::settled("Idle").with(modify).with(|scene| scene.rule.on_unknown = on_unknown);
+            let step = Case { read, ..Case::cached(scene) }.step();
             assert_eq!(format_step(&step), expected, "{name}, {on_unknown:?}");
         }
     }
     // A rule that allows the eviction of busy pods also allows it if the state is unknown.
-    let unheld = Scene::settled("Idle").with(|scene| scene.rule.on_busy = OnBusy::Allow);
-    assert_eq!(format_step(&Case { read: FAILED, ..Case::of(unheld) }.step()), "pass unheld");
+    let allows_busy = Scene::settled("Idle").with(|scene| scene.rule.on_busy = OnBusy::Allow);
+    assert_eq!(format_step(&Case { read: FAILED, ..Case::cached(allows_busy) }.step()), "pass unheld");
     // The cached owner is enough to retire the pod.
     let retired = retiring("Idle").with(|scene| scene.rule.on_unknown = OnUnknown::Idle);
-    assert_eq!(format_step(&Case { read: FAILED, ..Case::of(retired) }.step()), "hold OwnerRetiring");
+    assert_eq!(format_step(&Case { read: FAILED, ..Case::cached(retired) }.step()), "hold OwnerRetiring");
 }
 
 #[test]
 fn unprotected_pod_is_allowed_without_storing_state() {
-    let busy = || Case::of(Scene::busy_for(60));
+    let busy = || Case::cached(Scene::busy_for(60));
     for (name, case, reason) in [
         ("the client meant another pod of that name", busy().with(|case| case.uid = Some("pod-0")), "UidMismatch"),
         ("the pod is terminating", busy().with(|case| case.scene.pod.terminating = true), "Terminating"),
@@ -263,35 +263,35 @@ fn denial_includes_cause_and_deadline() {
     let young = Scene::settled("Idle").with(|scene| (scene.owner, scene.pod.created) = (None, after(-10)));
     for (case, expected) in [
         (
-            Case::of(Scene::busy_for(60)),
+            Case::cached(Scene::busy_for(60)),
             "belay: holding w: the pod is busy (busy rule worker, states[1]); released by 19:59:00Z at the latest",
         ),
         (
-            Case::of(Scene::settled("Starting")),
+            Case::cached(Scene::settled("Starting")),
             "belay: holding w: the pod is starting (busy rule worker, states[2]); released by 20:00:00Z at the latest",
         ),
         (
-            Case::of(starting),
+            Case::cached(starting),
             "belay: holding w: the pod is starting (busy rule worker, startupGrace); released by 20:00:00Z at the \
              latest",
         ),
         (
-            Case::of(young),
+            Case::cached(young),
             "belay: holding w: the pod is new and its owner was not found yet (busy rule worker); released by \
              20:00:00Z at the latest",
         ),
         (
-            Case::of(Scene::settled("Busy").with(|scene| scene.owner = None)),
+            Case::cached(Scene::settled("Busy").with(|scene| scene.owner = None)),
             "belay: holding w: the pod's owner was not found, so the pod is treated as busy (busy rule worker, \
              onUnknown); released by 20:00:00Z at the latest",
         ),
         (
-            Case::of(Scene::settled("Busy").with(|scene| scene.owner.as_mut().unwrap().object = json!({}))),
+            Case::cached(Scene::settled("Busy").with(|scene| scene.owner.as_mut().unwrap().object = json!({}))),
             "belay: holding w: an expression failed, so the pod is treated as busy (busy rule worker, states[0]: no \
              such key: status); released by 20:00:00Z at the latest",
         ),
         (
-            Case { read: FAILED, ..Case::of(Scene::settled("Idle")) },
+            Case { read: FAILED, ..Case::cached(Scene::settled("Idle")) },
             "belay: holding w: failed to read the pod's state (the API server does not answer), so the pod is treated \
              as busy; released by 20:00:00Z at the latest",
         ),
@@ -301,7 +301,7 @@ fn denial_includes_cause_and_deadline() {
              released by 20:00:00Z at the latest",
         ),
         (
-            Case::of(Scene::busy_for(60)).with(|case| case.evictor = "system:serviceaccount:x:cluster-autoscaler"),
+            Case::cached(Scene::busy_for(60)).with(|case| case.evictor = "system:serviceaccount:x:cluster-autoscaler"),
             "belay: holding w: the pod is busy (busy rule worker, states[1]); released by 19:59:00Z at the latest; \
              note: ",
         ),
@@ -316,9 +316,9 @@ fn denial_includes_cause_and_deadline() {
 #[test]
 fn first_hold_is_remembered_and_recorded() {
     for (case, reason, deadline) in [
-        (Case::of(Scene::busy_for(60)), HoldReason::Busy, 6 * 3600 - 60),
-        (Case::of(Scene::settled("Busy")), HoldReason::Busy, 6 * 3600),
-        (Case::of(Scene::settled("Starting")), HoldReason::Busy, 6 * 3600),
+        (Case::cached(Scene::busy_for(60)), HoldReason::Busy, 6 * 3600 - 60),
+        (Case::cached(Scene::settled("Busy")), HoldReason::Busy, 6 * 3600),
+        (Case::cached(Scene::settled("Starting")), HoldReason::Busy, 6 * 3600),
         (Case::live(retiring("Idle")), HoldReason::Retire, 6 * 3600),
     ] {
         let decision = case.decision();
@@ -329,21 +329,25 @@ fn first_hold_is_remembered_and_recorded() {
         assert_eq!((memory.first_request, memory.released), (moment(0, 10_000), false));
     }
     // If the rule has no owner, the hold's workload is the pod's controller, or empty.
-    let alone = Scene::new("").with(|scene| {
+    let without_owner = Scene::new("").with(|scene| {
         (scene.rule, scene.owner) = (rule_of(&[(State::Busy, "true")]), None);
     });
-    let controlled = Case::of(alone.clone()).decision().record.expect("a record").workload;
+    let controlled = Case::cached(without_owner.clone()).decision().record.expect("a record").workload;
     assert_eq!(controlled, hold(HoldReason::Busy, after(0)).spec.workload);
-    let bare = Case::of(alone.with(|scene| scene.pod.controller = None)).decision().record.expect("a record").workload;
+    let bare = Case::cached(without_owner.with(|scene| scene.pod.controller = None))
+        .decision()
+        .record
+        .expect("a record")
+        .workload;
     assert_eq!((&*bare.kind, &*bare.name), ("", ""));
     // An existing hold is not recorded again.
-    let again = Case::of(Scene::busy_for(60).holding(HoldReason::Busy, 0)).decision();
-    assert!(again.answer.held().is_some() && again.record.is_none());
+    let with_existing_hold = Case::cached(Scene::busy_for(60).holding(HoldReason::Busy, 0)).decision();
+    assert!(with_existing_hold.answer.held().is_some() && with_existing_hold.record.is_none());
 }
 
 #[test]
 fn hold_of_another_pod_is_ignored() {
-    let foreign = Case::of(Scene::busy_for(60).holding(HoldReason::Busy, 0).with(|scene| {
+    let foreign = Case::cached(Scene::busy_for(60).holding(HoldReason::Busy, 0).with(|scene| {
         scene.holds[0].spec.victim_uid = "pod-0".into();
         scene.holds[0].status.phase = Phase::Released;
     }));
@@ -353,29 +357,29 @@ fn hold_of_another_pod_is_ignored() {
 /// Each reason has a separate hold and deadline.
 #[test]
 fn pod_is_retired_after_long_busy_hold() {
-    for before in ["Busy", "Starting"] {
-        let mut case = Case::of(retiring(before));
-        assert_eq!(case.request_eviction(true), format!("hold Pod{before}"));
+    for earlier_state in ["Busy", "Starting"] {
+        let mut case = Case::cached(retiring(earlier_state));
+        assert_eq!(case.request_eviction(true), format!("hold Pod{earlier_state}"));
         // The job finished or never started.
         let mut case = case.after(600).with(|case| {
             case.scene.set_owner_phase("Idle");
             case.read = ReadSource::Live;
         });
-        assert_eq!(case.request_eviction(false), "hold OwnerRetiring", "{before}");
+        assert_eq!(case.request_eviction(false), "hold OwnerRetiring", "{earlier_state}");
         let spec = case.decision().record.expect("the decision should create an EvictionHold");
-        assert_eq!((spec.reason, spec.requested_at), (HoldReason::Retire, after(600)), "{before}");
+        assert_eq!((spec.reason, spec.requested_at), (HoldReason::Retire, after(600)), "{earlier_state}");
         let mut case = case.after(10);
-        assert_eq!(case.request_eviction(true), "hold OwnerRetiring", "{before}");
+        assert_eq!(case.request_eviction(true), "hold OwnerRetiring", "{earlier_state}");
         // The controller has deleted the owner, whose finalizer is slow.
         let mut case = case.after(1000).with(|case| {
             for hold in case.scene.holds.iter_mut().filter(|hold| hold.spec.reason == HoldReason::Retire) {
                 hold.status.phase = Phase::Active;
             }
         });
-        assert_eq!(case.request_eviction(true), "hold OwnerRetiring", "{before}");
+        assert_eq!(case.request_eviction(true), "hold OwnerRetiring", "{earlier_state}");
     }
     // A pod that was released after `maxBusy` is still retired once it is idle.
-    let mut case = Case::of(Scene::busy_for(6 * 3600)).with(|case| case.scene.rule.on_idle = OnIdle::DeleteOwner);
+    let mut case = Case::cached(Scene::busy_for(6 * 3600)).with(|case| case.scene.rule.on_idle = OnIdle::DeleteOwner);
     assert_eq!(case.request_eviction(true), "allow DeadlinePassed");
     case.scene.set_owner_phase("Idle");
     case.read = ReadSource::Live;
@@ -400,7 +404,7 @@ fn pending_retire_hold_stops_blocking_after_a_minute() {
 
 #[test]
 fn pod_of_terminating_owner_is_held() {
-    let going = |state: &str, on_idle| {
+    let owner_terminating = |state: &str, on_idle| {
         Scene::settled(state).with(|scene| {
             scene.rule.on_idle = on_idle;
             scene.owner.as_mut().unwrap().terminating = true;
@@ -414,13 +418,13 @@ fn pod_of_terminating_owner_is_held() {
         ("Done", ReadSource::Cached, "pass", "pass"),
     ] {
         for (on_idle, expected) in [(OnIdle::DeleteOwner, delete), (OnIdle::Allow, allow)] {
-            let case = Case { read, ..Case::of(going(state, on_idle)) };
+            let case = Case { read, ..Case::cached(owner_terminating(state, on_idle)) };
             assert_eq!(format_step(&case.step()), expected, "{state} {on_idle:?} {read:?}");
         }
     }
     // The owner's deletion was requested but is not visible yet.
     for state in ["Idle", "Busy"] {
-        let mut case = Case::of(retiring(state).holding(HoldReason::Retire, 10));
+        let mut case = Case::cached(retiring(state).holding(HoldReason::Retire, 10));
         assert_eq!(case.request_eviction(true), "hold OwnerRetiring", "{state}");
         case.scene.holds[0].status.phase = Phase::Released;
         assert_eq!(case.request_eviction(true), "allow Released", "{state}");
@@ -429,7 +433,7 @@ fn pod_of_terminating_owner_is_held() {
 
 #[test]
 fn dry_run_warns_about_hold() {
-    let held = Case::of(Scene::busy_for(60)).decision().answer;
+    let held = Case::cached(Scene::busy_for(60)).decision().answer;
     let answer = Answer::Allow(Allowed::DryRun(Box::new(held)));
     let Answer::Allow(allowed) = &answer else { panic!("{answer:?}") };
     assert_eq!(

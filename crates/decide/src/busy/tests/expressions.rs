@@ -9,7 +9,7 @@ fn compile(text: &str) -> Result<Expression, CompileError> {
     Expression::compile(text, &ALL)
 }
 
-fn problem(text: &str) -> String {
+fn compile_result(text: &str) -> String {
     compile(text).map_or_else(|error| error.to_string(), |_| "accepted".to_owned())
 }
 
@@ -20,10 +20,10 @@ fn syntax_error_includes_position() {
         ("  // a comment alone", "line 1, column 21: mismatched input '<EOF>'"),
         ("pod.x ==", "line 1, column 9: mismatched input '<EOF>'"),
         ("pod.x == 1 &&\n\n  ) pod.y", "line 3, column 3: extraneous input ')'"),
-        ("pod.x = 1", "line 1, column 7: token recognition error at: '= '"),
-        ("pod.x & pod.y", "line 1, column 7: token recognition error at: '& '"),
-        ("pod.x == 'open", "line 1, column 10: token recognition error at: ''open'"),
-        ("pod.\u{e4}", "line 1, column 5: token recognition error at: '\u{e4}'"),
+        ("pod.x = 1", "line 1, column 7: invalid CEL at '= '"),
+        ("pod.x & pod.y", "line 1, column 7: invalid CEL at '& '"),
+        ("pod.x == 'open", "line 1, column 10: invalid CEL at ''open'"),
+        ("pod.\u{e4}", "line 1, column 5: invalid CEL at '\u{e4}'"),
         ("for == 1", "line 1, column 1: reserved identifier: for"),
         ("pod.x == 99999999999999999999", "line 1, column 10: invalid int literal"),
         (
@@ -36,13 +36,13 @@ fn syntax_error_includes_position() {
         ("pod.?x.orValue(true)", "line 1, column 4: unsupported syntax '.?'"),
         ("pod.`a.b`", "line 1, column 4: unsupported syntax: '`'"),
     ] {
-        assert_eq!(problem(text), expected, "{text:?}");
+        assert_eq!(compile_result(text), expected, "{text:?}");
     }
 }
 
 #[test]
 fn unknown_variable_position_skips_lookalikes() {
-    for (text, place) in [
+    for (text, position) in [
         ("foo", "line 1, column 1"),
         ("pod.x && foo", "line 1, column 10"),
         ("pod.foo == foo", "line 1, column 12"),
@@ -59,8 +59,8 @@ fn unknown_variable_position_skips_lookalikes() {
         // The first of two.
         ("pod.x || zoo || foo", "line 1, column 10"),
     ] {
-        let problem = problem(text);
-        assert!(problem.starts_with(&format!("{place}: unknown variable ")), "{text:?}: {problem}");
+        let message = compile_result(text);
+        assert!(message.starts_with(&format!("{position}: unknown variable ")), "{text:?}: {message}");
     }
 }
 
@@ -88,12 +88,12 @@ fn expression_reads_only_variables_of_its_rule() {
         ),
         // The parser's names for accumulators.
         (&["pod", "now"], "__result__", "line 1, column 1: unknown variable __result__; available variables: pod, now"),
-        (&["pod", "now"], "pod.x.exists(one, @result)", "line 1, column 19: token recognition error at: '@'"),
-        (&["pod", "now"], "@ordered(pod.x)", "line 1, column 1: token recognition error at: '@'"),
+        (&["pod", "now"], "pod.x.exists(one, @result)", "line 1, column 19: invalid CEL at '@'"),
+        (&["pod", "now"], "@ordered(pod.x)", "line 1, column 1: invalid CEL at '@'"),
     ] {
-        let problem =
+        let message =
             Expression::compile(text, known).map_or_else(|error| error.to_string(), |_| "accepted".to_owned());
-        assert_eq!(problem, expected, "{text:?}");
+        assert_eq!(message, expected, "{text:?}");
     }
 }
 
@@ -108,17 +108,17 @@ fn unknown_function_is_rejected_at_compile_time() {
         ("linked.exists(pod)", "line 1, column 8: unknown function exists"),
         ("has(pod.x, pod.y)", "line 1, column 1: unknown function has"),
     ] {
-        assert_eq!(problem(text), expected, "{text:?}");
+        assert_eq!(compile_result(text), expected, "{text:?}");
     }
 }
 
 #[test]
 fn non_boolean_constant_is_rejected() {
     for text in ["1", "'true'", "null", "1.5", "[true]", "{'a': true}"] {
-        assert_eq!(problem(text), "expression is a constant that is not a boolean", "{text}");
+        assert_eq!(compile_result(text), "expression is a constant that is not a boolean", "{text}");
     }
     for text in ["true", "false", "(true)", "!false", "1 == 1"] {
-        assert_eq!(problem(text), "accepted", "{text}");
+        assert_eq!(compile_result(text), "accepted", "{text}");
     }
 }
 
@@ -128,20 +128,28 @@ fn presets_are_well_within_limits() {
         for (state, text) in &rule.states {
             assert!(text.len() * 4 <= MAX_LENGTH, "{} {state:?} has {} bytes", rule.name, text.len());
             // A user's copy still compiles at three times the size.
-            assert_eq!(problem(&format!("({text}) && ({text}) && ({text})")), "accepted", "{} {state:?}", rule.name);
+            assert_eq!(
+                compile_result(&format!("({text}) && ({text}) && ({text})")),
+                "accepted",
+                "{} {state:?}",
+                rule.name
+            );
         }
     }
 }
 
 #[test]
 fn expression_length_is_limited() {
-    let of = |bytes: usize| format!("pod.x == '{}'", "x".repeat(bytes - 11));
-    assert_eq!(problem(&of(MAX_LENGTH)), "accepted");
-    assert_eq!(problem(&of(MAX_LENGTH + 1)), "expression is 2049 bytes long; the limit is 2048");
-    assert_eq!(problem(&"(".repeat(1 << 20)), "expression is 1048576 bytes long; the limit is 2048");
+    let expression_of_length = |bytes: usize| format!("pod.x == '{}'", "x".repeat(bytes - 11));
+    assert_eq!(compile_result(&expression_of_length(MAX_LENGTH)), "accepted");
+    assert_eq!(
+        compile_result(&expression_of_length(MAX_LENGTH + 1)),
+        "expression is 2049 bytes long; the limit is 2048"
+    );
+    assert_eq!(compile_result(&"(".repeat(1 << 20)), "expression is 1048576 bytes long; the limit is 2048");
     // Bytes, not characters.
     assert_eq!(
-        problem(&format!("pod.x == '{}'", "\u{e4}".repeat(1024))),
+        compile_result(&format!("pod.x == '{}'", "\u{e4}".repeat(1024))),
         "expression is 2059 bytes long; the limit is 2048"
     );
 }
@@ -186,7 +194,7 @@ fn no_expression_exhausts_the_stack() {
         (nested("", "&&pod"), "accepted"),
         (nested("", "||pod"), "accepted"),
     ] {
-        assert_eq!(problem(&text), expected, "{}…", &text[..32]);
+        assert_eq!(compile_result(&text), expected, "{}…", &text[..32]);
     }
     // Text that does not parse.
     for text in [
@@ -208,10 +216,10 @@ fn no_expression_exhausts_the_stack() {
         "&",
     ] {
         let text = text.repeat(MAX_LENGTH / text.len());
-        assert_ne!(problem(&text), "accepted", "{}…", &text[..16]);
+        assert_ne!(compile_result(&text), "accepted", "{}…", &text[..16]);
     }
-    assert_ne!(problem(&nested("has(", ".x)")), "accepted");
-    assert_ne!(problem(&nested("pod?", ":pod")), "accepted");
+    assert_ne!(compile_result(&nested("has(", ".x)")), "accepted");
+    assert_ne!(compile_result(&nested("pod?", ":pod")), "accepted");
 }
 
 #[test]
@@ -227,7 +235,7 @@ fn expression_cost_is_limited() {
         "[1, 2, 3].exists(a, [1, 2, 3].exists(b, [1, 2, 3].exists(c, a + b == c)))",
         "linked.exists(a, ['x', 'y'].exists(b, ['m', 'n'].exists(c, a.name == b + c)))",
     ] {
-        assert_eq!(problem(text), "accepted", "{text}");
+        assert_eq!(compile_result(text), "accepted", "{text}");
     }
     let doubled = |text: &str| format!("({text} + {text})");
     let sum = doubled(&doubled(&doubled("linked")));
@@ -243,7 +251,7 @@ fn expression_cost_is_limited() {
         "linked.map(a, linked).exists(a, a.exists(b, linked.exists(c, b == c)))",
     ] {
         assert_eq!(
-            problem(text),
+            compile_result(text),
             "expression is too expensive for lists of 256 entries; avoid map or filter inside a loop, matches inside \
              two loops, and more than two nested exists, exists_one or all",
             "{text}"

@@ -32,8 +32,8 @@ fn pod() -> Json {
 
 #[test]
 fn retains_only_fields_that_are_read() {
-    let whole = pod();
-    let containers = &whole["spec"]["containers"];
+    let full_pod = pod();
+    let containers = &full_pod["spec"]["containers"];
     for (text, expected) in [
         ("true", json!({})),
         ("owner.status.phase == 'Running'", json!({})),
@@ -74,7 +74,7 @@ fn retains_only_fields_that_are_read() {
         // A value that is used as a whole is retained entirely.
         ("pod.spec.containers.filter(c, c.name == 'a').size() == 1", json!({"spec": {"containers": containers}})),
         ("pod.spec.containers == []", json!({"spec": {"containers": containers}})),
-        ("pod.spec.containers.exists(c, c == pod.spec)", json!({"spec": whole["spec"]})),
+        ("pod.spec.containers.exists(c, c == pod.spec)", json!({"spec": full_pod["spec"]})),
         // Iterating over a map retains its keys.
         ("pod.metadata.labels.exists(key, key == 'app')", json!({"metadata": {"labels": {"app": "ci", "tier": "x"}}})),
         ("pod.metadata.labels.all(key, true)", json!({"metadata": {"labels": {"app": "ci", "tier": "x"}}})),
@@ -89,12 +89,12 @@ fn retains_only_fields_that_are_read() {
         ),
         (
             "(pod.status.ip == '' ? pod.metadata : pod.status).phase == 'x'",
-            json!({"metadata": whole["metadata"], "status": whole["status"]}),
+            json!({"metadata": full_pod["metadata"], "status": full_pod["status"]}),
         ),
-        ("pod == owner", whole.clone()),
-        ("[pod].exists(p, p.x == 1)", whole.clone()),
+        ("pod == owner", full_pod.clone()),
+        ("[pod].exists(p, p.x == 1)", full_pod.clone()),
     ] {
-        let kept = rule(text).unwrap_or_else(|error| panic!("{error}")).pod_fields.project(&whole);
+        let kept = rule(text).unwrap_or_else(|error| panic!("{error}")).pod_fields.project(&full_pod);
         assert_eq!(kept, expected, "{text}");
     }
 }
@@ -116,23 +116,26 @@ fn retains_owner_job_fields_and_linked_pod_fields() {
     // The rule only counts linked pods.
     assert_eq!(rule.linked_fields.project(&pod()), json!({}));
 
-    let of = |text: &str| super::fields::rule(text).unwrap().linked_fields.project(&pod());
-    assert_eq!(of("linked.exists(p, p.status.phase == 'Running')"), json!({"status": {"phase": "Running"}}));
-    assert_eq!(of("linked[0].metadata.name == 'w'"), json!({"metadata": {"name": "w"}}));
-    assert_eq!(of("linked.map(p, p) == []"), pod());
-    assert_eq!(of("pod in linked"), pod());
-    assert_eq!(of("pod.x"), json!({}));
+    let project_linked = |text: &str| super::fields::rule(text).unwrap().linked_fields.project(&pod());
+    assert_eq!(
+        project_linked("linked.exists(p, p.status.phase == 'Running')"),
+        json!({"status": {"phase": "Running"}})
+    );
+    assert_eq!(project_linked("linked[0].metadata.name == 'w'"), json!({"metadata": {"name": "w"}}));
+    assert_eq!(project_linked("linked.map(p, p) == []"), pod());
+    assert_eq!(project_linked("pod in linked"), pod());
+    assert_eq!(project_linked("pod.x"), json!({}));
 }
 
 #[test]
 fn union_retains_fields_of_all_rules() {
-    let of = |text: &str| rule(text).unwrap().pod_fields;
+    let pod_fields = |text: &str| rule(text).unwrap().pod_fields;
     let parts = [
-        of("pod.status.phase == 'x'"),
-        of("has(pod.status.conditions)"),
-        of("pod.metadata.labels.exists(key, key == 'x')"),
-        of("pod.metadata.labels['a'] == 'x'"),
-        of("pod.spec.containers.exists(c, c.name == 'x')"),
+        pod_fields("pod.status.phase == 'x'"),
+        pod_fields("has(pod.status.conditions)"),
+        pod_fields("pod.metadata.labels.exists(key, key == 'x')"),
+        pod_fields("pod.metadata.labels['a'] == 'x'"),
+        pod_fields("pod.spec.containers.exists(c, c.name == 'x')"),
     ];
     let kept = Fields::union(&parts).project(&pod());
     let expected = json!({

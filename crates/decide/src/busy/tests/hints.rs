@@ -22,12 +22,12 @@ const OCEAN: &str = "label:spotinst.io/restrict-scale-down=true";
 const COST: &str = "controller.kubernetes.io/pod-deletion-cost=1048576";
 
 /// Returns the desired hints as `key=value` strings, and when they next change, in seconds after the start.
-fn desired_hints(switches: HintSwitches, told: HintState, now: Timestamp) -> (Vec<String>, Option<i64>) {
-    let (values, changes_at) = desired(&switches, told, now);
+fn desired_hints(switches: HintSwitches, hint_state: HintState, now: Timestamp) -> (Vec<String>, Option<i64>) {
+    let (values, changes_at) = desired(&switches, hint_state, now);
     let all: Vec<_> = hints::keys().into_iter().collect();
-    let named: BTreeSet<_> = all.iter().collect();
-    assert_eq!(named.len(), values.len(), "every key has an entry, including absent keys");
-    assert!(values.keys().eq(named));
+    let expected_keys: BTreeSet<_> = all.iter().collect();
+    assert_eq!(expected_keys.len(), values.len(), "every key has an entry, including absent keys");
+    assert!(values.keys().eq(expected_keys));
     let present = values.iter().filter_map(|(key, value)| Some(format!("{key}={}", value.as_ref()?)));
     (present.collect(), changes_at.map(|at| at.duration_since(after(0)).as_secs()))
 }
@@ -44,7 +44,7 @@ fn sorted(mut values: Vec<&str>) -> Vec<String> {
 
 #[test]
 fn each_switch_sets_its_own_hint() {
-    let nothing = || HintSwitches {
+    let no_hints = || HintSwitches {
         cluster_autoscaler: AutoscalerHint::None,
         karpenter: false,
         busy_label: false,
@@ -55,13 +55,13 @@ fn each_switch_sets_its_own_hint() {
         costs_are_ranked: false,
     };
     let only = |set: fn(&mut HintSwitches)| {
-        let mut switches = nothing();
+        let mut switches = no_hints();
         set(&mut switches);
         switches
     };
     let everything = vec![SINCE, UNSAFE, KARPENTER, LABEL, DESCHEDULER, CAST_AI, OCEAN, COST];
     for (name, switches, free, busy) in [
-        ("no hints", nothing(), vec![], vec![SINCE]),
+        ("no hints", no_hints(), vec![], vec![SINCE]),
         ("the default", HintSwitches::default(), vec![SAFE], vec![SINCE, UNSAFE, KARPENTER, LABEL, DESCHEDULER]),
         ("all hints", all_hints(), vec![SAFE], everything),
         (
@@ -98,8 +98,8 @@ fn each_switch_sets_its_own_hint() {
                 "{name}, overdue"
             );
         }
-        let (told, _) = desired_hints(switches, HintState::Busy(after(0)), after(0));
-        assert_eq!(told, sorted(busy), "{name}, busy");
+        let (actual, _) = desired_hints(switches, HintState::Busy(after(0)), after(0));
+        assert_eq!(actual, sorted(busy), "{name}, busy");
     }
 }
 
@@ -125,11 +125,11 @@ fn on_completion_replaces_false_after_a_minute() {
 
 #[test]
 fn hint_values_are_valid_for_their_readers() {
-    for told in [HintState::Free, HintState::Busy(after(0)), HintState::Overdue(after(0))] {
+    for hint_state in [HintState::Free, HintState::Busy(after(0)), HintState::Overdue(after(0))] {
         for cluster_autoscaler in [AutoscalerHint::SafeToEvict, AutoscalerHint::OnCompletion] {
             for now in [0, 3600] {
                 let switches = HintSwitches { cluster_autoscaler, ..all_hints() };
-                let (values, _) = desired(&switches, told, after(now));
+                let (values, _) = desired(&switches, hint_state, after(now));
                 let value = |key: Key| values[&key].as_deref();
                 // Karpenter warns about "false". Cluster Autoscaler matches the exact string.
                 assert!(matches!(value(Key::annotation(hints::DO_NOT_DISRUPT)), None | Some("true")));

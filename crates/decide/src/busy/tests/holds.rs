@@ -100,8 +100,8 @@ fn hold_status_shows_pod_state() {
         ("Done", "Done", "the pod is not busy; waiting for the client to retry the eviction"),
     ] {
         scene.set_owner_phase(phase);
-        let words = format_plan(&scene.reconcile_once());
-        assert!(words.contains(&vec![format!("{BUSY}: Active {reason}")]), "{phase}: {words:?}");
+        let actions = format_plan(&scene.reconcile_once());
+        assert!(actions.contains(&vec![format!("{BUSY}: Active {reason}")]), "{phase}: {actions:?}");
         assert_eq!(status(&scene).message, message);
         assert_eq!(format_plan(&scene.plan()), NOTHING, "{phase}: a second reconcile writes nothing");
         if phase == "Done" {
@@ -143,21 +143,25 @@ fn hold_expires_at_deadline_with_event() {
 
 #[test]
 fn hold_of_deleted_pod_completes_with_outcome() {
-    let of = |reason: HoldReason, phase: Phase, word: &str, outcome: Option<Outcome>| HoldView {
-        status: HoldStatus { phase, reason: word.into(), outcome, ..HoldStatus::default() },
+    let hold_with = |reason: HoldReason, phase: Phase, status_reason: &str, outcome: Option<Outcome>| HoldView {
+        status: HoldStatus { phase, reason: status_reason.into(), outcome, ..HoldStatus::default() },
         ..hold(reason, after(0))
     };
     for (name, hold, expected) in [
-        ("idle when last seen", of(HoldReason::Busy, Phase::Active, "Idle", None), Outcome::JobEnded),
-        ("done when last seen", of(HoldReason::Busy, Phase::Active, "Done", None), Outcome::JobEnded),
-        ("busy when last seen", of(HoldReason::Busy, Phase::Active, "Busy", None), Outcome::VictimGone),
-        ("unknown when last seen", of(HoldReason::Busy, Phase::Active, "Unknown", None), Outcome::VictimGone),
-        ("never reconciled", of(HoldReason::Busy, Phase::Pending, "", None), Outcome::VictimGone),
-        ("expired before", of(HoldReason::Busy, Phase::Released, "Expired", Some(Outcome::Expired)), Outcome::Expired),
-        ("retired", of(HoldReason::Retire, Phase::Active, "OwnerRetiring", None), Outcome::Retired),
+        ("idle when last seen", hold_with(HoldReason::Busy, Phase::Active, "Idle", None), Outcome::JobEnded),
+        ("done when last seen", hold_with(HoldReason::Busy, Phase::Active, "Done", None), Outcome::JobEnded),
+        ("busy when last seen", hold_with(HoldReason::Busy, Phase::Active, "Busy", None), Outcome::VictimGone),
+        ("unknown when last seen", hold_with(HoldReason::Busy, Phase::Active, "Unknown", None), Outcome::VictimGone),
+        ("never reconciled", hold_with(HoldReason::Busy, Phase::Pending, "", None), Outcome::VictimGone),
+        (
+            "expired before",
+            hold_with(HoldReason::Busy, Phase::Released, "Expired", Some(Outcome::Expired)),
+            Outcome::Expired,
+        ),
+        ("retired", hold_with(HoldReason::Retire, Phase::Active, "OwnerRetiring", None), Outcome::Retired),
         (
             "retired too late",
-            of(HoldReason::Retire, Phase::Released, "Expired", Some(Outcome::Expired)),
+            hold_with(HoldReason::Retire, Phase::Released, "Expired", Some(Outcome::Expired)),
             Outcome::Expired,
         ),
     ] {
@@ -168,12 +172,12 @@ fn hold_of_deleted_pod_completes_with_outcome() {
         assert_eq!(status.message, "pod w no longer exists");
         assert!(status.released_at.is_some(), "{name}");
         // A new pod with the same name does not inherit the hold.
-        let successor = Scene::busy_for(60).with(|scene| {
+        let recreated = Scene::busy_for(60).with(|scene| {
             scene.pod.uid = "pod-2".into();
             scene.holds = vec![hold.clone()];
         });
-        let words = format_plan(&successor.at(100).plan());
-        assert_eq!(words, [[format!("{}: Completed {}", hold.name, expected.as_str())]], "{name}, pod recreated");
+        let actions = format_plan(&recreated.at(100).plan());
+        assert_eq!(actions, [[format!("{}: Completed {}", hold.name, expected.as_str())]], "{name}, pod recreated");
     }
 }
 
@@ -255,8 +259,8 @@ fn state_of_terminating_pod_is_ignored() {
         scene.set_owner_phase("Done");
     });
     assert_eq!(format_plan(&scene.reconcile_once()), NOTHING);
-    let gone = updated(&without_pod(&scene.holds, 60));
-    assert_eq!(gone.outcome, Some(Outcome::VictimGone));
+    let final_status = updated(&without_pod(&scene.holds, 60));
+    assert_eq!(final_status.outcome, Some(Outcome::VictimGone));
     // The job of a pod that succeeded did finish.
     let mut scene = held().with(|scene| {
         scene.pod.terminating = true;
@@ -325,8 +329,12 @@ fn shared_or_terminating_owner_is_not_deleted() {
     };
     assert_eq!(format_plan(&plan(1)), NOTHING, "the owner's other pods may be busy");
     assert!(format_plan(&plan(0)).concat().iter().any(|word| word.ends_with(": delete")));
-    let going = retired().with(|scene| scene.owner.as_mut().expect("the owner").terminating = true);
-    assert_eq!(format_plan(&going.plan()), [[format!("{RETIRE}: Active OwnerRetiring")]], "already being deleted");
+    let owner_terminating = retired().with(|scene| scene.owner.as_mut().expect("the owner").terminating = true);
+    assert_eq!(
+        format_plan(&owner_terminating.plan()),
+        [[format!("{RETIRE}: Active OwnerRetiring")]],
+        "already being deleted"
+    );
 }
 
 #[test]
@@ -431,7 +439,7 @@ fn hold_remains_while_pod_is_terminating() {
 #[test]
 fn only_the_actual_owner_is_deleted() {
     type Bend = fn(&mut Scene);
-    for (name, bend) in [
+    for (name, modify) in [
         ("another object of the kind", (|scene| scene.holds[0].spec.workload.uid = "runner-2".into()) as Bend),
         ("another kind", |scene| scene.holds[0].spec.workload.kind = "RunnerSet".into()),
         ("another group", |scene| scene.holds[0].spec.workload.group = "apps".into()),
@@ -439,9 +447,9 @@ fn only_the_actual_owner_is_deleted() {
         ("the pod's owner is missing", |scene| scene.owner = None),
         ("a cluster-scoped owner", |scene| scene.owner.as_mut().unwrap().namespace = "".into()),
     ] {
-        let scene = retired().with(bend);
-        let words = format_plan(&scene.plan());
-        assert!(!words.iter().flatten().any(|word| word.contains("delete")), "{name}: {words:?}");
+        let scene = retired().with(modify);
+        let actions = format_plan(&scene.plan());
+        assert!(!actions.iter().flatten().any(|word| word.contains("delete")), "{name}: {actions:?}");
         assert!(scene.plan().wake_at <= Some(after(6 * 3600)), "{name}: the hold still expires");
     }
 }

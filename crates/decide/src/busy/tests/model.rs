@@ -58,8 +58,8 @@ struct Cache([usize; 3]);
 impl Cache {
     fn read(&mut self, history: &[Snapshot], lag: Lag) -> Snapshot {
         let last = history.len() - 1;
-        for (at, lag) in self.0.iter_mut().zip(lag) {
-            *at = (*at).max(last.saturating_sub(usize::from(lag)));
+        for (position, lag) in self.0.iter_mut().zip(lag) {
+            *position = (*position).max(last.saturating_sub(usize::from(lag)));
         }
         let [pod, owner, holds] = self.0.map(|at| &history[at]);
         Snapshot {
@@ -96,7 +96,7 @@ struct World {
     history: Vec<Snapshot>,
     leader: Leader,
     replicas: [Replica; 2],
-    laws: Invariants,
+    invariants: Invariants,
     /// The source of unique UIDs and resource versions.
     counter: u64,
 }
@@ -110,10 +110,10 @@ impl World {
         };
         let cluster_autoscaler =
             if config.on_completion { AutoscalerHint::OnCompletion } else { AutoscalerHint::SafeToEvict };
-        let some = HintSwitches { cluster_autoscaler, ..HintSwitches::default() };
+        let default_hints = HintSwitches { cluster_autoscaler, ..HintSwitches::default() };
         let mut world = Self {
             config,
-            rules: [rule(some), rule(all_hints())],
+            rules: [rule(default_hints), rule(all_hints())],
             rule: 0,
             time: 0,
             pod: worker(),
@@ -123,7 +123,7 @@ impl World {
             history: Vec::new(),
             leader: Leader::default(),
             replicas: Default::default(),
-            laws: Invariants::default(),
+            invariants: Invariants::default(),
             counter: 1,
         };
         world.set_owner_phase(Some("Idle"));
@@ -133,17 +133,20 @@ impl World {
 
     /// Appends the current state to the history that caches read.
     fn record_snapshot(&mut self) {
-        fn shared<T: PartialEq + Clone>(before: Option<&Rc<T>>, now: &T) -> Rc<T> {
-            before.filter(|before| ***before == *now).map_or_else(|| Rc::new(now.clone()), Rc::clone)
+        fn shared<T: PartialEq + Clone>(previous: Option<&Rc<T>>, current: &T) -> Rc<T> {
+            previous.filter(|before| ***before == *current).map_or_else(|| Rc::new(current.clone()), Rc::clone)
         }
-        let before = self.history.last();
-        let moment = Snapshot {
-            pod: shared(before.map(|moment| &moment.pod), &self.pod),
-            owner: self.owner.as_ref().map(|now| shared(before.and_then(|moment| moment.owner.as_ref()), now)),
-            linked: shared(before.map(|moment| &moment.linked), &self.linked),
-            holds: shared(before.map(|moment| &moment.holds), &self.holds),
+        let previous = self.history.last();
+        let snapshot = Snapshot {
+            pod: shared(previous.map(|moment| &moment.pod), &self.pod),
+            owner: self
+                .owner
+                .as_ref()
+                .map(|current| shared(previous.and_then(|moment| moment.owner.as_ref()), current)),
+            linked: shared(previous.map(|moment| &moment.linked), &self.linked),
+            holds: shared(previous.map(|moment| &moment.holds), &self.holds),
         };
-        self.history.push(moment);
+        self.history.push(snapshot);
         self.update_period();
     }
 
@@ -161,12 +164,12 @@ impl World {
     }
 
     /// Simulates a pod status update by the kubelet.
-    fn kubelet(&mut self) {
+    fn kubelet_update(&mut self) {
         bump(&mut self.pod);
     }
 
     /// Recreates the pod with the same name and `user_hint` in its create request. The webhook adds the initial hints.
-    fn recreate(&mut self, own: Option<(Key, &str)>, lag: Lag) {
+    fn recreate(&mut self, user_hint: Option<(Key, &str)>, lag: Lag) {
         self.counter += 1;
         let owner = self.replicas[0].cache.read(&self.history, lag).owner;
         let mut pod = BusyPod {
@@ -175,18 +178,18 @@ impl World {
             phase: PodPhase::Pending,
             node: None,
             ready_since: None,
-            marks: own.into_iter().map(|(key, value)| (key, value.to_owned())).collect(),
+            marks: user_hint.into_iter().map(|(key, value)| (key, value.to_owned())).collect(),
             managed: None,
             ..worker()
         };
-        let found = owner.as_deref().map_or(OwnerLookup::Missing, OwnerLookup::Owner);
-        let seen = StateInputs { pod: &pod, owner: found, linked: Vec::new() };
-        let adds = first_hints(&self.rules[self.rule], &seen, after(self.time));
+        let owner_lookup = owner.as_deref().map_or(OwnerLookup::Missing, OwnerLookup::Owner);
+        let inputs = StateInputs { pod: &pod, owner: owner_lookup, linked: Vec::new() };
+        let adds = first_hints(&self.rules[self.rule], &inputs, after(self.time));
         crate::busy::testing::patch_new(&mut pod, adds);
         pod.uid = format!("pod-{}", self.counter).into();
         (pod.phase, pod.node, pod.ready_since) = (PodPhase::Running, Some("node-1".into()), Some(after(self.time)));
         pod.resource_version = (self.counter * 1_000_000).to_string().into();
         self.pod = pod;
-        self.laws.on_pod_created(&self.pod);
+        self.invariants.on_pod_created(&self.pod);
     }
 }

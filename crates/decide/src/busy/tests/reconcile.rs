@@ -235,7 +235,7 @@ fn busy_since_before_pod_creation_is_ignored() {
 
 #[test]
 fn terminating_finished_and_mirror_pods_are_skipped() {
-    let stale = |bend: fn(&mut Scene)| Scene::busy_for(60).with(|scene| scene.set_owner_phase("Done")).with(bend);
+    let stale = |modify: fn(&mut Scene)| Scene::busy_for(60).with(|scene| scene.set_owner_phase("Done")).with(modify);
     assert_eq!(format_plan(&stale(|_| ()).plan()), [["w: patch"]]);
     for (name, scene) in [
         ("terminating", stale(|scene| scene.pod.terminating = true)),
@@ -369,12 +369,12 @@ fn hints_for_unknown_state_follow_on_unknown() {
             scene.rule.on_unknown = on_unknown;
         })
     };
-    let mut stays = unknown(OnUnknown::Busy);
-    stays.settle();
-    assert_eq!(stays.marks(), busy("2026-11-30T14:00:00Z"));
-    let mut goes = unknown(OnUnknown::Idle);
-    goes.settle();
-    assert_eq!(goes.marks(), FREE);
+    let mut treated_as_busy = unknown(OnUnknown::Busy);
+    treated_as_busy.settle();
+    assert_eq!(treated_as_busy.marks(), busy("2026-11-30T14:00:00Z"));
+    let mut treated_as_idle = unknown(OnUnknown::Idle);
+    treated_as_idle.settle();
+    assert_eq!(treated_as_idle.marks(), FREE);
 }
 
 #[test]

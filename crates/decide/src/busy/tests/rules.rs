@@ -6,13 +6,13 @@ use crate::busy::testing::{preset_rules, rule_of, runner_kind, worker_rule};
 use crate::busy::{OnIdle, OwnerRule, Rule, RuleError, RuleSpec, State};
 use crate::view::GroupKind;
 
-fn modified_rule(bend: impl FnOnce(&mut RuleSpec)) -> RuleSpec {
+fn modified_rule(modify: impl FnOnce(&mut RuleSpec)) -> RuleSpec {
     let mut spec = worker_rule();
-    bend(&mut spec);
+    modify(&mut spec);
     spec
 }
 
-fn problem(spec: RuleSpec) -> String {
+fn compile_result(spec: RuleSpec) -> String {
     Rule::compile(spec).map_or_else(|error| error.to_string(), |_| "accepted".to_owned())
 }
 
@@ -91,7 +91,7 @@ fn error_includes_rule_key_and_fix() {
         ),
         (
             modified_rule(|spec| spec.states.push((State::Busy, "owner.x = 1".into()))),
-            "rule worker: states[3] (Busy): line 1, column 9: token recognition error at: '= '".to_owned(),
+            "rule worker: states[3] (Busy): line 1, column 9: invalid CEL at '= '".to_owned(),
         ),
         (
             modified_rule(|spec| spec.states.push((State::Idle, "pod.x &&\n  onwer.x".into()))),
@@ -113,7 +113,7 @@ fn error_includes_rule_key_and_fix() {
         ),
     ];
     for (spec, expected) in table {
-        assert_eq!(problem(spec.clone()), expected, "{spec:?}");
+        assert_eq!(compile_result(spec.clone()), expected, "{spec:?}");
     }
 }
 
@@ -125,17 +125,17 @@ fn delete_owner_requires_direct_owner() {
         ..rule_of(&[(State::Busy, "has(pod.x)")])
     };
     let owner = OwnerRule { kind: runner_kind(), through: None, job_fields: Vec::new() };
-    let far = OwnerRule { through: Some(GroupKind::new("apps", "StatefulSet")), ..owner.clone() };
+    let indirect = OwnerRule { through: Some(GroupKind::new("apps", "StatefulSet")), ..owner.clone() };
     for (owner, expected) in [
         (None, "rule worker: eviction.idle is DeleteOwner, which requires owner to be set"),
         (
-            Some(far),
+            Some(indirect),
             "rule worker: eviction.idle cannot be DeleteOwner if owner.through is set, because an indirect owner may \
              have other pods",
         ),
         (Some(owner), "accepted"),
     ] {
-        assert_eq!(problem(deletes(owner)), expected);
+        assert_eq!(compile_result(deletes(owner)), expected);
     }
 }
 
@@ -175,10 +175,10 @@ fn rule_reports_owner_kinds_and_use_of_time() {
     let kind = runner_kind();
     assert_eq!(rule(worker_rule()).owner_kinds().next(), Some(&kind));
     let through = GroupKind::new("apps", "StatefulSet");
-    let far = modified_rule(|spec| spec.owner.as_mut().unwrap().through = Some(through.clone()));
-    assert_eq!(rule(far).owner_kinds().next(), Some(&through));
-    let alone = rule(rule_of(&[(State::Busy, "true")]));
-    assert_eq!((alone.owner_kinds().next(), alone.reads_time()), (None, false));
+    let indirect = modified_rule(|spec| spec.owner.as_mut().unwrap().through = Some(through.clone()));
+    assert_eq!(rule(indirect).owner_kinds().next(), Some(&through));
+    let without_owner = rule(rule_of(&[(State::Busy, "true")]));
+    assert_eq!((without_owner.owner_kinds().next(), without_owner.reads_time()), (None, false));
     assert!(rule(rule_of(&[(State::Done, "has(pod.x)"), (State::Busy, "now > timestamp(pod.x)")])).reads_time());
     assert!(!rule(rule_of(&[(State::Busy, "pod.now || pod.x.exists(now, now == 1)")])).reads_time());
     assert_eq!(kind.to_string(), "Runner.ci.example");

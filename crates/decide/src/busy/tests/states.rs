@@ -14,8 +14,8 @@ fn span(seconds: i64) -> SignedDuration {
 
 /// Returns the state, its reason, and the seconds until it can change.
 fn evaluated(scene: &Scene) -> (State, StateReason, Option<i64>) {
-    let Verdict { state, reason: because, changes_at } = scene.evaluate_state();
-    (state, because, changes_at.map(|at| at.duration_since(scene.now).as_secs()))
+    let Verdict { state, reason, changes_at } = scene.evaluate_state();
+    (state, reason, changes_at.map(|at| at.duration_since(scene.now).as_secs()))
 }
 
 #[test]
@@ -65,20 +65,20 @@ fn finished_pod_is_done_regardless_of_owner() {
 
 #[test]
 fn unknown_state_follows_on_unknown() {
-    let broken = |bend: fn(&mut Scene)| Scene::new("Busy").with(bend);
+    let broken = |modify: fn(&mut Scene)| Scene::new("Busy").with(modify);
     let no_status = broken(|scene| scene.owner.as_mut().unwrap().object = json!({}));
     let missing = broken(|scene| scene.owner = None);
     for (on_unknown, state) in [(OnUnknown::Busy, State::Busy), (OnUnknown::Idle, State::Idle)] {
-        for (scene, because) in [(&no_status, "states[0]: no such key: status"), (&missing, "missing")] {
+        for (scene, expected_reason) in [(&no_status, "states[0]: no such key: status"), (&missing, "missing")] {
             let scene = scene.clone().with(|scene| scene.rule.on_unknown = on_unknown);
             let verdict = scene.evaluate_state();
-            assert_eq!((verdict.state, verdict.reason.is_unknown()), (state, true), "{on_unknown:?} {because}");
-            let told = match verdict.reason {
+            assert_eq!((verdict.state, verdict.reason.is_unknown()), (state, true), "{on_unknown:?} {expected_reason}");
+            let reason = match verdict.reason {
                 StateReason::OwnerMissing => "missing".to_owned(),
                 StateReason::Failed(index, error) => format!("states[{index}]: {error}"),
                 other => panic!("{other:?}"),
             };
-            assert_eq!(told, because);
+            assert_eq!(reason, expected_reason);
         }
     }
     // The startup grace does not apply if the state is unknown.
@@ -134,10 +134,10 @@ fn idle_pod_is_starting_during_startup_grace() {
         assert_ne!(scene.evaluate_state().reason, StateReason::StartupGrace);
     }
     // It also applies if an expression makes the pod idle.
-    let named = without_owner(&[(State::Idle, "true")]).with(|scene| {
+    let idle_by_expression = without_owner(&[(State::Idle, "true")]).with(|scene| {
         scene.rule.startup_grace = span(7200);
     });
-    assert_eq!(evaluated(&named), (State::Starting, StateReason::StartupGrace, Some(3600)));
+    assert_eq!(evaluated(&idle_by_expression), (State::Starting, StateReason::StartupGrace, Some(3600)));
 }
 
 #[test]
@@ -192,7 +192,7 @@ fn job_written_before_pod_creation_is_ignored() {
 fn stale_job_removes_only_job_fields() {
     let fields = ["status.a", "status.deep.b", "c", "status.absent.d"];
     let object = json!({"status": {"a": 1, "deep": {"b": 2, "kept": 3}, "kept": 4}, "c": 5, "kept": 6});
-    let judged = |text: &str, stale: &[&str]| {
+    let state_for = |text: &str, stale: &[&str]| {
         let scene = Scene::new("").with(|scene| {
             scene.rule.states = vec![(State::Busy, text.into())];
             let rule = scene.rule.owner.as_mut().unwrap();
@@ -203,11 +203,11 @@ fn stale_job_removes_only_job_fields() {
         });
         scene.evaluate_state().state
     };
-    let whole = "owner == {'status': {'a': 1, 'deep': {'b': 2, 'kept': 3}, 'kept': 4}, 'c': 5, 'kept': 6}";
-    let rest = "owner == {'status': {'deep': {'kept': 3}, 'kept': 4}, 'kept': 6}";
-    assert_eq!(judged(whole, &[]), State::Busy);
-    assert_eq!(judged(rest, &fields), State::Busy);
-    assert_eq!(judged("!has(owner.status.a) && has(owner.c)", &["status.a"]), State::Busy);
+    let has_all_fields = "owner == {'status': {'a': 1, 'deep': {'b': 2, 'kept': 3}, 'kept': 4}, 'c': 5, 'kept': 6}";
+    let has_only_other_fields = "owner == {'status': {'deep': {'kept': 3}, 'kept': 4}, 'kept': 6}";
+    assert_eq!(state_for(has_all_fields, &[]), State::Busy);
+    assert_eq!(state_for(has_only_other_fields, &fields), State::Busy);
+    assert_eq!(state_for("!has(owner.status.a) && has(owner.c)", &["status.a"]), State::Busy);
 }
 
 /// Covers the lifecycle of an Actions Runner Controller runner, with both old and new status fields.

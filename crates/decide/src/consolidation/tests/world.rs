@@ -38,7 +38,7 @@ pub(super) struct World {
     fault_after: usize,
     fault_injected: bool,
     /// The leader crashes after this many writes.
-    death_after: usize,
+    crash_after: usize,
     refusal: Option<String>,
     unavailable_until: i64,
     second: i64,
@@ -54,13 +54,13 @@ pub(super) fn object(name: &str) -> ObjectRef {
 }
 
 pub(super) fn claim(name: &str, provider_id: &str) -> NodeClaimView {
-    let (object, provider_id, is_old) = (object(name), provider_id.to_owned(), !provider_id.is_empty());
-    NodeClaimView { object, provider_id, is_deleting: false, is_initialized: is_old, is_replacement: !is_old }
+    let (object, provider_id, is_launched) = (object(name), provider_id.to_owned(), !provider_id.is_empty());
+    NodeClaimView { object, provider_id, is_deleting: false, is_initialized: is_launched, is_replacement: !is_launched }
 }
 
 impl World {
     /// Runs a command until long after it has finished.
-    pub(super) fn run(replaces: bool, fault: Fault, fault_after: usize, death_after: usize) -> Self {
+    pub(super) fn run(replaces: bool, fault: Fault, fault_after: usize, crash_after: usize) -> Self {
         let node = |name: &str| NodeView {
             name: name.into(),
             provider_id: name.into(),
@@ -77,7 +77,7 @@ impl World {
             fault,
             fault_after,
             fault_injected: false,
-            death_after,
+            crash_after,
             refusal: None,
             unavailable_until: 0,
             second: 0,
@@ -88,7 +88,7 @@ impl World {
         for second in 1..1500 {
             world.second = second;
             if second % 5 == 0 {
-                world.karpenter();
+                world.run_karpenter();
             }
             if second >= world.unavailable_until {
                 world.run_leader();
@@ -101,28 +101,28 @@ impl World {
         Timestamp::UNIX_EPOCH + SignedDuration::from_secs(self.second)
     }
 
-    fn has(&self, fault: Fault) -> bool {
+    fn has_fault(&self, fault: Fault) -> bool {
         self.fault_injected && self.fault == fault
     }
 
-    fn verdict(&self, question: &ValidationRequest) -> ValidationResult {
-        if self.has(Fault::PodLandsOnSource) {
+    fn verdict(&self, request: &ValidationRequest) -> ValidationResult {
+        if self.has_fault(Fault::PodLandsOnSource) {
             return Err(Reason::NoPlace.because("a pod has no place"));
         }
-        if self.has(Fault::BudgetCloses) || self.has(Fault::PodLandsOnReplacementAndBudgetCloses) {
+        if self.has_fault(Fault::BudgetCloses) || self.has_fault(Fault::PodLandsOnReplacementAndBudgetCloses) {
             return Err(Reason::NoBudget.because("closed"));
         }
-        Ok(question.launch.as_ref().map(|new| json!(new.node_claim)))
+        Ok(request.launch.as_ref().map(|new| json!(new.node_claim)))
     }
 
     pub(super) fn next(&self, verdict: Option<&ValidationResult>) -> Next {
-        let (executes, refusal) = (!self.has(Fault::ModeChanged), self.refusal.as_deref());
+        let (executes, refusal) = (!self.has_fault(Fault::ModeChanged), self.refusal.as_deref());
         next(&Input { observed: &self.api, executes, refusal, verdict, now: self.now() })
     }
 
     fn run_leader(&mut self) {
         let next = match self.next(None) {
-            Next::Validate(question) => self.next(Some(&self.verdict(&question))),
+            Next::Validate(request) => self.next(Some(&self.verdict(&request))),
             other => other,
         };
         if let Next::Write(actions) = next {
@@ -144,7 +144,7 @@ impl World {
             if self.writes == self.fault_after {
                 self.inject_fault();
             }
-            if self.writes == self.death_after {
+            if self.writes == self.crash_after {
                 self.unavailable_until = self.unavailable_until.max(self.second + 20);
                 return;
             }
@@ -156,8 +156,8 @@ impl World {
         match self.fault {
             Fault::ApiServerUnavailable => self.unavailable_until = self.second + 400,
             Fault::PlanDeleted => (self.api.plan, self.api.execution) = (None, None),
-            Fault::TaintRemoved => self.node("n1", |node| node.is_tainted = false),
-            Fault::AnnotatedAndNeverInitialized => self.node("n2", |node| node.do_not_disrupt = true),
+            Fault::TaintRemoved => self.update_node("n1", |node| node.is_tainted = false),
+            Fault::AnnotatedAndNeverInitialized => self.update_node("n2", |node| node.do_not_disrupt = true),
             Fault::SourceRecreated => {
                 if let Some(claim) = self.api.claims.iter_mut().find(|claim| claim.object.name == "n2") {
                     claim.object.uid = "successor".into();
@@ -167,7 +167,7 @@ impl World {
         }
     }
 
-    fn node(&mut self, name: &str, change: impl Fn(&mut NodeView)) {
+    fn update_node(&mut self, name: &str, change: impl Fn(&mut NodeView)) {
         self.api.nodes.iter_mut().filter(|node| node.name == name).for_each(change);
     }
 
@@ -177,12 +177,14 @@ impl World {
             Action::Record { plan, execution } => {
                 let Some(stored) = self.api.plan.as_mut().filter(|stored| **stored == plan) else { return false };
                 stored.resource_version.push('+');
-                self.withdrawn.extend(execution.iter().flat_map(|one| &one.withdrawal).map(|why| why.reason));
+                self.withdrawn.extend(
+                    execution.iter().flat_map(|recorded| &recorded.withdrawal).map(|withdrawal| withdrawal.reason),
+                );
                 self.api.execution = execution;
             }
-            Action::Taint { node, .. } => self.node(&node, |node| node.is_tainted = true),
-            Action::Untaint { node } => self.node(&node, |node| node.is_tainted = false),
-            Action::UnlabelNode(node) => self.node(&node, |node| node.is_replacement = false),
+            Action::Taint { node, .. } => self.update_node(&node, |node| node.is_tainted = true),
+            Action::Untaint { node } => self.update_node(&node, |node| node.is_tainted = false),
+            Action::UnlabelNode(node) => self.update_node(&node, |node| node.is_replacement = false),
             Action::CreateNodeClaim(name) => {
                 self.created += 1;
                 self.api.claims.push(claim(name.as_str().unwrap(), ""));
@@ -190,7 +192,7 @@ impl World {
             Action::UnlabelNodeClaim(name) => {
                 self.api.claims.iter_mut().find(|claim| claim.object.name == name).unwrap().is_replacement = false;
             }
-            Action::DeleteSource { .. } if self.has(Fault::DeletionRefused) => {
+            Action::DeleteSource { .. } if self.has_fault(Fault::DeletionRefused) => {
                 self.refusal = Some("denied".into());
                 return false;
             }
@@ -214,8 +216,8 @@ impl World {
     }
 
     /// Simulates Karpenter: launches, initializes and drains nodes, and removes empty nodes without `do-not-disrupt`.
-    fn karpenter(&mut self) {
-        let (fault, gets_pod) = (self.fault, self.has(Fault::PodLandsOnReplacementAndBudgetCloses));
+    fn run_karpenter(&mut self) {
+        let (fault, gets_pod) = (self.fault, self.has_fault(Fault::PodLandsOnReplacementAndBudgetCloses));
         let ObservedState { nodes, claims, .. } = &mut self.api;
         let pods_move = claims.iter().any(|claim| claim.is_deleting && !claim.is_replacement);
         claims.retain(|claim| !(claim.is_deleting || (claim.is_replacement && fault == Fault::NoCapacity)));

@@ -58,28 +58,30 @@ pub(super) struct Budgets(HashMap<Arc<str>, BTreeMap<Arc<str>, Budget>>);
 impl Budgets {
     /// Inserts or updates a budget. Returns its old and new selectors, or none if nothing relevant changed.
     pub(super) fn insert(&mut self, budget: Budget) -> Vec<Selects> {
-        let named = self.0.entry(budget.namespace.clone()).or_default();
-        if named.get(&budget.name).is_some_and(|before| before.is_equivalent(&budget)) {
+        let by_name = self.0.entry(budget.namespace.clone()).or_default();
+        if by_name.get(&budget.name).is_some_and(|previous| previous.is_equivalent(&budget)) {
             return Vec::new();
         }
-        let now = Arc::clone(&budget.selects);
-        let before = named.insert(budget.name.clone(), budget);
-        before.map(|before| before.selects).into_iter().chain([now]).collect()
+        let new_selector = Arc::clone(&budget.selects);
+        let previous = by_name.insert(budget.name.clone(), budget);
+        previous.map(|previous| previous.selects).into_iter().chain([new_selector]).collect()
     }
 
     /// Removes a budget and returns its selector.
     pub(super) fn remove(&mut self, namespace: &str, name: &str) -> Vec<Selects> {
-        let Some(named) = self.0.get_mut(namespace) else { return Vec::new() };
-        let gone = named.remove(name).map(|gone| gone.selects);
-        if named.is_empty() {
+        let Some(by_name) = self.0.get_mut(namespace) else { return Vec::new() };
+        let removed = by_name.remove(name).map(|gone| gone.selects);
+        if by_name.is_empty() {
             self.0.remove(namespace);
         }
-        gone.into_iter().collect()
+        removed.into_iter().collect()
     }
 
     pub(super) fn names(&self) -> Vec<PodName> {
-        let all = self.0.iter();
-        all.flat_map(|(namespace, named)| named.keys().map(|name| (namespace.clone(), name.clone()))).collect()
+        let namespaces = self.0.iter();
+        namespaces
+            .flat_map(|(namespace, by_name)| by_name.keys().map(|name| (namespace.clone(), name.clone())))
+            .collect()
     }
 
     /// Returns since when PodDisruptionBudgets have blocked the pod's eviction, if they do.
@@ -90,13 +92,13 @@ impl Budgets {
         if !pod.is_active() || pod.phase == PodPhase::Pending {
             return None;
         }
-        let named = self.0.get(&pod.namespace)?;
-        let covering: Vec<&Budget> = named.values().filter(|budget| (budget.selects)(&known.labels)).collect();
-        let allowance = |budget: &&Budget| BudgetStatus {
+        let by_name = self.0.get(&pod.namespace)?;
+        let covering: Vec<&Budget> = by_name.values().filter(|budget| (budget.selects)(&known.labels)).collect();
+        let status = |budget: &&Budget| BudgetStatus {
             is_exhausted: budget.exhausted_since.is_some(),
             allows_unready_eviction: budget.lets_unready_go,
         };
-        let since = match blocks(covering.iter().map(allowance), pod.is_ready())? {
+        let since = match blocks(covering.iter().map(status), pod.is_ready())? {
             Blocked::Exhausted => covering.first()?.exhausted_since?,
             // Blocked since the second budget was created.
             Blocked::SeveralBudgets => {

@@ -70,44 +70,44 @@ struct WriteBurst {
 }
 
 impl ForeignWrites {
-    fn note(&mut self, sign: ForeignWrite<'_>, period: SignedDuration, now: Timestamp) {
-        self.pods.retain(|_, (_, at)| is_within(*at, period, now));
-        self.bursts.retain(|moment| is_within(moment.to, period, now));
-        if sign.replaced_ours {
-            self.pods.insert(sign.pod.into(), (sign.set.into(), now));
+    fn record(&mut self, write: ForeignWrite<'_>, period: SignedDuration, now: Timestamp) {
+        self.pods.retain(|_, (_, written_at)| is_within(*written_at, period, now));
+        self.bursts.retain(|burst| is_within(burst.to, period, now));
+        if write.replaced_ours {
+            self.pods.insert(write.pod.into(), (write.set.into(), now));
         }
         // Several bursts must fit in even the shortest period.
-        let (pause, longest) = (BURST_GAP.min(period / 4), MAX_BURST_LENGTH.min(period / 2));
+        let (max_gap, max_length) = (BURST_GAP.min(period / 4), MAX_BURST_LENGTH.min(period / 2));
         match self.bursts.last_mut() {
-            Some(last) if is_within(last.to, pause, now) && is_within(last.from, longest, now) => last.to = now,
+            Some(last) if is_within(last.to, max_gap, now) && is_within(last.from, max_length, now) => last.to = now,
             _ => self.bursts.push(WriteBurst { from: now, to: now }),
         }
     }
 
     fn indicate_a_controller(&self, scope: &Scope) -> bool {
         let sets: BTreeSet<_> = self.pods.values().map(|(set, _)| set).collect();
-        let is_no_edit = match scope {
+        let looks_automated = match scope {
             // A node-oriented controller touches several workloads, whereas a manual edit targets one.
             Scope::Node(_) => sets.len() > 1,
             Scope::Set(_) => self.bursts.len() >= MIN_BURSTS,
         };
-        self.pods.len() >= MIN_PODS && is_no_edit
+        self.pods.len() >= MIN_PODS && looks_automated
     }
 
     fn are_recent(&self, period: SignedDuration, now: Timestamp) -> bool {
-        self.pods.values().any(|(_, at)| is_within(*at, period, now))
+        self.pods.values().any(|(_, written_at)| is_within(*written_at, period, now))
     }
 }
 
 /// Returns whether `time` is within `period` of `now` in either direction. Another thread's time can be slightly ahead.
-fn is_within(at: Timestamp, period: SignedDuration, now: Timestamp) -> bool {
-    now.duration_since(at).abs() < period
+fn is_within(time: Timestamp, period: SignedDuration, now: Timestamp) -> bool {
+    now.duration_since(time).abs() < period
 }
 
 /// The state of a pause in one scope.
 #[derive(Clone, Copy, Debug)]
 struct PauseState {
-    times: u32,
+    count: u32,
     until: Timestamp,
     is_over: bool,
 }
@@ -124,76 +124,77 @@ pub(super) struct ForeignWrite<'a> {
 
 impl OtherWriters {
     /// Records a write, and returns the pauses that it starts.
-    pub(super) fn note(&mut self, sign: ForeignWrite<'_>, period: SignedDuration, now: Timestamp) -> Vec<PauseChange> {
-        let node = sign.node.map(|node| Scope::Node(node.into()));
-        let scopes = node.into_iter().chain([Scope::Set(sign.set.into())]);
-        scopes.filter_map(|scope| self.note_at(scope, sign, period, now)).collect()
+    pub(super) fn note(&mut self, write: ForeignWrite<'_>, period: SignedDuration, now: Timestamp) -> Vec<PauseChange> {
+        let node = write.node.map(|node| Scope::Node(node.into()));
+        let scopes = node.into_iter().chain([Scope::Set(write.set.into())]);
+        scopes.filter_map(|scope| self.record_in_scope(scope, write, period, now)).collect()
     }
 
-    fn note_at(
+    fn record_in_scope(
         &mut self,
         scope: Scope,
-        sign: ForeignWrite<'_>,
+        write: ForeignWrite<'_>,
         period: SignedDuration,
         now: Timestamp,
     ) -> Option<PauseChange> {
-        let known = self.pauses.get_mut(&scope);
-        if let Some(known) = known.filter(|known| !known.is_over) {
-            known.until = pause_end(known.times, period, now);
+        let pause = self.pauses.get_mut(&scope);
+        if let Some(pause) = pause.filter(|known| !known.is_over) {
+            pause.until = pause_end(pause.count, period, now);
             return None;
         }
         // A write to a value that was never Belay's only counts after one that replaced Belay's value.
-        if !sign.replaced_ours && !self.writes.contains_key(&scope) {
+        if !write.replaced_ours && !self.writes.contains_key(&scope) {
             return None;
         }
-        let signs = self.writes.entry(scope.clone()).or_default();
-        signs.note(sign, period, now);
-        if !signs.indicate_a_controller(&scope) {
+        let recent_writes = self.writes.entry(scope.clone()).or_default();
+        recent_writes.record(write, period, now);
+        if !recent_writes.indicate_a_controller(&scope) {
             return None;
         }
         self.writes.remove(&scope);
-        let times = self.pauses.get(&scope).map_or(1, |known| (known.times + 1).min(MAX_DOUBLINGS + 1));
-        let until = pause_end(times, period, now);
-        self.pauses.insert(scope.clone(), PauseState { times, until, is_over: false });
+        let pause_count = self.pauses.get(&scope).map_or(1, |pause| (pause.count + 1).min(MAX_DOUBLINGS + 1));
+        let until = pause_end(pause_count, period, now);
+        self.pauses.insert(scope.clone(), PauseState { count: pause_count, until, is_over: false });
         Some(PauseChange { scope, until: Some(until) })
     }
 
     /// Ends expired pauses and returns them. Forgets a scope that has been quiet for the length of its next pause.
     pub(super) fn expire(&mut self, period: SignedDuration, now: Timestamp) -> Vec<PauseChange> {
-        for known in self.pauses.values_mut() {
-            let latest = if known.is_over { now } else { pause_end(known.times, period, now) };
-            known.until = known.until.min(latest);
+        for pause in self.pauses.values_mut() {
+            let latest = if pause.is_over { now } else { pause_end(pause.count, period, now) };
+            pause.until = pause.until.min(latest);
         }
-        self.pauses.retain(|_, known| !known.is_over || now < pause_end(known.times + 1, period, known.until));
-        self.writes.retain(|_, signs| signs.are_recent(period, now));
-        let over = self.pauses.iter_mut().filter(|(_, known)| !known.is_over && known.until <= now);
-        over.map(|(scope, known)| {
-            known.is_over = true;
-            PauseChange { scope: scope.clone(), until: None }
-        })
-        .collect()
+        self.pauses.retain(|_, pause| !pause.is_over || now < pause_end(pause.count + 1, period, pause.until));
+        self.writes.retain(|_, writes| writes.are_recent(period, now));
+        let expired = self.pauses.iter_mut().filter(|(_, pause)| !pause.is_over && pause.until <= now);
+        expired
+            .map(|(scope, pause)| {
+                pause.is_over = true;
+                PauseChange { scope: scope.clone(), until: None }
+            })
+            .collect()
     }
 
     /// Returns whether Belay is paused in `scope`.
     pub(super) fn is_paused(&self, scope: &Scope) -> bool {
-        self.pauses.get(scope).is_some_and(|known| !known.is_over)
+        self.pauses.get(scope).is_some_and(|pause| !pause.is_over)
     }
 
     /// Returns the number of nodes and the number of ReplicaSets for which Belay is paused.
     pub(super) fn count(&self) -> (usize, usize) {
-        let down = self.pauses.iter().filter(|(_, known)| !known.is_over);
-        let (nodes, sets): (Vec<_>, Vec<_>) = down.partition(|(scope, _)| matches!(scope, Scope::Node(_)));
+        let active = self.pauses.iter().filter(|(_, pause)| !pause.is_over);
+        let (nodes, sets): (Vec<_>, Vec<_>) = active.partition(|(scope, _)| matches!(scope, Scope::Node(_)));
         (nodes.len(), sets.len())
     }
 
     /// Returns when the next pause expires.
     pub(super) fn next_expiry(&self) -> Option<Timestamp> {
-        self.pauses.values().filter(|known| !known.is_over).map(|known| known.until).min()
+        self.pauses.values().filter(|pause| !pause.is_over).map(|known| known.until).min()
     }
 }
 
-fn pause_end(times: u32, period: SignedDuration, from: Timestamp) -> Timestamp {
-    let length = period.saturating_mul(1 << times.saturating_sub(1).min(MAX_DOUBLINGS));
+fn pause_end(pause_count: u32, period: SignedDuration, from: Timestamp) -> Timestamp {
+    let length = period.saturating_mul(1 << pause_count.saturating_sub(1).min(MAX_DOUBLINGS));
     from.saturating_add(length).unwrap_or(Timestamp::MAX)
 }
 

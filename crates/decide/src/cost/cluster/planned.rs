@@ -29,19 +29,19 @@ impl Cluster {
     pub fn put_plan(&mut self, nodes: &[Arc<str>], now: Timestamp) {
         // A new process does not know how long the nodes have been selected. The previous process most likely treated
         // them as planned already, so they take effect without waiting.
-        let counts = self.last_reconcile_period.is_none();
-        for (name, mention) in &mut self.planned {
-            let is_named = nodes.contains(name);
-            if mention.is_selected != is_named {
-                *mention = PlannedNode { is_selected: is_named, since: now, ..*mention };
+        let is_starting_up = self.last_reconcile_period.is_none();
+        for (name, planned_node) in &mut self.planned {
+            let is_in_plan = nodes.contains(name);
+            if planned_node.is_selected != is_in_plan {
+                *planned_node = PlannedNode { is_selected: is_in_plan, since: now, ..*planned_node };
             }
         }
-        self.planned.retain(|_, mention| mention.is_selected || mention.is_effective);
+        self.planned.retain(|_, node| node.is_selected || node.is_effective);
         for name in nodes {
             self.planned.entry(Arc::clone(name)).or_insert(PlannedNode {
                 is_selected: true,
                 since: now,
-                is_effective: counts,
+                is_effective: is_starting_up,
             });
             self.rebuild_node(name);
         }
@@ -49,18 +49,13 @@ impl Cluster {
 
     /// Applies the plan changes that have lasted long enough.
     pub(super) fn settle_plan(&mut self, now: Timestamp) {
-        let is_due = |mention: &PlannedNode| {
-            mention.is_effective != mention.is_selected && !self.options.is_recent(mention.since, now)
-        };
-        let due: Vec<_> = self
-            .planned
-            .iter()
-            .filter(|(_, mention)| is_due(mention))
-            .map(|(name, one)| (Arc::clone(name), *one))
-            .collect();
-        for (name, mention) in due {
-            if mention.is_selected {
-                self.planned.insert(Arc::clone(&name), PlannedNode { is_effective: true, ..mention });
+        let is_due =
+            |node: &PlannedNode| node.is_effective != node.is_selected && !self.options.is_recent(node.since, now);
+        let due: Vec<_> =
+            self.planned.iter().filter(|(_, node)| is_due(node)).map(|(name, one)| (Arc::clone(name), *one)).collect();
+        for (name, planned_node) in due {
+            if planned_node.is_selected {
+                self.planned.insert(Arc::clone(&name), PlannedNode { is_effective: true, ..planned_node });
             } else {
                 self.planned.remove(&name);
             }

@@ -32,12 +32,12 @@ pub struct KnownPod {
 
 impl KnownPod {
     /// Compares with a pod from the watch, ignoring the field that the cluster sets.
-    pub(super) fn matches_observed(&self, told: &Self) -> bool {
-        let blocked_since = told.pod.blocked_since;
+    pub(super) fn matches_observed(&self, observed: &Self) -> bool {
+        let blocked_since = observed.pod.blocked_since;
         if self.pod.blocked_since == blocked_since {
-            return self == told;
+            return self == observed;
         }
-        Self { pod: CostPod { blocked_since, ..self.pod.clone() }, ..self.clone() } == *told
+        Self { pod: CostPod { blocked_since, ..self.pod.clone() }, ..self.clone() } == *observed
     }
 }
 
@@ -80,7 +80,7 @@ impl Pods {
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &PodEntry> {
-        self.all.iter().map(|(_, kept)| kept)
+        self.all.iter().map(|(_, entry)| entry)
     }
 
     /// Returns an exclusive upper bound on pod IDs.
@@ -102,18 +102,18 @@ impl Pods {
     pub(super) fn expire(&mut self, now: Timestamp) {
         let all = &mut self.all;
         self.expiring.retain(|id| {
-            let Some(known) = all.get_mut(*id).map(|kept| &mut kept.known) else { return false };
-            let is_over = known.hold_until.is_some_and(|until| until <= now);
-            if is_over {
+            let Some(known) = all.get_mut(*id).map(|entry| &mut entry.known) else { return false };
+            let is_expired = known.hold_until.is_some_and(|until| until <= now);
+            if is_expired {
                 known.hold_until = None;
                 known.pod.hold = None;
             }
-            !is_over
+            !is_expired
         });
     }
 
     pub(super) fn in_namespace(&self, namespace: &str) -> Vec<usize> {
-        self.by_name.get(namespace).into_iter().flat_map(|named| named.values().copied()).collect()
+        self.by_name.get(namespace).into_iter().flat_map(|by_name| by_name.values().copied()).collect()
     }
 
     pub(super) fn ids_on_node(&self, node: &str) -> &[usize] {
@@ -135,48 +135,48 @@ impl Pods {
     /// Inserts a pod, and returns its ID and the previous pod with that name. The desired value is preserved for a known
     /// pod, and starts as the current value for a new one.
     pub(super) fn insert(&mut self, known: KnownPod) -> (usize, Option<KnownPod>) {
-        let before = self.remove(&known.pod.namespace, &known.pod.name);
-        let desired = before.as_ref().filter(|before| before.known.pod.uid == known.pod.uid);
+        let previous = self.remove(&known.pod.namespace, &known.pod.name);
+        let desired = previous.as_ref().filter(|before| before.known.pod.uid == known.pod.uid);
         let desired = desired.map_or_else(|| known.pod.cost_owner.written(), |before| before.desired);
         // A pod without a ReplicaSet gets no value.
         let desired = desired.filter(|_| known.pod.set.is_some());
         let pod = &known.pod;
         let (namespace, name) = (pod.namespace.clone(), pod.name.clone());
         let (node, set) = (pod.node.clone(), pod.set.clone());
-        let is_timed = known.hold_until.is_some();
+        let has_expiry = known.hold_until.is_some();
         let id = self.all.insert(PodEntry { known, desired });
-        if is_timed {
+        if has_expiry {
             self.expiring.insert(id);
         }
         self.by_name.entry(namespace).or_default().insert(name, id);
-        for (ids, key) in [(&mut self.on_node, node), (&mut self.of_set, set)] {
+        for (index, key) in [(&mut self.on_node, node), (&mut self.of_set, set)] {
             if let Some(key) = key {
-                ids.entry(key).or_default().push(id);
+                index.entry(key).or_default().push(id);
             }
         }
-        (id, before.map(|before| before.known))
+        (id, previous.map(|before| before.known))
     }
 
     pub(super) fn remove(&mut self, namespace: &str, name: &str) -> Option<PodEntry> {
-        let named = self.by_name.get_mut(namespace)?;
-        let id = named.remove(name)?;
-        if named.is_empty() {
+        let ids_by_name = self.by_name.get_mut(namespace)?;
+        let id = ids_by_name.remove(name)?;
+        if ids_by_name.is_empty() {
             self.by_name.remove(namespace);
         }
         self.expiring.remove(&id);
-        let kept = self.all.try_remove(id)?;
-        let pod = &kept.known.pod;
-        for (ids, key) in [(&mut self.on_node, &pod.node), (&mut self.of_set, &pod.set)] {
+        let entry = self.all.try_remove(id)?;
+        let pod = &entry.known.pod;
+        for (index, key) in [(&mut self.on_node, &pod.node), (&mut self.of_set, &pod.set)] {
             let Some(key) = key else { continue };
-            let Some(at_key) = ids.get_mut(key) else { continue };
-            if let Some(at) = at_key.iter().position(|other| *other == id) {
-                at_key.swap_remove(at);
+            let Some(ids_for_key) = index.get_mut(key) else { continue };
+            if let Some(position) = ids_for_key.iter().position(|other| *other == id) {
+                ids_for_key.swap_remove(position);
             }
-            if at_key.is_empty() {
-                ids.remove(key);
+            if ids_for_key.is_empty() {
+                index.remove(key);
             }
         }
-        Some(kept)
+        Some(entry)
     }
 
     /// Returns whether the store and all its indexes are empty.

@@ -76,8 +76,8 @@ impl Cluster {
     pub fn reconcile(&mut self, now: Timestamp) -> ReconcileOutcome {
         let mut progress = ReconcileProgress::default();
         loop {
-            if let Some(look) = self.reconcile_step(&mut progress, now) {
-                return look;
+            if let Some(outcome) = self.reconcile_step(&mut progress, now) {
+                return outcome;
             }
         }
     }
@@ -88,13 +88,13 @@ impl Cluster {
     pub fn reconcile_step(&mut self, progress: &mut ReconcileProgress, now: Timestamp) -> Option<ReconcileOutcome> {
         progress.stage = match mem::take(&mut progress.stage) {
             Stage::Begin => {
-                let last_reconcile_period = now.as_second().div_euclid(self.settle_seconds());
-                if self.last_reconcile_period.replace(last_reconcile_period) != Some(last_reconcile_period) {
+                let period = now.as_second().div_euclid(self.settle_seconds());
+                if self.last_reconcile_period.replace(period) != Some(period) {
                     self.mark_all_dirty(now);
                 }
                 self.detect_karpenter();
-                let stand_downs = self.other_writers.expire(self.pause_period, now);
-                self.apply_pause_changes(stand_downs);
+                let expired_pauses = self.other_writers.expire(self.pause_period, now);
+                self.apply_pause_changes(expired_pauses);
                 Stage::Occupy { nodes: mem::take(&mut self.dirty.occupied).into_iter().collect() }
             }
             Stage::Occupy { mut nodes } => {
@@ -137,7 +137,7 @@ impl Cluster {
     }
 
     fn mark_all_dirty(&mut self, now: Timestamp) {
-        self.assumed.retain(|_, assumed| assumed.is_unexpired(now));
+        self.assumed_pods.retain(|_, assumed| assumed.is_unexpired(now));
         self.pods.expire(now);
         self.forget_steered();
         self.settle_plan(now);
@@ -148,7 +148,7 @@ impl Cluster {
 
     /// Recomputes a node's occupancy, and returns whether it changed.
     fn update_occupancy(&mut self, node: &Arc<str>, now: Timestamp) -> bool {
-        let occupancy = Occupancy::from_pods(self.pods.pods_on_node(node).map(|kept| &kept.known.pod));
+        let occupancy = Occupancy::from_pods(self.pods.pods_on_node(node).map(|entry| &entry.known.pod));
         if occupancy.is_held() {
             self.freed.remove(node);
         } else if self.occupancies.get(node).is_some_and(Occupancy::is_held) {
@@ -157,9 +157,9 @@ impl Cluster {
         if self.pods.ids_on_node(node).is_empty() {
             return self.occupancies.remove(node).is_some();
         }
-        if let Some(known) = self.occupancies.get_mut(node) {
-            let differs = *known != occupancy;
-            *known = occupancy;
+        if let Some(stored) = self.occupancies.get_mut(node) {
+            let differs = *stored != occupancy;
+            *stored = occupancy;
             return differs;
         }
         let name = Arc::clone(self.nodes.name(node).unwrap_or(node));
@@ -169,18 +169,18 @@ impl Cluster {
 
     fn rank(&mut self, now: Timestamp) -> RankingChanges {
         let (nodes, options) = (&self.nodes, &self.options);
-        self.freed.retain(|node, at| nodes.get(node).is_some() && is_recently_freed(*at, options, now));
-        let remembered = RankingHistory { last: Some(&self.ranking), freed: Some(&self.freed) };
-        let changed = mem::take(&mut self.dirty.nodes);
+        self.freed.retain(|node, freed_at| nodes.get(node).is_some() && is_recently_freed(*freed_at, options, now));
+        let history = RankingHistory { last: Some(&self.ranking), freed: Some(&self.freed) };
+        let dirty_nodes = mem::take(&mut self.dirty.nodes);
         let is_clock_set_back = self.ranked_at.replace(now).is_some_and(|last| now < last);
         let ranking = if mem::take(&mut self.dirty.all_nodes) || is_clock_set_back {
-            rank(nodes, &self.occupancies, remembered, options, now)
+            rank(nodes, &self.occupancies, history, options, now)
         } else {
-            rank_changed(&changed, nodes, &self.occupancies, remembered, options, now)
+            rank_changed(&dirty_nodes, nodes, &self.occupancies, history, options, now)
         };
         let changed = ranking.changed_since(&self.ranking);
         for node in &changed {
-            self.dirty.sets.extend(self.pods.pods_on_node(node).filter_map(|kept| kept.known.pod.set.clone()));
+            self.dirty.sets.extend(self.pods.pods_on_node(node).filter_map(|entry| entry.known.pod.set.clone()));
         }
         let ranked = RankingChanges {
             changed_nodes: changed.len(),
@@ -192,17 +192,17 @@ impl Cluster {
     }
 
     /// Computes the desired values for a ReplicaSet's pods, and adds the pods that need a write to `pods_to_write`.
-    fn update_values(&mut self, uid: &str, looks: &mut BTreeSet<PodName>, now: Timestamp) {
+    fn update_values(&mut self, uid: &str, pods_to_write: &mut BTreeSet<PodName>, now: Timestamp) {
         // If the ReplicaSet is not known yet, its pods keep their current values.
         let Some(known) = self.sets.get(uid) else { return };
-        let pods: Vec<&CostPod> = self.pods.pods_in_set(uid).map(|kept| &kept.known.pod).collect();
+        let pods: Vec<&CostPod> = self.pods.pods_in_set(uid).map(|entry| &entry.known.pod).collect();
         let values = desired(&known.set, &pods, &self.context(now));
         let ids = self.pods.ids_in_set(uid).to_vec();
         for (id, value) in ids.into_iter().zip(values) {
-            let Some(kept) = self.pods.get_mut(id) else { continue };
-            kept.desired = value;
-            if kept.has_pending_write() {
-                looks.insert(name_of(kept));
+            let Some(entry) = self.pods.get_mut(id) else { continue };
+            entry.desired = value;
+            if entry.has_pending_write() {
+                pods_to_write.insert(name_of(entry));
             }
         }
     }

@@ -98,17 +98,18 @@ impl Cluster {
     }
 
     /// Records a change to a pod's value.
-    pub(super) fn note_value(&mut self, pod: MarkedPod, before: CostOwner, now: CostOwner) {
+    pub(super) fn note_value(&mut self, pod: MarkedPod, previous: CostOwner, current: CostOwner) {
         let author = self.steering.steered.get(&pod.set).copied();
-        if foreign_negative_cost(now).is_some() && foreign_negative_cost(now) != foreign_negative_cost(before) {
-            let is_seen_written = self.last_reconcile_period.is_some();
+        if foreign_negative_cost(current).is_some() && foreign_negative_cost(current) != foreign_negative_cost(previous)
+        {
+            let is_after_startup = self.last_reconcile_period.is_some();
             self.set_author(
                 &pod.set,
-                Some(if is_seen_written { Author::Workload } else { Author::PerhapsOtherWriter }),
+                Some(if is_after_startup { Author::Workload } else { Author::PerhapsOtherWriter }),
             );
             self.steering.newly_marked.extend(author.is_none().then_some(pod));
-        } else if foreign_negative_cost(before).is_some()
-            && foreign_negative_cost(now).is_none()
+        } else if foreign_negative_cost(previous).is_some()
+            && foreign_negative_cost(current).is_none()
             && author == Some(Author::PerhapsOtherWriter)
         {
             self.set_author(&pod.set, None);
@@ -132,8 +133,8 @@ impl Cluster {
 
     /// Returns all ReplicaSets of the workload that `set` belongs to.
     fn workload_of(&self, set: &Arc<str>) -> Vec<Arc<str>> {
-        let all = self.sets.get(set).and_then(|known| self.sets_by_deployment.get(known.deployment.as_ref()?));
-        all.map_or_else(|| vec![Arc::clone(set)], |all| all.iter().cloned().collect())
+        let sibling_sets = self.sets.get(set).and_then(|known| self.sets_by_deployment.get(known.deployment.as_ref()?));
+        sibling_sets.map_or_else(|| vec![Arc::clone(set)], |all| all.iter().cloned().collect())
     }
 
     fn update_skip_reason(&mut self, set: &Arc<str>) {
@@ -141,8 +142,8 @@ impl Cluster {
         let Steering { deployments, annotated, steered, .. } = &self.steering;
         // A Deployment copies its annotations to its newest ReplicaSet and never removes them, so a known Deployment
         // takes precedence (`pkg/controller/deployment/util`, `copyDeploymentAnnotationsToReplicaSet`).
-        let of_deployment = known.deployment.as_ref().and_then(|uid| deployments.get(uid)).copied();
-        let skip_reason = if of_deployment.unwrap_or_else(|| annotated.contains(set)) {
+        let deployment_opts_out = known.deployment.as_ref().and_then(|uid| deployments.get(uid)).copied();
+        let skip_reason = if deployment_opts_out.unwrap_or_else(|| annotated.contains(set)) {
             Some(SkipReason::OptedOut)
         } else {
             steered.contains_key(set).then_some(SkipReason::Steered)

@@ -17,50 +17,51 @@ impl Cluster {
     pub fn put_pod(&mut self, mut known: KnownPod, now: Timestamp) {
         known.pod.blocked_since = self.budgets.blocked_since(&known);
         if known.pod.node.is_some() {
-            self.assumed.remove(&known.pod.uid);
+            self.assumed_pods.remove(&known.pod.uid);
         }
-        let (id, before) = self.pods.insert(known);
-        let Some(kept) = self.pods.get(id) else { return };
-        let pod = &kept.known.pod;
-        if kept.has_pending_write() {
+        let (id, previous) = self.pods.insert(known);
+        let Some(entry) = self.pods.get(id) else { return };
+        let pod = &entry.known.pod;
+        if entry.has_pending_write() {
             self.dirty.pods.insert((pod.namespace.clone(), pod.name.clone()));
         }
-        if before.as_ref().is_some_and(|before| before.pod == *pod && before.hold_until == kept.known.hold_until) {
+        if previous.as_ref().is_some_and(|before| before.pod == *pod && before.hold_until == entry.known.hold_until) {
             return;
         }
-        for pod in before.iter().map(|before| &before.pod).chain([pod]) {
+        for pod in previous.iter().map(|before| &before.pod).chain([pod]) {
             self.dirty.mark(pod);
         }
-        let same = before.as_ref().map(|before| &before.pod).filter(|before| before.uid == pod.uid);
-        let (was, is) = (same.map(|before| before.cost_owner).unwrap_or_default(), pod.cost_owner);
-        let changed = pod
+        let same_pod = previous.as_ref().map(|before| &before.pod).filter(|before| before.uid == pod.uid);
+        let (previous_owner, current_owner) =
+            (same_pod.map(|before| before.cost_owner).unwrap_or_default(), pod.cost_owner);
+        let changed_pod = pod
             .set
             .as_ref()
-            .filter(|_| was != is)
+            .filter(|_| previous_owner != current_owner)
             .map(|set| MarkedPod { set: Arc::clone(set), pod: Arc::clone(&pod.name) });
         if let Some(set) = &pod.set
-            && let Some(replaced_ours) = self.detect_foreign_write(before.as_ref().map(|before| &before.pod), pod)
+            && let Some(replaced_ours) = self.detect_foreign_write(previous.as_ref().map(|before| &before.pod), pod)
         {
-            let sign = ForeignWrite { pod: &pod.uid, node: pod.node.as_deref(), set, replaced_ours };
-            let stand_downs = self.other_writers.note(sign, self.pause_period, now);
-            self.apply_pause_changes(stand_downs);
+            let write = ForeignWrite { pod: &pod.uid, node: pod.node.as_deref(), set, replaced_ours };
+            let pause_changes = self.other_writers.note(write, self.pause_period, now);
+            self.apply_pause_changes(pause_changes);
         }
-        if let Some(pod) = changed {
-            self.note_value(pod, was, is);
+        if let Some(pod) = changed_pod {
+            self.note_value(pod, previous_owner, current_owner);
         }
     }
 
     pub fn remove_pod(&mut self, namespace: &str, name: &str) {
-        if let Some(kept) = self.pods.remove(namespace, name) {
-            self.assumed.remove(&kept.known.pod.uid);
-            self.dirty.mark(&kept.known.pod);
+        if let Some(entry) = self.pods.remove(namespace, name) {
+            self.assumed_pods.remove(&entry.known.pod.uid);
+            self.dirty.mark(&entry.known.pod);
         }
     }
 
     /// Returns `Some` if another client wrote the pod's value, and `Some(true)` if it replaced Belay's value.
-    fn detect_foreign_write(&self, before: Option<&CostPod>, pod: &CostPod) -> Option<bool> {
-        let before = before.filter(|before| before.uid == pod.uid).map(|before| before.cost_owner);
-        match (before, pod.cost_owner) {
+    fn detect_foreign_write(&self, previous: Option<&CostPod>, pod: &CostPod) -> Option<bool> {
+        let previous_owner = previous.filter(|before| before.uid == pod.uid).map(|before| before.cost_owner);
+        match (previous_owner, pod.cost_owner) {
             // The value was already foreign. A new one shows that the other client is still active.
             (Some(CostOwner::Theirs { value: old, .. }), CostOwner::Theirs { value, .. }) if old != value => {
                 Some(false)
@@ -78,22 +79,22 @@ impl Cluster {
         }
     }
 
-    pub(super) fn apply_pause_changes(&mut self, stand_downs: Vec<PauseChange>) {
-        for stand_down in &stand_downs {
-            match &stand_down.scope {
+    pub(super) fn apply_pause_changes(&mut self, changes: Vec<PauseChange>) {
+        for change in &changes {
+            match &change.scope {
                 Scope::Node(node) => {
                     self.steering.note_other_writer();
                     self.rebuild_node(&node.clone());
                 }
                 Scope::Set(uid) => {
                     if let Some(known) = self.sets.get_mut(uid) {
-                        known.set.paused = stand_down.until.is_some();
+                        known.set.paused = change.until.is_some();
                         self.dirty.sets.insert(Arc::clone(&known.set.uid));
                     }
                 }
             }
         }
-        self.pause_changes.extend(stand_downs);
+        self.pause_changes.extend(changes);
     }
 
     /// Inserts or updates a ReplicaSet.
@@ -134,14 +135,14 @@ impl Cluster {
     /// Inserts or updates a node.
     pub fn put_node(&mut self, facts: NodeFacts) {
         let name = facts.node.name.clone();
-        if self.observed.get(&name) != Some(&facts) {
-            self.observed.insert(name.clone(), facts);
+        if self.observed_nodes.get(&name) != Some(&facts) {
+            self.observed_nodes.insert(name.clone(), facts);
             self.rebuild_node(&name);
         }
     }
 
     pub fn remove_node(&mut self, name: &str) {
-        self.observed.remove(name);
+        self.observed_nodes.remove(name);
         self.rebuild_node(name);
     }
 
@@ -173,8 +174,9 @@ impl Cluster {
     /// Inserts or updates a NodePool. `never_consolidates` is true for `consolidateAfter: Never`.
     pub fn put_pool(&mut self, name: &str, never_consolidates: bool) {
         if self.pools.insert(name.into(), never_consolidates).unwrap_or_default() != never_consolidates {
-            let of_pool = |facts: &&NodeFacts| facts.pool.as_deref() == Some(name);
-            let nodes: Vec<_> = self.observed.values().filter(of_pool).map(|facts| facts.node.name.clone()).collect();
+            let is_in_pool = |facts: &&NodeFacts| facts.pool.as_deref() == Some(name);
+            let nodes: Vec<_> =
+                self.observed_nodes.values().filter(is_in_pool).map(|facts| facts.node.name.clone()).collect();
             for node in nodes {
                 self.rebuild_node(&node);
             }
@@ -190,30 +192,30 @@ impl Cluster {
     /// Inserts or updates a PodDisruptionBudget.
     pub fn put_budget(&mut self, budget: Budget) {
         let namespace = budget.namespace.clone();
-        let concerned = self.budgets.insert(budget);
-        self.update_blocked_pods(&namespace, &concerned);
+        let selectors = self.budgets.insert(budget);
+        self.update_blocked_pods(&namespace, &selectors);
     }
 
     /// Removes a PodDisruptionBudget.
     pub fn remove_budget(&mut self, namespace: &str, name: &str) {
-        let concerned = self.budgets.remove(namespace, name);
-        self.update_blocked_pods(namespace, &concerned);
+        let selectors = self.budgets.remove(namespace, name);
+        self.update_blocked_pods(namespace, &selectors);
     }
 
     /// Re-evaluates only the pods that `selectors` match, because a namespace can have hundreds of budgets.
-    fn update_blocked_pods(&mut self, namespace: &str, concerned: &[Selects]) {
-        if concerned.is_empty() {
+    fn update_blocked_pods(&mut self, namespace: &str, selectors: &[Selects]) {
+        if selectors.is_empty() {
             return;
         }
         for id in self.pods.in_namespace(namespace) {
-            let Some(kept) = self.pods.get_mut(id) else { continue };
-            if !concerned.iter().any(|selects| selects(&kept.known.labels)) {
+            let Some(entry) = self.pods.get_mut(id) else { continue };
+            if !selectors.iter().any(|selects| selects(&entry.known.labels)) {
                 continue;
             }
-            let blocked = self.budgets.blocked_since(&kept.known);
-            if kept.known.pod.blocked_since != blocked {
-                kept.known.pod.blocked_since = blocked;
-                self.dirty.mark(&kept.known.pod);
+            let blocked = self.budgets.blocked_since(&entry.known);
+            if entry.known.pod.blocked_since != blocked {
+                entry.known.pod.blocked_since = blocked;
+                self.dirty.mark(&entry.known.pod);
             }
         }
     }
@@ -227,39 +229,39 @@ impl Cluster {
 
     /// Returns whether [`put_pod`](Self::put_pod) would be a no-op for this pod.
     pub fn is_up_to_date(&self, known: &KnownPod) -> bool {
-        let kept = self.pods.id(&known.pod.namespace, &known.pod.name).and_then(|id| self.pods.get(id));
-        kept.is_some_and(|kept| !kept.has_pending_write() && kept.known.matches_observed(known))
+        let entry = self.pods.id(&known.pod.namespace, &known.pod.name).and_then(|id| self.pods.get(id));
+        entry.is_some_and(|kept| !kept.has_pending_write() && kept.known.matches_observed(known))
     }
 
     /// Removes the ReplicaSets or ReplicationControllers whose UID is not in `uids`. Called after a re-list.
     pub fn retain_sets(&mut self, kind: SetKind, uids: &HashSet<Arc<str>>) {
         let of_kind = self.sets.iter().filter(|(_, known)| known.set.kind == kind);
-        let gone: Vec<_> = of_kind.map(|(uid, _)| uid).filter(|uid| !uids.contains(*uid)).cloned().collect();
-        for uid in gone {
+        let deleted: Vec<_> = of_kind.map(|(uid, _)| uid).filter(|uid| !uids.contains(*uid)).cloned().collect();
+        for uid in deleted {
             self.remove_set(&uid);
         }
     }
 
     /// Removes the nodes that are not in `names`.
     pub fn retain_nodes(&mut self, names: &HashSet<Arc<str>>) {
-        let gone: Vec<_> = self.observed.keys().filter(|name| !names.contains(*name)).cloned().collect();
-        for name in gone {
+        let deleted: Vec<_> = self.observed_nodes.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        for name in deleted {
             self.remove_node(&name);
         }
     }
 
     /// Removes the NodeClaims that are not in `names`.
     pub fn retain_claims(&mut self, names: &HashSet<Arc<str>>) {
-        let gone: Vec<_> = self.claims.keys().filter(|name| !names.contains(*name)).cloned().collect();
-        for name in gone {
+        let deleted: Vec<_> = self.claims.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        for name in deleted {
             self.remove_claim(&name);
         }
     }
 
     /// Removes the NodePools that are not in `names`.
     pub fn retain_pools(&mut self, names: &HashSet<Box<str>>) {
-        let gone: Vec<_> = self.pools.keys().filter(|name| !names.contains(*name)).cloned().collect();
-        for name in gone {
+        let deleted: Vec<_> = self.pools.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        for name in deleted {
             self.remove_pool(&name);
         }
     }

@@ -9,22 +9,22 @@ proptest! {
     #[test]
     fn encoding_round_trips_within_bound(
         highest in 1_u32..5000,
-        part in 0.0..1.0_f64,
+        fraction in 0.0..1.0_f64,
         rank in -(RANKS - 1)..=0,
         was_tall: bool,
     ) {
-        let code = Encoding::select(highest, was_tall);
-        let tier = 1 + (f64::from(highest - 1) * part) as u32;
-        let value = code.encode(tier, rank);
+        let encoding = Encoding::select(highest, was_tall);
+        let tier = 1 + (f64::from(highest - 1) * fraction) as u32;
+        let value = encoding.encode(tier, rank);
         prop_assert!((-MAX_COST_MAGNITUDE..0).contains(&value), "{value}");
-        prop_assert_eq!(code.tier(value), Some(tier));
-        match code {
+        prop_assert_eq!(encoding.tier(value), Some(tier));
+        match encoding {
             Encoding::Ranked => prop_assert_eq!(rank_of(value), (rank < 0).then_some(rank)),
             Encoding::Tall => prop_assert_eq!(rank_of(value), None),
         }
         // A higher tier is deleted first regardless of rank. Within a tier, a lower rank is never deleted later.
-        prop_assert!(code.encode(tier + 1, 0) < value || tier + 1 > highest);
-        prop_assert!(code.encode(tier, -(RANKS - 1)) <= value);
+        prop_assert!(encoding.encode(tier + 1, 0) < value || tier + 1 > highest);
+        prop_assert!(encoding.encode(tier, -(RANKS - 1)) <= value);
     }
 }
 
@@ -38,8 +38,8 @@ fn a_value_without_a_tier_is_a_rank() {
 #[test]
 fn arbitrary_values_decode_within_range() {
     for value in [i32::MIN, -MAX_COST_MAGNITUDE - 1, -MAX_COST_MAGNITUDE, -TALL, -1, 0, 1, i32::MAX] {
-        for code in [Encoding::Ranked, Encoding::Tall] {
-            assert!(code.tier(value).is_none_or(|tier| tier <= code.highest()), "{value}");
+        for encoding in [Encoding::Ranked, Encoding::Tall] {
+            assert!(encoding.tier(value).is_none_or(|tier| tier <= encoding.highest()), "{value}");
         }
         assert!(rank_of(value).is_none_or(|rank| (1 - RANKS..0).contains(&rank)), "{value}");
     }

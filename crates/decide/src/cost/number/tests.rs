@@ -5,8 +5,8 @@ use super::*;
 use crate::cost::view::MAX_RANKED_NODES;
 use crate::testing::runner;
 
-fn is_row(ranks: &[i32]) -> bool {
-    ranks.windows(2).all(|two| two[0] < two[1]) && ranks.iter().all(|rank| (1 - RANKS..0).contains(rank))
+fn is_ascending_in_range(ranks: &[i32]) -> bool {
+    ranks.windows(2).all(|pair| pair[0] < pair[1]) && ranks.iter().all(|rank| (1 - RANKS..0).contains(rank))
 }
 
 proptest! {
@@ -14,42 +14,42 @@ proptest! {
 
     #[test]
     fn ranks_ascend_in_range_and_renumbering_is_counted(
-        standing in btree_set(1 - RANKS..0, 0..500),
-        new in vec(0..500_usize, 0..500),
+        existing in btree_set(1 - RANKS..0, 0..500),
+        insert_positions in vec(0..500_usize, 0..500),
     ) {
-        let mut row: Vec<Option<i32>> = standing.into_iter().map(Some).collect();
-        for at in new {
-            row.insert(at.min(row.len()), None);
+        let mut row: Vec<Option<i32>> = existing.into_iter().map(Some).collect();
+        for position in insert_positions {
+            row.insert(position.min(row.len()), None);
         }
-        let (ranks, anew) = assign_ranks(&row);
+        let (ranks, renumbered) = assign_ranks(&row);
         prop_assert_eq!(ranks.len(), row.len());
-        prop_assert!(is_row(&ranks), "{ranks:?}");
+        prop_assert!(is_ascending_in_range(&ranks), "{ranks:?}");
         let changed = row.iter().zip(&ranks).filter(|(old, new)| old.is_some_and(|old| old != **new)).count();
-        prop_assert!(changed <= anew);
+        prop_assert!(changed <= renumbered);
     }
 }
 
 #[test]
 fn maximum_node_count_fits_in_range() {
     for count in [0, 1, 2, 50, MAX_RANKED_NODES] {
-        let (ranks, anew) = assign_ranks(&vec![None; count]);
-        assert!(is_row(&ranks) && ranks.len() == count && anew == 0, "{count}");
+        let (ranks, renumbered) = assign_ranks(&vec![None; count]);
+        assert!(is_ascending_in_range(&ranks) && ranks.len() == count && renumbered == 0, "{count}");
     }
     // Worst case: all existing ranks are packed at one end.
     let mut crowded: Vec<_> = (1..MAX_RANKED_NODES as i32).map(|rank| Some(-rank)).rev().collect();
     crowded.push(None);
-    assert!(is_row(&assign_ranks(&crowded).0));
+    assert!(is_ascending_in_range(&assign_ranks(&crowded).0));
 }
 
 #[test]
 fn inserting_a_node_keeps_other_ranks() {
     let (before, _) = assign_ranks(&[None; 50]);
-    for at in 0..=50 {
+    for position in 0..=50 {
         let mut row: Vec<_> = before.iter().copied().map(Some).collect();
-        row.insert(at, None);
-        let (mut after, anew) = assign_ranks(&row);
-        after.remove(at);
-        assert_eq!((after, anew), (before.clone(), 0));
+        row.insert(position, None);
+        let (mut after, renumbered) = assign_ranks(&row);
+        after.remove(position);
+        assert_eq!((after, renumbered), (before.clone(), 0));
     }
 }
 
@@ -59,8 +59,8 @@ fn exhausted_gap_renumbers_only_neighbors() {
     for expected in [0, 0, 0, 0, 8] {
         let mut row: Vec<_> = ranks.into_iter().map(Some).collect();
         row.insert(25, None);
-        let (numbered, anew) = assign_ranks(&row);
-        assert_eq!(anew, expected);
+        let (numbered, renumbered) = assign_ranks(&row);
+        assert_eq!(renumbered, expected);
         ranks = numbered;
     }
 }
@@ -73,9 +73,9 @@ fn renumbered_per_100_nodes(count: usize, mut place: impl FnMut(usize, usize) ->
         ranks.remove(round * 7919 % count);
         let mut row: Vec<_> = ranks.into_iter().map(Some).collect();
         row.insert(place(round, count), None);
-        let (numbered, anew) = assign_ranks(&row);
-        assert!(is_row(&numbered));
-        total += anew;
+        let (numbered, renumbered) = assign_ranks(&row);
+        assert!(is_ascending_in_range(&numbered));
+        total += renumbered;
         ranks = numbered;
     }
     total / 10

@@ -30,9 +30,9 @@ struct OccupancyCursor<'a, I: Iterator<Item = (&'a Arc<str>, &'a Occupancy)>>(Pe
 impl<'a, I: Iterator<Item = (&'a Arc<str>, &'a Occupancy)>> OccupancyCursor<'a, I> {
     /// Advances to the node's occupancy. Most names are equal by pointer, which avoids a string comparison.
     fn seek(&mut self, name: &Arc<str>) -> Option<&'a Occupancy> {
-        while let Some((other, found)) = self.0.next_if(|(other, _)| Arc::ptr_eq(other, name) || *other <= name) {
+        while let Some((other, occupancy)) = self.0.next_if(|(other, _)| Arc::ptr_eq(other, name) || *other <= name) {
             if Arc::ptr_eq(other, name) || other == name {
-                return Some(found);
+                return Some(occupancy);
             }
         }
         None
@@ -44,18 +44,18 @@ impl<'a, I: Iterator<Item = (&'a Arc<str>, &'a Occupancy)>> OccupancyCursor<'a, 
 pub fn rank(
     nodes: &Nodes,
     occupancies: &Occupancies,
-    remembered: RankingHistory<'_>,
+    history: RankingHistory<'_>,
     options: &Options,
     now: Timestamp,
 ) -> Ranking {
-    let names = remembered.last.map(|last| &last.names).filter(|names| names.matches(nodes));
+    let names = history.last.map(|last| &last.names).filter(|names| names.matches(nodes));
     let names = names.map_or_else(|| Arc::new(Names::from_nodes(nodes)), Arc::clone);
-    let mut draft = RankingBuilder::new(names, remembered, options, now);
-    let mut at_pods = OccupancyCursor(occupancies.iter().peekable());
+    let mut builder = RankingBuilder::new(names, history, options, now);
+    let mut cursor = OccupancyCursor(occupancies.iter().peekable());
     for (name, facts) in nodes.iter() {
-        draft.evaluate(name, facts, at_pods.seek(name));
+        builder.evaluate(name, facts, cursor.seek(name));
     }
-    draft.finish()
+    builder.finish()
 }
 
 /// Returns the same result as [`rank`], but skips most nodes. Only the `changed` nodes and their pods may differ from
@@ -64,31 +64,32 @@ pub(in crate::cost) fn rank_changed(
     changed: &HashSet<Arc<str>>,
     nodes: &Nodes,
     occupancies: &Occupancies,
-    remembered: RankingHistory<'_>,
+    history: RankingHistory<'_>,
     options: &Options,
     now: Timestamp,
 ) -> Ranking {
-    let by_changes = || {
-        let last = remembered.last.filter(|last| last.verdicts.len() == nodes.len())?;
+    let rank_incrementally = || {
+        let last = history.last.filter(|last| last.verdicts.len() == nodes.len())?;
         // A lookup by name costs as much as iterating over several nodes.
         if (changed.len() + last.volatile.len()) * LOOKUP_COST > nodes.len() {
             return None;
         }
         // `None` if a node was added. The lookup below fails if one was removed.
         let changed = changed.iter().map(|name| last.names.indexes.get(name).copied());
-        let mut again: Vec<u32> = changed.chain(last.volatile.iter().copied().map(Some)).collect::<Option<_>>()?;
-        again.sort_unstable();
-        again.dedup();
-        let mut draft = RankingBuilder::new(Arc::clone(&last.names), remembered, options, now);
-        for place in again {
-            draft.reuse(last.verdicts.get(draft.verdicts.len()..place as usize)?);
-            let name = last.names.sorted.get(place as usize)?;
-            draft.evaluate(name, nodes.get(name)?, occupancies.get(name));
+        let mut to_evaluate: Vec<u32> =
+            changed.chain(last.volatile.iter().copied().map(Some)).collect::<Option<_>>()?;
+        to_evaluate.sort_unstable();
+        to_evaluate.dedup();
+        let mut builder = RankingBuilder::new(Arc::clone(&last.names), history, options, now);
+        for index in to_evaluate {
+            builder.reuse(last.verdicts.get(builder.verdicts.len()..index as usize)?);
+            let name = last.names.sorted.get(index as usize)?;
+            builder.evaluate(name, nodes.get(name)?, occupancies.get(name));
         }
-        draft.reuse(last.verdicts.get(draft.verdicts.len()..)?);
-        Some(draft.finish())
+        builder.reuse(last.verdicts.get(builder.verdicts.len()..)?);
+        Some(builder.finish())
     };
-    by_changes().unwrap_or_else(|| rank(nodes, occupancies, remembered, options, now))
+    rank_incrementally().unwrap_or_else(|| rank(nodes, occupancies, history, options, now))
 }
 
 /// The cost of a lookup by name, in iteration steps. Zero in tests, so that small clusters take the incremental path.
@@ -97,33 +98,33 @@ const LOOKUP_COST: usize = if cfg!(test) { 0 } else { 8 };
 /// A ranking under construction. Nodes are added in name order.
 struct RankingBuilder<'a> {
     names: Arc<Names>,
-    remembered: RankingHistory<'a>,
+    history: RankingHistory<'a>,
     options: &'a Options,
     now: Timestamp,
     verdicts: Vec<Verdict>,
-    unsteady: Vec<u32>,
+    volatile: Vec<u32>,
     eligible: Vec<Candidate>,
     /// For each eligible node that has a rank, its index and the number of values that encode the rank.
     votes: Vec<(usize, u32)>,
 }
 
 impl<'a> RankingBuilder<'a> {
-    fn new(names: Arc<Names>, remembered: RankingHistory<'a>, options: &'a Options, now: Timestamp) -> Self {
+    fn new(names: Arc<Names>, history: RankingHistory<'a>, options: &'a Options, now: Timestamp) -> Self {
         let (verdicts, eligible) = (Vec::with_capacity(names.sorted.len()), Vec::with_capacity(names.sorted.len()));
-        Self { names, remembered, options, now, verdicts, unsteady: Vec::new(), eligible, votes: Vec::new() }
+        Self { names, history, options, now, verdicts, volatile: Vec::new(), eligible, votes: Vec::new() }
     }
 
     /// Evaluates the next node.
     fn evaluate(&mut self, name: &str, facts: &NodeFacts, occupancy: Option<&Occupancy>) {
-        let nothing = Occupancy::default();
-        let (place, occupancy) = (self.verdicts.len() as u32, occupancy.unwrap_or(&nothing));
+        let empty = Occupancy::default();
+        let (index, occupancy) = (self.verdicts.len() as u32, occupancy.unwrap_or(&empty));
         // A node without pods does not need to keep an unwritten rank.
-        let kept = || Some((self.remembered.last?.rank_of(name).filter(|_| occupancy.pods > 0)?, 0));
-        let current = occupancy.current_rank().or_else(kept);
-        let freed = self.remembered.freed.and_then(|freed| freed.get(name)).copied();
+        let remembered_rank = || Some((self.history.last?.rank_of(name).filter(|_| occupancy.pods > 0)?, 0));
+        let current = occupancy.current_rank().or_else(remembered_rank);
+        let freed = self.history.freed.and_then(|freed| freed.get(name)).copied();
         let young = self.now.duration_since(facts.created) < self.options.settle;
         if current.is_some() || young || freed.is_some() || occupancy.is_blocked() {
-            self.unsteady.push(place);
+            self.volatile.push(index);
         }
         match group(facts, occupancy, current.is_some(), freed, self.options, self.now) {
             Err(protection) => self.verdicts.push(Verdict::Protected(protection)),
@@ -131,7 +132,7 @@ impl<'a> RankingBuilder<'a> {
                 let (pods, (rank, votes)) = (occupancy.pods, current.unzip());
                 self.verdicts.push(Verdict::Waiting { group, pods });
                 self.votes.extend(votes.map(|votes| (self.eligible.len(), votes)));
-                self.eligible.push(Candidate { name: place, group, pods, young, rank });
+                self.eligible.push(Candidate { name: index, group, pods, young, rank });
             }
         }
     }
@@ -147,35 +148,35 @@ impl<'a> RankingBuilder<'a> {
     }
 
     fn finish(self) -> Ranking {
-        let Self { names, options, mut verdicts, mut unsteady, eligible, votes, .. } = self;
+        let Self { names, options, mut verdicts, volatile: mut volatile_indexes, eligible, votes, .. } = self;
         let arranged = arrange(eligible, votes, options);
-        let row: Vec<_> = arranged.iter().map(|node| node.rank).collect();
-        let (numbers, renumbered) = assign_ranks(&row);
+        let existing_ranks: Vec<_> = arranged.iter().map(|node| node.rank).collect();
+        let (assigned_ranks, renumbered) = assign_ranks(&existing_ranks);
         let mut ranks = ByNode::default();
-        for (node, rank) in arranged.iter().zip(numbers) {
+        for (node, rank) in arranged.iter().zip(assigned_ranks) {
             ranks.extend(names.sorted.get(node.name as usize).map(|name| (Arc::clone(name), rank)));
             if let Some(verdict) = verdicts.get_mut(node.name as usize) {
                 *verdict = Verdict::Ranked(RankedNode { group: node.group, pods: node.pods, rank });
             }
         }
         let order: Vec<u32> = arranged.iter().map(|node| node.name).collect();
-        unsteady.extend(&order);
-        unsteady.sort_unstable();
-        unsteady.dedup();
-        Ranking { names, verdicts, order, ranks, volatile: unsteady, renumbered }
+        volatile_indexes.extend(&order);
+        volatile_indexes.sort_unstable();
+        volatile_indexes.dedup();
+        Ranking { names, verdicts, order, ranks, volatile: volatile_indexes, renumbered }
     }
 }
 
 fn arrange(mut eligible: Vec<Candidate>, mut votes: Vec<(usize, u32)>, options: &Options) -> Vec<Candidate> {
     // If two nodes have the same rank, the one with more pods that encode it keeps it.
-    votes.sort_unstable_by_key(|&(at, votes)| (eligible[at].rank, Reverse(votes), at));
-    let mut taken = None;
-    for &(at, _) in &votes {
-        let node = &mut eligible[at];
-        if node.rank == taken {
+    votes.sort_unstable_by_key(|&(index, votes)| (eligible[index].rank, Reverse(votes), index));
+    let mut taken_rank = None;
+    for &(index, _) in &votes {
+        let node = &mut eligible[index];
+        if node.rank == taken_rank {
             node.rank = None;
         } else {
-            taken = node.rank;
+            taken_rank = node.rank;
         }
     }
     // If nothing is ranked yet, there is no order for new nodes to join, so their current pod counts are used.

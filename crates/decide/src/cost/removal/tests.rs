@@ -24,15 +24,15 @@ fn each_rule_breaks_ties_of_earlier_rules() {
         ("with a sidecar that restarted", |pod| pod.sidecar_restarts = 1),
         ("younger", |pod| pod.created = START - SignedDuration::from_mins(1)),
     ];
-    for (name, bend) in table {
+    for (name, mutate) in table {
         let (mut first, second) = (pod("z", "web", "n1"), pod("a", "web", "n2"));
         let related = [pod("r", "other", "full"), pod("s", "other", "full")];
-        bend(&mut first);
+        mutate(&mut first);
         let related: Vec<&CostPod> = related.iter().collect();
         let order = |cost: [i32; 2]| order(&[&second, &first], &related, |at| cost[at], START);
         assert_eq!(order([0, 0]), [[1], [0]], "{name}");
-        let goes_before_cost = matches!(name, "not bound" | "pending" | "unknown" | "not ready");
-        assert_eq!(order([-1, 0]) == [[1], [0]], goes_before_cost, "{name}: wrong precedence relative to the cost");
+        let outranks_cost = matches!(name, "not bound" | "pending" | "unknown" | "not ready");
+        assert_eq!(order([-1, 0]) == [[1], [0]], outranks_cost, "{name}: wrong precedence relative to the cost");
     }
 }
 

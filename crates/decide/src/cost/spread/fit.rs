@@ -13,46 +13,47 @@ const TRIES: usize = 16;
 
 /// Keeps the existing tiers, except for pods that have none or are out of order in their domain. Either fits those pods
 /// in, or redistributes a domain's tiers among its pods, whichever changes fewer. Returns `None` if neither works.
-pub(super) fn repair(problem: &Problem, standing: &[Option<u32>], highest: u32) -> Option<Vec<u32>> {
-    let changes = |tiers: &[u32]| tiers.iter().zip(standing).filter(|(now, before)| Some(**now) != **before).count();
-    let fitted = fit(problem, standing, highest);
+pub(super) fn repair(problem: &Problem, current_tiers: &[Option<u32>], highest: u32) -> Option<Vec<u32>> {
+    let changes =
+        |tiers: &[u32]| tiers.iter().zip(current_tiers).filter(|(new, current)| Some(**new) != **current).count();
+    let fitted = fit(problem, current_tiers, highest);
     if fitted.as_ref().is_some_and(|tiers| changes(tiers) == 0) {
         return fitted;
     }
-    let reordered = fit(problem, &reordered(problem, standing), highest);
+    let reordered = fit(problem, &reordered(problem, current_tiers), highest);
     // If both change the same number of tiers, `fitted` wins.
     fitted.into_iter().chain(reordered).min_by_key(|tiers| changes(tiers))
 }
 
 /// Redistributes each cell's existing tiers, giving the highest to pods on ranked nodes in rank order. The other pods
 /// keep their tier if possible. Balance is preserved, because each domain keeps the same tiers.
-fn reordered(problem: &Problem, standing: &[Option<u32>]) -> Vec<Option<u32>> {
+fn reordered(problem: &Problem, current_tiers: &[Option<u32>]) -> Vec<Option<u32>> {
     let mut cells: Vec<Vec<usize>> = vec![Vec::new(); problem.cell_count];
-    for (at, cell) in problem.cells.iter().enumerate() {
-        if !problem.young[at] && standing[at].is_some() {
-            cells[*cell].push(at);
+    for (pod, cell) in problem.cells.iter().enumerate() {
+        if !problem.young[pod] && current_tiers[pod].is_some() {
+            cells[*cell].push(pod);
         }
     }
-    let mut tiers = standing.to_vec();
+    let mut tiers = current_tiers.to_vec();
     for cell in cells {
-        let mut slots: Vec<Option<u32>> = cell.iter().map(|&at| standing[at]).collect();
+        let mut slots: Vec<Option<u32>> = cell.iter().map(|&pod| current_tiers[pod]).collect();
         slots.sort_unstable_by_key(|tier| Reverse(*tier));
         let (mut ranked, others): (Vec<usize>, Vec<usize>) =
-            cell.into_iter().partition(|&at| matches!(problem.places[at], NodePosition::Ranked(_)));
-        ranked.sort_by_key(|&at| problem.places[at]);
-        let mut rest = slots.split_off(ranked.len());
-        for (at, tier) in ranked.into_iter().zip(slots) {
-            tiers[at] = tier;
+            cell.into_iter().partition(|&pod| matches!(problem.positions[pod], NodePosition::Ranked(_)));
+        ranked.sort_by_key(|&pod| problem.positions[pod]);
+        let mut remaining_tiers = slots.split_off(ranked.len());
+        for (pod, tier) in ranked.into_iter().zip(slots) {
+            tiers[pod] = tier;
         }
         let mut displaced = Vec::new();
-        for at in others {
-            match rest.iter().position(|tier| *tier == standing[at]) {
-                Some(own) => drop(rest.remove(own)),
-                None => displaced.push(at),
+        for pod in others {
+            match remaining_tiers.iter().position(|tier| *tier == current_tiers[pod]) {
+                Some(position) => drop(remaining_tiers.remove(position)),
+                None => displaced.push(pod),
             }
         }
-        for (at, tier) in displaced.into_iter().zip(rest) {
-            tiers[at] = tier;
+        for (pod, tier) in displaced.into_iter().zip(remaining_tiers) {
+            tiers[pod] = tier;
         }
     }
     tiers
@@ -60,108 +61,108 @@ fn reordered(problem: &Problem, standing: &[Option<u32>]) -> Vec<Option<u32>> {
 
 /// Fits in the pods that have no tier or are out of order in their domain. New pods can take the top tier instead.
 /// Returns `None` if that is impossible, or needs more than half the work of a full renumbering.
-fn fit(problem: &Problem, standing: &[Option<u32>], highest: u32) -> Option<Vec<u32>> {
-    let mut tiers = ordered_tiers(problem, standing);
-    let mut missing: Vec<usize> = (0..tiers.len()).filter(|&at| tiers[at].is_none()).collect();
+fn fit(problem: &Problem, current_tiers: &[Option<u32>], highest: u32) -> Option<Vec<u32>> {
+    let mut tiers = ordered_tiers(problem, current_tiers);
+    let mut missing: Vec<usize> = (0..tiers.len()).filter(|&pod| tiers[pod].is_none()).collect();
     if missing.len() * 2 > tiers.len() + 1 {
         return None;
     }
-    let turn = |at: usize, tier: u32| Some(problem.turn(at, Some(tier)));
-    let mut turns: Vec<_> = tiers.iter().enumerate().map(|(at, tier)| turn(at, (*tier)?)).collect();
+    let turn = |pod: usize, tier: u32| Some(problem.turn(pod, Some(tier)));
+    let mut turns: Vec<_> = tiers.iter().enumerate().map(|(pod, tier)| turn(pod, (*tier)?)).collect();
     if !problem.is_sound(&turns) {
         return None;
     }
-    missing.sort_by_key(|&at| problem.places[at]);
-    for at in missing {
-        let mut fits = |candidates: Vec<u32>| {
+    missing.sort_by_key(|&pod| problem.positions[pod]);
+    for pod in missing {
+        let mut first_valid = |candidates: Vec<u32>| {
             candidates.into_iter().find(|tier| {
-                turns[at] = turn(at, *tier);
+                turns[pod] = turn(pod, *tier);
                 problem.is_sound(&turns)
             })
         };
-        let fitting = fits(candidates(problem, &tiers, at, highest));
-        let fits = fitting.or_else(|| fits(on_top(problem, &tiers, at, highest)));
-        tiers[at] = Some(fits?);
+        let fitting = first_valid(candidates(problem, &tiers, pod, highest));
+        let chosen = fitting.or_else(|| first_valid(on_top(problem, &tiers, pod, highest)));
+        tiers[pod] = Some(chosen?);
     }
     tiers.into_iter().collect()
 }
 
 /// Returns the existing tiers, clearing as few as possible so that the pods in each cell are in order.
-fn ordered_tiers(problem: &Problem, standing: &[Option<u32>]) -> Vec<Option<u32>> {
+fn ordered_tiers(problem: &Problem, current_tiers: &[Option<u32>]) -> Vec<Option<u32>> {
     let mut cells: Vec<Vec<usize>> = vec![Vec::new(); problem.cell_count];
-    let mut tiers = vec![None; standing.len()];
-    for (at, cell) in problem.cells.iter().enumerate() {
-        if problem.young[at] {
-            tiers[at] = standing[at];
-        } else if standing[at].is_some() {
-            cells[*cell].push(at);
+    let mut tiers = vec![None; current_tiers.len()];
+    for (pod, cell) in problem.cells.iter().enumerate() {
+        if problem.young[pod] {
+            tiers[pod] = current_tiers[pod];
+        } else if current_tiers[pod].is_some() {
+            cells[*cell].push(pod);
         }
     }
     for mut cell in cells {
         // Pods with the same turn but different node positions need different tiers. Sort the later position first,
         // so that only one of them is kept.
-        cell.sort_by_key(|&at| (problem.turn(at, standing[at]), Reverse(problem.places[at])));
-        for at in longest_non_decreasing(&cell, |&at| problem.places[at]) {
-            tiers[at] = standing[at];
+        cell.sort_by_key(|&pod| (problem.turn(pod, current_tiers[pod]), Reverse(problem.positions[pod])));
+        for pod in longest_non_decreasing(&cell, |&at| problem.positions[at]) {
+            tiers[pod] = current_tiers[pod];
         }
     }
     tiers
 }
 
 /// Returns a longest non-decreasing subsequence.
-fn longest_non_decreasing<K: Ord>(row: &[usize], key: impl Fn(&usize) -> K) -> Vec<usize> {
+fn longest_non_decreasing<K: Ord>(items: &[usize], key: impl Fn(&usize) -> K) -> Vec<usize> {
     // `ends[n]` is the end of the subsequence of length `n + 1` that has the smallest last key.
     let mut ends: Vec<usize> = Vec::new();
-    let mut before: Vec<Option<usize>> = vec![None; row.len()];
-    for (at, item) in row.iter().enumerate() {
-        let length = ends.partition_point(|&end| key(&row[end]) <= key(item));
-        before[at] = length.checked_sub(1).map(|shorter| ends[shorter]);
+    let mut predecessors: Vec<Option<usize>> = vec![None; items.len()];
+    for (index, item) in items.iter().enumerate() {
+        let length = ends.partition_point(|&end| key(&items[end]) <= key(item));
+        predecessors[index] = length.checked_sub(1).map(|shorter| ends[shorter]);
         if length == ends.len() {
-            ends.push(at);
+            ends.push(index);
         } else {
-            ends[length] = at;
+            ends[length] = index;
         }
     }
     let mut chosen = Vec::new();
     let mut next = ends.last().copied();
-    while let Some(at) = next {
-        chosen.push(row[at]);
-        next = before[at];
+    while let Some(index) = next {
+        chosen.push(items[index]);
+        next = predecessors[index];
     }
     chosen
 }
 
 /// Returns the tiers that put a pod in order within its cell, nearest to its height first. The height assumes that the
 /// pod is deleted before all others with the same node position.
-fn candidates(problem: &Problem, tiers: &[Option<u32>], at: usize, highest: u32) -> Vec<u32> {
-    let (place, own) = (problem.places[at], problem.lows[at]);
+fn candidates(problem: &Problem, tiers: &[Option<u32>], pod: usize, highest: u32) -> Vec<u32> {
+    let (position, tie_breaker) = (problem.positions[pod], problem.tie_breakers[pod]);
     let (mut low, mut high) = (1, highest);
     let (mut height, mut top) = (1, 0);
     for (other, tier) in tiers.iter().enumerate() {
         let Some(tier) = *tier else { continue };
         top = top.max(tier);
-        let others = problem.places[other];
-        height += u32::from(problem.domains[other][0] == problem.domains[at][0] && others >= place);
-        if problem.cells[other] != problem.cells[at] || problem.young[other] {
+        let other_position = problem.positions[other];
+        height += u32::from(problem.domains[other][0] == problem.domains[pod][0] && other_position >= position);
+        if problem.cells[other] != problem.cells[pod] || problem.young[other] {
             continue;
         }
         // Two pods can share a tier only if their encoded ranks order them correctly.
-        if others < place {
-            high = high.min(if problem.lows[other] < own { tier } else { tier.saturating_sub(1) });
-        } else if others > place {
-            low = low.max(if own < problem.lows[other] { tier } else { tier + 1 });
+        if other_position < position {
+            high = high.min(if problem.tie_breakers[other] < tie_breaker { tier } else { tier.saturating_sub(1) });
+        } else if other_position > position {
+            low = low.max(if tie_breaker < problem.tie_breakers[other] { tier } else { tier + 1 });
         }
     }
     nearest(low..=high.min(top + 1), height)
 }
 
 /// Returns the tiers that put a new pod on top of its domain, or none if the pod is not new.
-fn on_top(problem: &Problem, tiers: &[Option<u32>], at: usize, highest: u32) -> Vec<u32> {
-    if !problem.young[at] {
+fn on_top(problem: &Problem, tiers: &[Option<u32>], pod: usize, highest: u32) -> Vec<u32> {
+    if !problem.young[pod] {
         return Vec::new();
     }
-    let own = problem.domains[at][0];
-    let domain = tiers.iter().zip(&problem.domains).filter(|(_, domains)| domains[0] == own);
+    let own_domain = problem.domains[pod][0];
+    let domain = tiers.iter().zip(&problem.domains).filter(|(_, domains)| domains[0] == own_domain);
     let tiers: Vec<u32> = domain.filter_map(|(tier, _)| *tier).collect();
     nearest(tiers.iter().copied().max().unwrap_or(1)..=highest, tiers.len() as u32 + 1)
 }

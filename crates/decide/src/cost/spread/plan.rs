@@ -9,15 +9,15 @@ use super::Problem;
 /// The tiers are the heights at which pods were deleted, which change little between runs. If heights violate a
 /// constraint, the deletion order itself is used.
 pub(super) fn renumber(problem: &Problem) -> Vec<Option<u32>> {
-    let taken = deletion_order(problem);
-    let mut tiers = vec![None; problem.places.len()];
-    for (at, height) in &taken {
-        tiers[*at] = Some(*height);
+    let deletions = deletion_order(problem);
+    let mut tiers = vec![None; problem.positions.len()];
+    for (pod, height) in &deletions {
+        tiers[*pod] = Some(*height);
     }
-    let turns: Vec<_> = tiers.iter().enumerate().map(|(at, tier)| Some(problem.turn(at, *tier))).collect();
+    let turns: Vec<_> = tiers.iter().enumerate().map(|(pod, tier)| Some(problem.turn(pod, *tier))).collect();
     if !problem.is_sound(&turns) {
-        for ((at, _), tier) in taken.iter().rev().zip(1..) {
-            tiers[*at] = Some(tier);
+        for ((pod, _), tier) in deletions.iter().rev().zip(1..) {
+            tiers[*pod] = Some(tier);
         }
     }
     tiers
@@ -25,39 +25,49 @@ pub(super) fn renumber(problem: &Problem) -> Vec<Option<u32>> {
 
 /// Returns the pods that get a value, in deletion order, each with its height in the first constraint's domain.
 fn deletion_order(problem: &Problem) -> Vec<(usize, u32)> {
-    let mut piles: Vec<DomainCounts> = problem.constraints.iter().map(|(_, count)| DomainCounts::new(*count)).collect();
+    let mut domain_counts: Vec<DomainCounts> =
+        problem.constraints.iter().map(|(_, count)| DomainCounts::new(*count)).collect();
     let mut cells: Vec<VecDeque<usize>> = vec![VecDeque::new(); problem.cell_count];
-    for (at, domains) in problem.domains.iter().enumerate() {
-        for (piles, domain) in piles.iter_mut().zip(domains) {
-            piles.counts[*domain] += 1;
+    for (pod, domains) in problem.domains.iter().enumerate() {
+        for (constraint_counts, domain) in domain_counts.iter_mut().zip(domains) {
+            constraint_counts.counts[*domain] += 1;
         }
-        if !problem.last[at] {
-            cells[problem.cells[at]].push_back(at);
+        if !problem.last[pod] {
+            cells[problem.cells[pod]].push_back(pod);
         }
     }
     for cell in &mut cells {
-        cell.make_contiguous().sort_by_key(|&at| problem.places[at]);
+        cell.make_contiguous().sort_by_key(|&pod| problem.positions[pod]);
     }
-    let mut taken = Vec::with_capacity(problem.places.len());
+    let mut deletions = Vec::with_capacity(problem.positions.len());
     loop {
-        let fullest: Vec<_> = piles.iter().map(DomainCounts::fullest).collect();
-        let first = cells.iter().filter_map(|cell| cell.front().copied()).filter(|&at| {
-            let domains = problem.domains[at].iter().zip(&piles).zip(&fullest);
-            domains.zip(&problem.constraints).all(|(((domain, piles), fullest), (max_skew, count))| {
-                domain == count || piles.counts[*domain] + max_skew > fullest.other_than(*domain)
+        let fullest: Vec<_> = domain_counts.iter().map(DomainCounts::fullest).collect();
+        let deletable = cells.iter().filter_map(|cell| cell.front().copied()).filter(|&pod| {
+            let domains = problem.domains[pod].iter().zip(&domain_counts).zip(&fullest);
+            domains.zip(&problem.constraints).all(|(((domain, constraint_counts), fullest), (max_skew, count))| {
+                domain == count || constraint_counts.counts[*domain] + max_skew > fullest.other_than(*domain)
             })
         });
-        let heights = |at: usize| -> Vec<_> {
-            problem.domains[at].iter().zip(&piles).map(|(domain, piles)| Reverse(piles.counts[*domain])).collect()
+        let heights = |pod: usize| -> Vec<_> {
+            problem.domains[pod]
+                .iter()
+                .zip(&domain_counts)
+                .map(|(domain, constraint_counts)| Reverse(constraint_counts.counts[*domain]))
+                .collect()
         };
-        let Some(at) = first.min_by_key(|&at| (heights(at), problem.places[at], at)) else { break };
-        taken.push((at, piles.first().map_or(1, |piles| piles.counts[problem.domains[at][0]] as u32)));
-        for (piles, domain) in piles.iter_mut().zip(&problem.domains[at]) {
-            piles.counts[*domain] -= 1;
+        let Some(pod) = deletable.min_by_key(|&at| (heights(at), problem.positions[at], at)) else { break };
+        deletions.push((
+            pod,
+            domain_counts
+                .first()
+                .map_or(1, |constraint_counts| constraint_counts.counts[problem.domains[pod][0]] as u32),
+        ));
+        for (constraint_counts, domain) in domain_counts.iter_mut().zip(&problem.domains[pod]) {
+            constraint_counts.counts[*domain] -= 1;
         }
-        cells[problem.cells[at]].pop_front();
+        cells[problem.cells[pod]].pop_front();
     }
-    taken
+    deletions
 }
 
 /// The pod count of each domain of a constraint. The last entry counts pods without the label.
@@ -78,16 +88,16 @@ impl DomainCounts {
     }
 
     fn fullest(&self) -> Fullest {
-        let mut found = Fullest { domain: 0, count: 0, second: 0 };
-        let labelled = self.counts.len() - 1;
-        for (domain, count) in self.counts[..labelled].iter().copied().enumerate() {
-            if count > found.count {
-                found = Fullest { domain, count, second: found.count };
+        let mut result = Fullest { domain: 0, count: 0, second: 0 };
+        let labeled = self.counts.len() - 1;
+        for (domain, count) in self.counts[..labeled].iter().copied().enumerate() {
+            if count > result.count {
+                result = Fullest { domain, count, second: result.count };
             } else {
-                found.second = found.second.max(count);
+                result.second = result.second.max(count);
             }
         }
-        found
+        result
     }
 }
 

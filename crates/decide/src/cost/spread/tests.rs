@@ -20,16 +20,16 @@ use NodePosition::{Ranked, Unranked};
 fn later_pod_shares_tier_if_no_other_pod_moves() {
     let members = [member("a", Ranked(-9), Some(1)), member("b", Ranked(-8), Some(1)), member("a", Ranked(-3), None)];
     assert_eq!(tiers_of(&members), [1, 1, 1]);
-    let [one, other, coming] = members;
-    assert_eq!(tiers_of(&[one, other, young(coming)]), [1, 1, 1], "a new pod that fits should not take the top tier");
+    let [one, other, added] = members;
+    assert_eq!(tiers_of(&[one, other, young(added)]), [1, 1, 1], "a new pod that fits should not take the top tier");
 }
 
 #[test]
 fn unfitting_pod_raises_others_or_takes_top_tier_if_new() {
     let members = [member("a", Ranked(-8), Some(1)), member("b", Ranked(-9), Some(1)), member("a", Ranked(-3), None)];
     assert_eq!(tiers_of(&members), [2, 1, 1]);
-    let [one, other, coming] = members;
-    assert_eq!(tiers_of(&[one, other, young(coming)]), [1, 1, 2]);
+    let [one, other, added] = members;
+    assert_eq!(tiers_of(&[one, other, young(added)]), [1, 1, 2]);
 }
 
 #[test]
@@ -84,11 +84,11 @@ fn invalid_tiers_are_renumbered() {
 #[test]
 fn deletion_order_is_used_if_heights_violate_constraints() {
     // By height, a2 would be deleted before b1, leaving two pods on b1 and none on a2.
-    let on = |node: &'static str, rank| Member {
+    let member_on = |node: &'static str, rank| Member {
         domains: vec![Some(&node[..1]), Some(node)],
         ..member("", Ranked(rank), None)
     };
-    let members = [on("a1", -3), on("a2", -4), on("b1", -1), on("b1", -1)];
+    let members = [member_on("a1", -3), member_on("a2", -4), member_on("b1", -1), member_on("b1", -1)];
     let tiers: Vec<_> = tiers(&members, &[1, 1], 100).into_iter().flatten().collect();
     assert_eq!(tiers, [2, 3, 4, 1]);
 }

@@ -71,8 +71,8 @@ proptest! {
         world.now += SignedDuration::from_hours(1);
         world.pass();
         let mut written: BTreeMap<String, usize> = BTreeMap::new();
-        for (first, count) in steps {
-            world.remove(if first { "web" } else { "api" }, count);
+        for (is_web, count) in steps {
+            world.remove(if is_web { "web" } else { "api" }, count);
             for pod in world.pass() {
                 *written.entry(pod).or_default() += 1;
             }
@@ -102,8 +102,8 @@ proptest! {
             let settled = world.pass().len();
             written.push((up, settled, scale_down(&mut world, "web", swing)));
         }
-        let late = &written[8..];
-        prop_assert!(late.iter().all(|(up, _, down)| *up + *down == 0), "{written:?}");
-        prop_assert!(spread || late.iter().all(|(_, settled, _)| *settled == 0), "{written:?}");
+        let late_rounds = &written[8..];
+        prop_assert!(late_rounds.iter().all(|(up, _, down)| *up + *down == 0), "{written:?}");
+        prop_assert!(spread || late_rounds.iter().all(|(_, settled, _)| *settled == 0), "{written:?}");
     }
 }

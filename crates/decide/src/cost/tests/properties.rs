@@ -69,11 +69,11 @@ fn build(
 ) -> World {
     let mut world = World::with_zones(&[]);
     world.options = Options { max_nodes, span_zones, ..Options::default() };
-    for (at, (zone, minutes, bend)) in nodes.iter().enumerate() {
-        let name = format!("n{at:02}");
+    for (index, (zone, minutes, variant)) in nodes.iter().enumerate() {
+        let name = format!("n{index:02}");
         let mut facts = node(&name, ZONES[*zone]);
         facts.created = after(-60 * minutes);
-        match bend {
+        match variant {
             0 => facts.node.unschedulable = true,
             1 => facts.drifted = true,
             2 => facts.keep = Some(KeepReason::DoNotDisrupt),
@@ -83,16 +83,16 @@ fn build(
         }
         world.nodes.insert(name.into(), facts);
     }
-    for (at, (replicas, constraints)) in sets.into_iter().enumerate() {
-        world.sets.push(SetView { constraints, ..set(&format!("s{at}"), replicas) });
+    for (index, (replicas, constraints)) in sets.into_iter().enumerate() {
+        world.sets.push(SetView { constraints, ..set(&format!("s{index}"), replicas) });
     }
-    for (set, on, cost_owner, state, priority) in pods {
+    for (set, node_index, cost_owner, state, priority) in pods {
         // A node index that is out of range means that the pod is unbound.
-        let at = world.run(&format!("s{set}"), &format!("n{on:02}"));
-        let pod = &mut world.pods[at];
+        let index = world.run(&format!("s{set}"), &format!("n{node_index:02}"));
+        let pod = &mut world.pods[index];
         pod.cost_owner = *cost_owner;
         pod.priority = *priority;
-        if *on >= nodes.len() {
+        if *node_index >= nodes.len() {
             pod.node = None;
         }
         match state {
@@ -126,11 +126,11 @@ fn empty_to_karpenter(world: &World, cost: impl Fn(usize) -> i32) -> BTreeSet<&s
 
 /// Formats the decisions by pod name instead of by index.
 fn by_name(world: &World) -> String {
-    let looked = world.dry_run();
+    let result = world.dry_run();
     let name = |at: usize| &world.pods[at].name;
-    let desired: BTreeMap<_, _> = looked.desired.iter().enumerate().map(|(at, value)| (name(at), value)).collect();
-    let writes: BTreeSet<_> = looked.writes.iter().map(|at| name(*at)).collect();
-    format!("{:?} {desired:?} {writes:?}", looked.ranking)
+    let desired: BTreeMap<_, _> = result.desired.iter().enumerate().map(|(at, value)| (name(at), value)).collect();
+    let writes: BTreeSet<_> = result.writes.iter().map(|at| name(*at)).collect();
+    format!("{:?} {desired:?} {writes:?}", result.ranking)
 }
 
 fn pods_on(world: &World, node: &str) -> BTreeSet<String> {
@@ -139,7 +139,7 @@ fn pods_on(world: &World, node: &str) -> BTreeSet<String> {
 }
 
 /// Removes all spread constraints, so that a pod's value is its node's rank.
-fn plain(mut world: World) -> World {
+fn without_spread(mut world: World) -> World {
     world.options.span_zones = false;
     for set in &mut world.sets {
         set.constraints.clear();
@@ -154,18 +154,18 @@ proptest! {
 
     #[test]
     fn values_are_bounded_and_never_make_a_node_look_empty(world in world()) {
-        let looked = world.dry_run();
-        for (at, value) in looked.desired.iter().enumerate().filter(|(at, _)| world.pods[*at].is_active()) {
+        let result = world.dry_run();
+        for (at, value) in result.desired.iter().enumerate().filter(|(at, _)| world.pods[*at].is_active()) {
             if let Some(value) = value {
                 prop_assert!((-MAX_COST_MAGNITUDE..0).contains(value), "{value}");
                 prop_assert!(world.pods[at].node.is_some());
             }
         }
         // Foreign values are present in both cases.
-        let is_open = |at: usize| world.pods[at].cost_owner.is_writable();
-        let without = |at: usize| if is_open(at) { 0 } else { world.pods[at].cost_owner.effective() };
-        let with = |at: usize| looked.desired[at].filter(|_| is_open(at)).unwrap_or(without(at));
-        prop_assert_eq!(empty_to_karpenter(&world, with), empty_to_karpenter(&world, without));
+        let is_writable = |at: usize| world.pods[at].cost_owner.is_writable();
+        let cost_without_belay = |at: usize| if is_writable(at) { 0 } else { world.pods[at].cost_owner.effective() };
+        let cost_with_belay = |at: usize| result.desired[at].filter(|_| is_writable(at)).unwrap_or(cost_without_belay(at));
+        prop_assert_eq!(empty_to_karpenter(&world, cost_with_belay), empty_to_karpenter(&world, cost_without_belay));
     }
 
     #[test]
@@ -195,22 +195,22 @@ proptest! {
 
     #[test]
     fn protecting_a_node_rewrites_only_its_pods(world in world(), which in 0..14_usize) {
-        let mut world = plain(world).converged();
+        let mut world = without_spread(world).converged();
         // A freed slot could be given to another node if more than a fifth of the slots were already free.
         world.options.max_nodes = 50;
         world.pass();
         let ranked: Vec<String> = world.order().into_iter().map(str::to_owned).collect();
         prop_assume!(!ranked.is_empty());
         let node = &ranked[which % ranked.len()];
-        let valued = |pod: &CostPod| {
+        let has_belay_value = |pod: &CostPod| {
             pod.node.as_deref() == Some(node) && matches!(pod.cost_owner, CostOwner::Ours(_)) && pod.is_active()
         };
-        let own: BTreeSet<_> = world.pods.iter().filter(|pod| valued(pod)).map(|pod| pod.name.to_string()).collect();
+        let pods_on_node: BTreeSet<_> = world.pods.iter().filter(|pod| has_belay_value(pod)).map(|pod| pod.name.to_string()).collect();
         world.node(node).keep = Some(KeepReason::DoNotDisrupt);
         let written = world.pass();
         // Arbitrary values can exhaust an end of the range.
         if world.last.as_ref().is_some_and(|last| last.renumbered == 0) {
-            prop_assert_eq!(written, own);
+            prop_assert_eq!(written, pods_on_node);
         }
     }
 
@@ -230,12 +230,12 @@ proptest! {
                 world.run(&format!("s{at}"), "m");
             }
         }
-        let full = world.order().len() == world.options.max_nodes;
+        let all_slots_taken = world.order().len() == world.options.max_nodes;
         let written = world.pass();
         let last = world.last.as_ref().unwrap();
         // If all slots are taken and the new node is clearly emptier than the fullest, the fullest loses its slot.
-        let takes_one = full && last.rank_of("m").is_some();
-        if !takes_one && last.renumbered == 0 {
+        let displaces_a_node = all_slots_taken && last.rank_of("m").is_some();
+        if !displaces_a_node && last.renumbered == 0 {
             prop_assert!(written.is_subset(&pods_on(&world, "m")), "{written:?}");
         }
     }
@@ -244,27 +244,27 @@ proptest! {
     fn pod_count_change_moves_at_most_one_node(
         world in world(),
         which in 0..14_usize,
-        more in 1..30_usize,
+        added_pods in 1..30_usize,
     ) {
-        let mut world = plain(world);
+        let mut world = without_spread(world);
         world.options.max_nodes = 50;
         let mut world = world.converged();
         let before = world.last.clone().unwrap();
         let ranked: Vec<String> = world.order().into_iter().map(str::to_owned).collect();
         prop_assume!(!ranked.is_empty());
         let node = &ranked[which % ranked.len()];
-        for _ in 0..more {
+        for _ in 0..added_pods {
             let at = world.run("s0", node);
             world.pods[at].cost_owner = before.rank_of(node).map_or(CostOwner::Absent, CostOwner::Ours);
         }
         world.pass();
         let after = world.last.as_ref().unwrap();
         // The rank of a node without any of Belay's values affects nothing.
-        let valued = |node: &&str| {
+        let has_belay_value = |node: &&str| {
             let on_node = world.pods.iter().filter(|pod| pod.node.as_deref() == Some(*node) && pod.is_active());
             on_node.map(|pod| pod.cost_owner.written()).any(|written| written.is_some())
         };
-        let changed: Vec<_> = after.changed_since(&before).into_iter().filter(valued).collect();
+        let changed: Vec<_> = after.changed_since(&before).into_iter().filter(has_belay_value).collect();
         prop_assert!(after.renumbered > 0 || changed.len() <= 1, "{changed:?}");
         let pods = |node: &str| match after.verdict(node) {
             Some(Verdict::Ranked(ranked)) => ranked.pods,
@@ -302,8 +302,8 @@ proptest! {
         binds in vec((0..5_usize, 0..14_usize), 0..8),
     ) {
         let mut world = world.converged();
-        for (set, on) in binds {
-            let (set, node) = (format!("s{}", set % world.sets.len()), format!("n{:02}", on % world.nodes.len()));
+        for (set, node_index) in binds {
+            let (set, node) = (format!("s{}", set % world.sets.len()), format!("n{:02}", node_index % world.nodes.len()));
             world.bind(&set, &node);
             world.pass();
         }
@@ -323,9 +323,9 @@ proptest! {
                     continue;
                 };
                 // Unranked nodes are last, in any order.
-                let place = ranking.rank_of(node).unwrap_or(0);
-                if let Some((before, other)) = last.insert(domain, (place, node)) {
-                    prop_assert!(before <= place, "{other} and {node}");
+                let rank = ranking.rank_of(node).unwrap_or(0);
+                if let Some((previous_rank, previous_node)) = last.insert(domain, (rank, node)) {
+                    prop_assert!(previous_rank <= rank, "{previous_node} and {node}");
                 }
             }
         }
@@ -334,9 +334,9 @@ proptest! {
     #[test]
     fn value_set_at_bind_is_final(world in world(), binds in vec((0..5_usize, 0..14_usize), 1..8)) {
         let mut world = world.converged();
-        for (set, on) in binds {
+        for (set, node_index) in binds {
             let set = format!("s{}", set % world.sets.len());
-            let node = format!("n{:02}", on % world.nodes.len());
+            let node = format!("n{:02}", node_index % world.nodes.len());
             let order = world.dry_run().ranking;
             let at = world.bind(&set, &node);
             let name = world.pods[at].name.to_string();
@@ -355,9 +355,9 @@ proptest! {
 /// Checks that after every deletion ordered by Belay's values, the skew is at most its initial value or `maxSkew`. Each
 /// starting pod can add one, and pods that have been unready for long are deleted first.
 fn check_spread(world: &World, set: &str, constraint: &Constraint) -> Result<(), TestCaseError> {
-    let is_out = |at: &usize| world.pods[*at].is_down(&world.options, world.now) || world.pods[*at].node.is_none();
+    let is_ignored = |at: &usize| world.pods[*at].is_down(&world.options, world.now) || world.pods[*at].node.is_none();
     let mut order = world.removal(set);
-    order.retain(|at| !is_out(at));
+    order.retain(|at| !is_ignored(at));
     let starting = order.iter().filter(|at| !world.pods[**at].is_serving()).count();
     let mut world = world.clone();
     for at in 0..world.pods.len() {
@@ -365,10 +365,10 @@ fn check_spread(world: &World, set: &str, constraint: &Constraint) -> Result<(),
             world.pods[at].set = None;
         }
     }
-    let by_value =
+    let is_ordered_by_value =
         |at: &usize| matches!(world.pods[*at].cost_owner, CostOwner::Ours(_)) || !world.pods[*at].is_serving();
-    let valued = order.iter().take_while(|at| by_value(at)).count();
-    let skews = world.skews(set, &constraint.key, &order[..valued]);
+    let ordered_count = order.iter().take_while(|at| is_ordered_by_value(at)).count();
+    let skews = world.skews(set, &constraint.key, &order[..ordered_count]);
     let limit = skews[0].max(constraint.max_skew as usize) + starting;
     prop_assert!(skews.iter().all(|skew| *skew <= limit), "{skews:?} with {constraint:?}, {starting} starting");
     Ok(())

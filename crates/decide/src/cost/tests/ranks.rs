@@ -39,12 +39,12 @@ fn draining_nodes_rank_before_drifted_nodes() {
 #[test]
 fn protected_node_is_never_ranked() {
     type Mutation = fn(&mut World);
-    let kept = |keep| Protection::Node(keep);
+    let protected_by = |keep| Protection::Node(keep);
     let table: [(&str, Mutation, Protection); 9] = [
         (
             "the node has do-not-disrupt",
             |world| world.node("a1").keep = Some(KeepReason::DoNotDisrupt),
-            kept(KeepReason::DoNotDisrupt),
+            protected_by(KeepReason::DoNotDisrupt),
         ),
         (
             "the node has do-not-disrupt and is cordoned",
@@ -52,17 +52,17 @@ fn protected_node_is_never_ranked() {
                 world.node("a1").keep = Some(KeepReason::DoNotDisrupt);
                 world.node("a1").node.unschedulable = true;
             },
-            kept(KeepReason::DoNotDisrupt),
+            protected_by(KeepReason::DoNotDisrupt),
         ),
         (
             "the node has scale-down-disabled",
             |world| world.node("a1").keep = Some(KeepReason::ScaleDownDisabled),
-            kept(KeepReason::ScaleDownDisabled),
+            protected_by(KeepReason::ScaleDownDisabled),
         ),
         (
             "the NodePool never consolidates",
             |world| world.node("a1").keep = Some(KeepReason::ConsolidationOff),
-            kept(KeepReason::ConsolidationOff),
+            protected_by(KeepReason::ConsolidationOff),
         ),
         (
             "the node is in an unlisted pool",
@@ -85,9 +85,9 @@ fn protected_node_is_never_ranked() {
             Protection::Budget { pod: "shop/web-001".into() },
         ),
     ];
-    for (name, bend, expected) in table {
+    for (name, mutate, expected) in table {
         let mut world = cluster(&[2, 2]);
-        bend(&mut world);
+        mutate(&mut world);
         assert_eq!(protection(&world, "a1"), Some(expected), "{name}");
         assert!(world.dry_run().desired[..2].iter().all(Option::is_none), "{name}");
     }
@@ -95,10 +95,10 @@ fn protected_node_is_never_ranked() {
 
 #[test]
 fn consolidation_off_does_not_protect_node_being_removed() {
-    for bend in [|node: &mut NodeFacts| node.drifted = true, |node: &mut NodeFacts| node.node.unschedulable = true] {
+    for mutate in [|node: &mut NodeFacts| node.drifted = true, |node: &mut NodeFacts| node.node.unschedulable = true] {
         let mut world = cluster(&[2, 2]);
         world.node("a1").keep = Some(KeepReason::ConsolidationOff);
-        bend(world.node("a1"));
+        mutate(world.node("a1"));
         assert_eq!(protection(&world, "a1"), None);
     }
 }
@@ -219,10 +219,10 @@ fn protecting_a_ranked_node_rewrites_only_its_pods() {
     assert_eq!(world.order().len(), 50);
     assert_eq!(world.pass().len(), 0);
     let chosen = world.order()[7].to_owned();
-    let own: std::collections::BTreeSet<_> =
+    let pods_on_node: std::collections::BTreeSet<_> =
         world.pods.iter().filter(|pod| pod.node.as_deref() == Some(&chosen)).map(|pod| pod.name.to_string()).collect();
     world.node(&chosen).keep = Some(KeepReason::DoNotDisrupt);
-    assert_eq!(world.pass(), own);
+    assert_eq!(world.pass(), pods_on_node);
     assert_eq!(world.values("web", &chosen), [0; 0]);
     world.node(&chosen).keep = None;
     assert_eq!(world.pass().len(), 0, "the slot stays free, and the node does not regain it immediately");
@@ -266,13 +266,13 @@ fn partly_written_rank_is_completed() {
     for _ in 0..9 {
         world.run("web", "a1");
     }
-    let looked = world.dry_run();
-    assert_eq!(looked.writes.len(), 17, "all pods on a1 should get a new rank");
-    let rank = looked.ranking.rank_of("a1");
-    for (done, at) in looked.writes.iter().enumerate() {
+    let result = world.dry_run();
+    assert_eq!(result.writes.len(), 17, "all pods on a1 should get a new rank");
+    let rank = result.ranking.rank_of("a1");
+    for (done, at) in result.writes.iter().enumerate() {
         let again = world.dry_run();
         assert_eq!((again.writes.len(), again.ranking.rank_of("a1")), (17 - done, rank), "{done}");
-        world.pods[*at].cost_owner = CostOwner::Ours(looked.desired[*at].unwrap());
+        world.pods[*at].cost_owner = CostOwner::Ours(result.desired[*at].unwrap());
     }
     assert_eq!(world.pass().len(), 0);
 }
@@ -308,9 +308,9 @@ fn unranked_node_changes_only_on_pause_or_resume() {
     world.options.max_nodes = 1;
     let mut world = world.settled();
     assert!(matches!(world.last.as_ref().unwrap().verdict("a2"), Some(Verdict::Waiting { .. })));
-    let mut changed_by = |bend: fn(&mut NodeFacts)| {
+    let mut changed_by = |mutate: fn(&mut NodeFacts)| {
         let before = world.last.clone().unwrap();
-        bend(world.node("a2"));
+        mutate(world.node("a2"));
         world.pass();
         world.last.as_ref().unwrap().changed_since(&before).len()
     };

@@ -10,9 +10,9 @@ fn spread(name: &str, replicas: i32) -> SetView {
 }
 
 /// Returns the node of each pod, in the order in which a scale-down deletes the pods.
-fn nodes_in_turn(world: &World, set: &str) -> Vec<String> {
-    let turns = world.removal(set).into_iter();
-    turns.map(|at| world.pods[at].node.as_deref().unwrap_or("").to_owned()).collect()
+fn nodes_in_deletion_order(world: &World, set: &str) -> Vec<String> {
+    let order = world.removal(set).into_iter();
+    order.map(|at| world.pods[at].node.as_deref().unwrap_or("").to_owned()).collect()
 }
 
 #[test]
@@ -53,14 +53,14 @@ fn skipped_set_gets_no_values() {
             None,
         ),
     ];
-    for (name, bend, expected) in table {
+    for (name, mutate, expected) in table {
         let mut world = World::with_zones(&[("a", 2)]).with(set("web", 4), &[("a1", 2), ("a2", 2)]);
-        bend(&mut world);
+        mutate(&mut world);
         let pods: Vec<&CostPod> = world.pods.iter().collect();
         assert_eq!(withheld(&world.sets[0], &pods), expected, "{name}");
-        let looked = world.dry_run();
-        assert_eq!(looked.desired.iter().all(Option::is_none), expected.is_some(), "{name}");
-        assert_eq!(looked.desired[3].is_none(), expected.is_some(), "{name}");
+        let result = world.dry_run();
+        assert_eq!(result.desired.iter().all(Option::is_none), expected.is_some(), "{name}");
+        assert_eq!(result.desired[3].is_none(), expected.is_some(), "{name}");
     }
 }
 
@@ -69,11 +69,11 @@ fn a_set_of_one_pod_or_none_gets_no_values() {
     for (replicas, pods, expected) in [(0, 0, true), (0, 1, true), (1, 1, true), (2, 1, false), (1, 2, false)] {
         let mut world = World::with_zones(&[("a", 1)]).with(set("web", replicas), &[("a1", pods)]);
         // Terminating pods are not counted.
-        let ending = world.run("web", "a1");
-        world.pods[ending].terminating = true;
-        let seen: Vec<&CostPod> = world.pods.iter().collect();
-        let why = withheld(&world.sets[0], &seen);
-        assert_eq!(why, expected.then_some(Withheld::SinglePod), "{replicas}, {pods}");
+        let terminating_pod = world.run("web", "a1");
+        world.pods[terminating_pod].terminating = true;
+        let all_pods: Vec<&CostPod> = world.pods.iter().collect();
+        let reason = withheld(&world.sets[0], &all_pods);
+        assert_eq!(reason, expected.then_some(Withheld::SinglePod), "{replicas}, {pods}");
         assert_eq!(world.dry_run().writes.is_empty(), replicas < 2, "{replicas}, {pods}");
     }
 }
@@ -87,9 +87,9 @@ fn values_are_removed_only_after_scale_down_finishes() {
         for node in ["a1", "a2"] {
             world.node(node).keep = Some(KeepReason::DoNotDisrupt);
         }
-        for left in (replicas + 1..=6).rev() {
-            assert_eq!(world.members("web").len() as i32, left);
-            assert_eq!(world.pass().len(), 0, "{left} of {replicas}");
+        for remaining in (replicas + 1..=6).rev() {
+            assert_eq!(world.members("web").len() as i32, remaining);
+            assert_eq!(world.pass().len(), 0, "{remaining} of {replicas}");
             world.remove("web", 1);
         }
         assert_eq!(world.pass().len(), written, "{replicas}");
@@ -125,11 +125,11 @@ fn ineligible_pod_gets_no_value() {
         ("priority too low for Karpenter", |pod| pod.priority = view::LOWEST_PRIORITY - 1, false),
     ];
     for constraints in [vec![], vec![spread_constraint(ZONE, 1)]] {
-        for (name, bend, expected) in table {
+        for (name, mutate, expected) in table {
             let mut world =
                 World::with_zones(&[("a", 2), ("b", 1)]).with(set("web", 3), &[("a1", 1), ("a2", 1), ("b1", 1)]);
             world.sets[0].constraints.clone_from(&constraints);
-            bend(&mut world.pods[0]);
+            mutate(&mut world.pods[0]);
             assert_eq!(world.dry_run().writes.contains(&0), expected, "{name}");
         }
     }
@@ -157,7 +157,7 @@ fn spread_set_shrinks_from_first_node_of_fullest_zone() {
         .with(spread("web", 9), &[("a1", 3), ("a2", 1), ("b1", 2), ("c1", 2)])
         .settled();
     assert_eq!(world.order(), ["a2", "b1", "c1", "a1"]);
-    assert_eq!(nodes_in_turn(&world, "web"), ["a2", "a1", "b1", "c1", "a1", "b1", "c1", "a1"]);
+    assert_eq!(nodes_in_deletion_order(&world, "web"), ["a2", "a1", "b1", "c1", "a1", "b1", "c1", "a1"]);
 }
 
 #[test]
@@ -180,9 +180,9 @@ fn two_workloads_over_three_zones_keep_their_skew_down_to_one() {
 #[test]
 fn unconstrained_set_is_spread_only_with_span_zones() {
     let mut world = World::with_zones(&[("a", 1), ("b", 1)]).with(set("web", 4), &[("a1", 2), ("b1", 2)]);
-    assert_eq!(nodes_in_turn(&world.clone().settled(), "web"), ["a1", "a1", "b1", "b1"]);
+    assert_eq!(nodes_in_deletion_order(&world.clone().settled(), "web"), ["a1", "a1", "b1", "b1"]);
     world.options.span_zones = true;
-    assert_eq!(nodes_in_turn(&world.settled(), "web"), ["a1", "b1", "a1", "b1"]);
+    assert_eq!(nodes_in_deletion_order(&world.settled(), "web"), ["a1", "b1", "a1", "b1"]);
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn hostname_constraint_is_honored_only_if_hard() {
     for (hard, expected) in [(false, ["a1", "a1", "a2", "a2"]), (true, ["a1", "a2", "a1", "a2"])] {
         let mut world = World::with_zones(&[("a", 2)]).with(set("web", 4), &[("a1", 2), ("a2", 2)]);
         world.sets[0].constraints = vec![Constraint { hard, ..spread_constraint(HOSTNAME, 1) }];
-        assert_eq!(nodes_in_turn(&world.settled(), "web"), expected, "{hard}");
+        assert_eq!(nodes_in_deletion_order(&world.settled(), "web"), expected, "{hard}");
     }
 }
 
@@ -198,7 +198,7 @@ fn hostname_constraint_is_honored_only_if_hard() {
 fn soft_zone_constraint_is_honored() {
     let mut world = World::with_zones(&[("a", 1), ("b", 1)]).with(set("web", 4), &[("a1", 2), ("b1", 2)]);
     world.sets[0].constraints = vec![Constraint { hard: false, ..spread_constraint(ZONE, 1) }];
-    assert_eq!(nodes_in_turn(&world.settled(), "web"), ["a1", "b1", "a1", "b1"]);
+    assert_eq!(nodes_in_deletion_order(&world.settled(), "web"), ["a1", "b1", "a1", "b1"]);
 }
 
 #[test]
@@ -208,7 +208,7 @@ fn on_a_protected_node_only_the_tier_is_written() {
     world.node("a1").keep = Some(KeepReason::DoNotDisrupt);
     let world = world.settled();
     assert_eq!(world.values("web", "a1"), [-4096, -2048]);
-    assert_eq!(nodes_in_turn(&world, "web"), ["a2", "a2", "b1", "a1", "b1", "a1"]);
+    assert_eq!(nodes_in_deletion_order(&world, "web"), ["a2", "a2", "b1", "a1", "b1", "a1"]);
 }
 
 #[test]
@@ -224,9 +224,9 @@ fn paused_node_gets_no_values() {
 #[test]
 fn constraints_hold_when_heights_are_insufficient() {
     for pods in [[("a1", 2), ("a2", 1), ("b1", 1), ("b2", 1)], [("a1", 1), ("a2", 2), ("b1", 2), ("b2", 1)]] {
-        let both =
+        let two_constraints =
             SetView { constraints: vec![spread_constraint(ZONE, 1), spread_constraint(HOSTNAME, 1)], ..set("web", 6) };
-        let world = World::with_zones(&[("a", 2), ("b", 2)]).with(both, &pods).settled();
+        let world = World::with_zones(&[("a", 2), ("b", 2)]).with(two_constraints, &pods).settled();
         for key in [ZONE, HOSTNAME] {
             let skews = world.skews("web", key, &world.removal("web"));
             assert!(skews.iter().all(|skew| *skew <= 1), "{key}: {skews:?}");
@@ -269,8 +269,8 @@ fn values_stop_where_deletions_would_exceed_skew() {
 #[test]
 fn long_unready_pod_is_ignored() {
     let mut world = World::with_zones(&[("a", 2), ("b", 1)]).with(spread("web", 5), &[("a1", 1), ("a2", 2), ("b1", 2)]);
-    let down = world.pods.iter_mut().find(|pod| pod.node.as_deref() == Some("a1")).unwrap();
-    down.readiness = Readiness::NotReady(Some(after(-300)));
+    let unready = world.pods.iter_mut().find(|pod| pod.node.as_deref() == Some("a1")).unwrap();
+    unready.readiness = Readiness::NotReady(Some(after(-300)));
     let world = world.settled();
     assert_eq!(world.values("web", "a1"), [0; 0]);
     assert_eq!(world.skews("web", ZONE, &world.removal("web")), [1, 0, 1, 0, 1, 0]);
@@ -314,8 +314,8 @@ fn at_bind_does_not_overwrite_foreign_value() {
         now: world.now,
     };
     let pods: Vec<&CostPod> = world.pods.iter().collect();
-    let coming = |cost_owner| CostPod { node: None, cost_owner, ..pod("web-new", "web", "a1") };
-    let at_bind = |cost_owner| at_bind(&world.sets[0], &pods, &coming(cost_owner), "a1", &context);
+    let unbound_pod = |cost_owner| CostPod { node: None, cost_owner, ..pod("web-new", "web", "a1") };
+    let at_bind = |cost_owner| at_bind(&world.sets[0], &pods, &unbound_pod(cost_owner), "a1", &context);
     assert_eq!(at_bind(CostOwner::Absent), world.pods[0].cost_owner.written());
     assert_eq!(at_bind(CostOwner::Theirs { value: 3, replaced: false }), None);
     assert_eq!(at_bind(CostOwner::GivenUp), None);

@@ -34,7 +34,7 @@ fn value_is_parsed_like_kubernetes() {
 fn value_is_ours_only_if_recorded() {
     let ours = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-7"}"#));
     let given_up = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":null}"#));
-    let victim = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-1048576"}"#));
+    let held_pod = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-1048576"}"#));
     let none = Record::default();
     let theirs = |value, replaced| CostOwner::Theirs { value, replaced };
     let table = [
@@ -46,9 +46,9 @@ fn value_is_ours_only_if_recorded() {
         (None, &ours, CostOwner::Stripped(-7)),
         (None, &given_up, CostOwner::GivenUp),
         (Some("3"), &given_up, theirs(3, false)),
-        (Some("-1048576"), &victim, CostOwner::Handover(HELD_POD_COST)),
-        (None, &victim, CostOwner::Handover(0)),
-        (Some("-7"), &victim, theirs(-7, true)),
+        (Some("-1048576"), &held_pod, CostOwner::Handover(HELD_POD_COST)),
+        (None, &held_pod, CostOwner::Handover(0)),
+        (Some("-7"), &held_pod, theirs(-7, true)),
         (Some("-1048576"), &none, theirs(HELD_POD_COST, false)),
     ];
     for (present, record, expected) in table {
@@ -99,11 +99,12 @@ fn needs_write_agrees_with_ownership_reconcile() {
 fn pods_created_in_one_period_settle_together() {
     use crate::testing::after;
     let options = Options::default();
-    let came = |at: i64| CostPod { created: after(at), ..crate::cost::testing::pod("web-1", "web", "n1") };
+    let pod_created_at =
+        |seconds: i64| CostPod { created: after(seconds), ..crate::cost::testing::pod("web-1", "web", "n1") };
     // The test clock starts on the hour.
     for (created, until) in [(0, 600), (1, 600), (299, 600), (300, 900)] {
-        assert!(came(created).is_young(&options, after(until - 1)), "{created}");
-        assert!(!came(created).is_young(&options, after(until)), "{created}");
+        assert!(pod_created_at(created).is_young(&options, after(until - 1)), "{created}");
+        assert!(!pod_created_at(created).is_young(&options, after(until)), "{created}");
     }
 }
 

@@ -57,9 +57,9 @@ pub(super) struct Capacity<'a> {
 }
 
 impl<'a> Capacity<'a> {
-    pub(super) fn from_cache(workload: &'a Workload<'a>, let_go: BTreeSet<&'a str>, now: Timestamp) -> Self {
+    pub(super) fn from_cache(workload: &'a Workload<'a>, released_uids: BTreeSet<&'a str>, now: Timestamp) -> Self {
         let pods = workload.pods.iter().filter_map(|pod| ActivePod::from_cache(pod)).collect();
-        Self { workload, pods, released_uids: let_go, now }
+        Self { workload, pods, released_uids, now }
     }
 
     /// Returns a copy that uses the pods from a live read.
@@ -77,15 +77,15 @@ impl<'a> Capacity<'a> {
         self.pods.iter().filter(|pod| self.is_available(pod) && !self.released_uids.contains(pod.uid)).count()
     }
 
-    fn counts(&self, pod: &ActivePod<'_>, since: Timestamp) -> bool {
+    fn counts_toward_floor(&self, pod: &ActivePod<'_>, surge_start: Timestamp) -> bool {
         self.is_available(pod)
             && !self.released_uids.contains(pod.uid)
-            && (pod.ready_since.is_some_and(|ready| ready < since) || is_on_stable_node(self.workload, pod.node))
+            && (pod.ready_since.is_some_and(|ready| ready < surge_start) || is_on_stable_node(self.workload, pod.node))
     }
 
     /// Counts the available pods other than `victim`, for a surge that started at `since`.
     fn available_without(&self, victim: &str, since: Timestamp) -> usize {
-        self.pods.iter().filter(|pod| pod.uid != victim && self.counts(pod, since)).count()
+        self.pods.iter().filter(|pod| pod.uid != victim && self.counts_toward_floor(pod, since)).count()
     }
 
     /// Returns whether enough other pods are available to release `victim`.
@@ -152,20 +152,22 @@ pub fn awaited<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) ->
     let Some(record) = record.filter(|record| record.is_raised()) else {
         return check_rolled_out(workload, victim, now).err().unwrap_or(Awaited::Surge);
     };
-    let let_go = record.released.iter().map(String::as_str).collect();
-    let capacity = Capacity::from_cache(workload, let_go, now);
+    let released_uids = record.released.iter().map(String::as_str).collect();
+    let capacity = Capacity::from_cache(workload, released_uids, now);
     if capacity.suffices_without(&victim.uid, record) {
         return Awaited::Turn;
     }
-    let coming = workload.pods.iter().filter(|pod| pod.uid != victim.uid).filter(|pod| {
-        let serving = ActivePod::from_cache(pod);
-        serving.is_some_and(|pod| !capacity.released_uids.contains(pod.uid) && !capacity.counts(&pod, record.since))
+    let uncounted_pods = workload.pods.iter().filter(|pod| pod.uid != victim.uid).filter(|pod| {
+        let active = ActivePod::from_cache(pod);
+        active.is_some_and(|pod| {
+            !capacity.released_uids.contains(pod.uid) && !capacity.counts_toward_floor(&pod, record.since)
+        })
     });
     let min_ready = workload.deployment.min_ready_seconds;
-    let lacking = coming
+    let replacement_states = uncounted_pods
         .map(|pod| situation::replacement_state(pod, is_on_stable_node(workload, pod.node.as_deref()), min_ready));
     Awaited::SurgePod {
-        replacement: situation::most_advanced(workload, lacking),
+        replacement: situation::most_advanced(workload, replacement_states),
         serving: capacity.available_without(&victim.uid, record.since),
         floor: record.floor,
     }
@@ -185,14 +187,14 @@ pub(super) fn check_rolled_out<'a>(
         let min_ready = deployment.min_ready_seconds;
         let newest =
             workload.pods.iter().copied().filter(|pod| is_newest(pod) && !pod.terminating && !pod.is_finished());
-        let (serving, coming): (Vec<_>, Vec<_>) = newest.partition(|pod| pod.is_available(min_ready, now));
-        if coming.is_empty() && !serving.is_empty() {
+        let (available, starting): (Vec<_>, Vec<_>) = newest.partition(|pod| pod.is_available(min_ready, now));
+        if starting.is_empty() && !available.is_empty() {
             return Err(Awaited::Rollout);
         }
-        let lacking = coming
+        let replacement_states = starting
             .iter()
             .map(|pod| situation::replacement_state(pod, is_on_stable_node(workload, pod.node.as_deref()), min_ready));
-        return Err(Awaited::Rolling(situation::most_advanced(workload, lacking)));
+        return Err(Awaited::Rolling(situation::most_advanced(workload, replacement_states)));
     }
     // The held pod would count as updated if its ReplicaSet were the newest, so the newest does not exist yet.
     if deployment.status.updated == 0 {

@@ -23,14 +23,15 @@ pub(super) fn end_surge(workload: &Workload<'_>, scale_target: &ScaleTarget<'_>,
     if was_changed || record.is_raised() {
         let number = if was_changed { scale_target.number } else { record.original };
         let number = number.map_or_else(|| "its default".to_owned(), |number| number.to_string());
-        let left = if was_changed { "was changed by another client and remains at" } else { "was restored to" };
-        let note = format!("{} of {} {left} {number}: {why}", scale_target.field(), scale_target.name());
+        let outcome_text = if was_changed { "was changed by another client and remains at" } else { "was restored to" };
+        let note = format!("{} of {} {outcome_text} {number}: {why}", scale_target.field(), scale_target.name());
         steps.push(event(workload, false, "SurgeEnded", "ScaleBack", note));
     }
     // Scale down directly, because an autoscaler takes minutes to do so.
     let deployment = workload.deployment;
-    let is_ours = scale_target.scaler_kind.is_autoscaler() && !was_changed && record.workload == deployment.uid;
-    if is_ours && record.is_raised() && deployment.replicas == record.raised() {
+    let is_own_autoscaler_surge =
+        scale_target.scaler_kind.is_autoscaler() && !was_changed && record.workload == deployment.uid;
+    if is_own_autoscaler_surge && record.is_raised() && deployment.replicas == record.raised() {
         steps.push(Action::Scale {
             kind: deployment.kind,
             deployment: super::workload_object_ref(deployment),
@@ -64,9 +65,9 @@ pub(super) fn event(
 /// Returns the update that clears the surge from an open hold's status, so that the hold continues without it.
 pub(super) fn forget_surge(workload: &Workload<'_>, hold: &HoldView) -> Option<Action> {
     let restarted = workload.deployment.record_for(hold).is_some();
-    let knows = !hold.status.phase.is_released() && hold.status.restarted_at.is_some() && !restarted;
+    let refers_to_surge = !hold.status.phase.is_released() && hold.status.restarted_at.is_some() && !restarted;
     let status = HoldStatus { restarted_at: None, ..hold.status.clone() };
-    knows.then(|| Action::UpdateHold { hold: hold.object(), status })
+    refers_to_surge.then(|| Action::UpdateHold { hold: hold.object(), status })
 }
 
 /// Ends any leftover surge after protection was disabled or switched to Restart. Returns whether this must finish
@@ -83,22 +84,22 @@ pub(in crate::handover) fn end_leftover_surges(
         return false;
     }
     // Clear the surge from the holds. They would otherwise mistake it for a restart and wait for its rollout.
-    let by_restart = input.protection.is_some_and(|protection| protection.settings.mode == Mode::Restart);
-    let holds = holds.iter().map(|(hold, _)| *hold).filter(|_| by_restart);
+    let uses_restart = input.protection.is_some_and(|protection| protection.settings.mode == Mode::Restart);
+    let holds = holds.iter().map(|(hold, _)| *hold).filter(|_| uses_restart);
     let mut steps: Vec<Action> = holds.filter_map(|hold| forget_surge(workload, hold)).collect();
-    let first = !steps.is_empty();
+    let must_finish_first = !steps.is_empty();
     for scale_target in &scale_targets {
         steps.extend(end_surge(workload, scale_target, "the workload no longer uses handover: Scale"));
     }
     plan.add(steps);
-    first
+    must_finish_first
 }
 
 /// Syncs the workload's copy of its autoscaler's surge record. The copy is written only after the original, so a
 /// scale-up that the API server rejects causes no write here.
 pub(in crate::handover) fn sync_surge_copy(workload: &Workload<'_>, plan: &mut Plan) {
     let (deployment, scale_target) = (workload.deployment, ScaleTarget::for_workload(workload));
-    let is_written = plan
+    let plan_writes_workload = plan
         .sequences
         .iter()
         .flatten()
@@ -106,7 +107,7 @@ pub(in crate::handover) fn sync_surge_copy(workload: &Workload<'_>, plan: &mut P
     // The copy remains accurate until the replica count has dropped to the lowered minimum.
     if !scale_target.scaler_kind.is_autoscaler()
         || deployment.surge.is_some()
-        || is_written
+        || plan_writes_workload
         || scale_target.lag(deployment) > 0
     {
         return;

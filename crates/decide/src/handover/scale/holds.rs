@@ -43,13 +43,13 @@ pub(super) struct HeldPods<'a> {
     /// The time of the latest eviction request for any of these pods, if there is one.
     last_requested: Option<Timestamp>,
     /// Whether one of the pods is on a node that is being removed, and so needs a handover even without requests.
-    urgent: bool,
+    has_node_removal: bool,
 }
 
 impl HeldPods<'_> {
     /// Returns when all holds are treated as abandoned, or `None` if there are no holds or they cannot be abandoned.
     pub(super) fn abandoned_at(&self, input: &Input<'_>) -> Option<Timestamp> {
-        let last = self.last_requested.filter(|_| !self.urgent)?;
+        let last = self.last_requested.filter(|_| !self.has_node_removal)?;
         Some(last.saturating_add(input.rules.abandon_after).unwrap_or(Timestamp::MAX))
     }
 }
@@ -74,36 +74,38 @@ pub(super) fn classify<'a>(
     let mut victims = HeldPods::default();
     let recorded = record.iter().flat_map(|record| &record.released);
     victims.released_uids.extend(recorded.map(String::as_str).filter(|uid| is_running(workload, uid)));
-    let is_seen = |uid: &&str| holds.iter().any(|(hold, _)| hold.spec.victim_uid == **uid);
+    let has_hold = |uid: &&str| holds.iter().any(|(hold, _)| hold.spec.victim_uid == **uid);
     let awaited = record.iter().flat_map(|record| &record.awaited);
-    let unseen: Vec<&str> = awaited.map(String::as_str).filter(|uid| !is_seen(uid)).collect();
+    let uids_without_hold: Vec<&str> = awaited.map(String::as_str).filter(|uid| !has_hold(uid)).collect();
     // A pod that is missing from the cache may not have been cached yet.
-    victims.needs_live_pods = input.live.is_none() && unseen.iter().any(|uid| !is_running(workload, uid));
+    victims.needs_live_pods = input.live.is_none() && uids_without_hold.iter().any(|uid| !is_running(workload, uid));
     let is_gone = |uid: &&str| {
-        let is_read = |live: &LivePod| live.pod.is_active() && &*live.pod.uid == *uid;
-        !is_running(workload, uid) && input.live.is_some_and(|live| !live.iter().any(is_read))
+        let is_same_active_pod = |live: &LivePod| live.pod.is_active() && &*live.pod.uid == *uid;
+        !is_running(workload, uid) && input.live.is_some_and(|live| !live.iter().any(is_same_active_pod))
     };
-    victims.missing_holds.extend(unseen.into_iter().filter(|uid| !is_gone(uid)));
-    victims.urgent = victims.missing_holds.iter().any(|uid| will_be_recreated(input, workload, uid));
+    victims.missing_holds.extend(uids_without_hold.into_iter().filter(|uid| !is_gone(uid)));
+    victims.has_node_removal = victims.missing_holds.iter().any(|uid| will_be_recreated(input, workload, uid));
     // For a pod whose hold was deleted, the start of the surge is the only known request time.
-    let is_kept = !victims.released_uids.is_empty() || !victims.missing_holds.is_empty();
-    victims.last_requested = record.filter(|_| is_kept).map(|record| record.since);
-    let mut spent = 0;
+    let has_recorded_pods = !victims.released_uids.is_empty() || !victims.missing_holds.is_empty();
+    victims.last_requested = record.filter(|_| has_recorded_pods).map(|record| record.since);
+    let mut spare_pods_used = 0;
     for (hold, victim) in holds.iter().copied() {
-        let standing = victim.filter(|victim| !victim.terminating);
-        let of_this = deployment.uid == hold.spec.workload.uid;
-        let is_let_go = victims.released_uids.contains(hold.spec.victim_uid.as_str());
-        let sequence = match (hold.status.phase, standing) {
+        let running_victim = victim.filter(|victim| !victim.terminating);
+        let is_same_workload = deployment.uid == hold.spec.workload.uid;
+        let is_pod_released = victims.released_uids.contains(hold.spec.victim_uid.as_str());
+        let sequence = match (hold.status.phase, running_victim) {
             (Phase::Completed, _) => delete_after_ttl(input, hold, victim, plan),
             (Phase::Released, _) => reconcile_released(input, workload, hold, victim, plan),
-            _ if !of_this => release(hold, Outcome::VictimGone, "the pod's Deployment was deleted".to_owned(), now),
+            _ if !is_same_workload => {
+                release(hold, Outcome::VictimGone, "the pod's Deployment was deleted".to_owned(), now)
+            }
             (_, None) => victim_gone(workload, hold, record, now),
-            (_, Some(victim)) if is_let_go && scale_target.lag(deployment) > 0 && now < hold.spec.deadline => {
+            (_, Some(victim)) if is_pod_released && scale_target.lag(deployment) > 0 && now < hold.spec.deadline => {
                 victims.awaiting_scale_down.push(OpenHold { hold, victim });
                 plan.wake(hold.spec.deadline);
                 Vec::new()
             }
-            (_, Some(_)) if is_let_go => handed_over(hold, now),
+            (_, Some(_)) if is_pod_released => handed_over(hold, now),
             (_, Some(_)) if unsupported.is_some_and(Unsupported::ends_holds) => {
                 let why = unsupported.map(Unsupported::advice).unwrap_or_default();
                 release(hold, Outcome::NotNeeded, why, now)
@@ -112,8 +114,10 @@ pub(super) fn classify<'a>(
                 let why = format!("timed out at {} waiting for a surge pod", hold.spec.deadline.strftime("%H:%M:%SZ"));
                 release(hold, Outcome::Expired, hold.status.ending_message(&why), now)
             }
-            (_, Some(_)) if record.is_none() && unsupported.is_some() && spare_pods(input, workload, hold) > spent => {
-                spent += 1;
+            (_, Some(_))
+                if record.is_none() && unsupported.is_some() && spare_pods(input, workload, hold) > spare_pods_used =>
+            {
+                spare_pods_used += 1;
                 handed_over(hold, now)
             }
             (_, Some(_)) if record.is_none() && is_abandoned(input, hold, plan) => abandon(hold, now),
@@ -123,16 +127,17 @@ pub(super) fn classify<'a>(
             }
         };
         let is_open = sequence.is_empty() && !hold.status.phase.is_released();
-        if let Some(victim) = standing.filter(|_| of_this) {
+        if let Some(victim) = running_victim.filter(|_| is_same_workload) {
             let ended_at = hold.status.released_at.unwrap_or(now);
             if !is_open && record.is_some_and(|record| ended_at > record.since) {
                 victims.released_uids.insert(&victim.uid);
             }
             if is_open || victims.released_uids.contains(&*victim.uid) {
                 // A hold that is released in this reconcile is treated as requested now.
-                let asked = if is_open || hold.status.phase.is_released() { last_requested_at(hold) } else { now };
-                victims.last_requested = victims.last_requested.max(Some(asked));
-                victims.urgent |= is_open && is_urgent(workload, hold);
+                let requested_at =
+                    if is_open || hold.status.phase.is_released() { last_requested_at(hold) } else { now };
+                victims.last_requested = victims.last_requested.max(Some(requested_at));
+                victims.has_node_removal |= is_open && is_for_ongoing_node_removal(workload, hold);
             }
         }
         plan.add(sequence);
@@ -149,10 +154,10 @@ fn spare_pods(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> us
         return 0;
     }
     let since = Some(hold.spec.requested_at);
-    let came = workload
+    let new_pods = workload
         .active_pods()
         .filter(|pod| pod.ready_since >= since && is_on_stable_node(workload, pod.node.as_deref()));
-    came.count().saturating_sub(input.holds.iter().filter(|(other, _)| other.status.released_at >= since).count())
+    new_pods.count().saturating_sub(input.holds.iter().filter(|(other, _)| other.status.released_at >= since).count())
 }
 
 /// Returns whether the pod exists and is neither terminating nor finished.
@@ -162,15 +167,15 @@ fn is_running(workload: &Workload<'_>, uid: &str) -> bool {
 
 /// Returns whether the hold continues without eviction requests because its node is being removed. This is not needed
 /// for an EvictionRequest, whose responder keeps renewing the request.
-fn is_urgent(workload: &Workload<'_>, hold: &HoldView) -> bool {
+fn is_for_ongoing_node_removal(workload: &Workload<'_>, hold: &HoldView) -> bool {
     hold.spec.trigger == HoldTrigger::NodeRemoval && workload.node_removals.contains_key(hold.spec.victim_node.as_str())
 }
 
 /// Returns whether the pod's hold will be recreated because its node is being removed. The surge continues meanwhile.
 fn will_be_recreated(input: &Input<'_>, workload: &Workload<'_>, uid: &str) -> bool {
-    let acts = input.protection.is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
+    let is_proactive = input.protection.is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
     let node = workload.pods.iter().find(|pod| &*pod.uid == uid).and_then(|pod| pod.node.as_deref());
-    acts && node.is_some_and(|node| workload.node_removals.contains_key(node))
+    is_proactive && node.is_some_and(|node| workload.node_removals.contains_key(node))
 }
 
 /// Releases the hold because enough other pods are available.
@@ -182,20 +187,21 @@ pub(super) fn handed_over(hold: &HoldView, now: Timestamp) -> Vec<Action> {
 fn victim_gone(workload: &Workload<'_>, hold: &HoldView, record: Option<&SurgeRecord>, now: Timestamp) -> Vec<Action> {
     let uid = hold.spec.victim_uid.as_str();
     let newest = workload.newest().and_then(|newest| newest.template_hash.as_deref());
-    let rolled = !hold.spec.victim_hash.is_empty() && newest.is_some_and(|newest| newest != hold.spec.victim_hash);
-    let enough = match record {
+    let has_newer_revision =
+        !hold.spec.victim_hash.is_empty() && newest.is_some_and(|newest| newest != hold.spec.victim_hash);
+    let has_enough_pods = match record {
         Some(record) => {
-            let let_go = record.released.iter().map(String::as_str).collect();
+            let released_uids = record.released.iter().map(String::as_str).collect();
             record.released.iter().any(|released| released == uid)
-                || Capacity::from_cache(workload, let_go, now).suffices_without(uid, record)
+                || Capacity::from_cache(workload, released_uids, now).suffices_without(uid, record)
         }
         None => hold.status.restarted_at.is_some() && is_fully_available(workload, now),
     };
-    let (outcome, message) = if enough {
+    let (outcome, message) = if has_enough_pods {
         (Outcome::HandedOver, "enough other pods are available")
     } else if now >= hold.spec.deadline {
         (Outcome::Expired, "the hold timed out and the pod was removed before a surge pod was available")
-    } else if rolled && workload.newest_pods().any(|pod| pod.ready_since.is_some()) {
+    } else if has_newer_revision && workload.newest_pods().any(|pod| pod.ready_since.is_some()) {
         (Outcome::HandedOver, "a rollout of the Deployment is replacing the pod")
     } else {
         (Outcome::VictimGone, "another client deleted the pod")
@@ -231,8 +237,9 @@ fn reconcile_released(
 /// Schedules a reconcile for when the next pod passes `minReadySeconds`, which causes no watch event.
 pub(super) fn wake_when_available(workload: &Workload<'_>, plan: &mut Plan, now: Timestamp) {
     let pods = workload.pods.iter().filter(|pod| !pod.terminating && !pod.is_finished());
-    let coming = pods.filter_map(|pod| pod.available_at(workload.deployment.min_ready_seconds)).filter(|at| *at > now);
-    if let Some(at) = coming.min() {
+    let availability_times =
+        pods.filter_map(|pod| pod.available_at(workload.deployment.min_ready_seconds)).filter(|at| *at > now);
+    if let Some(at) = availability_times.min() {
         plan.wake(at);
     }
 }
@@ -246,10 +253,10 @@ pub(super) fn waiting_status(
 ) -> HoldStatus {
     let OpenHold { hold, victim } = open;
     let awaited = awaited(workload, victim, input.now);
-    let told = Held::awaiting_surge_pod(workload, victim, &awaited, hold.spec.deadline, input.now);
+    let denial = Held::awaiting_surge_pod(workload, victim, &awaited, hold.spec.deadline, input.now);
     let refusal = input.refused.map(|why| format!("cannot add a surge replica (retrying): {why}"));
-    let told = told.with_blocker(victim, unsupported, refusal.as_deref(), input.now);
-    hold.status.waiting(told.reason, told.awaited, told.is_write_rejected, input.now)
+    let denial = denial.with_blocker(victim, unsupported, refusal.as_deref(), input.now);
+    hold.status.waiting(denial.reason, denial.awaited, denial.is_write_rejected, input.now)
 }
 
 /// Updates the status of a waiting hold if it changed, and schedules a reconcile for its deadline.

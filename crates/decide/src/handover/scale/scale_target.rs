@@ -68,8 +68,9 @@ impl<'a> ScaleTarget<'a> {
     /// during the surge.
     pub(super) fn stray_surges(workload: &Workload<'a>) -> Vec<Self> {
         let governing = Self::for_workload(workload);
-        let is_surge = |scale_target: &Self| governing.record.is_some() && scale_target.object == governing.object;
-        Self::with_records(workload).into_iter().filter(|scale_target| !is_surge(scale_target)).collect()
+        let is_current_surge =
+            |scale_target: &Self| governing.record.is_some() && scale_target.object == governing.object;
+        Self::with_records(workload).into_iter().filter(|scale_target| !is_current_surge(scale_target)).collect()
     }
 
     /// Returns the replica count that a surge is added to.
@@ -89,9 +90,10 @@ impl<'a> ScaleTarget<'a> {
     pub(super) fn lag(&self, deployment: &DeploymentView) -> i32 {
         let record = self.record.filter(|_| self.scaler_kind.is_autoscaler());
         let surplus = |record: &SurgeRecord| deployment.replicas.saturating_sub(record.raised()).max(0);
-        let is_ours =
-            |record: &&SurgeRecord| usize::try_from(surplus(record)).is_ok_and(|all| all <= record.released.len());
-        record.filter(is_ours).map_or(0, surplus)
+        let is_surplus_from_releases = |record: &&SurgeRecord| {
+            usize::try_from(surplus(record)).is_ok_and(|excess| excess <= record.released.len())
+        };
+        record.filter(is_surplus_from_releases).map_or(0, surplus)
     }
 
     /// Returns the action that writes the field and the record. [`super::super::reconcile`] sets its field manager.

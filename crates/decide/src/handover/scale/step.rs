@@ -64,7 +64,7 @@ pub(in crate::handover) fn reconcile<'a>(
         unsupported,
         now,
     };
-    let surge = match step.scale_target.record {
+    let surge_actions = match step.scale_target.record {
         _ if !ScaleTarget::stray_surges(workload).is_empty() => step.undo_stray_surges(),
         None => step.without_surge(plan),
         Some(_) if unsupported.is_some_and(|why| why.ends_holds() || why == Unsupported::Recreate) => {
@@ -75,21 +75,21 @@ pub(in crate::handover) fn reconcile<'a>(
         Some(record) if step.scale_target.was_changed() => step.handle_external_change(record),
         Some(record) => step.continue_surge(record, plan),
     };
-    let written: BTreeSet<&str> = surge
+    let updated_hold_uids: BTreeSet<&str> = surge_actions
         .iter()
         .filter_map(|action| match action {
             Action::UpdateHold { hold, .. } => Some(hold.uid.as_str()),
             _ => None,
         })
         .collect();
-    let waiting = step.victims.open.iter().filter(|open| !written.contains(open.hold.uid.as_str()));
+    let waiting = step.victims.open.iter().filter(|open| !updated_hold_uids.contains(open.hold.uid.as_str()));
     for open in waiting {
         holds::wait(input, workload, open, unsupported, plan);
     }
     if !step.victims.open.is_empty() {
         holds::wake_when_available(workload, plan, now);
     }
-    plan.add(surge);
+    plan.add(surge_actions);
 }
 
 impl Step<'_> {
@@ -117,11 +117,11 @@ impl Step<'_> {
         let interrupted = |open: &&OpenHold<'_>| open.hold.status.restarted_at.is_some() && !restarted(open.hold);
         let interrupted: Vec<&OpenHold<'_>> = self.victims.open.iter().filter(interrupted).collect();
         if interrupted.is_empty() {
-            return self.begin();
+            return self.start_surge();
         }
         // This write changes nothing, but fails if the cached object is stale.
         let guard = self.scale_target.write(self.scale_target.number, None);
-        let answer = |OpenHold { hold, .. }: &OpenHold<'_>| {
+        let handle_interruption = |OpenHold { hold, .. }: &OpenHold<'_>| {
             if hold.status.reverted_at.is_some() {
                 let why = "the surge was removed twice; check whether a GitOps tool removes belay.dev/surge";
                 return release(hold, Outcome::Reverted, why.to_owned(), self.now);
@@ -129,17 +129,19 @@ impl Step<'_> {
             let status = HoldStatus { restarted_at: None, reverted_at: Some(self.now), ..hold.status.clone() };
             vec![Action::UpdateHold { hold: hold.object(), status }]
         };
-        std::iter::once(guard).chain(interrupted.into_iter().flat_map(answer)).collect()
+        std::iter::once(guard).chain(interrupted.into_iter().flat_map(handle_interruption)).collect()
     }
 
     /// Starts a surge if a hold needs one and no rollout is in progress.
-    fn begin(&self) -> Vec<Action> {
-        let rested =
+    fn start_surge(&self) -> Vec<Action> {
+        let eligible =
             self.victims.open.iter().filter(|open| check_rolled_out(self.workload, open.victim, self.now).is_ok());
-        let rested: Vec<&OpenHold<'_>> = rested.collect();
+        let eligible: Vec<&OpenHold<'_>> = eligible.collect();
         let base = self.scale_target.base(self.workload.deployment.replicas);
-        let surge = self.desired_surge(rested.len(), base);
-        let (Some(first), true) = (rested.first(), surge > 0 && self.unsupported.is_none()) else { return Vec::new() };
+        let surge = self.desired_surge(eligible.len(), base);
+        let (Some(first), true) = (eligible.first(), surge > 0 && self.unsupported.is_none()) else {
+            return Vec::new();
+        };
         let record = SurgeRecord {
             workload: self.workload.deployment.uid.clone(),
             original: self.scale_target.number,
@@ -198,18 +200,20 @@ impl Step<'_> {
             plan.wake(at);
         }
         let is_listed = |open: &OpenHold<'_>| record.awaited.contains(&open.hold.spec.victim_uid);
-        let is_over = self.victims.released_uids.is_empty() && self.victims.missing_holds.is_empty();
-        if is_over && (open.is_empty() || !record.is_raised()) {
-            let next = if open.is_empty() { Vec::new() } else { self.begin() };
-            if !next.is_empty() {
-                return next;
+        let has_no_pods_to_track = self.victims.released_uids.is_empty() && self.victims.missing_holds.is_empty();
+        if has_no_pods_to_track && (open.is_empty() || !record.is_raised()) {
+            let next_surge = if open.is_empty() { Vec::new() } else { self.start_surge() };
+            if !next_surge.is_empty() {
+                return next_surge;
             }
             // A hold that refers to this surge would treat its end as an interruption. Keep the surge record until the
             // next surge can start.
-            let goes_on = open.iter().any(|open| is_listed(open) && open.hold.status.restarted_at.is_some());
-            return if goes_on { Vec::new() } else { self.end("no held pods remain") };
+            let is_still_referenced =
+                open.iter().any(|open| is_listed(open) && open.hold.status.restarted_at.is_some());
+            return if is_still_referenced { Vec::new() } else { self.end("no held pods remain") };
         }
-        let marked = victim_costs::sync_marks(self.workload, self.input.live, &self.marks(record), plan, self.now);
+        let are_marks_synced =
+            victim_costs::sync_marks(self.workload, self.input.live, &self.marks(record), plan, self.now);
         let wanted = self.desired_surge(open.len(), record.base);
         if record.is_raised() && wanted > record.surge && !self.is_scaling_down() {
             return self.grow(record, wanted);
@@ -217,38 +221,40 @@ impl Step<'_> {
         if record.is_raised() && !open.iter().all(is_listed) {
             return self.grow(record, record.surge);
         }
-        let is_ready = |capacity: &Capacity<'_>, open: &OpenHold<'_>| {
+        let can_release = |capacity: &Capacity<'_>, open: &OpenHold<'_>| {
             record.is_raised() && capacity.suffices_without(&open.victim.uid, record)
         };
-        let candidate = open.iter().any(|open| is_ready(&self.capacity, open));
-        let lingering = open.is_empty()
+        let has_releasable_pod = open.iter().any(|open| can_release(&self.capacity, open));
+        let only_released_pods_remain = open.is_empty()
             && self.victims.missing_holds.is_empty()
             && !self.victims.released_uids.is_empty()
             && record.is_raised();
         let lagging = self.is_autoscaler_lagging();
         let Some(live) = self.input.live else {
-            plan.needs_live_pods |= candidate || lingering || lagging || self.victims.needs_live_pods;
+            plan.needs_live_pods |=
+                has_releasable_pod || only_released_pods_remain || lagging || self.victims.needs_live_pods;
             return Vec::new();
         };
-        if !marked {
+        if !are_marks_synced {
             return Vec::new();
         }
         // Use the live pods, because another controller may already have counted one of them for a different hold.
         let capacity = self.capacity.with_live_pods(live);
-        let mut ready = open.iter().filter(|open| is_ready(&capacity, open));
-        if let Some((next, less)) = ready.find_map(|open| Some((open, self.replicas_to_remove(record, open, live)?))) {
-            return self.release_pod(record, next, less);
+        let mut releasable = open.iter().filter(|open| can_release(&capacity, open));
+        if let Some((next, scale_down_by)) =
+            releasable.find_map(|open| Some((open, self.replicas_to_remove(record, open, live)?)))
+        {
+            return self.release_pod(record, next, scale_down_by);
         }
-        let removable =
-            |most| victim_costs::removable(self.workload, live, &self.victims.released_uids, most, self.now);
-        if lingering {
-            let less = if self.replicas_follow_surge(record) { removable(record.surge) } else { 0 };
-            return if less > 0 { vec![self.scale_down(record, less, None)] } else { Vec::new() };
+        let removable = |max| victim_costs::removable(self.workload, live, &self.victims.released_uids, max, self.now);
+        if only_released_pods_remain {
+            let scale_down_by = if self.replicas_follow_surge(record) { removable(record.surge) } else { 0 };
+            return if scale_down_by > 0 { vec![self.scale_down(record, scale_down_by, None)] } else { Vec::new() };
         }
         if lagging {
             let deployment = self.workload.deployment;
-            let less = removable(self.scale_target.lag(deployment));
-            let replicas = deployment.replicas - less;
+            let scale_down_by = removable(self.scale_target.lag(deployment));
+            let replicas = deployment.replicas - scale_down_by;
             let scale = Action::Scale {
                 kind: deployment.kind,
                 deployment: workload_object_ref(deployment),
@@ -256,7 +262,7 @@ impl Step<'_> {
                 field_manager: None,
             };
             // If a scale-down might not remove the released pods, their eviction clients evict them instead.
-            let mut steps = if less > 0 { vec![scale] } else { Vec::new() };
+            let mut steps = if scale_down_by > 0 { vec![scale] } else { Vec::new() };
             steps
                 .extend(self.victims.awaiting_scale_down.iter().flat_map(|due| holds::handed_over(due.hold, self.now)));
             return steps;
@@ -268,11 +274,15 @@ impl Step<'_> {
     /// while a released pod is still running, because a scale-down in progress could remove either.
     fn marks(&self, record: &SurgeRecord) -> victim_costs::DesiredMarks<'_> {
         // Mark pods without an eviction client one at a time, because a scale-down could remove any marked pod.
-        let unasked = |open: &&OpenHold<'_>| is_unrequested(open.hold);
-        let next =
-            self.victims.open.iter().filter(unasked).find(|open| open.victim.scale_down_mark != ScaleDownMark::Taken);
+        let has_no_client = |open: &&OpenHold<'_>| is_unrequested(open.hold);
+        let next = self
+            .victims
+            .open
+            .iter()
+            .filter(has_no_client)
+            .find(|open| open.victim.scale_down_mark != ScaleDownMark::Taken);
         let next = next.map(|open| &*open.victim.uid);
-        let open = self.victims.open.iter().filter(|open| !unasked(open) || next == Some(&*open.victim.uid));
+        let open = self.victims.open.iter().filter(|open| !has_no_client(open) || next == Some(&*open.victim.uid));
         let open: BTreeSet<&str> = open.map(|open| &*open.victim.uid).collect();
         let kept = open.iter().chain(&self.victims.released_uids).chain(&self.victims.missing_holds).copied().collect();
         let marked = if self.victims.released_uids.is_empty() { open } else { BTreeSet::new() };
@@ -299,8 +309,8 @@ impl Step<'_> {
     }
 
     /// Returns the UIDs of the pods that the surge is for, except the one being released.
-    fn awaited(&self, let_go: Option<&str>) -> Vec<String> {
-        let open = self.victims.open.iter().map(|open| &*open.victim.uid).filter(|uid| Some(*uid) != let_go);
+    fn awaited(&self, released_uid: Option<&str>) -> Vec<String> {
+        let open = self.victims.open.iter().map(|open| &*open.victim.uid).filter(|uid| Some(*uid) != released_uid);
         let all: BTreeSet<&str> = open.chain(self.victims.missing_holds.iter().copied()).collect();
         all.into_iter().map(str::to_owned).collect()
     }
@@ -320,38 +330,38 @@ impl Step<'_> {
         let waiting = self.victims.open.len() + self.victims.missing_holds.len();
         let others = i32::try_from(waiting).unwrap_or(i32::MAX) - 1;
         let spare = record.surge - others;
-        let mut going = self.victims.released_uids.clone();
-        going.insert(&next.victim.uid);
-        let removable = |most| {
+        let mut removal_uids = self.victims.released_uids.clone();
+        removal_uids.insert(&next.victim.uid);
+        let removable = |max| {
             if self.replicas_follow_surge(record) {
-                victim_costs::removable(self.workload, live, &going, most, self.now)
+                victim_costs::removable(self.workload, live, &removal_uids, max, self.now)
             } else {
                 0
             }
         };
         if is_unrequested(next.hold) {
-            return Some(removable(1)).filter(|less| *less > 0 && self.victims.released_uids.is_empty());
+            return Some(removable(1)).filter(|count| *count > 0 && self.victims.released_uids.is_empty());
         }
         Some(removable(spare))
     }
 
     /// Releases a pod and scales down by `scale_down_by` replicas.
-    fn release_pod(&self, record: &SurgeRecord, next: &OpenHold<'_>, less: i32) -> Vec<Action> {
-        let mut steps = vec![self.scale_down(record, less, Some(&next.victim.uid))];
+    fn release_pod(&self, record: &SurgeRecord, next: &OpenHold<'_>, scale_down_by: i32) -> Vec<Action> {
+        let mut steps = vec![self.scale_down(record, scale_down_by, Some(&next.victim.uid))];
         // With an autoscaler, the hold remains open until the replica count follows the lowered minimum.
-        if less == 0 || !self.scale_target.scaler_kind.is_autoscaler() {
+        if scale_down_by == 0 || !self.scale_target.scaler_kind.is_autoscaler() {
             steps.extend(holds::handed_over(next.hold, self.now));
         }
         steps
     }
 
     /// Returns the write that scales down by `scale_down_by` replicas and records `next` as released.
-    fn scale_down(&self, record: &SurgeRecord, less: i32, next: Option<&str>) -> Action {
+    fn scale_down(&self, record: &SurgeRecord, scale_down_by: i32, next: Option<&str>) -> Action {
         // Deleted pods can be dropped from the record. A controller reads the pods after the record, so it sees that
         // they are gone.
         let released: BTreeSet<&str> = self.victims.released_uids.iter().copied().chain(next).collect();
         let released = released.into_iter().map(str::to_owned).collect();
-        let lowered = record.lowered(less, self.awaited(next), released);
+        let lowered = record.lowered(scale_down_by, self.awaited(next), released);
         self.scale_target.write(lowered.field_value(), Some(lowered))
     }
 
@@ -359,8 +369,8 @@ impl Step<'_> {
     fn handle_external_change(&self, record: &SurgeRecord) -> Vec<Action> {
         let open = &self.victims.open;
         if open.is_empty() || !record.is_raised() {
-            let next = if self.victims.released_uids.is_empty() { self.begin() } else { Vec::new() };
-            return if next.is_empty() { self.end("Belay ended the surge") } else { next };
+            let next_surge = if self.victims.released_uids.is_empty() { self.start_surge() } else { Vec::new() };
+            return if next_surge.is_empty() { self.end("Belay ended the surge") } else { next_surge };
         }
         let replicas = self.workload.deployment.replicas;
         // After an autoscaler's minimum is reverted, the replica count still includes the surge pods.

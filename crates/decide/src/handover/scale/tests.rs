@@ -127,8 +127,8 @@ impl Stage {
             if let [crate::action::Action::UpdateHold { hold, status }, ..] = &sequence[..]
                 && !status.phase.is_released()
             {
-                let found = self.holds.iter_mut().find(|one| one.name == hold.name);
-                found.expect("the updated hold should exist").status = status.clone();
+                let stored_hold = self.holds.iter_mut().find(|other| other.name == hold.name);
+                stored_hold.expect("the updated hold should exist").status = status.clone();
             }
         }
         self
@@ -150,17 +150,17 @@ impl Stage {
         self.deployment.surge.as_mut().expect("the Deployment should have a surge record")
     }
 
-    pub(super) fn with(mut self, bend: impl FnOnce(&mut Self)) -> Self {
-        bend(&mut self);
+    pub(super) fn with(mut self, modify: impl FnOnce(&mut Self)) -> Self {
+        modify(&mut self);
         self
     }
 
     fn live(&self) -> Vec<LivePod> {
-        let of = |pod: &PodView| {
+        let to_live_pod = |pod: &PodView| {
             let value = self.values.get(&*pod.name);
             let mut record = Record::default();
-            let ours = value.filter(|_| pod.scale_down_mark == ScaleDownMark::Lowest);
-            if let Some(value) = ours {
+            let belay_value = value.filter(|_| pod.scale_down_mark == ScaleDownMark::Lowest);
+            if let Some(value) = belay_value {
                 record.insert(Key::annotation(COST_ANNOTATION), value.to_string());
             }
             let value: Option<Box<str>> = value.map(|value| value.to_string().into());
@@ -188,7 +188,7 @@ impl Stage {
                 resource_version: "9".into(),
             }
         };
-        self.pods.iter().map(of).collect()
+        self.pods.iter().map(to_live_pod).collect()
     }
 
     pub(super) fn workload(&self) -> Workload<'_> {
@@ -199,11 +199,11 @@ impl Stage {
 
     fn decide(&self, live: Option<&[LivePod]>) -> Plan {
         let workload = self.workload();
-        let of = |hold: &HoldView| self.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
+        let pod_for = |hold: &HoldView| self.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
         reconcile(&Input {
             workload: Some(&workload),
             protection: self.protection.as_ref(),
-            holds: self.holds.iter().map(|hold| (hold, of(hold))).collect(),
+            holds: self.holds.iter().map(|hold| (hold, pod_for(hold))).collect(),
             live,
             refused: self.refused,
             rules: &HandoverRules::default(),

@@ -21,7 +21,7 @@ const REVERTED: &[&str] = &["web-7d9f-x-web7d9fx: Released Reverted", "warning: 
 
 const UNDONE: &str = "template: slot none, records web-7d9f-x-uid undone";
 
-fn at(seconds: i64, scene: Scene) -> Scene {
+fn at_second(seconds: i64, scene: Scene) -> Scene {
     scene.with(|scene| scene.now = after(seconds))
 }
 
@@ -38,7 +38,7 @@ fn hold_is_released_when_pod_is_replaced() {
     let terminating = |scene: Scene| scene.with(|scene| scene.victim().terminating = true);
     check_actions(vec![
         ("the replacement is available", Scene::ready_for(0), HANDED_OVER),
-        ("the replacement is available at the deadline", at(600, Scene::ready_for(0)), HANDED_OVER),
+        ("the replacement is available at the deadline", at_second(600, Scene::ready_for(0)), HANDED_OVER),
         (
             "the replacement is available, and the hold was never reconciled",
             Scene::ready_for(0).with(|s| s.holds = vec![hold(VICTIM, OLD)]),
@@ -67,17 +67,17 @@ fn hold_is_released_when_pod_is_replaced() {
 
 #[test]
 fn a_hold_ends_when_there_is_nothing_to_wait_for() {
-    let bent = |bend: fn(&mut Scene)| Scene::requested().with(bend);
+    let requested_with = |modify: fn(&mut Scene)| Scene::requested().with(modify);
     check_actions(vec![
-        ("another client deleted the pod", bent(|scene| scene.victim().terminating = true), VICTIM_GONE),
-        ("the pod is gone", bent(|scene| scene.pods.clear()), VICTIM_GONE),
+        ("another client deleted the pod", requested_with(|scene| scene.victim().terminating = true), VICTIM_GONE),
+        ("the pod is gone", requested_with(|scene| scene.pods.clear()), VICTIM_GONE),
         (
             "the pod with this name has a different UID",
-            bent(|scene| scene.victim().uid = "another-uid".into()),
+            requested_with(|scene| scene.victim().uid = "another-uid".into()),
             VICTIM_GONE,
         ),
-        ("protection was disabled", bent(|scene| scene.protection = None), NOT_NEEDED),
-        ("the Deployment was scaled to zero", bent(|scene| scene.deployment.replicas = 0), NOT_NEEDED),
+        ("protection was disabled", requested_with(|scene| scene.protection = None), NOT_NEEDED),
+        ("the Deployment was scaled to zero", requested_with(|scene| scene.deployment.replicas = 0), NOT_NEEDED),
         (
             "another client deleted the pod before its replacement was available",
             Scene::starting().with(|scene| scene.victim().terminating = true),
@@ -88,7 +88,7 @@ fn a_hold_ends_when_there_is_nothing_to_wait_for() {
 
 #[test]
 fn open_hold_continues_when_workload_becomes_unsupported() {
-    let bends: [fn(&mut Scene); 2] = [
+    let changes: [fn(&mut Scene); 2] = [
         |scene| scene.deployment.paused = true,
         |scene| {
             scene.deployment.strategy =
@@ -96,22 +96,22 @@ fn open_hold_continues_when_workload_becomes_unsupported() {
         },
     ];
     let blocked = &["web-7d9f-x-web7d9fx: Active HandoverBlocked", "event: EvictionHeld", "warning: HandoverBlocked"];
-    for bend in bends {
+    for modify in changes {
         check_actions(vec![
-            ("nothing can be restarted", Scene::requested().with(bend), blocked),
+            ("nothing can be restarted", Scene::requested().with(modify), blocked),
             (
                 "the replacement starts",
-                Scene::starting().with(bend),
+                Scene::starting().with(modify),
                 &["web-7d9f-x-web7d9fx: Active ReplacementStarting"],
             ),
-            ("the replacement is available", Scene::ready_for(0).with(bend), HANDED_OVER),
-            ("the replacement never becomes available", at(600, Scene::starting().with(bend)), EXPIRED),
+            ("the replacement is available", Scene::ready_for(0).with(modify), HANDED_OVER),
+            ("the replacement never becomes available", at_second(600, Scene::starting().with(modify)), EXPIRED),
         ]);
     }
-    let two = Scene::starting().with(|scene| scene.deployment.replicas = 2);
+    let two_replicas = Scene::starting().with(|scene| scene.deployment.replicas = 2);
     check_actions(vec![(
         "a second pod of the old revision serves",
-        two.with(|scene| scene.pods.push(pod("z", OLD, "node-3"))),
+        two_replicas.with(|scene| scene.pods.push(pod("z", OLD, "node-3"))),
         HANDED_OVER,
     )]);
 }
@@ -136,25 +136,25 @@ fn a_hold_ends_when_its_deployment_is_gone() {
 
 #[test]
 fn reverted_restart_is_retried_only_once() {
-    let second = Scene::reverted().with(|scene| scene.deployment.records[0].second_try = true);
-    let undone = Scene::reverted().with(|scene| scene.deployment.records.clear());
-    let again = &[
+    let second_try = Scene::reverted().with(|scene| scene.deployment.records[0].second_try = true);
+    let record_removed = Scene::reverted().with(|scene| scene.deployment.records.clear());
+    let restarted_again = &[
         "web-7d9f-x-web7d9fx: Active Restarting",
         "template: slot a, records web-7d9f-x-uid",
         "warning: RestartRenewed",
     ];
     check_actions(vec![
-        ("the restart was reverted once", Scene::reverted(), again),
-        ("the restart was reverted once, and its record was removed", undone.clone(), again),
+        ("the restart was reverted once", Scene::reverted(), restarted_again),
+        ("the restart was reverted once, and its record was removed", record_removed.clone(), restarted_again),
         (
             "the hold shows an earlier revert",
-            undone.with(|scene| scene.holds[0].status.reverted_at = Some(after(0))),
+            record_removed.with(|scene| scene.holds[0].status.reverted_at = Some(after(0))),
             REVERTED,
         ),
-        ("the record shows an earlier revert", second.clone(), REVERTED),
+        ("the record shows an earlier revert", second_try.clone(), REVERTED),
         (
             "the restart was reverted twice, and the reverting rollout is in progress",
-            second.with(|scene| scene.deployment.status.replicas = 2),
+            second_try.with(|scene| scene.deployment.status.replicas = 2),
             REVERTED,
         ),
         (
@@ -173,58 +173,59 @@ fn reverted_restart_is_retried_only_once() {
 #[test]
 fn a_hold_expires_at_its_deadline_and_not_before() {
     check_actions(vec![
-        ("no leader ever reconciled the hold", at(600, Scene::requested()), EXPIRED),
-        ("the replacement never becomes available", at(600, Scene::starting()), EXPIRED),
-        ("Recreate, and the pod does not terminate", recreate(at(600, Scene::rolling())), EXPIRED),
-        ("the deadline passed long ago", at(6000, Scene::starting()), EXPIRED),
+        ("no leader ever reconciled the hold", at_second(600, Scene::requested()), EXPIRED),
+        ("the replacement never becomes available", at_second(600, Scene::starting()), EXPIRED),
+        ("Recreate, and the pod does not terminate", recreate(at_second(600, Scene::rolling())), EXPIRED),
+        ("the deadline passed long ago", at_second(6000, Scene::starting()), EXPIRED),
         (
             "the pod was evicted and replaced while no controller was running",
-            at(600, Scene::requested().with(|scene| scene.victim().uid = "another-uid".into())),
+            at_second(600, Scene::requested().with(|scene| scene.victim().uid = "another-uid".into())),
             EXPIRED,
         ),
     ]);
     for seconds in [0, 599] {
-        let words = describe_plan(&at(seconds, Scene::starting()).plan()).concat();
-        assert_eq!(words, ["web-7d9f-x-web7d9fx: Active ReplacementStarting"], "after {seconds} s");
+        let actions = describe_plan(&at_second(seconds, Scene::starting()).plan()).concat();
+        assert_eq!(actions, ["web-7d9f-x-web7d9fx: Active ReplacementStarting"], "after {seconds} s");
     }
 }
 
 #[test]
 fn a_failed_handover_is_rolled_back_once_before_the_release() {
-    let undone: &[&str] = &[
+    let rolled_back: &[&str] = &[
         "web-7d9f-x-web7d9fx: Active RollingBack",
         "template: slot none, records web-7d9f-x-uid undone",
         "warning: HandoverRolledBack",
     ];
-    let marked = |scene: Scene| roll_back(scene).with(|scene| scene.deployment.records[0].rolled_back = true);
+    let already_rolled_back =
+        |scene: Scene| roll_back(scene).with(|scene| scene.deployment.records[0].rolled_back = true);
     check_actions(vec![
-        ("the deadline passed", roll_back(at(600, Scene::starting())), undone),
-        ("onFailure: Release does not change the template", at(600, Scene::starting()), EXPIRED),
-        ("there is no restart to roll back", roll_back(at(600, Scene::requested())), EXPIRED),
+        ("the deadline passed", roll_back(at_second(600, Scene::starting())), rolled_back),
+        ("onFailure: Release does not change the template", at_second(600, Scene::starting()), EXPIRED),
+        ("there is no restart to roll back", roll_back(at_second(600, Scene::requested())), EXPIRED),
         (
             "another client changed the slot",
-            roll_back(at(600, Scene::starting())).with(|scene| scene.deployment.slot = Some("b".into())),
+            roll_back(at_second(600, Scene::starting())).with(|scene| scene.deployment.slot = Some("b".into())),
             EXPIRED,
         ),
         (
             "the Deployment was replaced, so its revision is unknown",
-            roll_back(at(600, Scene::starting())).with(|scene| scene.deployment.revision = None),
+            roll_back(at_second(600, Scene::starting())).with(|scene| scene.deployment.revision = None),
             EXPIRED,
         ),
         (
             "the Deployment controller has not observed a newer spec",
-            roll_back(at(600, Scene::starting())).with(|scene| scene.deployment.generation = 3),
+            roll_back(at_second(600, Scene::starting())).with(|scene| scene.deployment.generation = 3),
             EXPIRED,
         ),
         (
             "a user's rollout after the restart is not reverted",
-            roll_back(at(600, Scene::starting())).with(|scene| {
+            roll_back(at_second(600, Scene::starting())).with(|scene| {
                 scene.deployment.revision = Some(3);
                 scene.sets.push(crate::testing::replica_set("user", 3, Some("a")));
             }),
             EXPIRED,
         ),
-        ("already rolled back: the release follows", marked(at(600, Scene::reverted())), EXPIRED),
+        ("already rolled back: the release follows", already_rolled_back(at_second(600, Scene::reverted())), EXPIRED),
         (
             "RollBack was chosen after the release: too late",
             roll_back(Scene::starting()).with(|scene| scene.holds[0].status.phase = Phase::Released),
@@ -254,7 +255,7 @@ fn hold_completes_when_pod_is_gone_and_workload_available() {
         ("the pod is gone, its replacement is available", gone(Scene::ready_for(0)), COMPLETED),
         ("the pod is gone, its replacement is starting", gone(Scene::starting()), &[]),
         ("the pod is gone, no replacement exists", gone(Scene::restarted()), &[]),
-        ("the replacement never becomes available", at(600, gone(Scene::starting())), COMPLETED),
+        ("the replacement never becomes available", at_second(600, gone(Scene::starting())), COMPLETED),
         ("the Deployment is paused", gone(Scene::starting()).with(|scene| scene.deployment.paused = true), COMPLETED),
         (
             "a pod with the same name and a different UID is a replacement",
@@ -263,9 +264,9 @@ fn hold_completes_when_pod_is_gone_and_workload_available() {
         ),
     ]);
     assert_eq!(gone(Scene::starting()).plan().wake_at, Some(after(600)), "ten minutes after the release");
-    let soon = gone(Scene::ready_for(3)).with(|scene| scene.deployment.min_ready_seconds = 10);
-    assert_eq!(soon.plan().wake_at, Some(after(7)));
-    assert_eq!(describe_plan(&soon.plan()), [[""; 0]; 0]);
+    let available_soon = gone(Scene::ready_for(3)).with(|scene| scene.deployment.min_ready_seconds = 10);
+    assert_eq!(available_soon.plan().wake_at, Some(after(7)));
+    assert_eq!(describe_plan(&available_soon.plan()), [[""; 0]; 0]);
 }
 
 #[test]
@@ -276,14 +277,18 @@ fn completed_hold_is_deleted_after_history_ttl() {
             scene.holds[0].status.completed_at = Some(after(10));
         })
     };
-    let long = 3_600 * 24 * 30;
+    let thirty_days = 3_600 * 24 * 30;
     check_actions(vec![
-        ("the TTL has not passed", at(3609, completed(Scene::handed_over())), &[]),
-        ("the TTL has passed", at(3610, completed(Scene::handed_over())), &["web-7d9f-x-web7d9fx: delete"]),
-        ("the pod was not evicted", at(long, completed(Scene::ready_for(0))), &["web-7d9f-x-web7d9fx: delete"]),
+        ("the TTL has not passed", at_second(3609, completed(Scene::handed_over())), &[]),
+        ("the TTL has passed", at_second(3610, completed(Scene::handed_over())), &["web-7d9f-x-web7d9fx: delete"]),
+        (
+            "the pod was not evicted",
+            at_second(thirty_days, completed(Scene::ready_for(0))),
+            &["web-7d9f-x-web7d9fx: delete"],
+        ),
         (
             "the pod with this name has a different UID",
-            at(long, completed(Scene::quiet().with(|scene| scene.holds = vec![hold(VICTIM, OLD)])))
+            at_second(thirty_days, completed(Scene::quiet().with(|scene| scene.holds = vec![hold(VICTIM, OLD)])))
                 .with(|scene| scene.victim().uid = "another-uid".into()),
             &["web-7d9f-x-web7d9fx: delete"],
         ),
@@ -312,9 +317,9 @@ fn holds_end_independently() {
 #[test]
 fn eviction_at_deadline_is_not_reported_as_handover() {
     // The client retried at the deadline, and the webhook allowed the eviction before the controller reconciled.
-    let evicted = at(600, Scene::starting()).with(|scene| scene.victim().terminating = true);
-    let gone = at(601, Scene::starting()).with(|scene| drop(scene.pods.remove(0)));
-    let served = at(600, Scene::ready_for(0)).with(|scene| scene.victim().terminating = true);
+    let evicted = at_second(600, Scene::starting()).with(|scene| scene.victim().terminating = true);
+    let gone = at_second(601, Scene::starting()).with(|scene| drop(scene.pods.remove(0)));
+    let served = at_second(600, Scene::ready_for(0)).with(|scene| scene.victim().terminating = true);
     check_actions(vec![
         ("the pod is terminating, no pod is available", evicted, EXPIRED),
         ("the pod is gone, no pod is available", gone, EXPIRED),
@@ -362,21 +367,21 @@ fn unschedulable_restart_is_rolled_back_after_release() {
 
 #[test]
 fn rollback_retry_does_not_change_status() {
-    let again = expired_unschedulable().with(|scene| {
+    let retry = expired_unschedulable().with(|scene| {
         let Action::UpdateHold { status, .. } = scene.plan().sequences.concat().swap_remove(0) else {
             panic!("the first action should update the hold");
         };
         scene.holds[0].status = status;
     });
-    let Action::UpdateHold { status, .. } = again.plan().sequences.concat().swap_remove(0) else {
+    let Action::UpdateHold { status, .. } = retry.plan().sequences.concat().swap_remove(0) else {
         panic!("the first action should update the hold");
     };
-    assert_eq!(status, again.holds[0].status);
+    assert_eq!(status, retry.holds[0].status);
 }
 
 #[test]
 fn rollback_policy_applies_after_eviction_at_deadline() {
-    let late = at(600, Scene::starting()).with(|scene| scene.victim().terminating = true);
+    let late = at_second(600, Scene::starting()).with(|scene| scene.victim().terminating = true);
     check_actions(vec![
         ("onFailure: Release does not change the template", late.clone(), EXPIRED),
         (

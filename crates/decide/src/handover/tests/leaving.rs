@@ -21,7 +21,7 @@ struct Case {
     rules: HandoverRules,
 }
 
-fn leaving(since: Timestamp) -> NodeRemoval {
+fn removal_since(since: Timestamp) -> NodeRemoval {
     NodeRemoval { by: "cordoned".into(), since, soft: false, notice: None, deadline: None, only_cordoned: false }
 }
 
@@ -29,7 +29,7 @@ fn leaving(since: Timestamp) -> NodeRemoval {
 fn cordoned() -> Case {
     let mut scene = Scene::quiet();
     scene.protection.as_mut().unwrap().settings.trigger = Trigger::OnNodeRemoval;
-    Case { scene, node: Some(leaving(after(-60))), rules: HandoverRules::default() }
+    Case { scene, node: Some(removal_since(after(-60))), rules: HandoverRules::default() }
 }
 
 /// Returns a proactive hold for the pod.
@@ -41,8 +41,8 @@ fn proactive_hold() -> HoldView {
 }
 
 impl Case {
-    fn with(mut self, bend: impl FnOnce(&mut Self)) -> Self {
-        bend(&mut self);
+    fn with(mut self, modify: impl FnOnce(&mut Self)) -> Self {
+        modify(&mut self);
         self
     }
 
@@ -56,13 +56,13 @@ impl Case {
 
     fn plan(&self) -> Plan {
         let scene = &self.scene;
-        let node_removals = self.node.iter().map(|leaving| ("node-1", leaving)).collect();
+        let node_removals = self.node.iter().map(|removal| ("node-1", removal)).collect();
         let workload = Workload { node_removals, ..scene.workload() };
-        let of = |hold: &HoldView| scene.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
+        let pod_for = |hold: &HoldView| scene.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
         reconcile(&Input {
             workload: Some(&workload),
             protection: scene.protection.as_ref(),
-            holds: scene.holds.iter().map(|hold| (hold, of(hold))).collect(),
+            holds: scene.holds.iter().map(|hold| (hold, pod_for(hold))).collect(),
             live: None,
             refused: None,
             rules: &self.rules,
@@ -83,10 +83,10 @@ impl Case {
 
 #[test]
 fn node_removal_starts_handover_of_serving_pod() {
-    let begins = vec![vec!["web-7d9f-x: hold, Doom", "event: NodeAboutToGo"]];
+    let started = vec![vec!["web-7d9f-x: hold, Doom", "event: NodeAboutToGo"]];
     let nothing: Vec<Vec<&str>> = Vec::new();
     let table = [
-        ("cordoned long enough", cordoned(), &begins),
+        ("cordoned long enough", cordoned(), &started),
         (
             "a policy that waits for evictions",
             cordoned().with(|case| {
@@ -98,8 +98,8 @@ fn node_removal_starts_handover_of_serving_pod() {
         ("a node that is not being removed", cordoned().with(|case| case.node = None), &nothing),
         ("a soft signal, Restart", cordoned().soft().with(|case| case.rules.soft_signals = true), &nothing),
         ("a soft signal, Scale, not enabled", cordoned().soft().scaling(), &nothing),
-        ("a soft signal, Scale", cordoned().soft().scaling().with(|case| case.rules.soft_signals = true), &begins),
-        ("a hard signal, Scale", cordoned().scaling(), &begins),
+        ("a soft signal, Scale", cordoned().soft().scaling().with(|case| case.rules.soft_signals = true), &started),
+        ("a hard signal, Scale", cordoned().scaling(), &started),
         ("a paused Deployment", cordoned().with(|case| case.scene.deployment.paused = true), &nothing),
         (
             "a Recreate Deployment, Scale",
@@ -143,37 +143,37 @@ fn several_pods_of_one_workload_begin_together() {
         case.scene.deployment.replicas = 2;
         case.scene.pods.push(pod("web-7d9f-a", OLD, "node-1"));
     });
-    let words = describe_plan(&case.plan());
+    let actions = describe_plan(&case.plan());
     assert_eq!(
-        words.iter().map(|step| &*step[0]).collect::<Vec<_>>(),
+        actions.iter().map(|step| &*step[0]).collect::<Vec<_>>(),
         ["web-7d9f-a: hold, Doom", "web-7d9f-x: hold, Doom"]
     );
 }
 
 #[test]
 fn signal_must_be_stable_before_handover_starts() {
-    let case = cordoned().with(|case| case.node = Some(leaving(after(-29))));
+    let case = cordoned().with(|case| case.node = Some(removal_since(after(-29))));
     let plan = case.plan();
     assert_eq!((plan.sequences.len(), plan.wake_at), (0, Some(after(1))));
-    assert_eq!(cordoned().with(|case| case.node = Some(leaving(after(-30)))).deadlines(), [after(600)]);
+    assert_eq!(cordoned().with(|case| case.node = Some(removal_since(after(-30)))).deadlines(), [after(600)]);
 }
 
 #[test]
 fn notice_period_skips_stability_wait() {
-    let noticed = |since, seconds| {
+    let with_notice = |since, seconds| {
         let notice = Some(SignedDuration::from_secs(seconds));
-        cordoned().with(|case| case.node = Some(NodeRemoval { notice, ..leaving(since) }))
+        cordoned().with(|case| case.node = Some(NodeRemoval { notice, ..removal_since(since) }))
     };
-    assert_eq!(noticed(START, 90).deadlines(), [after(90)], "starts immediately, capped by the notice period");
-    assert_eq!(noticed(START, 3600).deadlines(), [after(600)], "capped by the policy");
-    assert_eq!(noticed(after(-90), 90).deadlines(), [], "the notice period has already ended");
+    assert_eq!(with_notice(START, 90).deadlines(), [after(90)], "starts immediately, capped by the notice period");
+    assert_eq!(with_notice(START, 3600).deadlines(), [after(600)], "capped by the policy");
+    assert_eq!(with_notice(after(-90), 90).deadlines(), [], "the notice period has already ended");
 }
 
 #[test]
 fn requested_hold_expires_with_notice_period() {
     let mut case = cordoned();
     case.scene.holds.push(hold(VICTIM, OLD));
-    case.node = Some(NodeRemoval { notice: Some(SignedDuration::from_secs(90)), ..leaving(START) });
+    case.node = Some(NodeRemoval { notice: Some(SignedDuration::from_secs(90)), ..removal_since(START) });
     let plan = case.plan();
     let records = plan.sequences.iter().flatten().find_map(|action| match action {
         Action::PatchTemplate { records, .. } => Some(records.clone()),
@@ -188,9 +188,9 @@ fn requested_hold_expires_with_notice_period() {
 fn proactive_hold_restarts_without_eviction_held_event() {
     let mut case = cordoned();
     case.scene.holds.push(proactive_hold());
-    let words = describe_plan(&case.plan());
+    let actions = describe_plan(&case.plan());
     assert_eq!(
-        words,
+        actions,
         [[
             "web-7d9f-x-web7d9fx: Active Restarting",
             "template: slot a, records web-7d9f-x-uid",
@@ -202,22 +202,27 @@ fn proactive_hold_restarts_without_eviction_held_event() {
 #[test]
 fn hold_is_deleted_if_signal_clears_before_handover() {
     let withdrawn = ["web-7d9f-x-web7d9fx: delete", "event: NodeStays"];
-    let stays = |bend: &dyn Fn(&mut Case)| {
+    let actions_without_signal = |modify: &dyn Fn(&mut Case)| {
         let mut case = cordoned();
         case.scene.holds.push(proactive_hold());
         case.node = None;
-        bend(&mut case);
+        modify(&mut case);
         describe_plan(&case.plan()).concat()
     };
-    assert_eq!(stays(&|_| {}), withdrawn);
-    assert_eq!(stays(&|case| case.scene.holds[0].status.phase = Phase::Active), withdrawn, "no restart has started");
+    assert_eq!(actions_without_signal(&|_| {}), withdrawn);
     assert_eq!(
-        stays(&|case| case.node = Some(NodeRemoval { soft: true, ..leaving(START) })),
+        actions_without_signal(&|case| case.scene.holds[0].status.phase = Phase::Active),
+        withdrawn,
+        "no restart has started"
+    );
+    assert_eq!(
+        actions_without_signal(&|case| case.node = Some(NodeRemoval { soft: true, ..removal_since(START) })),
         withdrawn,
         "only a soft signal remains"
     );
-    let is_kept = |bend: &dyn Fn(&mut Case)| stays(bend).iter().all(|word| !word.contains("delete"));
-    assert!(is_kept(&|case| case.node = Some(leaving(START))), "the signal is back");
+    let is_kept =
+        |modify: &dyn Fn(&mut Case)| actions_without_signal(modify).iter().all(|word| !word.contains("delete"));
+    assert!(is_kept(&|case| case.node = Some(removal_since(START))), "the signal is back");
     assert!(is_kept(&|case| case.scene.holds[0].status.last_requested_at = Some(START)), "eviction was requested");
     assert!(is_kept(&|case| case.scene.holds[0].spec.trigger = HoldTrigger::Eviction), "an eviction created the hold");
     assert!(is_kept(&|case| case.scene.holds[0].status.from_revision = Some(1)), "a restart may be written");
@@ -228,7 +233,7 @@ fn hold_is_deleted_if_signal_clears_before_handover() {
 
 #[test]
 fn failed_proactive_handover_prevents_further_ones() {
-    for (outcome, begins) in [
+    for (outcome, should_start) in [
         (Outcome::Expired, false),
         (Outcome::Failed, false),
         (Outcome::Reverted, false),
@@ -244,7 +249,7 @@ fn failed_proactive_handover_prevents_further_ones() {
         former.status.phase = Phase::Completed;
         former.status.outcome = Some(outcome);
         case.scene.holds.push(former.clone());
-        assert_eq!(!case.deadlines().is_empty(), begins, "{outcome:?}");
+        assert_eq!(!case.deadlines().is_empty(), should_start, "{outcome:?}");
         case.scene.holds[0].spec.trigger = HoldTrigger::Eviction;
         assert_eq!(case.deadlines().len(), 1, "{outcome:?} of a requested eviction must not prevent a handover");
         case.scene.holds[0].spec.victim_node = "node-1".into();
@@ -264,11 +269,13 @@ fn replacement_on_same_node_is_skipped_until_signal_clears() {
     former.status.completed_at = Some(after(10));
     // One day later, with a controller that first observed the signal a minute ago.
     let mut case = cordoned().with(|case| (case.scene.now, case.scene.holds) = (after(86_400), vec![former]));
-    case.node = Some(leaving(after(86_340)));
+    case.node = Some(removal_since(after(86_340)));
     assert_eq!(describe_plan(&case.plan()), [[""; 0]; 0]);
 
-    let stayed = case.clone().with(|case| case.node = None).plan();
-    let [Action::UpdateHold { status, .. }] = &stayed.sequences.concat()[..] else { panic!("{stayed:?}") };
+    let plan_without_signal = case.clone().with(|case| case.node = None).plan();
+    let [Action::UpdateHold { status, .. }] = &plan_without_signal.sequences.concat()[..] else {
+        panic!("{plan_without_signal:?}")
+    };
     case.scene.holds[0].status = status.clone();
     assert_eq!(case.deadlines().len(), 1);
 }
@@ -359,21 +366,25 @@ fn deadline_shortened_by_notice_survives_leader_change() {
         });
         updates.collect::<Vec<_>>()
     };
-    let noticed = |scene: Scene, since| {
-        let node = NodeRemoval { notice: Some(SignedDuration::from_secs(90)), ..leaving(since) };
+    let with_notice = |scene: Scene, since| {
+        let node = NodeRemoval { notice: Some(SignedDuration::from_secs(90)), ..removal_since(since) };
         Case { scene, node: Some(node), rules: HandoverRules::default() }
     };
-    assert_eq!(deadlines(&noticed(Scene::requested(), START)), [Some(after(90))], "in the hold's first status update");
+    assert_eq!(
+        deadlines(&with_notice(Scene::requested(), START)),
+        [Some(after(90))],
+        "in the hold's first status update"
+    );
     let mut waiting = Scene::restarted();
-    let told = Case { node: None, ..noticed(waiting.clone(), START) }.plan().sequences.concat();
-    if let Some(Action::UpdateHold { status, .. }) = told.first() {
+    let actions = Case { node: None, ..with_notice(waiting.clone(), START) }.plan().sequences.concat();
+    if let Some(Action::UpdateHold { status, .. }) = actions.first() {
         waiting.holds[0].status = status.clone();
     }
-    assert_eq!(deadlines(&Case { node: None, ..noticed(waiting.clone(), START) }), [], "nothing changed");
-    assert_eq!(deadlines(&noticed(waiting.clone(), START)), [Some(after(90))], "in a separate write");
+    assert_eq!(deadlines(&Case { node: None, ..with_notice(waiting.clone(), START) }), [], "nothing changed");
+    assert_eq!(deadlines(&with_notice(waiting.clone(), START)), [Some(after(90))], "in a separate write");
     // The hold's view now has the shorter deadline. The next leader observes the notice later.
     waiting.holds[0].status.deadline = Some(after(90));
     waiting.holds[0].spec.deadline = after(90);
-    let next = noticed(waiting, after(60));
+    let next = with_notice(waiting, after(60));
     assert_eq!((deadlines(&next), next.plan().wake_at), (vec![], Some(after(90))), "the stored deadline still applies");
 }

@@ -23,10 +23,10 @@ const RESTART: &[&str] = &[
 
 #[test]
 fn a_steady_workload_is_restarted_once() {
-    let active = |bend: fn(&mut Scene)| {
+    let active = |modify: fn(&mut Scene)| {
         Scene::restarted().with(|scene| {
             scene.deployment = Scene::quiet().deployment;
-            bend(scene);
+            modify(scene);
         })
     };
     check(vec![
@@ -137,7 +137,7 @@ fn apply_status_updates(scene: Scene) -> Scene {
 #[test]
 fn waiting_status_is_written_once() {
     let recreate = |scene: Scene| scene.with(|scene| scene.deployment.strategy = Strategy::Recreate);
-    let release = Scene::requested().with(|scene| {
+    let user_rollout = Scene::requested().with(|scene| {
         scene.deployment.revision = Some(2);
         scene.sets.push(replica_set(NEW, 2, None));
     });
@@ -151,7 +151,7 @@ fn waiting_status_is_written_once() {
             Scene::ready_for(1).with(|scene| scene.deployment.min_ready_seconds = 9),
             "ReplacementNotAvailable",
         ),
-        ("a user's rollout replaces a pod of an old revision: no restart", release, "ReplacementNotCreated"),
+        ("a user's rollout replaces a pod of an old revision: no restart", user_rollout, "ReplacementNotCreated"),
         (
             "a user's rollout to the pod's revision is in progress: no restart until it completes",
             Scene::requested().with(|scene| scene.deployment.status.replicas = 2),
@@ -169,9 +169,9 @@ fn waiting_status_is_written_once() {
         expected.extend(pending.then(|| "event: EvictionHeld".to_owned()));
         assert_eq!(describe_plan(&scene.plan()), [expected], "{name}");
 
-        let resting = apply_status_updates(scene);
-        assert_eq!(describe_plan(&resting.plan()), [[""; 0]; 0], "{name}: a second reconcile writes nothing");
-        assert!(resting.plan().wake_at.is_some_and(|at| at > resting.now), "{name}: the hold is requeued");
+        let settled = apply_status_updates(scene);
+        assert_eq!(describe_plan(&settled.plan()), [[""; 0]; 0], "{name}: a second reconcile writes nothing");
+        assert!(settled.plan().wake_at.is_some_and(|at| at > settled.now), "{name}: the hold is requeued");
     }
 }
 
@@ -245,29 +245,29 @@ fn a_restart_is_never_made_a_third_time() {
         scene.deployment.records[0].second_try = true;
         scene.holds[0].status.reverted_at = Some(after(0));
     });
-    let at_rest = |bend: fn(&mut Scene)| second.clone().with(bend);
+    let second_try_with = |modify: fn(&mut Scene)| second.clone().with(modify);
     let table = [
-        ("the record is on the Deployment", at_rest(|_| ())),
+        ("the record is on the Deployment", second_try_with(|_| ())),
         (
             "the record was removed before the hold recorded the restart, but the revision has increased",
-            at_rest(|scene| scene.deployment.records.clear()),
+            second_try_with(|scene| scene.deployment.records.clear()),
         ),
         (
             "the hold was deleted and recreated, and the record remains",
-            at_rest(|scene| scene.holds[0].status = HoldStatus::default()),
+            second_try_with(|scene| scene.holds[0].status = HoldStatus::default()),
         ),
     ];
     for (name, scene) in table {
-        let words = describe_plan(&scene.plan()).concat();
-        assert!(!words.iter().any(|word| word.starts_with("template")), "{name}: {words:?}");
-        assert_eq!(words[0], "web-7d9f-x-web7d9fx: Released Reverted", "{name}");
+        let actions = describe_plan(&scene.plan()).concat();
+        assert!(!actions.iter().any(|word| word.starts_with("template")), "{name}: {actions:?}");
+        assert_eq!(actions[0], "web-7d9f-x-web7d9fx: Released Reverted", "{name}");
     }
 }
 
 #[test]
 fn stale_deployment_is_not_restarted_or_seen_as_reverted() {
     // Another controller restarted the Deployment and updated the hold. This controller's Deployment cache is stale.
-    let noted = |from_revision| {
+    let restart_recorded_from = |from_revision| {
         Scene::restarted().with(|scene| {
             scene.deployment = Scene::quiet().deployment;
             scene.holds[0].status.restarted_at = Some(after(1));
@@ -276,9 +276,9 @@ fn stale_deployment_is_not_restarted_or_seen_as_reverted() {
     };
     let waits: &[&str] = &["web-7d9f-x-web7d9fx: Active AwaitingRestart"];
     check(vec![
-        ("the cache shows the revision before the restart", noted(Some(1)), waits),
-        ("the cache shows an even older revision", noted(Some(5)), waits),
-        ("the hold was recreated and has no revision", noted(None), waits),
+        ("the cache shows the revision before the restart", restart_recorded_from(Some(1)), waits),
+        ("the cache shows an even older revision", restart_recorded_from(Some(5)), waits),
+        ("the hold was recreated and has no revision", restart_recorded_from(None), waits),
     ]);
 }
 
@@ -306,9 +306,9 @@ fn cache_order_does_not_affect_plan() {
         scene.holds.push(second);
         scene.pods.push(pod("web-7d9f-z", OLD, "node-1"));
     });
-    let one = scene.plan();
+    let original_plan = scene.plan();
     scene.pods.reverse();
     scene.holds.reverse();
     scene.sets.reverse();
-    assert_eq!(scene.plan(), one);
+    assert_eq!(scene.plan(), original_plan);
 }

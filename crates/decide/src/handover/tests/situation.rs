@@ -5,7 +5,7 @@ use crate::handover::situation::Replacement;
 use crate::testing::{NEW, OLD, REPLACEMENT, Scene, after, pod, replica_set};
 use crate::view::{PodPhase, PodView, Strategy};
 
-fn word(situation: &Situation<'_>) -> String {
+fn describe_situation(situation: &Situation<'_>) -> String {
     match situation {
         Situation::Served { by } => format!("Served by {}", by.name),
         Situation::Unobserved => "Unobserved".into(),
@@ -17,47 +17,47 @@ fn word(situation: &Situation<'_>) -> String {
 
 fn check(table: Vec<(&str, Scene, &str)>) {
     for (name, scene, expected) in table {
-        assert_eq!(word(&scene.situation()), expected, "{name}");
+        assert_eq!(describe_situation(&scene.situation()), expected, "{name}");
     }
 }
 
 #[test]
 fn rolled_out_workload_is_steady() {
-    let bent = |bend: fn(&mut Scene)| Scene::quiet().with(bend);
+    let quiet_with = |modify: fn(&mut Scene)| Scene::quiet().with(modify);
     check(vec![
         ("one available pod of the newest revision", Scene::quiet(), "Steady"),
-        ("the node does not have to be marked for removal", bent(|scene| scene.leaving.clear()), "Steady"),
-        ("the pod is not available yet", bent(|scene| scene.deployment.status.available = 0), "Settling"),
-        ("a pod of an old revision still runs", bent(|scene| scene.deployment.status.replicas = 2), "Settling"),
+        ("the node does not have to be marked for removal", quiet_with(|scene| scene.leaving.clear()), "Steady"),
+        ("the pod is not available yet", quiet_with(|scene| scene.deployment.status.available = 0), "Settling"),
+        ("a pod of an old revision still runs", quiet_with(|scene| scene.deployment.status.replicas = 2), "Settling"),
         (
             "no pod is counted as updated, so the newest ReplicaSet does not exist yet",
-            bent(|scene| scene.deployment.status.updated = 0),
+            quiet_with(|scene| scene.deployment.status.updated = 0),
             "Unobserved",
         ),
-        ("a newer spec was not observed", bent(|scene| scene.deployment.generation = 2), "Unobserved"),
+        ("a newer spec was not observed", quiet_with(|scene| scene.deployment.generation = 2), "Unobserved"),
     ]);
 }
 
 #[test]
 fn newest_revision_needs_matching_slot_and_generation() {
-    let bent = |bend: fn(&mut Scene)| Scene::rolling().with(bend);
+    let rolling_with = |modify: fn(&mut Scene)| Scene::rolling().with(modify);
     check(vec![
         ("revision, slot and generation agree", Scene::rolling(), "Rolling: ReplacementNotCreated"),
-        ("the Deployment has no revision", bent(|scene| scene.deployment.revision = None), "Unobserved"),
-        ("its ReplicaSet is not in the cache yet", bent(|scene| drop(scene.sets.pop())), "Unobserved"),
+        ("the Deployment has no revision", rolling_with(|scene| scene.deployment.revision = None), "Unobserved"),
+        ("its ReplicaSet is not in the cache yet", rolling_with(|scene| drop(scene.sets.pop())), "Unobserved"),
         (
             "the generation is observed, the revision is still the old ReplicaSet's",
-            bent(|scene| scene.deployment.revision = Some(1)),
+            rolling_with(|scene| scene.deployment.revision = Some(1)),
             "Unobserved",
         ),
         (
             "the ReplicaSet of that revision is of another slot",
-            bent(|scene| scene.sets[1].slot = Some("b".into())),
+            rolling_with(|scene| scene.sets[1].slot = Some("b".into())),
             "Unobserved",
         ),
         (
             "another client removed the slot, and the rollback is not observed",
-            bent(|scene| (scene.deployment.slot, scene.deployment.generation) = (None, 3)),
+            rolling_with(|scene| (scene.deployment.slot, scene.deployment.generation) = (None, 3)),
             "Unobserved",
         ),
         (
@@ -73,32 +73,44 @@ fn newest_revision_needs_matching_slot_and_generation() {
 
 #[test]
 fn replacement_must_be_newest_available_and_on_stable_node() {
-    let bent = |bend: fn(&mut Scene)| Scene::ready_for(0).with(bend);
+    let ready_with = |modify: fn(&mut Scene)| Scene::ready_for(0).with(modify);
     let waiting = |seconds| Scene::ready_for(seconds).with(|scene| scene.deployment.min_ready_seconds = 10);
     check(vec![
         ("ready, and no minReadySeconds to wait for", Scene::ready_for(0), "Served by web-58c6-y"),
         ("ready for minReadySeconds", waiting(10), "Served by web-58c6-y"),
         ("ready for one second less than minReadySeconds", waiting(9), "Rolling: ReplacementNotAvailable"),
-        ("its node is being removed", bent(|scene| scene.leaving.push("node-2")), "Rolling: ReplacementOnDoomedNode"),
+        (
+            "its node is being removed",
+            ready_with(|scene| scene.leaving.push("node-2")),
+            "Rolling: ReplacementOnDoomedNode",
+        ),
         (
             "the replacement is on the held pod's node",
-            bent(|scene| {
+            ready_with(|scene| {
                 scene.leaving.clear();
                 scene.replacement().node = Some("node-1".into());
             }),
             "Rolling: ReplacementOnDoomedNode",
         ),
-        ("terminating pod", bent(|scene| scene.replacement().terminating = true), "Rolling: ReplacementNotCreated"),
-        ("failed pod", bent(|scene| scene.replacement().phase = PodPhase::Failed), "Rolling: ReplacementNotCreated"),
-        ("unready pod", bent(|scene| scene.replacement().ready_since = None), "Rolling: ReplacementNotReady"),
+        (
+            "terminating pod",
+            ready_with(|scene| scene.replacement().terminating = true),
+            "Rolling: ReplacementNotCreated",
+        ),
+        (
+            "failed pod",
+            ready_with(|scene| scene.replacement().phase = PodPhase::Failed),
+            "Rolling: ReplacementNotCreated",
+        ),
+        ("unready pod", ready_with(|scene| scene.replacement().ready_since = None), "Rolling: ReplacementNotReady"),
         (
             "the replacement belongs to an old revision",
-            bent(|scene| scene.replacement().replica_set = Some("rs-older".into())),
+            ready_with(|scene| scene.replacement().replica_set = Some("rs-older".into())),
             "Rolling: ReplacementNotCreated",
         ),
         (
             "a newer spec is not observed, so the replacement may belong to an old revision",
-            bent(|scene| scene.deployment.generation = 3),
+            ready_with(|scene| scene.deployment.generation = 3),
             "Unobserved",
         ),
         (
@@ -111,9 +123,9 @@ fn replacement_must_be_newest_available_and_on_stable_node() {
 
 #[test]
 fn reason_describes_most_advanced_replacement() {
-    let candidate = |name: &str, bend: fn(&mut PodView)| {
+    let candidate = |name: &str, modify: fn(&mut PodView)| {
         let mut candidate = pod(name, NEW, "node-2");
-        bend(&mut candidate);
+        modify(&mut candidate);
         candidate
     };
     // Ordered from closest to being available to farthest.
@@ -137,11 +149,11 @@ fn reason_describes_most_advanced_replacement() {
         let mut scene = Scene::rolling();
         scene.deployment.min_ready_seconds = 10;
         scene.pods.extend(order[first..].iter().cloned());
-        assert_eq!(word(&scene.situation()), format!("Rolling: {reason}"));
+        assert_eq!(describe_situation(&scene.situation()), format!("Rolling: {reason}"));
         scene.pods[1..].reverse();
-        assert_eq!(word(&scene.situation()), format!("Rolling: {reason}"), "in the other order");
+        assert_eq!(describe_situation(&scene.situation()), format!("Rolling: {reason}"), "in the other order");
     }
     let recreate = Scene::rolling().with(|scene| scene.deployment.strategy = Strategy::Recreate);
     assert_eq!(recreate.situation(), Situation::Rolling(Replacement::AfterTermination));
-    assert_eq!(word(&Scene::starting().situation()), "Rolling: ReplacementStarting", "{REPLACEMENT}");
+    assert_eq!(describe_situation(&Scene::starting().situation()), "Rolling: ReplacementStarting", "{REPLACEMENT}");
 }

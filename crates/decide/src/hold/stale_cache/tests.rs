@@ -43,36 +43,36 @@ fn protected_pod_ahead_of_cache_is_held_for_30_seconds() {
         PodProtection { rule: true, policy: false, unready: false },
         PodProtection { rule: false, policy: true, unready: false },
     );
-    let nobody = PodProtection { rule: false, policy: false, unready: false };
+    let unprotected = PodProtection { rule: false, policy: false, unready: false };
     let unready = PodView { ready_since: None, ..serving() };
     let waiting = PodView { phase: PodPhase::Pending, ..unready.clone() };
     let unbound = PodView { node: None, ..waiting.clone() };
-    let going = PodView { terminating: true, ..serving() };
+    let terminating = PodView { terminating: true, ..serving() };
     let ended = PodView { phase: PodPhase::Succeeded, ..serving() };
     let rules = Rules { ignore_evictors: vec!["harmless".into()], ignore_restarters: true, ..Rules::default() };
     let drainer = request();
-    let harmless = Request { evictor: "harmless", ..request() };
-    let another = Request { uid: Some("other"), ..request() };
+    let ignored_client = Request { evictor: "harmless", ..request() };
+    let other_uid = Request { uid: Some("other"), ..request() };
     let resizer = Request { evictor: "system:serviceaccount:kube-system:vpa-updater", ..request() };
-    for (name, request, live, concern, seconds, expected) in [
+    for (name, request, live, protection, seconds, expected) in [
         ("protected", drainer, serving(), policy, 0, true),
         ("selected by a busy rule", drainer, serving(), rule, 0, true),
-        ("unprotected", drainer, serving(), nobody, 0, false),
+        ("unprotected", drainer, serving(), unprotected, 0, false),
         ("selected by a busy rule and not ready", drainer, unready.clone(), rule, 0, true),
         ("not ready, Recreate", drainer, unready.clone(), PodProtection { unready: true, ..policy }, 0, true),
         ("protected and not ready", drainer, unready, policy, 0, false),
         ("not started", drainer, waiting, rule, 0, false),
         ("not bound", drainer, unbound, rule, 0, false),
-        ("terminating", drainer, going, rule, 0, false),
+        ("terminating", drainer, terminating, rule, 0, false),
         ("finished", drainer, ended, rule, 0, false),
-        ("the request is for another UID", another, serving(), rule, 0, false),
+        ("the request is for another UID", other_uid, serving(), rule, 0, false),
         ("just before the grace period ends", drainer, serving(), policy, 29, true),
         ("the grace period has ended", drainer, serving(), policy, 30, false),
-        ("an ignored client", harmless, serving(), rule, 0, false),
+        ("an ignored client", ignored_client, serving(), rule, 0, false),
         ("a restarter evicts a protected pod", resizer, serving(), policy, 0, false),
         ("a restarter evicts a busy pod", resizer, serving(), rule, 0, true),
     ] {
-        let held = hold(&request, &rules, &live, concern, at(0), at(seconds));
+        let held = hold(&request, &rules, &live, protection, at(0), at(seconds));
         assert_eq!(held.is_some(), expected, "{name}");
         assert!(held.is_none_or(|held| held.deadline == at(30).wall), "{name}");
     }

@@ -10,7 +10,7 @@ pub(super) fn released_hold(phase: Phase) -> HoldView {
 /// Returns the cases that are allowed without storing in-memory state or a record.
 pub(super) fn allowed_cases() -> Vec<(&'static str, Case, &'static str)> {
     let quiet = || Case::new(Scene::quiet());
-    let bent = |bend: fn(&mut Scene)| Case::new(Scene::quiet().with(bend));
+    let quiet_with = |modify: fn(&mut Scene)| Case::new(Scene::quiet().with(modify));
     let lossy = Strategy::RollingUpdate { max_surge: IntOrPercent::Int(0), max_unavailable: IntOrPercent::Int(1) };
     vec![
         ("an excluded namespace", quiet().with(|case| case.namespace = "kube-system"), "ExcludedNamespace"),
@@ -20,32 +20,32 @@ pub(super) fn allowed_cases() -> Vec<(&'static str, Case, &'static str)> {
             "ExcludedNamespace",
         ),
         ("a replica whose caches have not synced fails open", quiet().with(|case| case.synced = false), "NotSynced"),
-        ("an unknown pod", quiet().with(|case| case.known = false), "UnknownPod"),
+        ("an unknown pod", quiet().with(|case| case.is_pod_cached = false), "UnknownPod"),
         (
             "the client meant another pod of that name",
             quiet().with(|case| case.uid = Some("another-uid")),
             "UidMismatch",
         ),
-        ("a pod that is being deleted", bent(|scene| scene.victim().terminating = true), "Terminating"),
-        ("a pod that succeeded", bent(|scene| scene.victim().phase = PodPhase::Succeeded), "Finished"),
-        ("a pod that failed", bent(|scene| scene.victim().phase = PodPhase::Failed), "Finished"),
-        ("a pod that has not started", bent(|scene| scene.victim().phase = PodPhase::Pending), "Pending"),
-        ("a pod that is not bound", bent(|scene| scene.victim().node = None), "Pending"),
-        ("a pod that is not ready", bent(|scene| scene.victim().ready_since = None), "NotReady"),
-        ("an unprotected Deployment", bent(|scene| scene.protection = None), "NotProtected"),
+        ("a pod that is being deleted", quiet_with(|scene| scene.victim().terminating = true), "Terminating"),
+        ("a pod that succeeded", quiet_with(|scene| scene.victim().phase = PodPhase::Succeeded), "Finished"),
+        ("a pod that failed", quiet_with(|scene| scene.victim().phase = PodPhase::Failed), "Finished"),
+        ("a pod that has not started", quiet_with(|scene| scene.victim().phase = PodPhase::Pending), "Pending"),
+        ("a pod that is not bound", quiet_with(|scene| scene.victim().node = None), "Pending"),
+        ("a pod that is not ready", quiet_with(|scene| scene.victim().ready_since = None), "NotReady"),
+        ("an unprotected Deployment", quiet_with(|scene| scene.protection = None), "NotProtected"),
         ("a client that the configuration ignores", quiet().with(|case| case.evictor = "vpa"), "IgnoredEvictor"),
         (
             "a client that the policy ignores",
-            bent(|scene| {
+            quiet_with(|scene| {
                 scene.protection.as_mut().unwrap().settings.ignore_evictors = vec!["drain*".into()];
             }),
             "IgnoredEvictor",
         ),
-        ("a paused Deployment cannot roll", bent(|scene| scene.deployment.paused = true), "Paused"),
-        ("zero replicas leave nothing to hand over", bent(|scene| scene.deployment.replicas = 0), "ZeroReplicas"),
+        ("a paused Deployment cannot roll", quiet_with(|scene| scene.deployment.paused = true), "Paused"),
+        ("zero replicas leave nothing to hand over", quiet_with(|scene| scene.deployment.replicas = 0), "ZeroReplicas"),
         (
             "Restart does not support several replicas",
-            bent(|scene| scene.deployment.replicas = 3),
+            quiet_with(|scene| scene.deployment.replicas = 3),
             "MoreThanOneReplica",
         ),
         (
@@ -58,7 +58,7 @@ pub(super) fn allowed_cases() -> Vec<(&'static str, Case, &'static str)> {
 
 /// Returns the cases that release the pod for the rest of its drain.
 pub(super) fn released() -> Vec<(&'static str, Case, &'static str)> {
-    let twice = || Scene::reverted().with(|scene| scene.deployment.records[0].second_try = true);
+    let reverted_twice = || Scene::reverted().with(|scene| scene.deployment.records[0].second_try = true);
     let late = |scene: Scene| Case::new(scene).requested_ago(600);
     vec![
         (
@@ -123,10 +123,10 @@ pub(super) fn released() -> Vec<(&'static str, Case, &'static str)> {
             "DeadlinePassed",
         ),
         ("an unrecorded hold ends after the grace period", Case::new(Scene::quiet()).requested_ago(30), "NotRecorded"),
-        ("the template was reverted twice, and the rollback is complete", Case::new(twice()), "Reverted"),
+        ("the template was reverted twice, and the rollback is complete", Case::new(reverted_twice()), "Reverted"),
         (
             "the template was reverted twice, and the rollback is in progress",
-            Case::new(twice().with(|scene| scene.deployment.status.replicas = 2)),
+            Case::new(reverted_twice().with(|scene| scene.deployment.status.replicas = 2)),
             "Reverted",
         ),
     ]
@@ -212,7 +212,7 @@ pub(super) fn holds() -> Vec<(&'static str, Case, &'static str, &'static str)> {
             "the new pod is available on a node that is also being removed",
             Case::new(Scene::ready_for(10).with(|scene| scene.leaving.push("node-2"))),
             "ReplacementOnDoomedNode",
-            "replacement pod web-58c6-y is on node node-2, which is also being removed",
+            "replacement pod web-58c6-y is on node node-2, which is also being removed; uncordon a node, or wait for that pod to move",
         ),
         (
             "the new pod is available on the held pod's node, which was not cordoned",
@@ -221,7 +221,7 @@ pub(super) fn holds() -> Vec<(&'static str, Case, &'static str, &'static str)> {
                 scene.replacement().node = Some("node-1".into());
             })),
             "ReplacementOnDoomedNode",
-            "replacement pod web-58c6-y is on node node-1, which is also being removed",
+            "replacement pod web-58c6-y is on node node-1, which is also being removed; uncordon a node, or wait for that pod to move",
         ),
     ]
 }

@@ -16,16 +16,17 @@ fn request_after_release(outcome: Outcome, second: i64) -> Case {
 #[test]
 fn request_after_abandon_after_gets_new_deadline() {
     let expired = |second| request_after_release(Outcome::Expired, second);
-    let noted = |case: Case| case.with(|case| case.scene.holds[0].status.last_requested_at = Some(after(100)));
-    let by = |trigger, case: Case| case.with(|case| case.scene.holds[0].spec.trigger = trigger);
+    let with_recorded_request =
+        |case: Case| case.with(|case| case.scene.holds[0].status.last_requested_at = Some(after(100)));
+    let with_trigger = |trigger, case: Case| case.with(|case| case.scene.holds[0].spec.trigger = trigger);
     let released_long_ago = expired(900).requested_ago(900).with(|case| {
         case.memory = case.memory.map(|memory| LocalHoldState { last: memory.first.uptime, released: true, ..memory });
     });
     for (name, case, deadline) in [
         ("the request arrives within abandonAfter", expired(360), None),
         ("the request arrives after abandonAfter", expired(361), Some(961)),
-        ("another replica received a request in between", noted(expired(459)), None),
-        ("abandonAfter has passed since the other replica's request", noted(expired(461)), Some(1061)),
+        ("another replica received a request in between", with_recorded_request(expired(459)), None),
+        ("abandonAfter has passed since the other replica's request", with_recorded_request(expired(461)), Some(1061)),
         ("this replica received requests throughout, but none was recorded", expired(900).requested_ago(900), None),
         ("this replica released it in the drain before", released_long_ago, Some(1500)),
         (
@@ -33,9 +34,17 @@ fn request_after_abandon_after_gets_new_deadline() {
             expired(5000).with(|case| case.scene.holds.clear()),
             Some(5600),
         ),
-        ("the first request after a proactive hold", by(HoldTrigger::NodeRemoval, expired(70)), Some(670)),
-        ("a proactive hold with an earlier request", noted(by(HoldTrigger::NodeRemoval, expired(110))), None),
-        ("an EvictionRequest was active until the release", by(HoldTrigger::EvictionRequest, expired(389)), None),
+        ("the first request after a proactive hold", with_trigger(HoldTrigger::NodeRemoval, expired(70)), Some(670)),
+        (
+            "a proactive hold with an earlier request",
+            with_recorded_request(with_trigger(HoldTrigger::NodeRemoval, expired(110))),
+            None,
+        ),
+        (
+            "an EvictionRequest was active until the release",
+            with_trigger(HoldTrigger::EvictionRequest, expired(389)),
+            None,
+        ),
         (
             "protection was disabled and re-enabled, so the drain's original deadline applies",
             request_after_release(Outcome::NotNeeded, 40),

@@ -24,7 +24,7 @@ struct CachedRequest {
     hold: Option<(i64, Phase)>,
     /// The request time in the Deployment's record, and whether the restart was rolled back.
     record: Option<(i64, bool)>,
-    limit: u32,
+    deadline_seconds: u32,
     flags: [bool; 8],
     dry_run: bool,
 }
@@ -45,30 +45,39 @@ impl CachedRequest {
         if let Some((requested, phase)) = self.hold {
             let mut hold = hold(VICTIM, OLD);
             hold.spec.requested_at = after(requested);
-            hold.spec.deadline = after(requested + i64::from(self.limit));
+            hold.spec.deadline = after(requested + i64::from(self.deadline_seconds));
             hold.status.phase = phase;
             scene.holds.push(hold);
         }
         if let Some((requested, rolled_back)) = self.record {
             scene.deployment.records.push(crate::view::handover::HandoverRecord {
                 requested_at: after(requested),
-                deadline: after(requested + i64::from(self.limit)),
+                deadline: after(requested + i64::from(self.deadline_seconds)),
                 rolled_back,
                 ..record()
             });
         }
         if let Some(protection) = &mut scene.protection {
-            protection.settings.readiness_deadline_seconds = self.limit;
+            protection.settings.readiness_deadline_seconds = self.deadline_seconds;
         }
-        let [paused, several, terminating, unready, leaving, unprotected, waiting, shuffled] = self.flags;
+        let [
+            paused,
+            has_two_replicas,
+            terminating,
+            unready,
+            is_replacement_node_removed,
+            unprotected,
+            has_min_ready,
+            shuffled,
+        ] = self.flags;
         scene.deployment.paused = paused;
-        scene.deployment.replicas = if several { 2 } else { 1 };
-        scene.deployment.min_ready_seconds = if waiting { 10 } else { 0 };
+        scene.deployment.replicas = if has_two_replicas { 2 } else { 1 };
+        scene.deployment.min_ready_seconds = if has_min_ready { 10 } else { 0 };
         scene.victim().terminating = terminating;
         if unready {
             scene.victim().ready_since = None;
         }
-        if leaving {
+        if is_replacement_node_removed {
             scene.leaving.push("node-2");
         }
         if unprotected {
@@ -103,13 +112,13 @@ fn cached_requests() -> impl Strategy<Value = CachedRequest> {
     ];
     let seldom = || prop::bool::weighted(0.06);
     let flags = [seldom(), seldom(), seldom(), seldom(), seldom(), seldom(), seldom(), seldom()];
-    let near = || prop_oneof![3 => -60..60_i64, 1 => -90_000..90_000_i64];
+    let time_offset = || prop_oneof![3 => -60..60_i64, 1 => -90_000..90_000_i64];
     (
         prop_oneof![3 => 0..10_u64, 1 => 0..200_u64],
-        near(),
+        time_offset(),
         prop_oneof![4 => 0..4_u8, 1 => 4..6_u8],
-        prop::option::of((near(), phase)),
-        prop::option::weighted(0.3, (near(), prop::bool::weighted(0.1))),
+        prop::option::of((time_offset(), phase)),
+        prop::option::weighted(0.3, (time_offset(), prop::bool::weighted(0.1))),
         prop_oneof![Just(1_u32), Just(60), Just(600), Just(86_400)],
         flags,
         prop::bool::weighted(0.1),
@@ -120,13 +129,13 @@ fn cached_requests() -> impl Strategy<Value = CachedRequest> {
             scene,
             hold,
             record,
-            limit,
+            deadline_seconds: limit,
             flags,
             dry_run,
         })
 }
 
-fn is_final(answer: &Answer) -> bool {
+fn is_release(answer: &Answer) -> bool {
     matches!(
         answer,
         Answer::Allow(
@@ -169,7 +178,7 @@ proptest! {
                 prop_assert!(decision.answer.held().is_none());
                 continue;
             }
-            if is_final(&decision.answer) {
+            if is_release(&decision.answer) {
                 released = true;
                 prop_assert!(decision.memory.is_some_and(|memory| memory.released));
             }
@@ -179,7 +188,7 @@ proptest! {
             let deadlines = [hold.map(|hold| hold.spec.deadline), record.map(|record| record.deadline)];
             if let Some(held) = decision.answer.held() {
                 prop_assert!(!released, "held after a release");
-                let (begun, limit) = *first.get_or_insert((uptime, u64::from(question.limit)));
+                let (begun, limit) = *first.get_or_insert((uptime, u64::from(question.deadline_seconds)));
                 prop_assert!(uptime - begun < limit, "held for {} s, the limit being {limit} s", uptime - begun);
                 let recorded = hold.is_some() || record.is_some();
                 prop_assert!(recorded || uptime - begun < UNRECORDED_GRACE.as_secs());

@@ -7,12 +7,12 @@ use super::super::{PRIORITY, RESPONDER, entry};
 use crate::testing::runner;
 
 fn others(count: usize) -> Value {
-    (0..count).map(|number| json!({ "name": format!("acme.io/r{number}"), "priority": 2000 })).collect()
+    (0..count).map(|index| json!({ "name": format!("acme.io/r{index}"), "priority": 2000 })).collect()
 }
 
 #[test]
 fn entry_is_added_only_if_allowed() {
-    let ours = json!({ "name": RESPONDER, "priority": PRIORITY });
+    let belay_entry = json!({ "name": RESPONDER, "priority": PRIORITY });
     let table = [
         ("none", None, None, Some("/spec/evictionResponders")),
         ("null", Some(Value::Null), Some(Value::Null), Some("/spec/evictionResponders")),
@@ -28,20 +28,22 @@ fn entry_is_added_only_if_allowed() {
         assert_eq!(add.as_ref().map(|add| add.path.as_str()), expected, "{name}");
         if let Some(add) = add {
             let value = if add.path.as_str().ends_with('-') { json!([add.value]) } else { add.value };
-            assert_eq!(value, json!([ours]), "{name}");
+            assert_eq!(value, json!([belay_entry]), "{name}");
         }
     }
 }
 
 /// Validates like the API server: `pkg/apis/core/validation/validation.go` and the field's declarative rules.
 fn is_valid(responders: &[Value]) -> bool {
-    let mut names: Vec<_> = responders.iter().map(|one| one["name"].as_str().unwrap_or_default()).collect();
+    let mut names: Vec<_> = responders.iter().map(|responder| responder["name"].as_str().unwrap_or_default()).collect();
     let (domain, key) = RESPONDER.split_once('/').expect("a key with a domain");
     names.sort_unstable();
     names.dedup();
     names.len() == responders.len()
         && responders.len() <= 10
-        && responders.iter().all(|one| one["priority"].as_i64().is_some_and(|at| (1000..=100_000).contains(&at)))
+        && responders.iter().all(|responder| {
+            responder["priority"].as_i64().is_some_and(|priority| (1000..=100_000).contains(&priority))
+        })
         && !domain.ends_with("k8s.io")
         && !domain.ends_with("kubernetes.io")
         && domain.contains('.')

@@ -68,7 +68,7 @@ pub(super) struct Fault {
 impl World {
     pub(super) fn protection(&self) -> Protection {
         let settings = Settings {
-            readiness_deadline_seconds: self.config.limit,
+            readiness_deadline_seconds: self.config.deadline_seconds,
             on_failure: self.config.on_failure,
             ..Settings::default()
         };
@@ -76,23 +76,27 @@ impl World {
     }
 
     /// Computes the replica's decision without applying it.
-    fn answer(&mut self, ask: &EvictionAttempt, reversed: bool) -> Option<(Decision, Moment, ClusterState)> {
-        let target = self.api.pods.get(ask.pod)?.view.clone();
+    fn compute_decision(
+        &mut self,
+        attempt: &EvictionAttempt,
+        reversed: bool,
+    ) -> Option<(Decision, Moment, ClusterState)> {
+        let target = self.api.pods.get(attempt.pod)?.view.clone();
         let protection = self.protection();
-        let replica = &mut self.replicas[ask.replica];
-        let seen = replica.cache.read(&self.history, ask.lag);
+        let replica = &mut self.replicas[attempt.replica];
+        let cached = replica.cache.read(&self.history, attempt.lag);
         let now = Moment {
             wall: after(self.time + replica.offset),
             uptime: Duration::from_secs(u64::try_from(self.time - replica.started).unwrap_or(0)),
         };
-        let victim = seen.pods.iter().find(|pod| pod.name == target.name);
-        let workload = seen.workload(reversed);
+        let victim = cached.pods.iter().find(|pod| pod.name == target.name);
+        let workload = cached.workload(reversed);
         let decision = crate::testing::decide_eviction(
             &Request {
                 namespace: "shop",
                 name: &target.name,
                 uid: Some(&target.uid),
-                dry_run: ask.dry_run,
+                dry_run: attempt.dry_run,
                 evictor: "drainer",
             },
             &Rules::default(),
@@ -101,47 +105,51 @@ impl World {
                 victim,
                 workload: Some(&workload),
                 protection: Some(&protection),
-                hold: seen.holds.iter().find(|hold| hold.spec.victim_uid == *target.uid),
+                hold: cached.holds.iter().find(|hold| hold.spec.victim_uid == *target.uid),
                 opt_in_error: None,
                 controller_is_stopped: false,
             },
             replica.memory.get(&*target.uid),
             now,
         );
-        Some((decision, now, seen))
+        Some((decision, now, cached))
     }
 
     /// Simulates an eviction request. Returns the response, or `None` if the pod does not exist.
-    pub(super) fn request_eviction(&mut self, ask: EvictionAttempt) -> Option<Answer> {
-        let (decision, now, seen) = self.answer(&ask, false)?;
-        let again = self.answer(&ask, true).map(|(decision, ..)| decision);
-        assert_eq!(again.as_ref(), Some(&decision), "the decision depends on the order of objects in the caches");
+    pub(super) fn request_eviction(&mut self, attempt: EvictionAttempt) -> Option<Answer> {
+        let (decision, now, cached) = self.compute_decision(&attempt, false)?;
+        let reversed_decision = self.compute_decision(&attempt, true).map(|(decision, ..)| decision);
+        assert_eq!(
+            reversed_decision.as_ref(),
+            Some(&decision),
+            "the decision depends on the order of objects in the caches"
+        );
 
-        let victim = self.api.pods[ask.pod].view.clone();
-        self.check_decision(&ask, &victim, &decision, now, &seen);
+        let victim = self.api.pods[attempt.pod].view.clone();
+        self.check_decision(&attempt, &victim, &decision, now, &cached);
         let Decision { answer, memory, record } = decision;
-        let replica = &mut self.replicas[ask.replica];
+        let replica = &mut self.replicas[attempt.replica];
         if let Some(memory) = memory {
             replica.memory.insert(victim.uid.to_string(), memory);
         }
         if let Some(spec) = record {
-            let earlier = seen
+            let earlier_hold = cached
                 .holds
                 .iter()
                 .find(|hold| hold.spec.victim_uid == spec.victim_uid)
                 .map(crate::view::hold::HoldView::object);
             // `create_hold` only replaces the version of an earlier drain's hold that the replica has cached. If the cached
             // version is stale, the stored hold remains and this record is lost.
-            let stays = self.api.hold_of(&spec.victim_uid).filter(|hold| Some(hold.object()) != earlier);
-            self.invariants.durable &= stays.is_none_or(|hold| after(self.time) < hold.spec.deadline);
-            if self.config.prompt_records {
-                self.api.create_hold(earlier.as_ref(), spec, after(self.time));
+            let surviving_hold = self.api.hold_of(&spec.victim_uid).filter(|hold| Some(hold.object()) != earlier_hold);
+            self.invariants.durable &= surviving_hold.is_none_or(|hold| after(self.time) < hold.spec.deadline);
+            if self.config.records_immediately {
+                self.api.create_hold(earlier_hold.as_ref(), spec, after(self.time));
             } else {
-                replica.queue.push((earlier, spec));
+                replica.queue.push((earlier_hold, spec));
             }
         }
-        if matches!(answer, Answer::Allow(_)) && !ask.dry_run && !ask.refused_later {
-            self.terminate(ask.pod);
+        if matches!(answer, Answer::Allow(_)) && !attempt.dry_run && !attempt.refused_later {
+            self.terminate(attempt.pod);
         }
         self.record_state();
         Some(answer)
@@ -175,13 +183,13 @@ impl World {
     }
 
     /// Returns the controller's plan for a cached state.
-    pub(super) fn plan(&self, seen: &ClusterState, now: Timestamp, reversed: bool) -> Plan {
-        let workload = seen.workload(reversed);
+    pub(super) fn plan(&self, cached: &ClusterState, now: Timestamp, reversed: bool) -> Plan {
+        let workload = cached.workload(reversed);
         let protection = self.protection();
-        let mut holds: Vec<_> = seen
+        let mut holds: Vec<_> = cached
             .holds
             .iter()
-            .map(|hold| (hold, seen.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid)))
+            .map(|hold| (hold, cached.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid)))
             .collect();
         if reversed {
             holds.reverse();
@@ -192,24 +200,24 @@ impl World {
     }
 
     /// Runs one reconcile and applies its actions. Returns the number of attempted writes.
-    pub(super) fn run_controller(&mut self, who: usize, lag: Lag, fault: Option<Fault>) -> usize {
-        let leader = &mut self.leaders[who];
+    pub(super) fn run_controller(&mut self, leader_index: usize, lag: Lag, fault: Option<Fault>) -> usize {
+        let leader = &mut self.leaders[leader_index];
         let now = after(self.time + leader.offset);
-        let seen = leader.cache.read(&self.history, lag);
-        let plan = self.plan(&seen, now, false);
-        assert_eq!(self.plan(&seen, now, true), plan, "the plan depends on the order of objects in the caches");
-        check_plan(&plan, &seen);
+        let cached = leader.cache.read(&self.history, lag);
+        let plan = self.plan(&cached, now, false);
+        assert_eq!(self.plan(&cached, now, true), plan, "the plan depends on the order of objects in the caches");
+        check_plan(&plan, &cached);
         let mut writes = 0;
         for sequence in plan.sequences {
             for action in sequence {
                 if matches!(action, Action::Event(_)) {
                     continue;
                 }
-                let struck = fault.filter(|fault| fault.write == writes);
+                let injected = fault.filter(|fault| fault.write == writes);
                 writes += 1;
-                let performed = struck.is_none_or(|fault| fault.performed) && self.apply(action);
+                let performed = injected.is_none_or(|fault| fault.performed) && self.apply(action);
                 self.record_state();
-                if !performed || struck.is_some() {
+                if !performed || injected.is_some() {
                     break;
                 }
             }
@@ -219,20 +227,27 @@ impl World {
 
     /// Applies a write like the API server, with UID and `resourceVersion` preconditions.
     fn apply(&mut self, action: Action) -> bool {
-        let is = |object: &ObjectRef, uid: &str, version: &str| object.uid == uid && object.resource_version == version;
+        let matches_ref =
+            |object: &ObjectRef, uid: &str, version: &str| object.uid == uid && object.resource_version == version;
         match action {
             Action::UpdateHold { hold, status } => {
                 let version = self.api.next().to_string();
-                let found = self.api.holds.iter_mut().find(|one| is(&hold, &one.uid, &one.resource_version));
-                let Some(found) = found else { return false };
-                check_hold_update(&found.status, &status);
-                if found.status != status {
-                    (found.status, found.resource_version) = (status, version);
+                let stored = self
+                    .api
+                    .holds
+                    .iter_mut()
+                    .find(|candidate| matches_ref(&hold, &candidate.uid, &candidate.resource_version));
+                let Some(stored) = stored else { return false };
+                check_hold_update(&stored.status, &status);
+                if stored.status != status {
+                    (stored.status, stored.resource_version) = (status, version);
                 }
             }
             Action::DeleteHold { hold } => {
                 let holds = &mut self.api.holds;
-                let Some(index) = holds.iter().position(|one| is(&hold, &one.uid, &one.resource_version)) else {
+                let Some(index) =
+                    holds.iter().position(|candidate| matches_ref(&hold, &candidate.uid, &candidate.resource_version))
+                else {
                     return false;
                 };
                 let gone = holds.remove(index);
@@ -240,17 +255,20 @@ impl World {
             }
             Action::DeleteReplicaSet { set } => {
                 let sets = &mut self.api.sets;
-                let Some(index) =
-                    sets.iter().position(|one| is(&set, &one.view.uid, &one.current_view().resource_version))
-                else {
+                let Some(index) = sets.iter().position(|candidate| {
+                    matches_ref(&set, &candidate.view.uid, &candidate.current_view().resource_version)
+                }) else {
                     return false;
                 };
                 let gone = sets.remove(index);
-                assert!(gone.desired == 0 && sets.iter().any(|set| set.release == gone.release), "still needed: {gone:?}");
+                assert!(
+                    gone.desired == 0 && sets.iter().any(|set| set.release == gone.release),
+                    "still needed: {gone:?}"
+                );
             }
             Action::PatchTemplate { deployment, slot, records, .. } => {
                 let target = &mut self.api.deployment;
-                if !is(&deployment, &target.uid, &target.resource_version) {
+                if !matches_ref(&deployment, &target.uid, &target.resource_version) {
                     return false;
                 }
                 assert_ne!(target.slot, slot, "a template patch that changes nothing");
@@ -258,9 +276,12 @@ impl World {
                 let phase = self.api.hold_of(&victim).map(|hold| hold.status.phase);
                 // Belay reverts a restart whose replacement is unschedulable even after the release, but it never starts a
                 // restart after the release.
-                let taken_back = records.iter().any(|record| record.victim == victim && record.rolled_back);
-                let last = if taken_back { Phase::Completed } else { Phase::Active };
-                assert!(phase.is_some_and(|phase| phase <= last), "the template was changed for {victim}: {phase:?}");
+                let is_rollback = records.iter().any(|record| record.victim == victim && record.rolled_back);
+                let latest_phase = if is_rollback { Phase::Completed } else { Phase::Active };
+                assert!(
+                    phase.is_some_and(|phase| phase <= latest_phase),
+                    "the template was changed for {victim}: {phase:?}"
+                );
                 let target = &mut self.api.deployment;
                 (target.slot, target.records) = (slot, records);
                 target.generation += 1;

@@ -123,12 +123,12 @@ impl Api {
         if self.holds.iter().any(|hold| hold.name == name) {
             return;
         }
-        let number = self.next();
+        let id = self.next();
         self.holds.push(HoldView {
             namespace: "shop".into(),
             name,
-            uid: format!("hold-{number}"),
-            resource_version: number.to_string(),
+            uid: format!("hold-{id}"),
+            resource_version: id.to_string(),
             created_at: now,
             spec,
             status: HoldStatus::default(),
@@ -151,16 +151,16 @@ impl Api {
     }
 
     /// Returns the current objects, sharing unchanged ones with `previous`.
-    pub(super) fn state(&self, before: Option<&ClusterState>) -> ClusterState {
-        fn shared<T: PartialEq>(before: Option<&Rc<T>>, now: T) -> Rc<T> {
-            before.filter(|before| ***before == now).map_or_else(|| Rc::new(now), Rc::clone)
+    pub(super) fn state(&self, previous: Option<&ClusterState>) -> ClusterState {
+        fn shared<T: PartialEq>(previous: Option<&Rc<T>>, current: T) -> Rc<T> {
+            previous.filter(|before| ***before == current).map_or_else(|| Rc::new(current), Rc::clone)
         }
         ClusterState {
-            deployment: shared(before.map(|seen| &seen.deployment), self.deployment.clone()),
-            sets: shared(before.map(|seen| &seen.sets), self.sets.iter().map(ReplicaSet::current_view).collect()),
-            pods: shared(before.map(|seen| &seen.pods), self.pods.iter().map(|pod| pod.view.clone()).collect()),
-            cordoned: shared(before.map(|seen| &seen.cordoned), self.cordoned.clone()),
-            holds: shared(before.map(|seen| &seen.holds), self.holds.clone()),
+            deployment: shared(previous.map(|state| &state.deployment), self.deployment.clone()),
+            sets: shared(previous.map(|state| &state.sets), self.sets.iter().map(ReplicaSet::current_view).collect()),
+            pods: shared(previous.map(|state| &state.pods), self.pods.iter().map(|pod| pod.view.clone()).collect()),
+            cordoned: shared(previous.map(|state| &state.cordoned), self.cordoned.clone()),
+            holds: shared(previous.map(|state| &state.holds), self.holds.clone()),
         }
     }
 }
@@ -204,16 +204,16 @@ pub(super) type Lag = [u8; 5];
 /// An actor's cache: the step that each kind has reached. A watch never moves backward.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cache {
-    at: [usize; 5],
+    steps: [usize; 5],
 }
 
 impl Cache {
     pub(super) fn read(&mut self, history: &[ClusterState], lag: Lag) -> ClusterState {
         let last = history.len() - 1;
-        for (at, lag) in self.at.iter_mut().zip(lag) {
-            *at = (*at).max(last.saturating_sub(usize::from(lag)));
+        for (step, lag) in self.steps.iter_mut().zip(lag) {
+            *step = (*step).max(last.saturating_sub(usize::from(lag)));
         }
-        let [deployment, sets, pods, cordoned, holds] = self.at.map(|at| &history[at]);
+        let [deployment, sets, pods, cordoned, holds] = self.steps.map(|step| &history[step]);
         ClusterState {
             deployment: Rc::clone(&deployment.deployment),
             sets: Rc::clone(&sets.sets),

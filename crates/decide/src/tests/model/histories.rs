@@ -69,7 +69,7 @@ impl World {
                 self.flush(0, false);
                 self.run_controller(0, [0; 5], None);
             }
-            Step::Evict(ask) => drop(self.request_eviction(ask)),
+            Step::Evict(attempt) => drop(self.request_eviction(attempt)),
             Step::Flush { replica, lost } => self.flush(replica, lost),
             Step::Restart(replica) => self.restart(replica),
             Step::Clock { whose, ahead } => {
@@ -80,14 +80,14 @@ impl World {
                 }
             }
             Step::Reconcile { who, lag, fault } => drop(self.run_controller(who, lag, fault)),
-            Step::User(deed) => self.apply_user_action(deed),
+            Step::User(action) => self.apply_user_action(action),
         }
     }
 
     /// Requests eviction of every held pod once per second, with no further failures, and checks that all are released
     /// within the limit.
-    fn drain_to_the_end(&mut self, led: bool) {
-        let until = self.time + i64::from(self.config.limit) + 1;
+    fn drain_to_the_end(&mut self, has_leader: bool) {
+        let until = self.time + i64::from(self.config.deadline_seconds) + 1;
         loop {
             let victims: Vec<usize> = (0..self.api.pods.len())
                 .filter(|pod| {
@@ -98,7 +98,7 @@ impl World {
             if victims.is_empty() {
                 return;
             }
-            assert!(self.time <= until, "still held after {} s of eviction requests", self.config.limit);
+            assert!(self.time <= until, "still held after {} s of eviction requests", self.config.deadline_seconds);
             for pod in victims {
                 let replica = usize::from(self.time % 2 == 0);
                 self.request_eviction(EvictionAttempt {
@@ -110,7 +110,7 @@ impl World {
                 });
                 self.flush(replica, false);
             }
-            if led {
+            if has_leader {
                 self.run_controller(0, [0; 5], None);
             }
             self.round();
@@ -141,20 +141,20 @@ pub(super) fn configs() -> impl Strategy<Value = Config> {
         |((recreate, min_ready, limit, on_failure), grace, prompt_records)| Config {
             recreate,
             min_ready,
-            limit,
+            deadline_seconds: limit,
             on_failure,
-            grace,
-            prompt_records,
+            termination_seconds: grace,
+            records_immediately: prompt_records,
         },
     )
 }
 
 pub(super) fn lags() -> impl Strategy<Value = Lag> {
-    let one = || prop_oneof![3 => Just(0_u8), 1 => 0..20_u8];
-    prop_oneof![2 => Just([0; 5]), 1 => [one(), one(), one(), one(), one()]]
+    let lag = || prop_oneof![3 => Just(0_u8), 1 => 0..20_u8];
+    prop_oneof![2 => Just([0; 5]), 1 => [lag(), lag(), lag(), lag(), lag()]]
 }
 
-fn asks() -> impl Strategy<Value = EvictionAttempt> {
+fn eviction_attempts() -> impl Strategy<Value = EvictionAttempt> {
     (0..2_usize, 0..3_usize, lags(), prop::bool::weighted(0.1), prop::bool::weighted(0.3)).prop_map(
         |(replica, pod, lag, dry_run, refused_later)| EvictionAttempt { replica, pod, lag, dry_run, refused_later },
     )
@@ -198,7 +198,7 @@ fn steps() -> impl Strategy<Value = Step> {
         2 => (1..30_u8).prop_map(Step::Advance),
         1 => Just(Step::ExpireHistory),
         3 => Just(Step::Begin),
-        9 => asks().prop_map(Step::Evict),
+        9 => eviction_attempts().prop_map(Step::Evict),
         3 => (0..2_usize, prop::bool::weighted(0.2)).prop_map(|(replica, lost)| Step::Flush { replica, lost }),
         1 => (0..2_usize).prop_map(Step::Restart),
         1 => (0..4_usize, -3600..=3600_i16).prop_map(|(whose, ahead)| Step::Clock { whose, ahead }),
@@ -232,13 +232,13 @@ proptest! {
         config in configs(),
         startup in startups(),
         history in vec(steps(), 10..90),
-        led in any::<bool>(),
+        has_leader in any::<bool>(),
     ) {
         let mut world = World::new(config, startup.map(i64::from));
         for step in history {
             world.step(step);
         }
-        world.drain_to_the_end(led);
+        world.drain_to_the_end(has_leader);
         world.settle();
         for who in 0..2 {
             prop_assert_eq!(world.run_controller(who, [0; 5], None), 0, "a settled cluster needs no writes");
@@ -266,12 +266,12 @@ fn histories_reach_every_outcome_and_response() {
         answers.extend(world.invariants.answers.iter().copied());
         restarts += world.invariants.restarts.values().sum::<u32>();
     }
-    let missing = |words: &[&'static str], reached: &BTreeSet<&'static str>| {
-        let missing: Vec<_> = words.iter().copied().filter(|word| !reached.contains(word)).collect();
+    let assert_reached = |expected: &[&'static str], reached: &BTreeSet<&'static str>| {
+        let missing: Vec<_> = expected.iter().copied().filter(|name| !reached.contains(name)).collect();
         assert_eq!(missing, [""; 0], "reached: {reached:?}");
     };
-    missing(&["HandedOver", "NotNeeded", "VictimGone", "Expired", "Reverted"], &outcomes);
-    missing(
+    assert_reached(&["HandedOver", "NotNeeded", "VictimGone", "Expired", "Reverted"], &outcomes);
+    assert_reached(
         &[
             "DryRun",
             "UnknownPod",

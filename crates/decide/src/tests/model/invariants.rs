@@ -32,7 +32,7 @@ pub(super) struct Invariants {
     /// Held pods whose restart left no trace in the cluster.
     untraceable: BTreeSet<String>,
     /// When each replica first held each pod, in true time.
-    first: BTreeMap<HoldKey, i64>,
+    first_held_at: BTreeMap<HoldKey, i64>,
     /// The pods that each replica released.
     released: BTreeSet<HoldKey>,
     /// When any replica first held each pod.
@@ -49,7 +49,7 @@ impl Default for Invariants {
             restarts: BTreeMap::new(),
             changes: BTreeSet::new(),
             untraceable: BTreeSet::new(),
-            first: BTreeMap::new(),
+            first_held_at: BTreeMap::new(),
             released: BTreeSet::new(),
             held: BTreeMap::new(),
             answers: BTreeSet::new(),
@@ -58,13 +58,20 @@ impl Default for Invariants {
 }
 
 /// Checks a write to a hold's status.
-pub(super) fn check_hold_update(before: &HoldStatus, now: &HoldStatus) {
-    let guards =
-        matches!(&*now.reason, "Restarting" | "RollingBack") || now.message.contains("rolling back the restart");
-    assert!(before != now || guards, "a status write changed nothing and precedes no restart or rollback");
-    assert!(before.phase <= now.phase, "a hold went back from {:?} to {:?}", before.phase, now.phase);
-    if before.phase.is_released() {
-        assert_eq!((before.outcome, before.released_at), (now.outcome, now.released_at), "the outcome was rewritten");
+pub(super) fn check_hold_update(previous: &HoldStatus, current: &HoldStatus) {
+    let is_precondition_write = matches!(&*current.reason, "Restarting" | "RollingBack")
+        || current.message.contains("rolling back the restart");
+    assert!(
+        previous != current || is_precondition_write,
+        "a status write changed nothing and precedes no restart or rollback"
+    );
+    assert!(previous.phase <= current.phase, "a hold went back from {:?} to {:?}", previous.phase, current.phase);
+    if previous.phase.is_released() {
+        assert_eq!(
+            (previous.outcome, previous.released_at),
+            (current.outcome, current.released_at),
+            "the outcome was rewritten"
+        );
     }
 }
 
@@ -72,37 +79,37 @@ impl Invariants {
     /// Resets per-drain state after `abandonAfter` has passed without a request.
     pub(super) fn end_drains(&mut self) {
         self.changes.clear();
-        self.first.clear();
+        self.first_held_at.clear();
         self.released.clear();
         self.held.clear();
     }
 
     /// Checks a pod template patch. Returns the UID of the held pod that it is for.
-    pub(super) fn check_patch(&mut self, before: &[HandoverRecord], now: &[HandoverRecord]) -> String {
-        let undone = |records: &[HandoverRecord], victim: &str| {
+    pub(super) fn check_patch(&mut self, previous: &[HandoverRecord], current: &[HandoverRecord]) -> String {
+        let is_rolled_back = |records: &[HandoverRecord], victim: &str| {
             records.iter().any(|record| record.victim == victim && record.rolled_back)
         };
-        let rolled_back = now.iter().find(|one| one.rolled_back && !undone(before, &one.victim));
-        let record = rolled_back.or(now.last()).expect("a restart is recorded in its own write");
+        let rolled_back = current.iter().find(|entry| entry.rolled_back && !is_rolled_back(previous, &entry.victim));
+        let record = rolled_back.or(current.last()).expect("a restart is recorded in its own write");
         *self.restarts.entry(record.victim.clone()).or_default() += u32::from(!record.rolled_back);
         let is_new = self.changes.insert((record.victim.clone(), record.second_try, record.rolled_back));
         // A hold that ended as not needed and then resumes gets a new restart.
         self.changes.remove(&(record.victim.clone(), record.second_try, !record.rolled_back));
         let excused = self.untraceable.contains(&record.victim) || !self.clocks_correct;
-        assert!(is_new || excused, "the template was changed twice for {}: {now:?}", record.victim);
+        assert!(is_new || excused, "the template was changed twice for {}: {current:?}", record.victim);
         record.victim.clone()
     }
 }
 
 /// Checks that an empty plan requeues if the passage of time alone would change it.
-pub(super) fn check_plan(plan: &Plan, seen: &ClusterState) {
+pub(super) fn check_plan(plan: &Plan, cached: &ClusterState) {
     if !plan.sequences.is_empty() {
         return;
     }
-    for hold in seen.holds.iter() {
+    for hold in cached.holds.iter() {
         let open = !hold.status.phase.is_released();
-        let gone = !seen.pods.iter().any(|pod| *pod.uid == *hold.spec.victim_uid);
-        assert!(!(open || gone) || plan.wake_at.is_some(), "no requeue for {hold:?}");
+        let is_pod_deleted = !cached.pods.iter().any(|pod| *pod.uid == *hold.spec.victim_uid);
+        assert!(!(open || is_pod_deleted) || plan.wake_at.is_some(), "no requeue for {hold:?}");
         assert!(!open || plan.wake_at <= Some(hold.spec.deadline), "the deadline of {hold:?} will be missed");
     }
 }
@@ -120,13 +127,13 @@ impl World {
         let api = &self.api;
         for victim in self.invariants.restarts.keys() {
             let Some(pod) = api.pod(victim) else { continue };
-            let of_newest =
+            let is_of_newest_revision =
                 api.newest().is_some_and(|newest| Some(&api.sets[newest].view.uid) == pod.view.replica_set.as_ref());
-            let by_hold = api.hold_of(victim).is_some_and(|hold| {
-                let moved_on = |from| api.sets.iter().any(|set| set.view.revision > Some(from));
-                hold.status.restarted_at.is_some() || hold.status.from_revision.is_some_and(moved_on)
+            let hold_shows_restart = api.hold_of(victim).is_some_and(|hold| {
+                let has_later_revision = |from| api.sets.iter().any(|set| set.view.revision > Some(from));
+                hold.status.restarted_at.is_some() || hold.status.from_revision.is_some_and(has_later_revision)
             });
-            if of_newest && !by_hold && api.deployment.record_of(victim).is_none() {
+            if is_of_newest_revision && !hold_shows_restart && api.deployment.record_of(victim).is_none() {
                 self.invariants.untraceable.insert(victim.clone());
             }
         }
@@ -135,23 +142,23 @@ impl World {
     /// Checks a replica's decision before it takes effect.
     pub(super) fn check_decision(
         &mut self,
-        ask: &EvictionAttempt,
+        attempt: &EvictionAttempt,
         victim: &PodView,
         decision: &Decision,
         now: Moment,
-        seen: &ClusterState,
+        cached: &ClusterState,
     ) {
         self.invariants.answers.insert(decision.answer.reason());
-        if ask.dry_run {
+        if attempt.dry_run {
             assert_eq!((&decision.memory, &decision.record), (&None, &None), "a dry run leaves no trace");
             assert!(matches!(decision.answer, Answer::Allow(_)), "a dry run is never held");
             return;
         }
         let uid = victim.uid.to_string();
-        let key: HoldKey = (ask.replica, self.replicas[ask.replica].restart_count, uid.clone());
-        if matches!(decision.answer, Answer::Allow(Allowed::ReplacementAvailable { .. })) && ask.lag == [0; 5] {
+        let key: HoldKey = (attempt.replica, self.replicas[attempt.replica].restart_count, uid.clone());
+        if matches!(decision.answer, Answer::Allow(Allowed::ReplacementAvailable { .. })) && attempt.lag == [0; 5] {
             assert!(
-                self.api.has_available_replacement(victim, after(self.time + self.replicas[ask.replica].offset)),
+                self.api.has_available_replacement(victim, after(self.time + self.replicas[attempt.replica].offset)),
                 "no replacement is available"
             );
         }
@@ -163,41 +170,51 @@ impl World {
         assert!(!self.invariants.released.contains(&key), "held again after this replica had released it");
 
         // One process never holds a pod for longer than the limit, regardless of clocks, caches and records.
-        let first = *self.invariants.first.entry(key).or_insert(self.time);
-        let limit = i64::from(self.config.limit);
-        assert!(self.time - first < limit, "one replica held for {} s, the limit being {limit} s", self.time - first);
+        let replica_first_held_at = *self.invariants.first_held_at.entry(key).or_insert(self.time);
+        let limit = i64::from(self.config.deadline_seconds);
+        assert!(
+            self.time - replica_first_held_at < limit,
+            "one replica held for {} s, the limit being {limit} s",
+            self.time - replica_first_held_at
+        );
 
         // A replica never holds at or after a recorded deadline by its own clock, or beyond the grace period without a
         // record.
-        let hold = seen.holds.iter().find(|hold| hold.spec.victim_uid == uid);
-        let memory = self.replicas[ask.replica].memory.get(&uid);
+        let hold = cached.holds.iter().find(|hold| hold.spec.victim_uid == uid);
+        let memory = self.replicas[attempt.replica].memory.get(&uid);
         let Drain { hold, record, .. } =
-            Drain::current(&uid, memory, hold, &seen.deployment, DEFAULT_ABANDON_AFTER, now);
+            Drain::current(&uid, memory, hold, &cached.deployment, DEFAULT_ABANDON_AFTER, now);
         for deadline in
             [hold.map(|hold| hold.spec.deadline), record.map(|record| record.deadline)].into_iter().flatten()
         {
             assert!(now.wall < deadline, "held at {} after the recorded deadline {deadline}", now.wall);
         }
         let grace = Duration::as_secs(&UNRECORDED_GRACE) as i64;
-        assert!(hold.is_some() || record.is_some() || self.time - first < grace, "held without a record");
+        assert!(
+            hold.is_some() || record.is_some() || self.time - replica_first_held_at < grace,
+            "held without a record"
+        );
 
         // A recorded release is final for this drain, unless the hold was not needed or was abandoned.
         let outcome = hold.and_then(|hold| hold.status.outcome);
         assert!(matches!(outcome, None | Some(Outcome::NotNeeded | Outcome::Abandoned)), "held although {outcome:?}");
 
         // With correct clocks, no lost records and up-to-date caches, the first hold sets the deadline for all replicas.
-        let begun = *self.invariants.held.entry(uid.clone()).or_insert(self.time);
-        if self.invariants.clocks_correct && self.invariants.durable && self.config.prompt_records && ask.lag == [0; 5]
+        let drain_started_at = *self.invariants.held.entry(uid.clone()).or_insert(self.time);
+        if self.invariants.clocks_correct
+            && self.invariants.durable
+            && self.config.records_immediately
+            && attempt.lag == [0; 5]
         {
             assert!(
-                self.time < begun + limit,
+                self.time < drain_started_at + limit,
                 "held {} s after the first hold, the limit being {limit} s",
-                self.time - begun
+                self.time - drain_started_at
             );
         }
-        let known = seen.pods.iter().find(|pod| *pod.uid == *uid);
+        let cached_pod = cached.pods.iter().find(|pod| *pod.uid == *uid);
         assert!(
-            known.is_some_and(|pod| (pod.ready_since.is_some() || self.config.recreate) && !pod.terminating),
+            cached_pod.is_some_and(|pod| (pod.ready_since.is_some() || self.config.recreate) && !pod.terminating),
             "held a pod that is not serving"
         );
     }

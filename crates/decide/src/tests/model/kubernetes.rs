@@ -58,7 +58,7 @@ impl World {
     }
 
     fn create_pod(&mut self, set: &ReplicaSet) {
-        let number = self.api.next();
+        let id = self.api.next();
         let hash = set.view.template_hash.as_deref().unwrap_or_default();
         let holds: Vec<_> = self.api.holds.iter().collect();
         let workload = HandoverState { holds: &holds, leaving_nodes: &self.api.cordoned };
@@ -67,8 +67,8 @@ impl World {
             has_busy_hints: false,
             scale_down_mark: ScaleDownMark::Free,
             namespace: "shop".into(),
-            name: format!("{}-{number}", set.view.name).into(),
-            uid: format!("pod{number}-{hash}").into(),
+            name: format!("{}-{id}", set.view.name).into(),
+            uid: format!("pod{id}-{hash}").into(),
             node: None,
             replica_set: Some(set.view.uid.clone()),
             template_hash: set.view.template_hash.clone(),
@@ -82,7 +82,7 @@ impl World {
 
     /// Starts deleting a pod, for the ReplicaSet controller or an eviction.
     pub(super) fn terminate(&mut self, pod: usize) {
-        let (time, grace) = (self.time, self.config.grace);
+        let (time, grace) = (self.time, self.config.termination_seconds);
         let pod = &mut self.api.pods[pod];
         pod.view.terminating = true;
         let grace = if pod.view.node.is_some() { grace } else { 0 };
@@ -92,7 +92,7 @@ impl World {
     /// Runs the scheduler and kubelets, which bind, start and remove pods.
     pub(super) fn run_pods(&mut self) {
         let time = self.time;
-        self.api.pods.retain(|pod| pod.gone_at.is_none_or(|at| at > time));
+        self.api.pods.retain(|pod| pod.gone_at.is_none_or(|removed_at| removed_at > time));
         for index in 0..self.api.pods.len() {
             let pod = &self.api.pods[index];
             if pod.view.node.is_none() && !pod.view.terminating {
@@ -130,10 +130,10 @@ impl World {
 
 /// `syncDeployment`.
 fn sync_deployment(api: &mut Api) {
-    let (newest, written) = adopt(api);
+    let (newest, written) = sync_newest_set(api);
     if api.deployment.paused {
         scale(api, newest);
-        return status(api, newest);
+        return update_status(api, newest);
     }
     if written {
         return;
@@ -141,7 +141,7 @@ fn sync_deployment(api: &mut Api) {
     let replicas = api.deployment.replicas;
     if api.sets.iter().any(|set| set.desired > 0 && set.desired_replicas_annotation != replicas) {
         scale(api, newest);
-        return status(api, newest);
+        return update_status(api, newest);
     }
     let newest = match api.deployment.strategy {
         Strategy::Recreate => match recreate(api, newest) {
@@ -159,11 +159,11 @@ fn sync_deployment(api: &mut Api) {
             Some(newest)
         }
     };
-    status(api, newest);
+    update_status(api, newest);
 }
 
 /// Models `getNewReplicaSet` for an existing ReplicaSet. Returns its index and whether anything was written.
-fn adopt(api: &mut Api) -> (Option<usize>, bool) {
+fn sync_newest_set(api: &mut Api) -> (Option<usize>, bool) {
     let Some(newest) = api.newest() else { return (None, false) };
     let revision = next_revision(api, Some(newest));
     let records = api.deployment.records.clone();
@@ -179,9 +179,9 @@ fn adopt(api: &mut Api) -> (Option<usize>, bool) {
     if copied || bumped {
         return (Some(newest), true);
     }
-    let known = api.deployment.revision == set.view.revision;
+    let is_revision_current = api.deployment.revision == set.view.revision;
     api.deployment.revision = set.view.revision;
-    (Some(newest), !known)
+    (Some(newest), !is_revision_current)
 }
 
 fn next_revision(api: &Api, newest: Option<usize>) -> u64 {
@@ -200,12 +200,12 @@ fn create_set(api: &mut Api) {
     };
     let slot = api.deployment.slot.clone();
     let hash = format!("r{}{}", api.release, slot.as_deref().unwrap_or("0"));
-    let number = api.next();
+    let id = api.next();
     api.sets.push(ReplicaSet {
         view: ReplicaSetView {
             namespace: "shop".into(),
             name: format!("web-{hash}").into(),
-            uid: format!("rs{number}-{hash}").into(),
+            uid: format!("rs{id}-{hash}").into(),
             deployment: Some(api.deployment.uid.as_str().into()),
             revision: Some(revision),
             template_hash: Some(hash.into()),
@@ -255,9 +255,9 @@ fn scale(api: &mut Api, newest: Option<usize>) {
     let mut surplus = active.iter().map(|index| api.sets[*index].desired).sum::<i32>() - allowed;
     for index in active.iter().copied() {
         let desired = api.sets[index].desired;
-        let less = desired.min(surplus).max(0);
-        surplus -= less;
-        resize(&mut api.sets[index], desired - less);
+        let reduction = desired.min(surplus).max(0);
+        surplus -= reduction;
+        resize(&mut api.sets[index], desired - reduction);
     }
     if let Some(last) = active.last().filter(|_| surplus < 0) {
         let desired = api.sets[*last].desired;
@@ -266,7 +266,7 @@ fn scale(api: &mut Api, newest: Option<usize>) {
 }
 
 /// `calculateStatus`.
-fn status(api: &mut Api, newest: Option<usize>) {
+fn update_status(api: &mut Api, newest: Option<usize>) {
     let status = &mut api.deployment.status;
     status.observed_generation = api.deployment.generation;
     status.replicas = api.sets.iter().map(|set| set.pods).sum();
@@ -296,22 +296,22 @@ fn scale_down(api: &mut Api, newest: usize) {
     let replicas = api.deployment.replicas;
     let total: i32 = api.sets.iter().map(|set| set.desired).sum();
     let unavailable = api.sets[newest].desired - api.sets[newest].available;
-    let most = total - replicas - unavailable;
-    if most <= 0 {
+    let max_scale_down = total - replicas - unavailable;
+    if max_scale_down <= 0 {
         return;
     }
     let available: i32 = api.sets.iter().map(|set| set.available).sum();
-    let mut unhealthy = most;
-    let mut beyond = (available - replicas).max(0);
+    let mut unhealthy_budget = max_scale_down;
+    let mut surplus_available = (available - replicas).max(0);
     let old = api.sets.iter_mut().enumerate().filter(|(index, _)| *index != newest);
     for (_, set) in old {
-        let cleaned = (set.desired - set.available).clamp(0, unhealthy);
-        unhealthy -= cleaned;
+        let cleaned = (set.desired - set.available).clamp(0, unhealthy_budget);
+        unhealthy_budget -= cleaned;
         set.desired -= cleaned;
-        let less = set.desired.min(beyond);
-        beyond -= less;
-        set.desired -= less;
-        if cleaned + less > 0 {
+        let reduction = set.desired.min(surplus_available);
+        surplus_available -= reduction;
+        set.desired -= reduction;
+        if cleaned + reduction > 0 {
             set.desired_replicas_annotation = replicas;
         }
     }
@@ -333,9 +333,9 @@ fn recreate(api: &mut Api, newest: Option<usize>) -> Result<Option<usize>, Creat
         }
     }
     let uids: BTreeSet<_> = old.iter().map(|index| api.sets[*index].view.uid.clone()).collect();
-    let of_old = |pod: &Pod| pod.view.replica_set.as_ref().is_some_and(|uid| uids.contains(uid));
-    let counted = old.iter().any(|index| api.sets[*index].pods > 0);
-    if scaled || counted || api.pods.iter().any(|pod| of_old(pod) && !pod.view.is_finished()) {
+    let is_old_pod = |pod: &Pod| pod.view.replica_set.as_ref().is_some_and(|uid| uids.contains(uid));
+    let status_reports_old_pods = old.iter().any(|index| api.sets[*index].pods > 0);
+    if scaled || status_reports_old_pods || api.pods.iter().any(|pod| is_old_pod(pod) && !pod.view.is_finished()) {
         return Ok(newest);
     }
     let Some(newest) = newest else {

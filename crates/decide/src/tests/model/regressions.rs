@@ -10,12 +10,19 @@ use crate::view::hold::{Outcome, Phase};
 const FRESH: Lag = [0; 5];
 
 /// Returns a cluster with a recorded hold, and the held pod's UID. The replacement takes `startup` seconds to start.
-fn held(on_failure: OnFailure, startup: Option<i64>) -> (World, String) {
-    held_with(false, on_failure, startup)
+fn world_with_hold(on_failure: OnFailure, startup: Option<i64>) -> (World, String) {
+    world_with_hold_and_strategy(false, on_failure, startup)
 }
 
-fn held_with(recreate: bool, on_failure: OnFailure, startup: Option<i64>) -> (World, String) {
-    let config = Config { recreate, min_ready: 0, limit: 20, on_failure, grace: 5, prompt_records: true };
+fn world_with_hold_and_strategy(recreate: bool, on_failure: OnFailure, startup: Option<i64>) -> (World, String) {
+    let config = Config {
+        recreate,
+        min_ready: 0,
+        deadline_seconds: 20,
+        on_failure,
+        termination_seconds: 5,
+        records_immediately: true,
+    };
     let mut world = World::new(config, startup);
     let victim = world.api.pods[0].view.uid.to_string();
     world.request_eviction(EvictionAttempt { replica: 0, pod: 0, lag: FRESH, dry_run: false, refused_later: true });
@@ -29,7 +36,7 @@ fn holds_behind(steps: usize) -> Lag {
 
 #[test]
 fn stale_hold_and_reverted_template_cause_no_second_restart() {
-    let (mut world, victim) = held(OnFailure::Release, None);
+    let (mut world, victim) = world_with_hold(OnFailure::Release, None);
     world.run_controller(0, FRESH, None);
     let restarted = world.history.len();
     // The hold records the restart. A user then replaces the Deployment before its controller observes the restart.
@@ -44,7 +51,7 @@ fn stale_hold_and_reverted_template_cause_no_second_restart() {
 
 #[test]
 fn stale_hold_does_not_roll_back_a_finished_handover() {
-    let (mut world, victim) = held(OnFailure::RollBack, Some(2));
+    let (mut world, victim) = world_with_hold(OnFailure::RollBack, Some(2));
     world.run_controller(0, FRESH, None);
     let before = world.history.len();
     for _ in 0..4 {
@@ -63,7 +70,7 @@ fn stale_hold_does_not_roll_back_a_finished_handover() {
 
 #[test]
 fn stale_deployment_is_not_reported_as_reverted() {
-    let (mut world, victim) = held(OnFailure::Release, Some(5));
+    let (mut world, victim) = world_with_hold(OnFailure::Release, Some(5));
     let before = world.history.len() - 1;
     world.run_controller(0, FRESH, None);
     world.round();
@@ -75,7 +82,7 @@ fn stale_deployment_is_not_reported_as_reverted() {
 
 #[test]
 fn an_undo_to_the_failed_revision_is_not_rolled_back_again() {
-    let (mut world, victim) = held(OnFailure::RollBack, None);
+    let (mut world, victim) = world_with_hold(OnFailure::RollBack, None);
     world.run_controller(0, FRESH, None);
     world.round();
     world.advance(20);
@@ -93,7 +100,7 @@ fn an_undo_to_the_failed_revision_is_not_rolled_back_again() {
 
 #[test]
 fn an_undo_while_the_rollback_is_under_way_is_not_rolled_back_again() {
-    let (mut world, victim) = held(OnFailure::RollBack, None);
+    let (mut world, victim) = world_with_hold(OnFailure::RollBack, None);
     world.run_controller(0, FRESH, None);
     world.round();
     world.advance(20);
@@ -110,7 +117,7 @@ fn an_undo_while_the_rollback_is_under_way_is_not_rolled_back_again() {
 
 #[test]
 fn rollout_during_recreate_restart_is_not_reported_as_reverted() {
-    let (mut world, victim) = held_with(true, OnFailure::Release, Some(2));
+    let (mut world, victim) = world_with_hold_and_strategy(true, OnFailure::Release, Some(2));
     let before = world.history.len() - 1;
     world.run_controller(0, FRESH, None);
     world.round();

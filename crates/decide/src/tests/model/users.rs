@@ -30,8 +30,8 @@ pub(super) enum UserAction {
 }
 
 impl World {
-    pub(super) fn apply_user_action(&mut self, deed: UserAction) {
-        match deed {
+    pub(super) fn apply_user_action(&mut self, action: UserAction) {
+        match action {
             UserAction::Deploy { strips } => {
                 self.api.release += 1;
                 self.edit(|deployment| {

@@ -17,12 +17,12 @@ fn record(victim: &str) -> HandoverRecord {
 #[test]
 fn slots_alternate_between_two_values() {
     let mut slot = None;
-    let mut seen = Vec::new();
+    let mut slots = Vec::new();
     for _ in 0..4 {
         slot = Some(next_slot(slot));
-        seen.extend(slot);
+        slots.extend(slot);
     }
-    assert_eq!(seen, ["a", "b", "a", "b"]);
+    assert_eq!(slots, ["a", "b", "a", "b"]);
     assert_eq!(next_slot(Some("written by hand")), "a");
 }
 
@@ -37,9 +37,9 @@ fn records_round_trip_and_invalid_json_is_empty() {
 #[test]
 fn records_are_unique_per_pod_and_limited_to_the_newest() {
     let mut records = Vec::new();
-    for number in 0..25 {
-        records = with_record(&records, record(&format!("victim-{number}")));
-        records = with_record(&records, record(&format!("victim-{number}")));
+    for index in 0..25 {
+        records = with_record(&records, record(&format!("victim-{index}")));
+        records = with_record(&records, record(&format!("victim-{index}")));
     }
     assert_eq!(records.len(), MAX_RECORDS);
     assert_eq!(records.first().map(|record| record.victim.as_str()), Some("victim-15"));

@@ -19,7 +19,7 @@ fn record_round_trips_and_invalid_record_is_none() {
     assert_eq!(SurgeRecord { surge: 0, ..record.clone() }.field_value(), None);
     assert_eq!(parse(Some("{not json")), None);
     assert_eq!(parse(None), None);
-    let wrong: [fn(&mut SurgeRecord); 6] = [
+    let corruptions: [fn(&mut SurgeRecord); 6] = [
         |record| record.original = Some(-9),
         |record| record.original = Some(50_000),
         |record| record.base = -1,
@@ -27,10 +27,10 @@ fn record_round_trips_and_invalid_record_is_none() {
         |record| record.floor = 4,
         |record| record.surge = -1,
     ];
-    for (number, bend) in wrong.into_iter().enumerate() {
+    for (index, corrupt) in corruptions.into_iter().enumerate() {
         let mut record = record.clone();
-        bend(&mut record);
-        assert_eq!(parse(Some(&render(&record))), None, "{number}");
+        corrupt(&mut record);
+        assert_eq!(parse(Some(&render(&record))), None, "{index}");
     }
 }
 
@@ -38,15 +38,15 @@ fn record_round_trips_and_invalid_record_is_none() {
 fn surge_is_raised_renewed_and_restored() {
     let raised = RaisedField::Replicas.parse_label(Some("replicas.3.3.1.0"), "uid", None).unwrap().grown(2, Vec::new());
     let renewed = raised.renewed(Some(5), 5, 4);
-    let less = |record: &SurgeRecord, less| record.lowered(less, Vec::new(), Vec::new());
+    let lowered_by = |record: &SurgeRecord, less| record.lowered(less, Vec::new(), Vec::new());
     let table = [
         (&raised, Stage::Raised, Some(5)),
-        (&less(&raised, 1), Stage::Raised, Some(4)),
-        (&less(&raised, 2), Stage::Restored, Some(3)),
+        (&lowered_by(&raised, 1), Stage::Raised, Some(4)),
+        (&lowered_by(&raised, 2), Stage::Restored, Some(3)),
         (&renewed, Stage::Renewed, Some(7)),
         (&renewed.cleared(), Stage::Restored, Some(5)),
     ];
-    for (record, stage, number) in table {
-        assert_eq!((record.stage(), record.field_value()), (stage, number));
+    for (record, stage, field_value) in table {
+        assert_eq!((record.stage(), record.field_value()), (stage, field_value));
     }
 }

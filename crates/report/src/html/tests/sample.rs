@@ -28,10 +28,10 @@ impl Sample {
     }
 
     fn node(&self, name: &str, pool: &str, pods: &[(&str, i64, i64)]) -> NodePicture {
-        let pod = |name: &str, cpu, memory, stays| PodPicture {
+        let pod = |name: &str, cpu, memory, is_node_bound| PodPicture {
             name: self.text(name),
             requests: Amounts { cpu: Quantity::from_milli(cpu), memory: Quantity::from_units(memory << 20) },
-            is_node_bound: stays,
+            is_node_bound,
         };
         let agent = pod(&format!("kube-system/agent-{name}"), 100, 128, true);
         NodePicture {
@@ -124,25 +124,25 @@ impl Sample {
     }
 
     fn excluded(&self) -> Vec<Excluded> {
-        let one = |node: &str, reason, message: &str| Excluded {
+        let exclude = |node: &str, reason, message: &str| Excluded {
             node: self.text(node),
             node_pool: Some(self.text("databases")),
             reason,
             message: self.text(message),
         };
         vec![
-            one("node-h", Reason::DoNotDisrupt, "the pod shop/db-0 has the annotation karpenter.sh/do-not-disrupt"),
-            one("node-i", Reason::Empty, "the node is empty: it has no pods that would need to move"),
+            exclude("node-h", Reason::DoNotDisrupt, "the pod shop/db-0 has the annotation karpenter.sh/do-not-disrupt"),
+            exclude("node-i", Reason::Empty, "the node is empty: it has no pods that would need to move"),
         ]
     }
 
     fn moves(&self, moves: &[(&str, &str, &str)]) -> Vec<Move> {
-        let one = |(pod, from, to): &(&str, &str, &str)| Move {
+        let to_move = |(pod, from, to): &(&str, &str, &str)| Move {
             pod: self.text(pod),
             from: self.text(from),
             to: self.text(to),
         };
-        moves.iter().map(one).collect()
+        moves.iter().map(to_move).collect()
     }
 
     fn texts(&self, texts: &[&str]) -> Vec<String> {

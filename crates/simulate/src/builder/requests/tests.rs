@@ -4,8 +4,8 @@ use super::*;
 
 fn effective_requests(spec: &Value, status: &Value) -> String {
     let pod: Pod = serde_json::from_value(json!({"metadata": {"name": "a"}, "spec": spec, "status": status})).unwrap();
-    let taken = for_pod(&pod);
-    taken.iter().map(|(name, amount)| format!("{name}={amount}")).collect::<Vec<_>>().join(" ")
+    let requests = for_pod(&pod);
+    requests.iter().map(|(name, amount)| format!("{name}={amount}")).collect::<Vec<_>>().join(" ")
 }
 
 fn container(name: &str, cpu: &str) -> Value {
@@ -36,10 +36,10 @@ fn requests_are_the_peak_of_concurrent_containers() {
 #[test]
 fn resizing_pod_uses_max_of_actual_and_desired() {
     let spec = json!({"containers": [container("a", "1")]});
-    let status = |allocated: &str, has: &str, reason: &str| {
+    let status = |allocated: &str, actual: &str, reason: &str| {
         json!({
             "containerStatuses": [{"name": "a", "allocatedResources": {"cpu": allocated},
-                "resources": {"requests": {"cpu": has}}}],
+                "resources": {"requests": {"cpu": actual}}}],
             "conditions": [{"type": "PodResizePending", "status": "True", "reason": reason}],
         })
     };

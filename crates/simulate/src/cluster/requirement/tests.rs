@@ -20,15 +20,15 @@ fn requirements_intersect_if_a_value_satisfies_both() {
         ("a Gte 4", "a Lte 4", true, ""),
         ("a Gt 4", "a Exists", true, "a Gt 4"),
     ];
-    for (one, other, meets, both) in table {
+    for (one, other, should_intersect, intersection_text) in table {
         let mut names = Names::default();
         let [first, second] = [one, other].map(|text| Requirement::from_expression(&expression(&mut names, text)));
-        assert_eq!(first.intersects(&names, &second), meets, "{one} and {other}");
-        assert_eq!(second.intersects(&names, &first), meets, "{other} and {one}");
-        if !both.is_empty() {
-            let both = Requirement::from_expression(&expression(&mut names, both));
-            assert_eq!(first.intersection(&names, &second), both, "{one} and {other}");
-            assert_eq!(second.intersection(&names, &first), both, "{other} and {one}");
+        assert_eq!(first.intersects(&names, &second), should_intersect, "{one} and {other}");
+        assert_eq!(second.intersects(&names, &first), should_intersect, "{other} and {one}");
+        if !intersection_text.is_empty() {
+            let expected_intersection = Requirement::from_expression(&expression(&mut names, intersection_text));
+            assert_eq!(first.intersection(&names, &second), expected_intersection, "{one} and {other}");
+            assert_eq!(second.intersection(&names, &first), expected_intersection, "{other} and {one}");
         }
     }
 }
@@ -47,15 +47,19 @@ fn undefined_custom_label_is_treated_as_absent() {
     ];
     for (node, pod, allowed) in table {
         let mut names = Names::default();
-        let [node_has, pod_asks] = [node, pod].map(|texts| {
+        let [node_requirements, pod_requirements] = [node, pod].map(|texts| {
             let expressions: Vec<_> = texts.iter().map(|text| expression(&mut names, text)).collect();
-            let mut all = Requirements::default();
+            let mut requirements = Requirements::default();
             for one in &expressions {
-                all.add(&names, one.key, &Requirement::from_expression(one));
+                requirements.add(&names, one.key, &Requirement::from_expression(one));
             }
-            all
+            requirements
         });
         let zone = names.intern("zone");
-        assert_eq!(node_has.is_compatible(&names, &pod_asks, |key| key == zone), allowed, "{node:?} for {pod:?}");
+        assert_eq!(
+            node_requirements.is_compatible(&names, &pod_requirements, |key| key == zone),
+            allowed,
+            "{node:?} for {pod:?}"
+        );
     }
 }

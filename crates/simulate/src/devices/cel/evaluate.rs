@@ -52,17 +52,17 @@ impl<'a> Evaluation<'a> {
         self.budget.spend(1)?;
         match node {
             Node::Constant(value) => Ok(value.clone()),
-            Node::Variable(place) => self.variables[*place].clone(),
+            Node::Variable(index) => self.variables[*index].clone(),
             Node::Index(access, parts) => {
-                let (of, key) = (self.eval(&parts[0])?, self.eval(&parts[1])?);
-                self.index(*access, &of, key)
+                let (container, key) = (self.eval(&parts[0])?, self.eval(&parts[1])?);
+                self.index(*access, &container, key)
             }
             Node::Logical(decisive, parts) => match self.eval(&parts[0]) {
-                Ok(Value::Bool(one)) if one == *decisive => Ok(Value::Bool(one)),
-                one => logical_op(*decisive, one, self.eval(&parts[1])),
+                Ok(Value::Bool(left)) if left == *decisive => Ok(Value::Bool(left)),
+                left_outcome => logical_op(*decisive, left_outcome, self.eval(&parts[1])),
             },
             Node::Conditional(parts) => match self.eval(&parts[0])? {
-                Value::Bool(holds) => self.eval(&parts[if holds { 1 } else { 2 }]),
+                Value::Bool(is_true) => self.eval(&parts[if is_true { 1 } else { 2 }]),
                 _ => Err(Failure::TypeMismatch("?:")),
             },
             Node::NotFalse(condition) => Ok(Value::Bool(!matches!(self.eval(condition), Ok(Value::Bool(false))))),
@@ -97,13 +97,15 @@ impl<'a> Evaluation<'a> {
 
     fn call(&mut self, function: Function, arguments: &[Node]) -> Outcome {
         match arguments {
-            [one] => {
-                let one = self.eval(one)?;
-                self.apply(function, &mut [one])
+            [only] => {
+                let operand = self.eval(only)?;
+                self.apply(function, &mut [operand])
             }
             [one, other] => match (self.eval(one)?, self.eval(other)?) {
                 // Look up only this key, so that the result does not depend on the other fields.
-                (key, of @ Value::Domain(..)) if function.name == "in" => self.index(Access::Test, &of, key),
+                (key, container @ Value::Domain(..)) if function.name == "in" => {
+                    self.index(Access::Test, &container, key)
+                }
                 (one, other) => self.apply(function, &mut [one, other]),
             },
             _ => {
@@ -126,9 +128,11 @@ impl<'a> Evaluation<'a> {
         let device = self.device;
         let keys: BTreeSet<_> = match &*value {
             Value::Domains(table) => device.fields(*table).map(|(domain, _)| domain).collect(),
-            Value::Domain(table, domain) => {
-                device.fields(*table).filter(|(of, _)| *of == domain).map(|(_, field)| &field.id).collect()
-            }
+            Value::Domain(table, domain) => device
+                .fields(*table)
+                .filter(|(field_domain, _)| *field_domain == domain)
+                .map(|(_, field)| &field.id)
+                .collect(),
             _ => return Ok(()),
         };
         self.reads.depends_on_all = true;
@@ -143,29 +147,31 @@ impl<'a> Evaluation<'a> {
         Ok(())
     }
 
-    fn index(&mut self, access: Access, of: &Value, key: Value) -> Outcome {
+    fn index(&mut self, access: Access, container: &Value, key: Value) -> Outcome {
         // Optional chaining: every access after an optional access is also optional.
-        let (access, found) = match of {
+        let (access, found) = match container {
             Value::Optional(inner) => {
                 let found = inner.as_ref().map(|inner| self.find(inner, &key)).transpose()?.flatten();
                 (if access == Access::Test { access } else { Access::Optional }, found)
             }
             Value::Device | Value::Domains(_) | Value::Domain(..) | Value::Map(_) | Value::List(_) => {
-                (access, self.find(of, &key)?)
+                (access, self.find(container, &key)?)
             }
             _ if access == Access::Required => return Err(Failure::TypeMismatch("field or index access")),
             _ => (access, None),
         };
         match access {
-            Access::Required if matches!(of, Value::List(_)) => found.ok_or(Failure::Other("list index out of range")),
+            Access::Required if matches!(container, Value::List(_)) => {
+                found.ok_or(Failure::Other("list index out of range"))
+            }
             Access::Required => found.ok_or(Failure::NoSuchKey(key)),
             Access::Optional => Ok(Value::optional(found)),
             Access::Test => Ok(Value::Bool(found.is_some())),
         }
     }
 
-    fn find(&mut self, of: &Value, key: &Value) -> Result<Option<Value>, Failure> {
-        Ok(match (of, key) {
+    fn find(&mut self, container: &Value, key: &Value) -> Result<Option<Value>, Failure> {
+        Ok(match (container, key) {
             (Value::Device, Value::Text(field)) => match &**field {
                 "driver" => Some(Value::Text(Arc::clone(&self.device.driver))),
                 "attributes" => Some(Value::Domains(Table::Attributes)),
@@ -188,11 +194,11 @@ impl<'a> Evaluation<'a> {
             }
             (Value::Map(entries), key) => key
                 .position(entries.iter().map(|(key, _)| key), &mut self.budget)?
-                .map(|place| entries[place].1.clone()),
-            (Value::List(items), Value::Int(place)) => {
-                usize::try_from(*place).ok().and_then(|place| items.get(place)).cloned()
+                .map(|index| entries[index].1.clone()),
+            (Value::List(items), Value::Int(signed_index)) => {
+                usize::try_from(*signed_index).ok().and_then(|place| items.get(place)).cloned()
             }
-            (Value::List(items), Value::Uint(place)) => items.get(*place as usize).cloned(),
+            (Value::List(items), Value::Uint(unsigned_index)) => items.get(*unsigned_index as usize).cloned(),
             _ => return Err(Failure::TypeMismatch("field or index access")),
         })
     }
@@ -244,20 +250,20 @@ impl<'a> Evaluation<'a> {
 
     fn pairs(&mut self, pairs: Pairs, [range, body]: &[Node; 2]) -> Outcome {
         let (entries, _) = self.range(range)?;
-        let mut each = entries.into_iter().map(|(key, value)| self.eval_with([Ok(key), Ok(value)], body));
+        let mut outcomes = entries.into_iter().map(|(key, value)| self.eval_with([Ok(key), Ok(value)], body));
         match pairs {
-            Pairs::TransformList => Ok(Value::List(each.collect::<Result<_, _>>()?)),
+            Pairs::TransformList => Ok(Value::List(outcomes.collect::<Result<_, _>>()?)),
             Pairs::ExistsOne => {
-                let holding = each.try_fold(0, |holding, outcome| match outcome? {
+                let true_count = outcomes.try_fold(0, |holding, outcome| match outcome? {
                     Value::Bool(holds) => Ok(holding + usize::from(holds)),
                     _ => Err(Failure::TypeMismatch("existsOne")),
                 });
-                Ok(Value::Bool(holding? == 1))
+                Ok(Value::Bool(true_count? == 1))
             }
             Pairs::All | Pairs::Exists => {
                 let decisive = pairs == Pairs::Exists;
                 let mut result = Ok(Value::Bool(!decisive));
-                for outcome in each {
+                for outcome in outcomes {
                     result = logical_op(decisive, result, outcome);
                     if matches!(result, Ok(Value::Bool(holds)) if holds == decisive) {
                         break;
@@ -270,8 +276,8 @@ impl<'a> Evaluation<'a> {
 }
 
 /// Completes a `&&` or `||` that did not short-circuit. If the right side decides it, an error on the left is ignored.
-fn logical_op(decisive: bool, one: Outcome, other: Outcome) -> Outcome {
-    match (one, other) {
+fn logical_op(decisive: bool, left: Outcome, right: Outcome) -> Outcome {
+    match (left, right) {
         (_, Ok(Value::Bool(other))) if other == decisive => Ok(Value::Bool(other)),
         (Ok(Value::Bool(_)), Ok(Value::Bool(other))) => Ok(Value::Bool(other)),
         (Err(failure), _) | (_, Err(failure)) => Err(failure),

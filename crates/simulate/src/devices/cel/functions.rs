@@ -60,7 +60,7 @@ fn conversion(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
         ("double", Value::Int(number)) => Some(Value::Double(*number as f64)),
         ("double", Value::Uint(number)) => Some(Value::Double(*number as f64)),
         ("double", Value::Text(text)) => text.parse().ok().map(Value::Double),
-        ("string", Value::Bool(truth)) => Some(Value::text(&truth.to_string())),
+        ("string", Value::Bool(flag)) => Some(Value::text(&flag.to_string())),
         ("string", Value::Int(number)) => Some(Value::text(&number.to_string())),
         ("string", Value::Uint(number)) => Some(Value::text(&number.to_string())),
         ("string", Value::Double(number)) => Some(Value::text(&number.to_string())),

@@ -30,18 +30,18 @@ pub(super) const NAMES: [&str; 19] = [
 ];
 
 pub(super) fn apply(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcome {
-    let place = |place: Option<usize>| place.map_or(Int(-1), Value::count);
+    let index_or_minus_one = |place: Option<usize>| place.map_or(Int(-1), Value::count);
     Ok(match (name, values) {
         ("size", [Text(text)]) => Value::count(text.chars().count()),
         ("size", [List(items)]) => Value::count(items.len()),
         ("size", [Value::Map(entries)]) => Value::count(entries.len()),
-        ("includes", [List(items), one]) => Bool(one.position(items.iter(), budget)?.is_some()),
+        ("includes", [List(items), needle]) => Bool(needle.position(items.iter(), budget)?.is_some()),
         // Lets a selector match whether a driver publishes a single value or a list.
-        ("includes", [only, one]) => Bool(only.equals(one, budget)?),
+        ("includes", [only, wanted]) => Bool(only.equals(wanted, budget)?),
         ("indexOf" | "lastIndexOf", [Text(text), Text(part), rest @ ..]) => texts::index_of(name, text, part, rest)?,
-        ("indexOf", [List(items), one]) => place(one.position(items.iter(), budget)?),
-        ("lastIndexOf", [List(items), one]) => {
-            place(one.position(items.iter().rev(), budget)?.map(|from_end| items.len() - 1 - from_end))
+        ("indexOf", [List(items), target]) => index_or_minus_one(target.position(items.iter(), budget)?),
+        ("lastIndexOf", [List(items), sought]) => {
+            index_or_minus_one(sought.position(items.iter().rev(), budget)?.map(|from_end| items.len() - 1 - from_end))
         }
         ("first", [List(items)]) => Value::optional(items.first().cloned()),
         ("last", [List(items)]) => Value::optional(items.last().cloned()),

@@ -45,7 +45,7 @@ fn equality(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcom
 
 fn membership(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcome {
     let is_version = |value: &Value| matches!(value, Value::Version(_));
-    let place = match values {
+    let position = match values {
         // As in Kubernetes, searching for a semver among strings is an error.
         [Value::Version(_), Value::List(items)] if !items.iter().all(is_version) => {
             return Err(Failure::TypeMismatch(name));
@@ -55,22 +55,22 @@ fn membership(name: &'static str, values: &[Value], budget: &mut Budget) -> Outc
         [one, Value::Map(entries)] => one.position(entries.iter().map(|(key, _)| key), budget)?,
         _ => return Err(Failure::TypeMismatch(name)),
     };
-    Ok(Value::Bool(place.is_some()))
+    Ok(Value::Bool(position.is_some()))
 }
 
 fn order(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
     let order = if let [one, other] = values { one.order(other) } else { None };
-    let holds = match name {
+    let predicate = match name {
         "<" => Ordering::is_lt,
         "<=" => Ordering::is_le,
         ">" => Ordering::is_gt,
         _ => Ordering::is_ge,
     };
-    order.map(|order| Value::Bool(holds(order))).ok_or(Failure::TypeMismatch(name))
+    order.map(|order| Value::Bool(predicate(order))).ok_or(Failure::TypeMismatch(name))
 }
 
 pub(super) fn arithmetic(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
-    let whole = |one: i128, other: i128| match name {
+    let integer_op = |one: i128, other: i128| match name {
         "+" => one.checked_add(other),
         "-" => one.checked_sub(other),
         "*" => one.checked_mul(other),
@@ -78,14 +78,14 @@ pub(super) fn arithmetic(name: &'static str, values: &[Value], _: &mut Budget) -
         _ => one.checked_rem(other),
     };
     let value = match (name, values) {
-        ("!", [Value::Bool(truth)]) => Some(Value::Bool(!truth)),
+        ("!", [Value::Bool(flag)]) => Some(Value::Bool(!flag)),
         ("-", [Value::Int(number)]) => number.checked_neg().map(Value::Int),
         ("-", [Value::Double(number)]) => Some(Value::Double(-number)),
         (_, [Value::Int(one), Value::Int(other)]) => {
-            whole((*one).into(), (*other).into()).and_then(|number| number.try_into().ok()).map(Value::Int)
+            integer_op((*one).into(), (*other).into()).and_then(|number| number.try_into().ok()).map(Value::Int)
         }
         (_, [Value::Uint(one), Value::Uint(other)]) => {
-            whole((*one).into(), (*other).into()).and_then(|number| number.try_into().ok()).map(Value::Uint)
+            integer_op((*one).into(), (*other).into()).and_then(|number| number.try_into().ok()).map(Value::Uint)
         }
         ("+", [Value::Double(one), Value::Double(other)]) => Some(Value::Double(one + other)),
         ("-", [Value::Double(one), Value::Double(other)]) => Some(Value::Double(one - other)),

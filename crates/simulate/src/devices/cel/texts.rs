@@ -40,8 +40,8 @@ pub(super) fn apply(name: &'static str, values: &[Value], budget: &mut Budget) -
         ("lowerAscii", [Text(text)]) => Value::text(&text.to_ascii_lowercase()),
         ("upperAscii", [Text(text)]) => Value::text(&text.to_ascii_uppercase()),
         ("trim", [Text(text)]) => Value::text(text.trim()),
-        ("charAt", [Text(text), Int(place)]) => {
-            Value::text(&text[byte_offset(text, *place)?..].chars().take(1).collect::<String>())
+        ("charAt", [Text(text), Int(index)]) => {
+            Value::text(&text[byte_offset(text, *index)?..].chars().take(1).collect::<String>())
         }
         ("substring", [Text(text), Int(from)]) => Value::text(&text[byte_offset(text, *from)?..]),
         ("substring", [Text(text), Int(from), Int(to)]) => {
@@ -88,16 +88,16 @@ pub(super) fn index_of(name: &'static str, text: &str, part: &str, rest: &[Value
 }
 
 /// Returns the byte offset of a character index. The index after the last character maps to the string's length.
-fn byte_offset(text: &str, place: i64) -> Result<usize, Failure> {
-    let mut beginnings = text.char_indices().map(|(byte, _)| byte).chain([text.len()]);
-    usize::try_from(place).ok().and_then(|place| beginnings.nth(place)).ok_or(OUT_OF_RANGE)
+fn byte_offset(text: &str, index: i64) -> Result<usize, Failure> {
+    let mut offsets = text.char_indices().map(|(byte, _)| byte).chain([text.len()]);
+    usize::try_from(index).ok().and_then(|place| offsets.nth(place)).ok_or(OUT_OF_RANGE)
 }
 
 /// Parses an optional trailing count argument. A missing or negative count means no limit.
 fn count_limit(name: &'static str, rest: &[Value]) -> Result<usize, Failure> {
     match rest {
         [] => Ok(usize::MAX),
-        [Int(most)] => Ok(usize::try_from(*most).unwrap_or(usize::MAX)),
+        [Int(limit)] => Ok(usize::try_from(*limit).unwrap_or(usize::MAX)),
         _ => Err(Failure::TypeMismatch(name)),
     }
 }
@@ -106,15 +106,15 @@ fn list<'a>(parts: impl Iterator<Item = &'a str>, budget: &mut Budget) -> Outcom
     parts.map(|part| budget.spend(1).map(|()| Value::text(part))).collect::<Result<_, _>>().map(List)
 }
 
-fn split(text: &str, separator: &str, most: usize, budget: &mut Budget) -> Outcome {
+fn split(text: &str, separator: &str, max_parts: usize, budget: &mut Budget) -> Outcome {
     if !separator.is_empty() {
-        return list(text.splitn(most, separator), budget);
+        return list(text.splitn(max_parts, separator), budget);
     }
     // Split into characters. The last allowed part contains the rest of the string.
-    let parts = text.char_indices().take(most).enumerate();
+    let parts = text.char_indices().take(max_parts).enumerate();
     list(
-        parts.map(|(place, (from, one))| {
-            &text[from..if place + 1 == most { text.len() } else { from + one.len_utf8() }]
+        parts.map(|(index, (from, character))| {
+            &text[from..if index + 1 == max_parts { text.len() } else { from + character.len_utf8() }]
         }),
         budget,
     )
@@ -131,9 +131,9 @@ fn join(items: &[Value], separator: &str, budget: &mut Budget) -> Outcome {
 pub(super) fn search(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcome {
     let (text, pattern, rest) = match values {
         [Text(text), Value::Pattern(pattern), rest @ ..] => (text, Arc::clone(pattern), rest),
-        [Text(text), Text(written), rest @ ..] => {
-            budget.spend(PATTERN_COST + written.len())?;
-            (text, Arc::new(pattern(written)?), rest)
+        [Text(text), Text(source), rest @ ..] => {
+            budget.spend(PATTERN_COST + source.len())?;
+            (text, Arc::new(pattern(source)?), rest)
         }
         _ => return Err(Failure::TypeMismatch(name)),
     };
@@ -150,9 +150,9 @@ pub(super) fn search(name: &'static str, values: &[Value], budget: &mut Budget) 
 }
 
 /// Compiles a regular expression with Go's semantics, in which `\d`, `\s` and `\w` match only ASCII.
-pub(super) fn pattern(written: &str) -> Result<Regex, Failure> {
-    let mut pattern = String::with_capacity(written.len());
-    let mut symbols = written.chars();
+pub(super) fn pattern(source: &str) -> Result<Regex, Failure> {
+    let mut pattern = String::with_capacity(source.len());
+    let mut symbols = source.chars();
     while let Some(symbol) = symbols.next() {
         match if symbol == '\\' { symbols.next() } else { None } {
             Some('d') => pattern.push_str("[0-9]"),

@@ -92,8 +92,8 @@ impl<'a> TreeBuilder<'a> {
             Expr::Literal(literal) => Node::Constant(constant(literal)?),
             Expr::Ident(name) => self.name(name)?,
             Expr::Select(select) => {
-                let of = self.node(&select.operand)?;
-                if matches!(of, Node::Constant(Value::Device)) && !DEVICE_FIELDS.contains(&&*select.field) {
+                let operand = self.node(&select.operand)?;
+                if matches!(operand, Node::Constant(Value::Device)) && !DEVICE_FIELDS.contains(&&*select.field) {
                     return Err(format!(
                         "unknown field device.{:.64}; expected one of {}",
                         select.field,
@@ -101,13 +101,13 @@ impl<'a> TreeBuilder<'a> {
                     ));
                 }
                 let access = if select.test { Access::Test } else { Access::Required };
-                Node::Index(access, Box::new([of, Node::Constant(Value::text(&select.field))]))
+                Node::Index(access, Box::new([operand, Node::Constant(Value::text(&select.field))]))
             }
             Expr::Call(call) => self.call(call)?,
             Expr::Comprehension(fold) => self.fold(fold)?,
             Expr::List(list) => {
                 let items = list.elements.iter().enumerate();
-                let items = items.map(|(place, item)| Ok((self.node(item)?, list.optional_indices.contains(&place))));
+                let items = items.map(|(index, item)| Ok((self.node(item)?, list.optional_indices.contains(&index))));
                 Node::List(items.collect::<Result<_, String>>()?)
             }
             Expr::Map(map) => {
@@ -126,8 +126,8 @@ impl<'a> TreeBuilder<'a> {
     }
 
     fn name(&self, name: &str) -> Result<Node, String> {
-        if let Some(place) = self.variables.iter().rposition(|bound| *bound == name) {
-            return Ok(Node::Variable(place));
+        if let Some(index) = self.variables.iter().rposition(|bound| *bound == name) {
+            return Ok(Node::Variable(index));
         }
         match TYPES.iter().find(|known| **known == name) {
             Some(known) => Ok(Node::Constant(Value::Type(known))),
@@ -161,13 +161,13 @@ impl<'a> TreeBuilder<'a> {
     }
 
     fn fold(&mut self, fold: &'a ComprehensionExpr) -> Result<Node, String> {
-        let both = [&*fold.accu_var, &*fold.iter_var];
+        let variables = [&*fold.accu_var, &*fold.iter_var];
         Ok(Node::Fold(Box::new([
             self.node(&fold.iter_range)?,
             self.node(&fold.accu_init)?,
-            self.within(&both, &fold.loop_cond)?,
-            self.within(&both, &fold.loop_step)?,
-            self.within(&both[..1], &fold.result)?,
+            self.within(&variables, &fold.loop_cond)?,
+            self.within(&variables, &fold.loop_step)?,
+            self.within(&variables[..1], &fold.result)?,
         ])))
     }
 
@@ -189,16 +189,18 @@ impl<'a> TreeBuilder<'a> {
                 Node::Conditional(Box::new([self.node(condition)?, self.node(then)?, self.node(otherwise)?]))
             }
             (parsed::NOT_STRICTLY_FALSE, _, [one]) => Node::NotFalse(Box::new(self.node(one)?)),
-            (parsed::INDEX, _, [of, key]) => Node::Index(Access::Required, self.pair(of, key)?),
-            (parsed::OPT_INDEX | parsed::OPT_SELECT, _, [of, key]) => {
-                Node::Index(Access::Optional, self.pair(of, key)?)
+            (parsed::INDEX, _, [container, key]) => Node::Index(Access::Required, self.pair(container, key)?),
+            (parsed::OPT_INDEX | parsed::OPT_SELECT, _, [optional_container, key]) => {
+                Node::Index(Access::Optional, self.pair(optional_container, key)?)
             }
-            (name @ ("or" | "orValue"), Some(of), [other]) => Node::Otherwise(name == "orValue", self.pair(of, other)?),
-            (name @ ("optMap" | "optFlatMap"), Some(of), [variable, body]) => {
-                Node::MapOptional(name == "optFlatMap", self.binding(of, &[variable], body)?)
+            (name @ ("or" | "orValue"), Some(optional), [other]) => {
+                Node::Otherwise(name == "orValue", self.pair(optional, other)?)
             }
-            (name, Some(of), [key, value, body]) if let Some(pairs) = pairs(name) => {
-                Node::Pairs(pairs, self.binding(of, &[key, value], body)?)
+            (name @ ("optMap" | "optFlatMap"), Some(receiver), [variable, body]) => {
+                Node::MapOptional(name == "optFlatMap", self.binding(receiver, &[variable], body)?)
+            }
+            (name, Some(range), [key, value, body]) if let Some(pairs) = pairs(name) => {
+                Node::Pairs(pairs, self.binding(range, &[key, value], body)?)
             }
             (name, target, arguments) => self.function(name, target, arguments)?,
         })

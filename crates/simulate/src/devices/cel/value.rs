@@ -80,7 +80,7 @@ impl Value {
 
     /// Compares values as `<` does. Numbers of different types are comparable.
     pub(super) fn order(&self, other: &Self) -> Option<Ordering> {
-        let whole = |value: &Self| match value {
+        let as_integer = |value: &Self| match value {
             Self::Int(number) => Some(i128::from(*number)),
             Self::Uint(number) => Some(i128::from(*number)),
             _ => None,
@@ -89,9 +89,9 @@ impl Value {
             (Self::Bool(one), Self::Bool(other)) => Some(one.cmp(other)),
             (Self::Text(one), Self::Text(other)) => Some(one.cmp(other)),
             (Self::Double(one), Self::Double(other)) => one.partial_cmp(other),
-            (Self::Double(one), other) => one.partial_cmp(&(whole(other)? as f64)),
-            (one, Self::Double(other)) => (whole(one)? as f64).partial_cmp(other),
-            (one, other) => Some(whole(one)?.cmp(&whole(other)?)),
+            (Self::Double(one), other) => one.partial_cmp(&(as_integer(other)? as f64)),
+            (one, Self::Double(other)) => (as_integer(one)? as f64).partial_cmp(other),
+            (one, other) => Some(as_integer(one)?.cmp(&as_integer(other)?)),
         }
     }
 
@@ -115,7 +115,7 @@ impl Value {
             (Self::Map(one), Self::Map(other)) if one.len() == other.len() => {
                 for (key, value) in one.iter() {
                     match key.position(other.iter().map(|(key, _)| key), budget)? {
-                        Some(place) if value.equals(&other[place].1, budget)? => {}
+                        Some(index) if value.equals(&other[index].1, budget)? => {}
                         _ => return Ok(false),
                     }
                 }
@@ -131,9 +131,9 @@ impl Value {
         among: impl IntoIterator<Item = &'a Self>,
         budget: &mut Budget,
     ) -> Result<Option<usize>, Failure> {
-        for (place, other) in among.into_iter().enumerate() {
+        for (index, other) in among.into_iter().enumerate() {
             if self.equals(other, budget)? {
-                return Ok(Some(place));
+                return Ok(Some(index));
             }
         }
         Ok(None)

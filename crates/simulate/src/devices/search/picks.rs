@@ -51,8 +51,8 @@ pub(super) struct Picks<'a> {
 const REMAINDERS: usize = 128;
 
 impl<'a> Picks<'a> {
-    pub(super) fn new(question: AllocationQuery<'a>, waived: Option<(usize, Range<usize>)>) -> Self {
-        Self { query: question, all: Vec::new(), counters: BTreeMap::new(), by_remainder: [0; REMAINDERS], waived }
+    pub(super) fn new(query: AllocationQuery<'a>, waived: Option<(usize, Range<usize>)>) -> Self {
+        Self { query, all: Vec::new(), counters: BTreeMap::new(), by_remainder: [0; REMAINDERS], waived }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -71,30 +71,34 @@ impl<'a> Picks<'a> {
 
     /// Checks a device against the earlier picks. The device must be available to the request in isolation.
     pub(super) fn fit(&self, choice: &Choice<'a>, id: DeviceId) -> Fit {
-        let (asked, device) = (choice.alternative, self.query.inventory.get(id));
+        let (alternative, device) = (choice.alternative, self.query.inventory.get(id));
         // Admin access can reuse another claim's device, but later requests cannot reuse an admin access device.
-        if !device.is_shared && self.of_device(id).any(|pick| !asked.admin_access || pick.claim == choice.claim) {
+        if !device.is_shared && self.of_device(id).any(|pick| !alternative.admin_access || pick.claim == choice.claim) {
             return Fit::InUse;
         }
         let is_short = |(counter, amount): &(u32, Quantity)| to_milli_i128(*amount) > self.counter_left(*counter);
-        if self.must_consume_counters(asked, id) && device.counters.iter().any(is_short) {
+        if self.must_consume_counters(alternative, id) && device.counters.iter().any(is_short) {
             return Fit::TooLittleLeft;
         }
-        if !self.constraints(choice).all(|place| self.satisfies_constraint(choice, place, id)) {
+        if !self.constraints(choice).all(|constraint_index| self.satisfies_constraint(choice, constraint_index, id)) {
             return Fit::BreaksConstraint;
         }
         let is_shared_already = device.is_shared && self.of_device(id).next().is_some();
         if is_shared_already
-            && capacity_obstacle(self.query.catalog, asked, device, |place| self.capacity_left(id, place)).is_some()
+            && capacity_obstacle(self.query.catalog, alternative, device, |capacity_index| {
+                self.capacity_left(id, capacity_index)
+            })
+            .is_some()
         {
             return Fit::TooLittleLeft;
         }
         Fit::Fits
     }
 
-    pub(super) fn capacity_left(&self, id: DeviceId, place: usize) -> i128 {
-        let picked: i128 = self.of_device(id).filter_map(|pick| Some(to_milli_i128(pick.share.as_ref()?[place]))).sum();
-        self.query.usage.capacity_left(self.query.inventory.get(id), place) - picked
+    pub(super) fn capacity_left(&self, id: DeviceId, capacity_index: usize) -> i128 {
+        let picked: i128 =
+            self.of_device(id).filter_map(|pick| Some(to_milli_i128(pick.share.as_ref()?[capacity_index]))).sum();
+        self.query.usage.capacity_left(self.query.inventory.get(id), capacity_index) - picked
     }
 
     pub(super) fn counter_left(&self, counter: u32) -> i128 {
@@ -102,10 +106,10 @@ impl<'a> Picks<'a> {
     }
 
     /// Returns whether picking the device consumes counters.
-    fn must_consume_counters(&self, asked: &Alternative, id: DeviceId) -> bool {
+    fn must_consume_counters(&self, alternative: &Alternative, id: DeviceId) -> bool {
         let device = self.query.inventory.get(id);
         !device.counters.is_empty()
-            && !asked.admin_access
+            && !alternative.admin_access
             && !self.query.usage.has_consumed_counters(device, id)
             && !self.of_device(id).any(|pick| pick.has_consumed_counters)
     }
@@ -118,7 +122,7 @@ impl<'a> Picks<'a> {
             .constraints
             .iter()
             .copied()
-            .filter(move |place| waived.is_none_or(|(_, all)| !all.contains(place)))
+            .filter(move |index| waived.is_none_or(|(_, all)| !all.contains(index)))
     }
 
     pub(super) fn attribute(&self, constraint: &Constraint, id: DeviceId) -> Option<&'a Field> {
@@ -132,28 +136,31 @@ impl<'a> Picks<'a> {
     }
 
     /// Returns whether a constraint still holds with this device: all devices share a value, or no two devices do.
-    fn satisfies_constraint(&self, choice: &Choice<'a>, place: usize, id: DeviceId) -> bool {
-        let constraint = &choice.constraints[place];
-        let Some(own) = self.attribute(constraint, id).map(|field| self.members(field)) else { return false };
-        let others = self.of_claim(choice.claim).flat_map(|pick| &pick.attributes).filter(|(of, _)| *of == place);
+    fn satisfies_constraint(&self, choice: &Choice<'a>, constraint_index: usize, id: DeviceId) -> bool {
+        let constraint = &choice.constraints[constraint_index];
+        let Some(values) = self.attribute(constraint, id).map(|field| self.members(field)) else { return false };
+        let others = self
+            .of_claim(choice.claim)
+            .flat_map(|pick| &pick.attributes)
+            .filter(|(index, _)| *index == constraint_index);
         let others = others.map(|(_, field)| self.members(field));
         if others.clone().next().is_none() {
             true
         } else if constraint.is_distinct {
-            !own.is_empty() && !others.flatten().any(|value| own.contains(value))
+            !values.is_empty() && !others.flatten().any(|value| values.contains(value))
         } else {
-            own.iter().any(|value| others.clone().all(|other| other.contains(value)))
+            values.iter().any(|value| others.clone().all(|other| other.contains(value)))
         }
     }
 
-    pub(super) fn push(&mut self, choice: &Choice<'a>, number: usize, id: DeviceId) {
-        let (asked, device) = (choice.alternative, self.query.inventory.get(id));
+    pub(super) fn push(&mut self, choice: &Choice<'a>, choice_index: usize, id: DeviceId) {
+        let (alternative, device) = (choice.alternative, self.query.inventory.get(id));
         let share = device
             .is_shared
-            .then(|| amounts(self.query.catalog, asked, device).map(Option::unwrap_or_default).collect());
+            .then(|| amounts(self.query.catalog, alternative, device).map(Option::unwrap_or_default).collect());
         let attributes =
-            self.constraints(choice).filter_map(|place| Some((place, self.attribute(&choice.constraints[place], id)?)));
-        let (attributes, has_consumed_counters) = (attributes.collect(), self.must_consume_counters(asked, id));
+            self.constraints(choice).filter_map(|index| Some((index, self.attribute(&choice.constraints[index], id)?)));
+        let (attributes, has_consumed_counters) = (attributes.collect(), self.must_consume_counters(alternative, id));
         if has_consumed_counters {
             self.adjust_counters(id, 1);
         }
@@ -161,8 +168,8 @@ impl<'a> Picks<'a> {
         self.all.push(Pick {
             device: id,
             claim: choice.claim,
-            choice: number,
-            alternative: asked,
+            choice: choice_index,
+            alternative,
             share,
             has_consumed_counters,
             attributes,
@@ -181,9 +188,9 @@ impl<'a> Picks<'a> {
         *self = Self::new(self.query, self.waived.take());
     }
 
-    fn adjust_counters(&mut self, id: DeviceId, times: i128) {
+    fn adjust_counters(&mut self, id: DeviceId, sign: i128) {
         for (counter, amount) in &self.query.inventory.get(id).counters {
-            *self.counters.entry(*counter).or_default() += times * to_milli_i128(*amount);
+            *self.counters.entry(*counter).or_default() += sign * to_milli_i128(*amount);
         }
     }
 
@@ -191,10 +198,14 @@ impl<'a> Picks<'a> {
     pub(super) fn allocations(self) -> Vec<Allocation> {
         let empty = Allocation { entries: Vec::new(), node: Some(self.query.node) };
         let mut allocations = vec![empty; self.query.claims.len()];
-        for Pick { device, claim, alternative: asked, share, .. } in self.all {
-            let hold =
-                AllocationEntry { request: Arc::clone(&asked.name), device, admin_access: asked.admin_access, share };
-            allocations[claim].entries.push(hold);
+        for Pick { device, claim, alternative, share, .. } in self.all {
+            let entry = AllocationEntry {
+                request: Arc::clone(&alternative.name),
+                device,
+                admin_access: alternative.admin_access,
+                share,
+            };
+            allocations[claim].entries.push(entry);
         }
         allocations
     }

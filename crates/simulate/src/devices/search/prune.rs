@@ -32,18 +32,18 @@ const EARLIER_ADMIN: usize = usize::MAX - 1;
 
 impl Pruning {
     pub(super) fn new(search: &Search<'_>) -> Self {
-        let question = search.query;
+        let query = search.query;
         // Each list encodes its own length, so two devices have equal traits only if they are equivalent.
         let mut traits: BTreeMap<DeviceId, Vec<i128>> = BTreeMap::new();
-        for (number, choice) in search.choices.iter().enumerate() {
+        for (choice_index, choice) in search.choices.iter().enumerate() {
             for candidate in &search.candidates[choice.candidates.clone()] {
-                let (id, device) = (candidate.device, question.inventory.get(candidate.device));
+                let (id, device) = (candidate.device, query.inventory.get(candidate.device));
                 let traits = traits.entry(id).or_insert_with(|| {
                     let shared = if device.is_shared { device.capacity.len() } else { 0 };
                     let mut traits =
-                        vec![device.is_shared.into(), question.usage.has_consumed_counters(device, id).into()];
+                        vec![device.is_shared.into(), query.usage.has_consumed_counters(device, id).into()];
                     traits.extend([shared as i128, device.counters.len() as i128]);
-                    traits.extend((0..shared).map(|place| question.usage.capacity_left(device, place)));
+                    traits.extend((0..shared).map(|capacity_index| query.usage.capacity_left(device, capacity_index)));
                     traits.extend(
                         device
                             .counters
@@ -52,38 +52,38 @@ impl Pruning {
                     );
                     traits
                 });
-                traits.extend([number as i128, (candidate.availability == Availability::Available).into()]);
+                traits.extend([choice_index as i128, (candidate.availability == Availability::Available).into()]);
                 let attributes = search
                     .picks
                     .constraints(choice)
-                    .map(|place| search.picks.attribute(&choice.constraints[place], id));
+                    .map(|constraint_index| search.picks.attribute(&choice.constraints[constraint_index], id));
                 traits.extend(attributes.map(|field| field.map_or(0, |field| i128::from(field.number))));
                 if device.is_shared {
                     traits.extend(
-                        amounts(question.catalog, choice.alternative, device)
+                        amounts(query.catalog, choice.alternative, device)
                             .map(|amount| amount.map_or(-1, to_milli_i128)),
                     );
                 }
             }
         }
-        let mut numbers = HashMap::new();
-        let likeness = traits.into_iter().map(|(device, traits)| {
-            let next = numbers.len() as u32;
-            (device, *numbers.entry(traits).or_insert(next))
+        let mut class_ids = HashMap::new();
+        let classes = traits.into_iter().map(|(device, traits)| {
+            let next = class_ids.len() as u32;
+            (device, *class_ids.entry(traits).or_insert(next))
         });
-        Self { equivalence_classes: likeness.collect(), failed: HashSet::new() }
+        Self { equivalence_classes: classes.collect(), failed: HashSet::new() }
     }
 }
 
 impl<'a> Search<'a> {
     /// Returns a device's equivalence class, or `None` if the device is already picked and therefore unique.
     pub(super) fn equivalence_class(&self, device: DeviceId) -> Option<u32> {
-        let likeness = self.pruning.as_ref()?.equivalence_classes.get(&device).copied();
-        likeness.filter(|_| self.picks.of_device(device).next().is_none())
+        let class = self.pruning.as_ref()?.equivalence_classes.get(&device).copied();
+        class.filter(|_| self.picks.of_device(device).next().is_none())
     }
 
     pub(super) fn state_key(&mut self, demand: usize) -> Option<SearchState> {
-        let likeness = &self.pruning.as_ref()?.equivalence_classes;
+        let classes = &self.pruning.as_ref()?.equivalence_classes;
         self.steps += STEPS_OF_REMEMBERED_PICK * self.picks.len();
         let mut holders: BTreeMap<DeviceId, Vec<usize>> = BTreeMap::new();
         for pick in &self.picks.all {
@@ -94,36 +94,38 @@ impl<'a> Search<'a> {
         }
         let mut devices: Vec<_> = holders
             .into_iter()
-            .map(|(device, holders)| Some((*likeness.get(&device)?, holders)))
+            .map(|(device, holders)| Some((*classes.get(&device)?, holders)))
             .collect::<Option<_>>()?;
         devices.sort_unstable();
         Some(SearchState(demand, devices))
     }
 
-    pub(super) fn has_failed(&self, situation: Option<&SearchState>) -> bool {
-        self.pruning.as_ref().zip(situation).is_some_and(|(pruning, situation)| pruning.failed.contains(situation))
+    pub(super) fn has_failed(&self, state: Option<&SearchState>) -> bool {
+        self.pruning.as_ref().zip(state).is_some_and(|(pruning, situation)| pruning.failed.contains(situation))
     }
 
-    pub(super) fn note_failure(&mut self, situation: Option<SearchState>) {
-        if let Some((pruning, situation)) = self.pruning.as_mut().zip(situation) {
+    pub(super) fn note_failure(&mut self, state: Option<SearchState>) {
+        if let Some((pruning, situation)) = self.pruning.as_mut().zip(state) {
             pruning.failed.insert(situation);
         }
     }
 
     /// Returns false only if the remaining requests cannot be satisfied, because one or all together lack devices.
-    pub(super) fn is_promising(&mut self, at: Position) -> bool {
+    pub(super) fn is_promising(&mut self, position: Position) -> bool {
         if self.pruning.is_none() {
             return true;
         }
         // For requests without admin access: the number of devices needed, and which choice can use which device.
         let (mut needed, mut wanted) = (0, Vec::new());
-        for demand in at.demand..self.demands.len() {
-            let is_begun = demand == at.demand;
-            let mut least: Option<usize> = None;
-            for number in if is_begun { at.choice..at.choice + 1 } else { self.demands[demand].choices.clone() } {
-                let choice = &self.choices[number];
+        for demand in position.demand..self.demands.len() {
+            let is_begun = demand == position.demand;
+            let mut min_needed: Option<usize> = None;
+            for choice_index in
+                if is_begun { position.choice..position.choice + 1 } else { self.demands[demand].choices.clone() }
+            {
+                let choice = &self.choices[choice_index];
                 let (count, from) = if is_begun {
-                    (choice.count - at.picked, at.from)
+                    (choice.count - position.picked, position.from)
                 } else {
                     (choice.count, choice.candidates.start)
                 };
@@ -132,16 +134,16 @@ impl<'a> Search<'a> {
                 let fitting = candidates.filter(|one| {
                     one.availability == Availability::Available && self.picks.fit(choice, one.device) == Fit::Fits
                 });
-                let fitting: Vec<_> = fitting.map(|one| (one.device, number)).collect();
+                let fitting: Vec<_> = fitting.map(|one| (one.device, choice_index)).collect();
                 if count == 0 || !self.may_satisfy(choice, count, &fitting) {
                     continue;
                 }
                 let taken = if choice.alternative.admin_access { 0 } else { count };
-                least = Some(least.map_or(taken, |least| least.min(taken)));
+                min_needed = Some(min_needed.map_or(taken, |least| least.min(taken)));
                 wanted.extend(fitting.into_iter().filter(|_| taken > 0));
             }
-            let Some(least) = least else { return false };
-            needed += least;
+            let Some(demand_needs) = min_needed else { return false };
+            needed += demand_needs;
         }
         wanted.sort_unstable();
         self.max_picks(&wanted) >= needed
@@ -152,24 +154,24 @@ impl<'a> Search<'a> {
         if count == 1 || fitting.len() < count {
             return fitting.len() >= count;
         }
-        let keeps = |place: usize| {
-            let constraint = &choice.constraints[place];
+        let can_hold = |constraint_index: usize| {
+            let constraint = &choice.constraints[constraint_index];
             let fields = fitting.iter().filter_map(|(device, _)| self.picks.attribute(constraint, *device));
             // Without its feature gate, a list is accepted on the first device and matches no other, like a unique value.
             let values = fields.map(|field| self.picks.members(field));
             let mut values: Vec<_> =
                 values.flat_map(|all| all.iter().map(Some).chain(all.is_empty().then_some(None))).collect();
             values.sort_unstable();
-            let mut alike = values.chunk_by(|one, other| one == other);
-            if constraint.is_distinct { alike.count() >= count } else { alike.any(|devices| devices.len() >= count) }
+            let mut groups = values.chunk_by(|one, other| one == other);
+            if constraint.is_distinct { groups.count() >= count } else { groups.any(|devices| devices.len() >= count) }
         };
-        self.picks.constraints(choice).all(keeps)
+        self.picks.constraints(choice).all(can_hold)
             && (choice.alternative.admin_access || self.max_picks(fitting) >= count)
     }
 
     /// Returns an upper bound on the picks that these devices allow. `wanted` has device-choice pairs, grouped by device.
     fn max_picks(&self, wanted: &[(DeviceId, usize)]) -> usize {
-        let mut room = 0;
+        let mut pick_count = 0;
         // Count each partition only against its scarcest counter. Values: partition count and smallest consumption.
         let mut by_counter: BTreeMap<u32, (usize, i128)> = BTreeMap::new();
         for wanted in wanted.chunk_by(|one, other| one.0 == other.0) {
@@ -179,35 +181,37 @@ impl<'a> Search<'a> {
                 .filter(|(_, amount)| *amount > 0)
                 .min_by_key(|(counter, amount)| self.picks.counter_left(*counter) / amount);
             match scarcest {
-                _ if device.is_shared => room += self.max_shares(wanted),
+                _ if device.is_shared => pick_count += self.max_shares(wanted),
                 Some((counter, amount)) => {
-                    let (devices, least) = by_counter.entry(counter).or_insert((0, amount));
-                    (*devices, *least) = (*devices + 1, amount.min(*least));
+                    let (devices, min_amount) = by_counter.entry(counter).or_insert((0, amount));
+                    (*devices, *min_amount) = (*devices + 1, amount.min(*min_amount));
                 }
-                None => room += 1,
+                None => pick_count += 1,
             }
         }
         let partitions = by_counter
             .into_iter()
-            .map(|(counter, (devices, least))| times(self.picks.counter_left(counter), least).min(devices));
-        room + partitions.sum::<usize>()
+            .map(|(counter, (devices, smallest))| times(self.picks.counter_left(counter), smallest).min(devices));
+        pick_count + partitions.sum::<usize>()
     }
 
     /// Returns an upper bound on how many of these choices can share their common device.
     fn max_shares(&self, wanted: &[(DeviceId, usize)]) -> usize {
-        let (id, question) = (wanted[0].0, self.query);
-        let device = question.inventory.get(id);
-        let mut least = vec![i128::MAX; device.capacity.len()];
+        let (id, query) = (wanted[0].0, self.query);
+        let device = query.inventory.get(id);
+        let mut min_amounts = vec![i128::MAX; device.capacity.len()];
         for (_, choice) in wanted {
-            for (least, amount) in
-                least.iter_mut().zip(amounts(question.catalog, self.choices[*choice].alternative, device))
+            for (min_amount, amount) in
+                min_amounts.iter_mut().zip(amounts(query.catalog, self.choices[*choice].alternative, device))
             {
-                *least = amount.map_or(0, to_milli_i128).min(*least);
+                *min_amount = amount.map_or(0, to_milli_i128).min(*min_amount);
             }
         }
-        let each =
-            least.into_iter().enumerate().map(|(place, least)| times(self.picks.capacity_left(id, place), least));
-        each.fold(wanted.len(), usize::min)
+        let limits = min_amounts
+            .into_iter()
+            .enumerate()
+            .map(|(index, smallest)| times(self.picks.capacity_left(id, index), smallest));
+        limits.fold(wanted.len(), usize::min)
     }
 }
 

@@ -22,15 +22,18 @@ fn selector_error_reports_exceeded_limit() {
         (vec!["'a'.matches('a')"; 65].join(" && "), "exceeds the limit of 64 regular expressions"),
     ];
     for (expression, expected) in table {
-        let said = World::from_slice(slice(0, plain(1))).describe_allocation(&[selecting(&expression)]);
-        assert!(said.contains(expected), "{expression:.60}: {said}");
+        let message = World::from_slice(slice(0, plain(1))).describe_allocation(&[selecting(&expression)]);
+        assert!(message.contains(expected), "{expression:.60}: {message}");
     }
 }
 
 #[test]
 fn long_serial_number_list_is_within_limits() {
-    let each: Vec<_> = (1..200).map(|index| format!("device.attributes['gpu.io'].index == {index}")).collect();
-    assert_eq!(World::from_slice(slice(0, plain(2))).describe_allocation(&[selecting(&each.join(" || "))]), "gpu-1");
+    let comparisons: Vec<_> = (1..200).map(|index| format!("device.attributes['gpu.io'].index == {index}")).collect();
+    assert_eq!(
+        World::from_slice(slice(0, plain(2))).describe_allocation(&[selecting(&comparisons.join(" || "))]),
+        "gpu-1"
+    );
 }
 
 #[test]
@@ -49,9 +52,9 @@ fn pruning_rejects_typical_pods_within_step_limit() {
         ("25 shares of 8 devices that each allow 3", shared(8), vec![share(3); 25]),
         ("any 30 devices, then the same device twice", slice(0, plain(64)), vec![count(30), first.clone(), first]),
     ];
-    for (what, slice, claims) in table {
+    for (case, slice, claims) in table {
         let (refusal, why) = World::from_slice(slice).allocate(&claims).unwrap_err();
-        assert!(!refusal.is_limit_reached(), "{what}: {why}");
+        assert!(!refusal.is_limit_reached(), "{case}: {why}");
     }
 }
 
@@ -59,8 +62,8 @@ fn pruning_rejects_typical_pods_within_step_limit() {
 fn backtracking_frees_device_needed_by_last_claim() {
     let mut claims = vec![count(1); 31];
     claims.push(selecting("device.attributes['gpu.io'].index == 0"));
-    let said = World::from_slice(slice(0, plain(32))).describe_allocation(&claims);
-    assert!(said.starts_with("gpu-1 gpu-2 ") && said.ends_with(" gpu-31 gpu-0"), "{said}");
+    let devices = World::from_slice(slice(0, plain(32))).describe_allocation(&claims);
+    assert!(devices.starts_with("gpu-1 gpu-2 ") && devices.ends_with(" gpu-31 gpu-0"), "{devices}");
 }
 
 #[test]
@@ -88,10 +91,10 @@ fn per_node_memory_does_not_grow_with_slice_count() {
     const NODES: usize = 3000;
     let slices = (0..NODES).flat_map(|node| {
         let host = json!({"key": "host", "operator": "In", "values": [format!("node-{node}")]});
-        let own = json!({"nodeName": null, "nodeSelector": {"nodeSelectorTerms": [{"matchExpressions": [host]}]}});
+        let node_local = json!({"nodeName": null, "nodeSelector": {"nodeSelectorTerms": [{"matchExpressions": [host]}]}});
         let common = json!({"nodeName": null, "allNodes": true, "driver": "fabric.io", "pool": {"name": "all", "resourceSliceCount": NODES}});
         let link = json!([{"name": format!("link-{node}")}]);
-        [with(slice(node, plain(1)), own), with(slice(node, link), common)]
+        [with(slice(node, plain(1)), node_local), with(slice(node, link), common)]
     });
     let mut world = World::new(NODES, &slices.map(read).collect::<Vec<_>>());
     assert!(world.inventory.nodes.iter().all(|view| view.runs.len() <= 2));

@@ -5,7 +5,7 @@ fn allocation_error_reports_cause() {
     let two = || slice(0, plain(2));
     let tainted = slice(0, gpus(2, |_| json!({"taints": [{"key": "hot", "value": "very", "effect": "NoSchedule"}]})));
     let uncounted = |count: Value| with(two(), json!({"pool": {"name": "node-0", "resourceSliceCount": count}}));
-    let twins = slice(0, gpus(2, |_| json!({"name": "gpu"})));
+    let duplicate_names = slice(0, gpus(2, |_| json!({"name": "gpu"})));
     let all = || claim(json!({"allocationMode": "All"}));
     let alternatives = json!({"requests": [{"name": "main", "firstAvailable": [
         {"name": "large", "deviceClassName": "any", "count": 4}, {"name": "small", "deviceClassName": "any", "count": 3}]}]});
@@ -20,7 +20,7 @@ fn allocation_error_reports_cause() {
         (tainted, vec![count(1)], "1 is needed (2 have untolerated taint hot=very:NoSchedule)"),
         (uncounted(json!(0)), vec![count(1)], "is incomplete: it has 1 ResourceSlice, but resourceSliceCount is 0"),
         (uncounted(json!(null)), vec![all()], "Mode All, but device pool node-0 of driver gpu.io is incomplete"),
-        (twins, vec![count(1)], "device pool node-0 of driver gpu.io is invalid: duplicate device name gpu"),
+        (duplicate_names, vec![count(1)], "device pool node-0 of driver gpu.io is invalid: duplicate device name gpu"),
         (two(), vec![constrained(count(2), "matchAttribute", "numa")], "satisfy constraint matchAttribute gpu.io/numa"),
         (two(), vec![constrained(all(), "matchAttribute", "numa")], "gpu.io/node-0/gpu-1 does not satisfy constraint"),
         (two(), vec![count(1), count(2)], "too few remain after accounting for the pod's other requests"),
@@ -36,8 +36,8 @@ fn allocation_error_reports_cause() {
         (two(), vec![count(33)], "requests 33 devices, but the limit is 32 per claim"),
     ];
     for (slice, claims, expected) in table {
-        let said = World::from_slice(slice).describe_allocation(&claims);
-        assert!(said.contains(expected), "{said:?} does not contain {expected:?}");
+        let message = World::from_slice(slice).describe_allocation(&claims);
+        assert!(message.contains(expected), "{message:?} does not contain {expected:?}");
     }
 }
 

@@ -120,21 +120,21 @@ fn attribute_unique_across_nodes_pins_a_device() {
     };
     let scene =
         used_up(2).gpu_node("b", 2).taken("b", 2).change("a-gpus", &numbered("a")).change("b-gpus", &numbered("b"));
-    let of = |expression: &str| {
+    let fit_with_selector = |expression: &str| {
         let template = [selecting(&format!("device.attributes['gpu.example.com'].{expression}"))];
         scene.clone().claim_template("odd", &template).pending("odd", 1, "1", &spec(own("odd"))).fit()
     };
-    assert_eq!(unpredictable_reasons(&of("board == 'a1'")), [("shop/odd-1", Reason::PinnedDevice)]);
-    assert_eq!(unpredictable_reasons(&of("board == 'b1'")), [("shop/odd-1", Reason::PinnedDevice)]);
-    assert_eq!(places(&of("index == 1")), ["gpu (new 1)"]);
+    assert_eq!(unpredictable_reasons(&fit_with_selector("board == 'a1'")), [("shop/odd-1", Reason::PinnedDevice)]);
+    assert_eq!(unpredictable_reasons(&fit_with_selector("board == 'b1'")), [("shop/odd-1", Reason::PinnedDevice)]);
+    assert_eq!(places(&fit_with_selector("index == 1")), ["gpu (new 1)"]);
 }
 
 #[test]
 fn selector_error_on_one_node_rejects_all_nodes() {
-    let without = spec(json!({"devices": [{"name": "gpu-0"}]}));
+    let no_attributes = spec(json!({"devices": [{"name": "gpu-0"}]}));
     let template = [selecting("device.attributes['gpu.example.com'].model == 'a100'")];
     for failing in ["a-gpus", "b-gpus"] {
-        let scene = Scene::with_classes().gpu_node("a", 1).gpu_node("b", 1).change(failing, &without);
+        let scene = Scene::with_classes().gpu_node("a", 1).gpu_node("b", 1).change(failing, &no_attributes);
         let report = scene.claim_template("odd", &template).pending("odd", 1, "1", &spec(own("odd"))).fit();
         assert_eq!(because(&report)[0], "Devices 2", "{failing}");
         assert!(report.pods[0].because[0].message.contains("model"), "{:?}", report.pods);
@@ -194,20 +194,21 @@ fn daemon_set_with_admin_access_uses_no_devices() {
 
 #[test]
 fn chosen_subrequest_is_reported() {
-    let of = |name: &str, count: i64| json!({"name": name, "deviceClassName": "gpu", "count": count});
-    let either = json!({"name": "main", "firstAvailable": [of("large", 4), of("medium", 1)]});
+    let subrequest = |name: &str, count: i64| json!({"name": name, "deviceClassName": "gpu", "count": count});
+    let either = json!({"name": "main", "firstAvailable": [subrequest("large", 4), subrequest("medium", 1)]});
     let scene = Scene::with_classes().gpu_node("a", 2).claim_template("any", &[either]);
     assert_eq!(devices(&scene.pending("train", 1, "1", &spec(own("any"))).fit().pods[0]), ["any main/medium a/gpu-0"]);
 }
 
 #[test]
 fn extended_resource_uses_device_plugin_before_device_class() {
-    let asks = spec(json!({"containers": [{"name": "main", "resources": {"requests": {"example.com/gpu": "1"}}}]}));
+    let gpu_request =
+        spec(json!({"containers": [{"name": "main", "resources": {"requests": {"example.com/gpu": "1"}}}]}));
     let mut scene = Scene::with_classes()
         .change("gpu", &spec(json!({"extendedResourceName": "example.com/gpu"})))
         .gpu_node("a", 1)
         .group_node("b", "", &json!({"status": {"allocatable": {"example.com/gpu": "1"}}}))
-        .pending("train", 4, "0", &asks);
+        .pending("train", 4, "0", &gpu_request);
     let report = scene.fit();
     assert_eq!(places(&report), ["a", "b", "gpu (new 1)", "gpu (new 2)"]);
     assert_eq!(report.pods.iter().map(|pod| pod.devices.len()).collect::<Vec<_>>(), [1, 0, 1, 1]);
@@ -265,23 +266,24 @@ fn new_node_has_devices_missing_on_reference_node() {
     let report = young.pending("train", 1, "1", &spec(own("one"))).fit();
     assert_eq!(devices(&report.pods[0]), ["one gpu gpu (new 1)/gpu-0"]);
     let unhealthy = json!({"status": {"capacity": {"example.com/gpu": "4"}, "allocatable": {"example.com/gpu": "3"}}});
-    let asks = spec(json!({"containers": [{"name": "main", "resources": {"requests": {"example.com/gpu": "4"}}}]}));
+    let gpu_request =
+        spec(json!({"containers": [{"name": "main", "resources": {"requests": {"example.com/gpu": "4"}}}]}));
     assert_eq!(
-        places(&Scene::default().group_node("a", "gpu", &unhealthy).pending("train", 1, "0", &asks).fit()),
+        places(&Scene::default().group_node("a", "gpu", &unhealthy).pending("train", 1, "0", &gpu_request).fit()),
         ["gpu (new 1)"]
     );
 }
 
 #[test]
 fn other_gpu_type_gets_daemon_sets_selecting_gpu_label() {
-    let mut selects = own("one");
-    selects["nodeSelector"] = json!({"nvidia.com/gpu.present": "true"});
+    let mut daemon_spec = own("one");
+    daemon_spec["nodeSelector"] = json!({"nvidia.com/gpu.present": "true"});
     let labelled = json!({"metadata": {"labels": {"nvidia.com/gpu.present": "true"}}});
-    let scene = Scene::with_classes()
-        .pool("gpu", &json!({}))
-        .node("a", "gpu", &labelled)
-        .gpus("a", 1)
-        .daemon_set("agent", "0", &selects);
+    let scene = Scene::with_classes().pool("gpu", &json!({})).node("a", "gpu", &labelled).gpus("a", 1).daemon_set(
+        "agent",
+        "0",
+        &daemon_spec,
+    );
     let scene = scene
         .offer("g2", 4, 0.2, &["a"])
         .with_type_slice(gpus("", 2))
@@ -300,8 +302,8 @@ fn pending_pod_is_not_blocked_by_its_own_allocation() {
         .allocated("net", "fabric", "nic-0", 0)
         .change("net", &json!({"status": {"reservedFor": reserved}}));
     assert_eq!(places(&scene.pending("web", 2, "1", &spec(shared("net"))).fit()), ["a", "-"]);
-    let asks = json!({"spec": {"containers": [{"name": "main", "resources": {"requests": {"example.com/gpu": "1"}}}]},
+    let gpu_request = json!({"spec": {"containers": [{"name": "main", "resources": {"requests": {"example.com/gpu": "1"}}}]},
         "status": {"extendedResourceClaimStatus": {"resourceClaimName": "a-0"}}});
     let scene = used_up(1).change("gpu", &spec(json!({"extendedResourceName": "example.com/gpu"})));
-    assert_eq!(places(&scene.pending("train", 1, "0", &asks).fit()), ["a"]);
+    assert_eq!(places(&scene.pending("train", 1, "0", &gpu_request).fit()), ["a"]);
 }

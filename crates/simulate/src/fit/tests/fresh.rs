@@ -10,8 +10,8 @@ fn full_group() -> Scene {
     Scene::default().group_node("a", "general", &json!({})).pod("full-1", "a", "4", &json!({}))
 }
 
-fn node_pool(over: &Value) -> Scene {
-    Scene::default().pool("general", over).offer("m8", 8, 0.2, &["a", "b"]).offer("m2", 2, 0.05, &["a"]).offer(
+fn node_pool(overrides: &Value) -> Scene {
+    Scene::default().pool("general", overrides).offer("m8", 8, 0.2, &["a", "b"]).offer("m2", 2, 0.05, &["a"]).offer(
         "m4",
         4,
         0.1,
@@ -67,8 +67,12 @@ fn each_pool_reports_why_it_launches_no_node() {
             "PodAntiAffinity",
         ),
     ];
-    for (scene, cpu, over, reason) in table {
-        assert_eq!(because(&scene.pending("web", 1, cpu, &over).fit()), [format!("{reason} general")], "{cpu} {over}");
+    for (scene, cpu, overrides, reason) in table {
+        assert_eq!(
+            because(&scene.pending("web", 1, cpu, &overrides).fit()),
+            [format!("{reason} general")],
+            "{cpu} {overrides}"
+        );
     }
 }
 
@@ -85,13 +89,13 @@ fn node_pool_limits_apply_to_all_new_nodes_together() {
 fn inter_pod_affinity_applies_on_new_nodes() {
     let apart = full_group().pending("web", 3, "1", &required_affinity("web", "podAntiAffinity", HOST));
     assert_eq!(fresh(&apart.fit()), [("general", 3)]);
-    let beside = full_group().daemon_set("agent", "1", &json!({})).pending(
+    let with_agent = full_group().daemon_set("agent", "1", &json!({})).pending(
         "web",
         1,
         "1",
         &required_affinity("agent", "podAffinity", HOST),
     );
-    assert_eq!(fresh(&beside.fit()), [("general", 1)]);
+    assert_eq!(fresh(&with_agent.fit()), [("general", 1)]);
     let by_zone = full_group().pending("web", 2, "1", &required_affinity("web", "podAntiAffinity", ZONE)).fit();
     assert_eq!(because(&by_zone), ["Resources 1", "PodAntiAffinity general"]);
 }
@@ -111,25 +115,30 @@ fn a_group_grows_in_any_zone_in_which_it_has_nodes() {
 
 #[test]
 fn new_group_node_has_only_reference_node_labels() {
-    let asks = |key: &str, operator: &str| {
+    let fits_with_term = |key: &str, operator: &str| {
         let term = json!({"matchExpressions": [{"key": key, "operator": operator}]});
         let required = json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}});
         full_group().pending("web", 1, "1", &spec(json!({"affinity": {"nodeAffinity": required}}))).fit().pods[0].fits
     };
-    assert!(!asks("karpenter.sh/nodepool", "Exists") && asks("karpenter.sh/nodepool", "DoesNotExist"));
-    assert!(asks("eks.amazonaws.com/nodegroup", "Exists") && !asks("eks.amazonaws.com/nodegroup", "DoesNotExist"));
+    assert!(
+        !fits_with_term("karpenter.sh/nodepool", "Exists") && fits_with_term("karpenter.sh/nodepool", "DoesNotExist")
+    );
+    assert!(
+        fits_with_term("eks.amazonaws.com/nodegroup", "Exists")
+            && !fits_with_term("eks.amazonaws.com/nodegroup", "DoesNotExist")
+    );
 }
 
 #[test]
 fn daemon_set_with_several_terms_applies_in_any_type_order() {
-    let is = |name: &str| json!({"matchExpressions": [{"key": "node.kubernetes.io/instance-type", "operator": "In", "values": [name]}]});
+    let type_term = |name: &str| json!({"matchExpressions": [{"key": "node.kubernetes.io/instance-type", "operator": "In", "values": [name]}]});
     let either = json!({"affinity": {"nodeAffinity":
-        {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [is("x4"), is("y4")]}}}});
-    for [one, other] in [["x4", "y4"], ["y4", "x4"]] {
+        {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [type_term("x4"), type_term("y4")]}}}});
+    for [first, second] in [["x4", "y4"], ["y4", "x4"]] {
         let scene =
-            Scene::default().pool("general", &json!({})).offer(one, 4, 0.1, &["a"]).offer(other, 4, 0.1, &["a"]);
+            Scene::default().pool("general", &json!({})).offer(first, 4, 0.1, &["a"]).offer(second, 4, 0.1, &["a"]);
         let report = scene.daemon_set("agent", "1", &either).pending("web", 2, "2", &json!({})).fit();
-        assert_eq!(fresh(&report), [("general", 2)], "{one} before {other}");
+        assert_eq!(fresh(&report), [("general", 2)], "{first} before {second}");
         assert_eq!(report.fresh_nodes[0].instance_types, ["x4", "y4"]);
     }
 }

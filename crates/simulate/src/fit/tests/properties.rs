@@ -16,9 +16,9 @@ fn cases() -> impl Strategy<Value = Case> {
     (vec((1_usize..5, 0_usize..5), 1..5), 0_usize..2, vec((0_usize..4, 0_usize..4), 1..14))
 }
 
-fn scene((nodes, of_daemon, pods): &Case) -> Scene {
+fn scene((nodes, daemon_gpus, pods): &Case) -> Scene {
     let claims = |count: usize| if count == 0 { json!({}) } else { own(&format!("gpus-{count}")) };
-    let mut scene = Scene::with_classes().daemon_set("agent", "1", &claims(*of_daemon));
+    let mut scene = Scene::with_classes().daemon_set("agent", "1", &claims(*daemon_gpus));
     for count in 1..4 {
         scene = scene.claim_template(&format!("gpus-{count}"), &[request("gpu", count)]);
     }
@@ -35,28 +35,28 @@ proptest! {
 
     #[test]
     fn nothing_is_overallocated_and_feasible_pods_fit(case in cases()) {
-        let ((nodes, of_daemon, pods), report) = (&case, scene(&case).fit());
+        let ((nodes, daemon_gpus, pods), report) = (&case, scene(&case).fit());
         let taken = nodes.iter().enumerate().flat_map(|(node, (_, taken))| (0..*taken).map(move |gpu| format!("n{node}/gpu-{gpu}")));
-        let mut given: HashSet<String> = taken.collect();
+        let mut allocated: HashSet<String> = taken.collect();
         let mut used: HashMap<&str, (usize, usize)> = HashMap::new();
-        for (answer, (cpu, gpus)) in report.pods.iter().zip(pods) {
-            prop_assert!(answer.fits || gpus + of_daemon > nodes[0].0, "{answer:?}");
-            let Some(node) = answer.on.as_deref() else { continue };
-            prop_assert_eq!(answer.devices.len(), *gpus);
-            for device in &answer.devices {
-                let is_new = given.insert(format!("{}/{}", device.pool, device.device));
-                prop_assert!(device.pool == node && is_new, "{answer:?}");
+        for (pod_fit, (cpu, gpus)) in report.pods.iter().zip(pods) {
+            prop_assert!(pod_fit.fits || gpus + daemon_gpus > nodes[0].0, "{pod_fit:?}");
+            let Some(node) = pod_fit.on.as_deref() else { continue };
+            prop_assert_eq!(pod_fit.devices.len(), *gpus);
+            for device in &pod_fit.devices {
+                let is_new = allocated.insert(format!("{}/{}", device.pool, device.device));
+                prop_assert!(device.pool == node && is_new, "{pod_fit:?}");
             }
             let (cores, devices) = used.entry(node).or_default();
             (*cores, *devices) = (*cores + cpu, *devices + gpus);
-            prop_assert!(!node.contains("new") || (*cores <= 3 && *devices + of_daemon <= nodes[0].0), "{answer:?}");
-            prop_assert!(*cores <= 4, "{answer:?}");
+            prop_assert!(!node.contains("new") || (*cores <= 3 && *devices + daemon_gpus <= nodes[0].0), "{pod_fit:?}");
+            prop_assert!(*cores <= 4, "{pod_fit:?}");
         }
     }
 
     #[test]
     fn input_order_does_not_change_result(case in cases(), seed: u64) {
-        let told = |scene: &Scene| json!([scene.fit(), scene.templates()]).to_string();
-        prop_assert_eq!(told(&scene(&case)), told(&scene(&case).shuffled(seed)));
+        let output = |scene: &Scene| json!([scene.fit(), scene.templates()]).to_string();
+        prop_assert_eq!(output(&scene(&case)), output(&scene(&case).shuffled(seed)));
     }
 }

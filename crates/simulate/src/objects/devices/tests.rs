@@ -35,8 +35,8 @@ fn v1beta1_request_is_serialized_as_v1_without_config() {
 
 #[test]
 fn meaningful_empty_objects_are_preserved() {
-    let (allocated, of_all) =
+    let (allocated, taints_all) =
         (json!({"allocation": {}}), json!({"deviceSelector": {}, "taint": {"key": "a", "effect": "None"}}));
     assert_eq!(rewritten::<ResourceClaimStatus>(&allocated), allocated);
-    assert_eq!(rewritten::<DeviceTaintRuleSpec>(&of_all), of_all);
+    assert_eq!(rewritten::<DeviceTaintRuleSpec>(&taints_all), taints_all);
 }

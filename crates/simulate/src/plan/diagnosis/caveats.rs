@@ -33,18 +33,23 @@ pub(super) fn unmatched_options(context: &PlanContext<'_>) -> Vec<String> {
     let has_nodes = |budget: &&ZoneBudget| {
         let zone = |node: &Node| node.zone.map(|zone| cluster.text(zone));
         let pool = |node: &Node| node.pool.map(|pool| cluster.text(cluster.pools[pool].name));
-        let is_its = |node: &Node| pool(node) == Some(&budget.node_pool);
-        cluster.nodes.iter().any(|node| is_its(node) && (budget.zone.is_none() || zone(node) == budget.zone.as_deref()))
+        let is_in_pool = |node: &Node| pool(node) == Some(&budget.node_pool);
+        cluster
+            .nodes
+            .iter()
+            .any(|node| is_in_pool(node) && (budget.zone.is_none() || zone(node) == budget.zone.as_deref()))
     };
-    let idle = context.options.zone_budgets.iter().filter(|budget| !has_nodes(budget)).map(|budget| {
+    let unmatched_budgets = context.options.zone_budgets.iter().filter(|budget| !has_nodes(budget)).map(|budget| {
         let zone = budget.zone.as_ref().map_or(String::new(), |zone| format!(" in zone {zone}"));
         format!("The zone budget for pool {} has no effect, because the pool has no nodes{zone}.", budget.node_pool)
     });
     let has_label = |key: &str| {
         cluster.names.find(key).is_some_and(|key| cluster.nodes.iter().any(|node| node.label(key).is_some()))
     };
-    let label = cluster.options.group_label.iter().filter(|key| !has_label(key));
-    idle.chain(label.map(|key| format!("No node has the label {key} (--group-label)."))).collect()
+    let unmatched_label = cluster.options.group_label.iter().filter(|key| !has_label(key));
+    unmatched_budgets
+        .chain(unmatched_label.map(|key| format!("No node has the label {key} (--group-label).")))
+        .collect()
 }
 
 /// Warns if the input seems to cover only part of the cluster, which makes nodes look emptier than they are.
@@ -52,8 +57,9 @@ pub(super) fn partial_input(cluster: &Cluster, commands: &[Command]) -> Vec<Stri
     let mut sentences = Vec::new();
     let namespaces: BTreeSet<&str> = cluster.pods.iter().map(|pod| cluster.text(pod.namespace)).collect();
     // By default, `kubectl get` lists one namespace, and `cluster-info dump` lists that one and kube-system.
-    let is_one = !namespaces.is_empty() && namespaces.iter().filter(|name| **name != "kube-system").count() <= 1;
-    if is_one && !cluster.read_kinds.contains(&Kind::Namespace) {
+    let is_single_namespace =
+        !namespaces.is_empty() && namespaces.iter().filter(|name| **name != "kube-system").count() <= 1;
+    if is_single_namespace && !cluster.read_kinds.contains(&Kind::Namespace) {
         let namespaces = Vec::from_iter(namespaces).join(" and ");
         sentences.push(format!(
             "The input only contains pods from {namespaces}. If other namespaces have pods, this plan is wrong; run \
@@ -85,8 +91,8 @@ pub(super) fn unknown_prices(context: &PlanContext<'_>) -> Option<String> {
     let first = &context.cluster.nodes[context.candidates[*unknown.first()?].node];
     let remedy =
         match [first.instance_type, first.zone, first.capacity_type].map(|name| Some(context.cluster.text(name?))) {
-            [Some(of_type), Some(zone), Some(paid)] => {
-                format!("Pass --instance-types with a price for {of_type} ({paid}, {zone})")
+            [Some(instance_type), Some(zone), Some(capacity_type)] => {
+                format!("Pass --instance-types with a price for {instance_type} ({capacity_type}, {zone})")
             }
             _ => format!("Label the nodes with {INSTANCE_TYPE} and {ZONE}, and pass --instance-types"),
         };
@@ -111,10 +117,12 @@ pub(super) fn replacements(cluster: &Cluster, commands: &[Command]) -> BTreeSet<
                  for exact values."
             ));
         }
-        let untold = replacement.requirements.iter().filter(|(key, _)| cheapest.requirements.get(*key).is_none());
-        let untold =
-            untold.map(|(key, _)| cluster.text(key)).filter(|key| provider_labels::is_instance_type_label(key));
-        sentences.extend(untold.map(|key| {
+        let unknown_requirements =
+            replacement.requirements.iter().filter(|(key, _)| cheapest.requirements.get(*key).is_none());
+        let unknown_labels = unknown_requirements
+            .map(|(key, _)| cluster.text(key))
+            .filter(|key| provider_labels::is_instance_type_label(key));
+        sentences.extend(unknown_labels.map(|key| {
             format!(
                 "Cannot check whether instance type {name} meets the requirement on label {key}. Add the label to its \
                  offerings in --instance-types."

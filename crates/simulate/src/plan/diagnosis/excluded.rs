@@ -15,20 +15,20 @@ use crate::simulation::{Fit, Place, Simulator};
 
 /// Reports the most common exclusion reason if there is at most one candidate.
 pub(super) fn few_candidates(context: &PlanContext<'_>, excluded: &[(NodeId, ExclusionReason)]) -> Option<String> {
-    let who = match context.candidates {
+    let subject = match context.candidates {
         [] => "No node".to_owned(),
-        [one] => format!("Only node {}", context.cluster.node_name(one.node)),
+        [candidate] => format!("Only node {}", context.cluster.node_name(candidate.node)),
         _ => return None,
     };
     let mut reasons: BTreeMap<Reason, Vec<(NodeId, &ExclusionReason)>> = BTreeMap::new();
-    for (node, kept) in excluded.iter().filter(|(_, kept)| kept.reason != Reason::Empty) {
-        reasons.entry(kept.reason).or_default().push((*node, kept));
+    for (node, exclusion) in excluded.iter().filter(|(_, kept)| kept.reason != Reason::Empty) {
+        reasons.entry(exclusion.reason).or_default().push((*node, exclusion));
     }
-    let (reason, kept) = reasons.iter().max_by_key(|(reason, kept)| (kept.len(), Reverse(**reason)))?;
-    let (count, all, reason) = (kept.len(), counted(excluded.len(), "excluded node"), reason.as_str());
-    let (example, message) = (context.cluster.node_name(kept[0].0), &kept[0].1.message);
+    let (reason, nodes) = reasons.iter().max_by_key(|(reason, kept)| (kept.len(), Reverse(**reason)))?;
+    let (count, total, reason) = (nodes.len(), counted(excluded.len(), "excluded node"), reason.as_str());
+    let (example, message) = (context.cluster.node_name(nodes[0].0), &nodes[0].1.message);
     Some(format!(
-        "{who} is a candidate for removal. The most common reason is {reason} ({count} of {all}), for example on \
+        "{subject} is a candidate for removal. The most common reason is {reason} ({count} of {total}), for example on \
          {example}: {message}."
     ))
 }
@@ -38,16 +38,16 @@ pub(super) fn blockers(simulator: &mut Simulator<'_>, excluded: &[(NodeId, Exclu
     let cluster = simulator.cluster;
     let mut blockers: BTreeMap<(Reason, &str), Vec<&Node>> = BTreeMap::new();
     // Blockers without which at least one of their nodes could be removed.
-    let mut worth_it = BTreeSet::new();
-    for (node, kept) in excluded {
-        let Some(key) = kept.by.as_deref().map(|by| (kept.reason, by)) else { continue };
+    let mut sole_blockers = BTreeSet::new();
+    for (node, exclusion) in excluded {
+        let Some(key) = exclusion.by.as_deref().map(|by| (exclusion.reason, by)) else { continue };
         blockers.entry(key).or_default().push(&cluster.nodes[*node]);
         let saves = |fit: Fit| fit.new_node.is_none_or(|new| replace(cluster, &[*node], &new, false).is_ok());
-        if !worth_it.contains(&key) && simulator.simulate_removal(&[*node]).is_ok_and(saves) {
-            worth_it.insert(key);
+        if !sole_blockers.contains(&key) && simulator.simulate_removal(&[*node]).is_ok_and(saves) {
+            sole_blockers.insert(key);
         }
     }
-    blockers.retain(|key, _| worth_it.contains(key));
+    blockers.retain(|key, _| sole_blockers.contains(key));
     let mut blockers: Vec<_> = blockers.into_iter().collect();
     blockers.sort_by(|(_, one), (_, other)| {
         let by_price = price(other).unwrap_or_default().total_cmp(&price(one).unwrap_or_default());
@@ -74,8 +74,8 @@ fn price(nodes: &[&Node]) -> Option<f64> {
 
 /// Names a single node, or counts several nodes and names their pool.
 fn describe_nodes(cluster: &Cluster, nodes: &[&Node]) -> String {
-    if let [one] = nodes {
-        return format!("node {}", cluster.text(one.name));
+    if let [only_node] = nodes {
+        return format!("node {}", cluster.text(only_node.name));
     }
     let Some(pool) = nodes[0].pool.filter(|pool| nodes.iter().all(|node| node.pool == Some(*pool))) else {
         return format!("{} nodes", nodes.len());
@@ -95,12 +95,12 @@ pub(super) fn empty_nodes(
     let filled: BTreeSet<Place> = commands.iter().flat_map(|one| &one.fit.moves).map(|(_, to)| *to).collect();
     let budgets = Budgets::new(cluster, EMPTY, &crate::plan::PlanOptions::default());
     // Grouped by the kind of autoscaler that removes them. Each group has the explanation for its first node.
-    let mut fates: BTreeMap<Option<PoolKind>, (String, Vec<&Node>)> = BTreeMap::new();
-    for (number, _) in excluded.iter().filter(|(_, kept)| kept.reason == Reason::Empty) {
-        let node = &cluster.nodes[*number];
-        let Some(pool) = node.pool.filter(|_| !filled.contains(&Place::Node(*number))) else { continue };
+    let mut groups: BTreeMap<Option<PoolKind>, (String, Vec<&Node>)> = BTreeMap::new();
+    for (node_id, _) in excluded.iter().filter(|(_, kept)| kept.reason == Reason::Empty) {
+        let node = &cluster.nodes[*node_id];
+        let Some(pool) = node.pool.filter(|_| !filled.contains(&Place::Node(*node_id))) else { continue };
         let kind = cluster.pools[pool].kind;
-        let (remover, words) = match (empty_node_blocker(cluster, &budgets, node, pool), kind) {
+        let (autoscaler, words) = match (empty_node_blocker(cluster, &budgets, node, pool), kind) {
             (Some(why), _) => (None, format!("{} cannot be removed now because {why}", cluster.text(node.name))),
             (None, PoolKind::NodePool) => (Some(kind), "Karpenter removes empty nodes automatically".to_owned()),
             (None, PoolKind::NodeGroup) => {
@@ -109,23 +109,23 @@ pub(super) fn empty_nodes(
                 (Some(kind), words.to_owned())
             }
         };
-        fates.entry(remover).or_insert((words, Vec::new())).1.push(node);
+        groups.entry(autoscaler).or_insert((words, Vec::new())).1.push(node);
     }
     let sentence = |(words, nodes): (String, Vec<&Node>)| {
         let names: Vec<&str> = nodes.iter().map(|node| cluster.text(node.name)).collect();
-        let (noun, is) = if names.len() == 1 { ("Node", "is") } else { ("Nodes", "are") };
-        format!("{noun} {} {is} empty{}: {words}.", abbreviated_list(&names), hourly_price_suffix(price(&nodes)))
+        let (noun, verb) = if names.len() == 1 { ("Node", "is") } else { ("Nodes", "are") };
+        format!("{noun} {} {verb} empty{}: {words}.", abbreviated_list(&names), hourly_price_suffix(price(&nodes)))
     };
-    fates.into_values().map(sentence).collect()
+    groups.into_values().map(sentence).collect()
 }
 
 /// Returns what blocks removal of an empty node (Karpenter, `pkg/controllers/disruption/emptiness.go`).
 fn empty_node_blocker(cluster: &Cluster, budgets: &Budgets, node: &Node, pool: PoolId) -> Option<String> {
-    let kept = candidates::disruption_blocker(cluster, node);
-    let kept = kept.or_else(|| candidates::consolidate_after_exclusion(cluster, node, &cluster.pools[pool]));
-    kept.map(|kept| kept.message).or_else(|| {
-        let closed = budgets.limits().iter().find(|limit| limit.pool == pool && limit.left == 0)?;
+    let blocker = candidates::disruption_blocker(cluster, node);
+    let exclusion = blocker.or_else(|| candidates::consolidate_after_exclusion(cluster, node, &cluster.pools[pool]));
+    exclusion.map(|exclusion| exclusion.message).or_else(|| {
+        let exhausted = budgets.limits().iter().find(|limit| limit.pool == pool && limit.left == 0)?;
         let pool = cluster.pool_name(pool);
-        Some(format!("the disruption budgets of NodePool {pool} block removal of empty nodes ({})", closed.because))
+        Some(format!("the disruption budgets of NodePool {pool} block removal of empty nodes ({})", exhausted.because))
     })
 }

@@ -27,13 +27,13 @@ fn nomination_lasts_twenty_seconds_while_pod_is_pending() {
         ("11:59:41", "web-1", both, false),
         ("11:59:41", "gone-1", both, false),
     ];
-    for (time, pod, on, expected) in table {
+    for (time, pod, target, expected) in table {
         let scene = three_nodes().pod("new-1", "", "1", &json!({"status": {"phase": "Pending"}})).with(json!({
             "kind": "Event", "metadata": {"name": "x", "namespace": "shop"}, "reason": "Nominated",
             "involvedObject": {"kind": "Pod", "namespace": "shop", "name": pod},
-            "message": format!("Pod should schedule on: {on}"), "lastTimestamp": format!("2026-12-24T{time}Z"),
+            "message": format!("Pod should schedule on: {target}"), "lastTimestamp": format!("2026-12-24T{time}Z"),
         }));
-        assert_eq!(reason(&scene, "n1"), expected.then_some(Reason::Nominated), "{pod} on {on} at {time}");
+        assert_eq!(reason(&scene, "n1"), expected.then_some(Reason::Nominated), "{pod} on {target} at {time}");
     }
 }
 

@@ -3,8 +3,8 @@
 use super::*;
 
 fn plan_with(scene: &Scene, options: &PlanOptions, sets: usize) -> Plan {
-    let mut left = 0..sets;
-    plan(&scene.cluster(), options, &mut || left.next().is_some())
+    let mut remaining_sets = 0..sets;
+    plan(&scene.cluster(), options, &mut || remaining_sets.next().is_some())
 }
 
 /// Creates pools with these node counts. Each node has one pod that requests `cpu`.
@@ -48,7 +48,7 @@ fn timeout_is_reported_only_if_a_set_is_skipped() {
     let (scene, options) = (three_nodes(), PlanOptions::default());
     let sets = scene.plan(&options).lanes[0].sets;
     assert!(plan_with(&scene, &options, sets).exhausted);
-    let cut = plan_with(&scene, &options, sets - 1);
-    assert_eq!((cut.exhausted, cut.lanes[0].result), (false, LaneResult::Found));
-    assert_diagnosis_contains(&cut, "The search timed out");
+    let timed_out = plan_with(&scene, &options, sets - 1);
+    assert_eq!((timed_out.exhausted, timed_out.lanes[0].result), (false, LaneResult::Found));
+    assert_diagnosis_contains(&timed_out, "The search timed out");
 }

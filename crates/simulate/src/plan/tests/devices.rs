@@ -8,10 +8,14 @@ use crate::testing::Scene;
 use crate::testing::devices::{gpus, own, request, selecting, shared, spec};
 
 /// Node `a` has a pod that uses its only GPU. Node `b` cannot be removed and has `gpus_on_b` GPUs.
-fn scene(of_b: usize) -> Scene {
-    let kept = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
+fn scene(gpus_on_b: usize) -> Scene {
+    let do_not_disrupt = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
     let scene = Scene::with_classes().pool("gpu", &json!({})).node("a", "gpu", &json!({})).gpus("a", 1);
-    scene.node("b", "gpu", &kept).gpus("b", of_b).pod("train-1", "a", "1", &json!({})).holding("train-1", "a", "gpu-0")
+    scene
+        .node("b", "gpu", &do_not_disrupt)
+        .gpus("b", gpus_on_b)
+        .pod("train-1", "a", "1", &json!({}))
+        .holding("train-1", "a", "gpu-0")
 }
 
 fn moves(plan: &Plan) -> Vec<&str> {
@@ -64,14 +68,15 @@ fn a_replacement_has_the_devices_for_its_daemon_sets_and_the_pod() {
 
 #[test]
 fn later_commands_use_only_remaining_devices() {
-    let two = |of_b| {
-        let scene = scene(of_b).pool("other", &json!({})).node("c", "other", &json!({})).gpus("c", 1);
-        let one = spec(json!({"disruption": {"budgets": [{"nodes": "1"}]}}));
-        let scene = scene.pod("train-2", "c", "1", &json!({})).holding("train-2", "c", "gpu-0").change("other", &one);
+    let plan_two_pools = |gpus_on_b| {
+        let scene = scene(gpus_on_b).pool("other", &json!({})).node("c", "other", &json!({})).gpus("c", 1);
+        let one_at_a_time = spec(json!({"disruption": {"budgets": [{"nodes": "1"}]}}));
+        let scene =
+            scene.pod("train-2", "c", "1", &json!({})).holding("train-2", "c", "gpu-0").change("other", &one_at_a_time);
         scene.plan(&PlanOptions { coverage: crate::plan::Coverage::NodePool, ..PlanOptions::default() })
     };
-    assert_eq!(moves(&two(2)), ["b", "b"]);
-    assert_eq!(moves(&two(1)), ["b"]);
+    assert_eq!(moves(&plan_two_pools(2)), ["b", "b"]);
+    assert_eq!(moves(&plan_two_pools(1)), ["b"]);
 }
 
 #[test]
@@ -95,8 +100,8 @@ fn named_claim_moves_only_if_it_has_one_consumer() {
 
 #[test]
 fn unknown_device_availability_blocks_removal() {
-    let held = scene(1).pod("other-1", "b", "1", &json!({})).holding("other-1", "b", "gpu-0");
-    assert_eq!(moves(&planned(&held.without(&["ResourceClaim"]))), [""; 0]);
+    let gpu_in_use = scene(1).pod("other-1", "b", "1", &json!({})).holding("other-1", "b", "gpu-0");
+    assert_eq!(moves(&planned(&gpu_in_use.without(&["ResourceClaim"]))), [""; 0]);
     let small =
         scene(0).fabric(1).offer("m4", 4, 0.1, &["a"]).offer("g1", 2, 0.02, &["a"]).with_type_slice(gpus("", 1));
     assert_eq!(moves(&planned(&small)), ["gpu (new 1)"]);
@@ -116,8 +121,10 @@ fn selector_error_on_non_destination_node_blocks_move() {
 #[test]
 fn prefix_search_moves_device_plugin_pod_despite_device_class() {
     let plugin = json!({"status": {"allocatable": {"example.com/gpu": "1"}}});
-    let asks = spec(json!({"containers": [{"name": "main", "resources": {"requests": {"example.com/gpu": "1"}}}]}));
-    let scene = scene(0).without(&["Pod"]).change("a", &plugin).change("b", &plugin).pod("train-1", "a", "0", &asks);
+    let gpu_request =
+        spec(json!({"containers": [{"name": "main", "resources": {"requests": {"example.com/gpu": "1"}}}]}));
+    let scene =
+        scene(0).without(&["Pod"]).change("a", &plugin).change("b", &plugin).pod("train-1", "a", "0", &gpu_request);
     let class = json!({"kind": "DeviceClass", "metadata": {"name": "plugin"}, "spec": {"extendedResourceName": "example.com/gpu"}});
     assert_eq!(
         moves(&scene.with(class).plan(&PlanOptions { search: Search::Prefixes, ..PlanOptions::default() })),

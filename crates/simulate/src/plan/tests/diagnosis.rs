@@ -58,23 +58,23 @@ fn diagnosis_reports_blocker_and_affected_nodes() {
         ),
         (Scene::default(), "The cluster has no nodes."),
     ];
-    for (scene, words) in table {
-        assert_diagnosis_contains(&scene.plan(&PlanOptions::default()), words);
+    for (scene, expected) in table {
+        assert_diagnosis_contains(&scene.plan(&PlanOptions::default()), expected);
     }
 }
 
 #[test]
 fn node_with_two_blockers_has_no_single_blocker() {
-    let kept = || three_nodes().with(exhausted_budget());
+    let blocked = || three_nodes().with(exhausted_budget());
     let table = [
-        (kept().change("web-1", &do_not_disrupt()), "Only one thing blocks removal of node n1"),
-        (kept().change("n1", &do_not_disrupt()), "Only one thing blocks removal of node n1"),
+        (blocked().change("web-1", &do_not_disrupt()), "Only one thing blocks removal of node n1"),
+        (blocked().change("n1", &do_not_disrupt()), "Only one thing blocks removal of node n1"),
         (three_nodes().pod("web-1", "n1", "4", &do_not_disrupt()), "Only one thing blocks"),
-        (kept().pool("a", &never()), "Only one thing blocks"),
+        (blocked().pool("a", &never()), "Only one thing blocks"),
     ];
-    for (scene, words) in table {
+    for (scene, unexpected) in table {
         let diagnosis = scene.plan(&PlanOptions::default()).diagnosis;
-        assert!(!diagnosis.iter().any(|sentence| sentence.contains(words)), "{diagnosis:?}");
+        assert!(!diagnosis.iter().any(|sentence| sentence.contains(unexpected)), "{diagnosis:?}");
     }
 }
 
@@ -99,11 +99,11 @@ fn empty_node_is_reported_with_cost_and_blocker() {
         (never(), json!({}), "idle cannot be removed now because NodePool b has consolidation disabled"),
         (json!({}), do_not_disrupt(), "idle cannot be removed now because the node has the annotation"),
     ];
-    for (pool, node, words) in table {
+    for (pool, node, expected) in table {
         let scene = three_nodes().with(exhausted_budget()).pool("b", &pool).node("idle", "b", &node);
         assert_diagnosis_contains(
             &scene.plan(&PlanOptions::default()),
-            &format!("idle is empty (0.1000 per hour): {words}"),
+            &format!("idle is empty (0.1000 per hour): {expected}"),
         );
     }
 }
@@ -121,9 +121,10 @@ fn karpenter_failures_are_reported() {
     assert_eq!(scene.plan(&PlanOptions::default()).diagnosis, [""; 0]);
     scene.metrics.failures =
         crate::karpenter_metrics::KarpenterFailures { timeouts: 7, failed_validations: 1, failed_launches: 2 };
-    for words in ["timed out in 7 consolidation attempts", "abandoned consolidation of 1 node.", "2 replacement nodes"]
+    for expected in
+        ["timed out in 7 consolidation attempts", "abandoned consolidation of 1 node.", "2 replacement nodes"]
     {
-        assert_diagnosis_contains(&scene.plan(&PlanOptions::default()), words);
+        assert_diagnosis_contains(&scene.plan(&PlanOptions::default()), expected);
     }
 }
 

@@ -30,13 +30,13 @@ fn too_large() -> Scene {
     with_execute_budget(scene).node("n1", "a", &tainted()).pod("web-1", "n1", "1500m", &json!({}))
 }
 
-fn check(scene: &Scene, replaced: &ExpectedReplacement) -> Result<Option<NodeClaimNeeds>, InvalidCommand> {
+fn check(scene: &Scene, expected: &ExpectedReplacement) -> Result<Option<NodeClaimNeeds>, InvalidCommand> {
     let (mut builder, nodes) = (scene.builder(), ["n1".to_owned()]);
     for mut object in scene.objects.iter().map(object_of) {
         disregard_taint(&mut object, &nodes);
         builder.add_object(object);
     }
-    validate(&builder.finish(now(), scene.options.clone()), &executing(), &nodes, replaced)
+    validate(&builder.finish(now(), scene.options.clone()), &executing(), &nodes, expected)
 }
 
 #[test]
@@ -53,15 +53,19 @@ fn execute_budget_is_ignored_but_freeze_applies() {
         (json!([always]), 0, true),
         (json!([{"nodes": "2"}]), 2, true),
     ];
-    for (entries, left, is_refused) in table {
+    for (entries, allowed_removals, is_refused) in table {
         let scene = three_nodes().change("a", &budgets(&entries));
-        assert_eq!(lane(&scene.plan(&executing()), "Cluster").budget.as_ref().unwrap().left, left, "{entries}");
+        assert_eq!(
+            lane(&scene.plan(&executing()), "Cluster").budget.as_ref().unwrap().left,
+            allowed_removals,
+            "{entries}"
+        );
         let refused = refused_pools(&scene.cluster(), &["a".to_owned()]);
         let line = r#"- {nodes: "0", reasons: [Underutilized]}"#;
         assert_eq!(refused.iter().any(|pool| pool.message.ends_with(line)), is_refused, "{entries}");
     }
-    let unnamed = with_execute_budget(three_nodes()).plan(&PlanOptions::default());
-    assert_eq!(lane(&unnamed, "Cluster").result, LaneResult::NoBudget, "the budget must apply to an unlisted pool");
+    let unlisted = with_execute_budget(three_nodes()).plan(&PlanOptions::default());
+    assert_eq!(lane(&unlisted, "Cluster").result, LaneResult::NoBudget, "the budget must apply to an unlisted pool");
 }
 
 #[test]

@@ -9,11 +9,11 @@ fn blocked_pool_does_not_prevent_command_in_next_pool() {
         "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule",
         "labelSelector": {"matchLabels": {"app": "web"}}}]}});
     let far = json!({"topology.kubernetes.io/zone": "far"});
-    for (held, reason) in [(disk, Reason::VolumeAffinity), (spread, Reason::TopologySpread)] {
+    for (constraint, reason) in [(disk, Reason::VolumeAffinity), (spread, Reason::TopologySpread)] {
         let full = json!({"spec": {"limits": {"cpu": "0"}}});
         let plan = (three_nodes().pool("a", &full).pool("0-first", &full))
             .node("held", "0-first", &labelled(&far))
-            .pod("web-held", "held", "3", &held)
+            .pod("web-held", "held", "3", &constraint)
             .with(json!({"kind": "PersistentVolumeClaim", "metadata": {"name": "data", "namespace": "shop"},
                 "spec": {"volumeName": "pv"}}))
             .with(json!({"kind": "PersistentVolume", "metadata": {"name": "pv", "labels": far}}))
@@ -46,9 +46,9 @@ fn equal_savings_prefer_command_with_more_nodes() {
 fn the_same_cluster_has_the_same_plan_for_a_thousand_shuffles() {
     let scene = interleaved_pools().node("a3", "a", &priced("0.2")).pod("x-5", "a3", "1", &json!({}));
     let options = PlanOptions { coverage: Coverage::Hybrid, ..PlanOptions::default() };
-    let told = |scene: &Scene| serde_json::to_string(&scene.plan(&options)).unwrap();
-    let expected = told(&scene);
+    let plan_json = |scene: &Scene| serde_json::to_string(&scene.plan(&options)).unwrap();
+    let expected = plan_json(&scene);
     for seed in 0..1_000 {
-        assert_eq!(told(&scene.shuffled(seed)), expected, "seed {seed}");
+        assert_eq!(plan_json(&scene.shuffled(seed)), expected, "seed {seed}");
     }
 }

@@ -24,11 +24,11 @@ fn budget_window_triggers_replan_on_open_and_close() {
 
 #[test]
 fn earliest_future_expiry_triggers_replan() {
-    let kept = |value: &str| json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": value}}});
+    let do_not_disrupt_for = |value: &str| json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": value}}});
     let scene = three_nodes().pool("a", &json!({"spec": {"disruption": {"consolidateAfter": "1h"}}}));
-    assert_eq!(next(&scene.clone().change("web-1", &kept("11h"))), None);
+    assert_eq!(next(&scene.clone().change("web-1", &do_not_disrupt_for("11h"))), None);
     let scene = scene.change("claim-n1", &json!({"status": {"lastPodEventTime": at("11:50:00")}}));
     for (value, expected) in [("true", "12:50:00"), ("13h", "12:50:00"), ("12h30m", "12:30:00")] {
-        assert_eq!(next(&scene.clone().change("web-1", &kept(value))), Some(at(expected)), "{value}");
+        assert_eq!(next(&scene.clone().change("web-1", &do_not_disrupt_for(value))), Some(at(expected)), "{value}");
     }
 }

@@ -27,7 +27,7 @@ fn group_node_is_deleted_if_kube_scheduler_can_place_its_pods() {
         json!({"spec": {"topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": key,
             "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": {"app": "web"}}}]}})
     };
-    let leaving =
+    let with_draining_node =
         || group(&none, &none).group_node("x", "gpu", &tainted("ToBeDeletedByClusterAutoscaler", "NoSchedule"));
     let table = [
         ("the pods are spread over nodes", group(&none, &spread("kubernetes.io/hostname")), true),
@@ -39,12 +39,12 @@ fn group_node_is_deleted_if_kube_scheduler_can_place_its_pods() {
         ),
         ("a pending pod needs a Karpenter node", group(&none, &none).pod("big-1", "", "6", &pending()), true),
         ("Karpenter has a cheaper instance type", group(&none, &none).offer("m2", 2, 0.01, &["a"]), true),
-        ("a pod on a draining node fits nowhere", leaving().pod("big-1", "x", "4", &none), true),
-        ("a pod on a draining node needs the capacity", leaving().pod("big-1", "x", "3", &none), false),
+        ("a pod on a draining node fits nowhere", with_draining_node().pod("big-1", "x", "4", &none), true),
+        ("a pod on a draining node needs the capacity", with_draining_node().pod("big-1", "x", "3", &none), false),
     ];
-    for (what, scene, goes) in table {
+    for (case, scene, is_deleted) in table {
         let command = scene.plan(&PlanOptions::default()).command.map(|one| (one.decision, one.nodes.join(" ")));
-        assert_eq!(command, goes.then(|| ("Delete", "g1".to_owned())), "{what}");
+        assert_eq!(command, is_deleted.then(|| ("Delete", "g1".to_owned())), "{case}");
     }
 }
 
@@ -65,9 +65,9 @@ fn pending_pod_on_first_replacement_needs_no_second_node() {
 
 #[test]
 fn safe_to_evict_false_blocks_unless_pod_is_expendable() {
-    for (priority, stays) in [(-10, true), (-11, false)] {
+    for (priority, is_blocked) in [(-10, true), (-11, false)] {
         let annotations = json!({"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"});
         let pod = json!({"metadata": {"annotations": annotations}, "spec": {"priority": priority}});
-        assert_eq!(group(&json!({}), &pod).plan(&PlanOptions::default()).command.is_none(), stays, "{priority}");
+        assert_eq!(group(&json!({}), &pod).plan(&PlanOptions::default()).command.is_none(), is_blocked, "{priority}");
     }
 }

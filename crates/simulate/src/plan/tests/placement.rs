@@ -15,10 +15,11 @@ fn two_nodes(pod: &serde_json::Value, other: &serde_json::Value) -> Scene {
 #[test]
 fn node_with_removal_taint_is_excluded_and_uses_budget() {
     for taint in ["karpenter.sh/disrupted", "ToBeDeletedByClusterAutoscaler"] {
-        let leaving = json!({"spec": {"taints": [{"key": taint, "effect": "NoSchedule"}]}});
+        let removal_taint = json!({"spec": {"taints": [{"key": taint, "effect": "NoSchedule"}]}});
         let one_at_a_time = json!({"spec": {"disruption": {"budgets": [{"nodes": "1"}]}}});
         let scene = two_nodes(&json!({}), &json!({})).pool("b", &one_at_a_time);
-        let scene = scene.node("b1", "b", &leaving).node("b2", "b", &json!({})).pod("api-1", "b2", "1", &json!({}));
+        let scene =
+            scene.node("b1", "b", &removal_taint).node("b2", "b", &json!({})).pod("api-1", "b2", "1", &json!({}));
         let plan = scene.plan(&PlanOptions { coverage: Coverage::NodePool, ..PlanOptions::default() });
         let excluded = plan.excluded.iter().find(|one| one.node == "b1").map(|one| one.reason);
         assert_eq!(excluded, Some(Reason::Deleting), "{taint}");
@@ -43,22 +44,22 @@ fn placement_respects_kube_scheduler_filters() {
                 "metadata": {"name": "pv", "labels": {"topology.kubernetes.io/zone": "a"}}}))
     };
     // The other pod cannot move. It fills its node in the cases that must require a new node.
-    let stays = |pod: &str| {
+    let immovable = |cpu: &str| {
         json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}, "spec": {"containers":
-        [{"name": "main", "resources": {"requests": {"cpu": pod}}}]}})
+        [{"name": "main", "resources": {"requests": {"cpu": cpu}}}]}})
     };
     let table = [
-        ("a pod that is bound to its node by name", two_nodes(&by_name, &stays("4")).offer("m1", 2, 0.01, &["a"])),
-        ("a volume whose zone is a label", only_elsewhere(volume(two_nodes(&disk, &stays("4"))))),
+        ("a pod that is bound to its node by name", two_nodes(&by_name, &immovable("4")).offer("m1", 2, 0.01, &["a"])),
+        ("a volume whose zone is a label", only_elsewhere(volume(two_nodes(&disk, &immovable("4"))))),
         ("the host port of a sidecar", {
             let mut other = sidecar.clone();
-            crate::testing::merge(&mut other, &stays("1"));
+            crate::testing::merge(&mut other, &immovable("1"));
             two_nodes(&sidecar, &other)
         }),
     ];
-    for (what, scene) in table {
+    for (case, scene) in table {
         let plan = scene.plan(&PlanOptions::default());
-        assert_eq!(nodes(&plan), Vec::<&str>::new(), "{what}: {plan:#?}");
+        assert_eq!(nodes(&plan), Vec::<&str>::new(), "{case}: {plan:#?}");
     }
 }
 
@@ -67,8 +68,8 @@ fn later_commands_see_pods_on_the_replacement() {
     let apart = json!({"metadata": {"labels": {"app": "db"}}, "spec": {"affinity": {"podAntiAffinity":
         {"requiredDuringSchedulingIgnoredDuringExecution":
             [{"labelSelector": {"matchLabels": {"app": "db"}}, "topologyKey": "topology.kubernetes.io/zone"}]}}}});
-    let zone = |zone: &str, of: &str| json!({"metadata": {"labels": {"topology.kubernetes.io/zone": zone, "node.kubernetes.io/instance-type": of}}});
-    let stays = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
+    let zone = |zone: &str, instance_type: &str| json!({"metadata": {"labels": {"topology.kubernetes.io/zone": zone, "node.kubernetes.io/instance-type": instance_type}}});
+    let immovable = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
     let scene = Scene::default()
         .pool("a", &json!({}))
         .node("n1", "a", &zone("a", "dear"))
@@ -78,7 +79,7 @@ fn later_commands_see_pods_on_the_replacement() {
         .offer("m4", 4, 0.1, &["b", "c"])
         .pod("db-1", "n1", "3", &apart)
         .pod("db-2", "n2", "1", &apart)
-        .pod("x-1", "n3", "2", &stays);
+        .pod("x-1", "n3", "2", &immovable);
     let plan = scene.plan(&PlanOptions::default());
     let db_in_c = plan.command.iter().chain(&plan.further).flat_map(|command| &command.moves);
     let db_in_c = db_in_c.filter(|one| one.pod.starts_with("shop/db")).count();
@@ -113,12 +114,16 @@ fn huge_quantities_do_not_overflow() {
 
 #[test]
 fn anti_affinity_is_assumed_if_namespaces_are_unread() {
-    for (key, value, going) in
+    for (key, value, removed_count) in
         [("kubernetes.io/metadata.name", "shop", 0), ("team", "x", 0), ("kubernetes.io/metadata.name", "other", 1)]
     {
         let apart = json!({"spec": {"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [
             {"topologyKey": "kubernetes.io/hostname", "labelSelector": {}, "namespaceSelector": {"matchLabels": {key: value}}}]}}}});
-        assert_eq!(nodes(&two_nodes(&apart, &json!({})).plan(&PlanOptions::default())).len(), going, "{key}: {value}");
+        assert_eq!(
+            nodes(&two_nodes(&apart, &json!({})).plan(&PlanOptions::default())).len(),
+            removed_count,
+            "{key}: {value}"
+        );
     }
 }
 
@@ -146,9 +151,9 @@ fn obstacle_reports_the_blocking_rule() {
         ),
         (scene().change("web-1", &disk), "PersistentVolumeClaim data is missing from the input"),
     ];
-    for (scene, words) in table {
+    for (scene, expected) in table {
         let plan = scene.plan(&PlanOptions { destinations: Destinations::NodePool, ..PlanOptions::default() });
-        assert!(plan.lanes[0].obstacles[0].message.contains(words), "{words}: {:?}", plan.lanes[0].obstacles);
+        assert!(plan.lanes[0].obstacles[0].message.contains(expected), "{expected}: {:?}", plan.lanes[0].obstacles);
     }
 }
 
@@ -156,8 +161,8 @@ fn obstacle_reports_the_blocking_rule() {
 fn each_node_whose_replacement_is_not_cheaper_has_its_obstacle() {
     let scene = two_nodes(&json!({}), &json!({})).pod("x-1", "n1", "3", &json!({})).pod("x-2", "n2", "3", &json!({}));
     let plan = scene.plan(&PlanOptions::default());
-    let dear = plan.lanes[0].obstacles.iter().filter(|one| one.reason == Reason::NotCheaper);
-    assert_eq!(dear.map(|one| one.nodes.join(" ")).collect::<Vec<_>>(), ["n1", "n2"]);
+    let not_cheaper = plan.lanes[0].obstacles.iter().filter(|one| one.reason == Reason::NotCheaper);
+    assert_eq!(not_cheaper.map(|one| one.nodes.join(" ")).collect::<Vec<_>>(), ["n1", "n2"]);
 }
 
 #[test]

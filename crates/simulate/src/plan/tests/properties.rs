@@ -43,16 +43,16 @@ prop_compose! {
         for (number, pods) in pods.iter().enumerate() {
             let name = format!("n{number}");
             let zone = if number % 2 == 0 { "a" } else { "b" };
-            let one = format!("0.{}", prices[number]);
+            let price = format!("0.{}", prices[number]);
             scene.types.push(crate::fresh::InstanceType { name: format!("t{number}"), ..scene.types[0].clone() });
             for offering in &mut scene.types.last_mut().unwrap().offerings {
-                offering.price = one.parse().ok();
+                offering.price = price.parse().ok();
             }
             let labels = json!({"topology.kubernetes.io/zone": zone, "node.kubernetes.io/instance-type": format!("t{number}")});
             scene = scene.node(&name, &format!("p{}", number % pools), &json!({"metadata": {"labels": labels}}));
-            for (place, (size, manner_of, app)) in pods.iter().enumerate() {
-                let pod = format!("w{app}-{number}-{place}");
-                scene = scene.pod(&pod, &name, &format!("{}m", size * 100), &scheduling_constraint(*manner_of, &pod));
+            for (index, (size, constraint, app)) in pods.iter().enumerate() {
+                let pod = format!("w{app}-{number}-{index}");
+                scene = scene.pod(&pod, &name, &format!("{}m", size * 100), &scheduling_constraint(*constraint, &pod));
             }
         }
         scene
@@ -70,11 +70,11 @@ fn savings(plan: &Plan) -> f64 {
 fn best_of_all(scene: &Scene) -> Vec<String> {
     let cluster = scene.cluster();
     let options = PlanOptions::default();
-    let found = candidates::find(&cluster, &options);
-    let context = PlanContext::new(&cluster, &options, &found.eligible);
+    let all_candidates = candidates::find(&cluster, &options);
+    let context = PlanContext::new(&cluster, &options, &all_candidates.eligible);
     let mut simulator = Simulator::new(&cluster);
-    let sets = (1_u32..1 << found.eligible.len())
-        .map(|bits| (0..found.eligible.len()).filter(move |one| bits & (1 << one) != 0));
+    let sets = (1_u32..1 << all_candidates.eligible.len())
+        .map(|bits| (0..all_candidates.eligible.len()).filter(move |one| bits & (1 << one) != 0));
     let sets = sets.map(Iterator::collect::<Vec<_>>).filter(|set| context.budgets.remaining().take_all(&context, set));
     let commands = sets.filter_map(|set| Command::simulate(&context, &mut simulator, &set).ok());
     let best = commands.min_by(|one, other| one.compare(other, &context));
@@ -86,8 +86,8 @@ proptest! {
 
     #[test]
     fn input_order_does_not_change_plan(scene in scene(), seed in any::<u64>()) {
-        let told = |scene: &Scene| serde_json::to_string(&scene.plan(&PlanOptions::default())).unwrap();
-        prop_assert_eq!(told(&scene), told(&scene.shuffled(seed)));
+        let plan_json = |scene: &Scene| serde_json::to_string(&scene.plan(&PlanOptions::default())).unwrap();
+        prop_assert_eq!(plan_json(&scene), plan_json(&scene.shuffled(seed)));
     }
 
     #[test]
@@ -107,8 +107,8 @@ proptest! {
     #[test]
     fn full_search_is_never_worse_than_prefix_search(scene in scene()) {
         for coverage in [Coverage::Cluster, Coverage::NodePool, Coverage::Hybrid] {
-            let by = |search| scene.plan(&PlanOptions { coverage, search, ..PlanOptions::default() });
-            let (full, prefixes) = (by(Search::Full), by(Search::Prefixes));
+            let plan_with = |search| scene.plan(&PlanOptions { coverage, search, ..PlanOptions::default() });
+            let (full, prefixes) = (plan_with(Search::Full), plan_with(Search::Prefixes));
             prop_assert!(savings(&full) >= savings(&prefixes) - 0.0001, "{:?} {:?}", full, prefixes);
         }
     }
@@ -117,18 +117,18 @@ proptest! {
     fn every_evicted_pod_moves_to_a_remaining_node(scene in scene()) {
         for destinations in [Destinations::Cluster, Destinations::NodePool] {
             let plan = scene.plan(&PlanOptions { destinations, ..PlanOptions::default() });
-            let gone = nodes(&plan);
+            let removed = nodes(&plan);
             for command in plan.command.iter().chain(&plan.further) {
-                for one in &command.moves {
-                    prop_assert!(command.nodes.contains(&one.from) && !command.nodes.contains(&one.to), "{:?}", command);
+                for pod_move in &command.moves {
+                    prop_assert!(command.nodes.contains(&pod_move.from) && !command.nodes.contains(&pod_move.to), "{:?}", command);
                 }
                 let pods = scene.objects.iter().filter(|object| object["kind"] == "Pod");
                 let moved = pods.filter(|pod| command.nodes.iter().any(|node| pod["spec"]["nodeName"] == **node));
                 prop_assert_eq!(moved.count(), command.moves.len());
             }
             for further in &plan.further {
-                prop_assert!(further.moves.iter().all(|one| !gone.contains(&&*one.to)), "{:?}", further);
-                prop_assert!(further.nodes.iter().all(|node| !gone.contains(&&**node)), "{:?}", further);
+                prop_assert!(further.moves.iter().all(|one| !removed.contains(&&*one.to)), "{:?}", further);
+                prop_assert!(further.nodes.iter().all(|node| !removed.contains(&&**node)), "{:?}", further);
             }
         }
     }

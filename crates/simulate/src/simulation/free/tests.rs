@@ -12,14 +12,14 @@ proptest! {
         free in vec((0_i64..20, 0_i64..20), 1..200),
         pods in vec((0_i64..20, 0_i64..20, 0_usize..200, any::<bool>()), 1..60),
     ) {
-        let mut of_nodes: Vec<[i64; 2]> = free.iter().map(|(one, other)| [*one, *other]).collect();
-        let mut index = FreeResources::new(of_nodes.concat(), 2);
+        let mut expected_free: Vec<[i64; 2]> = free.iter().map(|(one, other)| [*one, *other]).collect();
+        let mut index = FreeResources::new(expected_free.concat(), 2);
         for (one, other, closed, is_undone) in pods {
             let closed = NodeId::from_index(closed);
             let requests = [(Resource(0), one), (Resource(1), other)];
-            let open = NodeSet::from_fn(of_nodes.len(), |node| node != closed);
+            let open = NodeSet::from_fn(expected_free.len(), |node| node != closed);
             let fits = |free: &[i64; 2]| free[0] >= one && free[1] >= other;
-            let expected = NodeId::all(of_nodes.len()).zip(&of_nodes).find(|(node, free)| *node != closed && fits(free));
+            let expected = NodeId::all(expected_free.len()).zip(&expected_free).find(|(node, free)| *node != closed && fits(free));
             let expected = expected.map(|(node, _)| node);
             prop_assert_eq!(index.first_fit(open.words(), &requests, |_| true), expected);
             if let Some(node) = expected {
@@ -27,7 +27,7 @@ proptest! {
                 if is_undone {
                     index.take(node, &requests, -1);
                 } else {
-                    of_nodes[node.index()] = [of_nodes[node.index()][0] - one, of_nodes[node.index()][1] - other];
+                    expected_free[node.index()] = [expected_free[node.index()][0] - one, expected_free[node.index()][1] - other];
                 }
             }
         }

@@ -5,10 +5,10 @@ use crate::testing::devices::{gpus, own, request, shared};
 
 /// Returns each device with the pods that use it.
 fn devices(template: &NodeTemplate) -> Vec<String> {
-    let told = |one: &TemplateDevice| {
-        format!("{} {}", one.device, if one.free { "free".to_owned() } else { one.taken_by.join(" ") })
+    let summarize = |device: &TemplateDevice| {
+        format!("{} {}", device.device, if device.free { "free".to_owned() } else { device.taken_by.join(" ") })
     };
-    template.devices.iter().map(told).collect()
+    template.devices.iter().map(summarize).collect()
 }
 
 fn unpredictable_reasons(scene: &Scene) -> Vec<(Option<String>, Reason)> {
@@ -47,8 +47,11 @@ fn device_pools_are_distinct_per_driver_and_ordered() {
         "a-2",
     ));
     let template = template(&scene.daemon_set("monitor", "0", &own("one")));
-    let told: Vec<_> = template.devices.iter().map(|one| (&one.driver[..3], &*one.pool, one.free)).collect();
-    assert_eq!(told, [("gpu", "gpu (new 1)", false), ("gpu", "gpu (new 1)-2", true), ("nic", "gpu (new 1)", true)]);
+    let summaries: Vec<_> = template.devices.iter().map(|one| (&one.driver[..3], &*one.pool, one.free)).collect();
+    assert_eq!(
+        summaries,
+        [("gpu", "gpu (new 1)", false), ("gpu", "gpu (new 1)-2", true), ("nic", "gpu (new 1)", true)]
+    );
 }
 
 #[test]
@@ -57,14 +60,14 @@ fn device_taint_is_copied_only_if_common_or_from_global_rule() {
         json!({"kind": "DeviceTaintRule", "metadata": {"name": "r"},
             "spec": {"deviceSelector": selector, "taint": {"key": "ecc", "effect": "NoSchedule"}}})
     };
-    let one = Scene::with_classes().gpu_node("a", 2).daemon_set("monitor", "0", &own("one"));
-    let two = one.clone().gpu_node("b", 2).change("a-gpus", &tainted("a"));
+    let one_node = Scene::with_classes().gpu_node("a", 2).daemon_set("monitor", "0", &own("one"));
+    let two_nodes = one_node.clone().gpu_node("b", 2).change("a-gpus", &tainted("a"));
     let table = [
-        (one.clone().change("a-gpus", &tainted("a")), false),
-        (two.clone(), false),
-        (two.change("b-gpus", &tainted("b")), true),
-        (one.clone().with(rule(json!({"pool": "a", "device": "gpu-0"}))), false),
-        (one.with(rule(json!({"driver": "gpu.example.com", "device": "gpu-0"}))), true),
+        (one_node.clone().change("a-gpus", &tainted("a")), false),
+        (two_nodes.clone(), false),
+        (two_nodes.change("b-gpus", &tainted("b")), true),
+        (one_node.clone().with(rule(json!({"pool": "a", "device": "gpu-0"}))), false),
+        (one_node.with(rule(json!({"driver": "gpu.example.com", "device": "gpu-0"}))), true),
     ];
     for (number, (scene, is_tainted)) in table.into_iter().enumerate() {
         let template = template(&scene);
@@ -87,8 +90,9 @@ fn shared_device_reports_remaining_capacity() {
 #[test]
 fn a_hidden_device_is_inferred_and_marked() {
     let scene = Scene::with_classes().gpu_node("a", 1).allocated("other", "a", "gpu-7", 1);
-    let told: Vec<_> = template(&scene).devices.into_iter().map(|one| (one.device, one.inferred, one.free)).collect();
-    assert_eq!(told, [("gpu-0".to_owned(), false, true), ("gpu-7".to_owned(), true, true)]);
+    let summaries: Vec<_> =
+        template(&scene).devices.into_iter().map(|one| (one.device, one.inferred, one.free)).collect();
+    assert_eq!(summaries, [("gpu-0".to_owned(), false, true), ("gpu-7".to_owned(), true, true)]);
 }
 
 #[test]
@@ -104,8 +108,8 @@ fn multi_node_pool_copies_only_reference_node_devices() {
 #[test]
 fn shared_claim_is_reused_unless_bound_to_another_node() {
     let scene = Scene::with_classes().gpu_node("a", 1).fabric(1).daemon_set("agent", "1", &shared("team"));
-    let kept = template(&scene.clone().allocated("team", "fabric", "nic-0", 1));
-    assert_eq!((&*kept.pods[0].devices[0].pool, &*kept.free["cpu"]), ("fabric", "3"));
+    let reused = template(&scene.clone().allocated("team", "fabric", "nic-0", 1));
+    assert_eq!((&*reused.pods[0].devices[0].pool, &*reused.free["cpu"]), ("fabric", "3"));
     for scene in
         [scene.clone().allocated("team", "a", "gpu-0", 1), scene.clone().allocated("team", "fabric", "nic-0", 256)]
     {

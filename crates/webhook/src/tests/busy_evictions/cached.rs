@@ -9,8 +9,8 @@ async fn a_busy_pod_is_held_from_the_cache_and_recorded_once() {
     webhook.cache_idle_pod(RUNNER);
     webhook.cache_owner(runner("r-1", &json!({"phase": "Online", "job": 7})));
     for _ in 0..3 {
-        let (counted, response) = webhook.evict(EVICTION).await;
-        assert_eq!(counted, "Hold PodBusy");
+        let (decision, response) = webhook.evict(EVICTION).await;
+        assert_eq!(decision, "Hold PodBusy");
         assert_eq!(response["uid"], "371e4411-cf51-4018-ae12-4ddcc4b2a6c5");
         assert_eq!(
             (&response["status"]["code"], &response["status"]["reason"]),
@@ -30,13 +30,13 @@ async fn a_busy_pod_is_held_from_the_cache_and_recorded_once() {
 
 #[tokio::test]
 async fn pod_that_is_not_idle_needs_no_live_read() {
-    let told = |status: Value| runner("r-1", &status);
+    let with_status = |status: Value| runner("r-1", &status);
     let table = [
-        ("the runner has a job", told(json!({"phase": "Online", "job": 7})), "Hold PodBusy"),
-        ("the runner is starting", told(json!({"phase": "Starting"})), "Hold PodStarting"),
-        ("a status that the rule cannot evaluate", told(json!({})), "Hold PodStateUnknown"),
+        ("the runner has a job", with_status(json!({"phase": "Online", "job": 7})), "Hold PodBusy"),
+        ("the runner is starting", with_status(json!({"phase": "Starting"})), "Hold PodStarting"),
+        ("a status that the rule cannot evaluate", with_status(json!({})), "Hold PodStateUnknown"),
         ("the runner has another UID", runner("r-2", &json!({"phase": "Online"})), "Hold PodStateUnknown"),
-        ("the runner is done", told(json!({"phase": "Done", "job": 7})), "Allow Idle"),
+        ("the runner is done", with_status(json!({"phase": "Done", "job": 7})), "Allow Idle"),
     ];
     for (name, owner, expected) in table {
         let api = api(&[]).await;
@@ -69,15 +69,15 @@ async fn dry_run_warns_without_side_effects() {
         1,
     );
     assert_ne!(by_url, EVICTION);
-    for (job, awaited) in
+    for (status, awaited) in
         [(json!({"phase": "Online", "job": 7}), "the pod is busy"), (json!({"phase": "Online"}), "the pod's owner r")]
     {
         for review in [&in_body, &by_url] {
             let mut webhook = webhook_with_rules(Some(&api)).await;
             webhook.cache_idle_pod(RUNNER);
-            webhook.cache_owner(runner("r-1", &job));
-            let (counted, response) = webhook.evict(review).await;
-            assert_eq!(counted, "Allow DryRun");
+            webhook.cache_owner(runner("r-1", &status));
+            let (decision, response) = webhook.evict(review).await;
+            assert_eq!(decision, "Allow DryRun");
             let warning = response["warnings"][0].as_str().unwrap();
             assert!(warning.contains("would be held") && warning.contains(awaited), "{warning}");
             assert_eq!(webhook.recorded(), []);
@@ -102,15 +102,15 @@ fn is_handed_over(recorded: &[(&'static str, String)]) -> bool {
 
 #[tokio::test]
 async fn pod_allowed_by_rule_can_still_be_held_for_handover() {
-    let alive = [(POD, Reply::Json(pod("p", &runner_ref(), &json!({}))))];
-    let api = api(&alive).await;
+    let replies = [(POD, Reply::Json(pod("p", &runner_ref(), &json!({}))))];
+    let api = api(&replies).await;
 
     let mut webhook = webhook_with_rules(Some(&api)).await;
     webhook.cache_idle_pod(PLAIN);
     webhook.cache_deployment();
-    let (counted, _) = webhook.evict(EVICTION).await;
+    let (decision, _) = webhook.evict(EVICTION).await;
     let recorded = webhook.recorded();
-    assert!(counted.starts_with("Hold ") && is_handed_over(&recorded), "idle: {counted} {recorded:?}");
+    assert!(decision.starts_with("Hold ") && is_handed_over(&recorded), "idle: {decision} {recorded:?}");
 
     let mut webhook = webhook_with_rules(Some(&api)).await;
     webhook.cache_pod(PLAIN, pod("p", &runner_ref(), &json!({"work": ""})));
@@ -119,9 +119,9 @@ async fn pod_allowed_by_rule_can_still_be_held_for_handover() {
     assert_eq!(webhook.recorded(), [("Busy", "Runner.ci.example r r-1".into())], "no handover may start while busy");
 
     webhook.cache_hold(HoldReason::Busy, "Released");
-    let (counted, _) = webhook.evict(EVICTION).await;
+    let (decision, _) = webhook.evict(EVICTION).await;
     let recorded = webhook.recorded();
-    assert!(counted.starts_with("Hold ") && is_handed_over(&recorded), "released: {counted} {recorded:?}");
+    assert!(decision.starts_with("Hold ") && is_handed_over(&recorded), "released: {decision} {recorded:?}");
 }
 
 #[tokio::test]
@@ -132,10 +132,10 @@ async fn request_held_by_rule_extends_handover_drain() {
     webhook.cache_hold(HoldReason::Busy, "Active");
     webhook.cache_handover_hold();
     assert_eq!(webhook.evict(EVICTION).await.0, "Hold PodBusy");
-    let noted = webhook.records.try_recv().map(|entry| entry.operation);
+    let operation = webhook.records.try_recv().map(|entry| entry.operation);
     assert!(
-        matches!(&noted, Ok(Operation::SetLastRequestedAt { name, .. }) if *name == format!("{NAME}-p")),
-        "{noted:?}"
+        matches!(&operation, Ok(Operation::SetLastRequestedAt { name, .. }) if *name == format!("{NAME}-p")),
+        "{operation:?}"
     );
 }
 
@@ -173,33 +173,33 @@ async fn ignored_evictors_and_excluded_namespaces_skip_rules() {
 
 #[tokio::test]
 async fn unsynced_pods_fail_open_and_unsynced_inputs_hold_per_rule() {
-    let blind = || Health::new("pods", Gauge::default());
-    let seeing = || {
-        let health = blind();
+    let unsynced = || Health::new("pods", Gauge::default());
+    let synced = || {
+        let health = unsynced();
         health.mark_absent();
         health
     };
     // The caches of the pods that rules select have not synced.
     let webhook = webhook_with_rules_and("evictionHold: {enabled: false}", None, |handlers| {
-        handlers.rule_health = RuleHealth { pods: vec![seeing(), blind()], inputs: vec![] };
+        handlers.rule_health = RuleHealth { pods: vec![synced(), unsynced()], inputs: vec![] };
     })
     .await;
     webhook.cache_pod(PLAIN, pod("p", &runner_ref(), &json!({"work": ""})));
-    let (counted, response) = webhook.evict(EVICTION).await;
-    assert_eq!(counted, "Allow NotSynced");
+    let (decision, response) = webhook.evict(EVICTION).await;
+    assert_eq!(decision, "Allow NotSynced");
     assert!(response["warnings"][0].is_string(), "{response}");
 
     // One rule's inputs have not synced.
     let mut webhook = webhook_with_rules_and("", None, |handlers| {
-        let health = blind();
+        let health = unsynced();
         health.report_error("missing right", true);
         handlers.rule_health =
-            RuleHealth { pods: vec![seeing()], inputs: vec![vec![seeing(), health], vec![], vec![]] };
+            RuleHealth { pods: vec![synced()], inputs: vec![vec![synced(), health], vec![], vec![]] };
     })
     .await;
     webhook.cache_idle_pod(RUNNER);
-    let (counted, response) = webhook.evict(EVICTION).await;
-    assert_eq!(counted, "Hold PodStateUnknown");
+    let (decision, response) = webhook.evict(EVICTION).await;
+    assert_eq!(decision, "Hold PodStateUnknown");
     assert!(message(&response).contains("missing right"), "{response}");
     assert_eq!(webhook.recorded().len(), 1);
     BusyPodSink { index: webhook.handlers.index.clone(), rule: RUNNER }.replace(Vec::new());
@@ -210,9 +210,9 @@ async fn unsynced_pods_fail_open_and_unsynced_inputs_hold_per_rule() {
 #[tokio::test]
 async fn unrecorded_hold_expires_by_job_age() {
     let since = Clock::wall().checked_sub(SignedDuration::from_hours(7)).unwrap().to_string();
-    let marks = json!({"work": "", "belay.dev/busy-since": since,
+    let annotations = json!({"work": "", "belay.dev/busy-since": since,
         "belay.dev/managed": format!("{{\"belay.dev/busy-since\":\"{since}\"}}")});
     let webhook = webhook_with_rules(None).await;
-    webhook.cache_pod(PLAIN, pod("p", &runner_ref(), &marks));
+    webhook.cache_pod(PLAIN, pod("p", &runner_ref(), &annotations));
     assert_eq!(webhook.evict(EVICTION).await.0, "Allow DeadlinePassed");
 }

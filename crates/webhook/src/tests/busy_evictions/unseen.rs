@@ -27,29 +27,29 @@ fn unready(pod: &mut Value) {
     pod["status"]["conditions"] = json!([]);
 }
 
-fn waiting(pod: &mut Value) {
+fn pending(pod: &mut Value) {
     unready(pod);
     pod["status"]["phase"] = json!("Pending");
 }
 
 #[tokio::test]
 async fn protected_pod_is_held_if_cache_is_stale() {
-    let both = |one: fn(&mut Value), other: fn(&mut Value)| {
+    let both = |first: fn(&mut Value), second: fn(&mut Value)| {
         stored_pod(|pod| {
-            one(pod);
-            other(pod);
+            first(pod);
+            second(pod);
         })
     };
     let live = |pod: Value| vec![(POD, Reply::Json(pod))];
     let failed = || vec![(POD, Reply::Status(500, "etcdserver: request timed out"))];
     // Columns: name, cached pod, API server replies, expected decision.
-    for (name, cached, answers, expected) in [
+    for (name, cached, replies, expected) in [
         ("uncached, selected by a rule", None, live(stored_pod(|_| {})), "Hold NotSeenYet"),
         ("uncached, protected", None, live(stored_pod(without_rule)), "Hold NotSeenYet"),
         ("uncached, not found", None, vec![], "Allow UnknownPod"),
         ("uncached, read fails", None, failed(), "Allow UnknownPod"),
-        ("uncached, pending", None, live(stored_pod(waiting)), "Allow UnknownPod"),
-        ("cached as pending, now running", Some(stored_pod(waiting)), live(stored_pod(unready)), "Hold NotSeenYet"),
+        ("uncached, pending", None, live(stored_pod(pending)), "Allow UnknownPod"),
+        ("cached as pending, now running", Some(stored_pod(pending)), live(stored_pod(unready)), "Hold NotSeenYet"),
         ("still not ready", Some(both(without_rule, unready)), live(both(without_rule, unready)), "Allow NotReady"),
         (
             "cached as not ready, now ready and protected",
@@ -76,7 +76,7 @@ async fn protected_pod_is_held_if_cache_is_stale() {
             "Hold AwaitingRestart",
         ),
     ] {
-        let api = api(&answers).await;
+        let api = api(&replies).await;
         let webhook = webhook_with_rules(Some(&api)).await;
         webhook.cache_deployment();
         let mut sink = IndexSink(webhook.handlers.index.clone());
@@ -85,8 +85,8 @@ async fn protected_pod_is_held_if_cache_is_stale() {
             Some(pod) => sink.apply(read(pod)),
             None => sink.delete(read(stored_pod(|_| {}))),
         }
-        let (counted, response) = webhook.evict(EVICTION).await;
-        assert_eq!(counted, expected, "{name}: {response}");
+        let (decision, response) = webhook.evict(EVICTION).await;
+        assert_eq!(decision, expected, "{name}: {response}");
     }
 }
 
@@ -96,27 +96,27 @@ async fn held_pod_cached_as_unready_is_not_rechecked() {
     let api = api(&[(POD, Reply::Json(protected))]).await;
     let webhook = webhook_with_rules(Some(&api)).await;
     webhook.cache_deployment();
-    let (counted, response) = webhook.evict(EVICTION).await;
-    assert_eq!(counted, "Hold AwaitingRestart", "{response}");
+    let (decision, response) = webhook.evict(EVICTION).await;
+    assert_eq!(decision, "Hold AwaitingRestart", "{response}");
     let flapping = stored_pod(|pod| {
         without_rule(pod);
         unready(pod);
     });
     let flapping = project::pod(&serde_json::from_value::<PodSubset>(flapping).unwrap(), false);
     IndexSink(webhook.handlers.index.clone()).apply(flapping);
-    let (counted, response) = webhook.evict(EVICTION).await;
-    assert_eq!(counted, "Allow NotReady", "{response}");
+    let (decision, response) = webhook.evict(EVICTION).await;
+    assert_eq!(decision, "Allow NotReady", "{response}");
 }
 
 #[tokio::test]
 async fn unready_pod_allowed_by_rule_is_not_held_as_stale() {
     let since = Clock::wall().checked_sub(SignedDuration::from_hours(7)).unwrap().to_string();
-    let long = json!({"work": "", "belay.dev/busy-since": since,
+    let busy_too_long = json!({"work": "", "belay.dev/busy-since": since,
         "belay.dev/managed": format!("{{\"belay.dev/busy-since\":\"{since}\"}}")});
     for (name, annotations, released) in [
         ("idle", json!({}), false),
         ("released by its hold", json!({"work": ""}), true),
-        ("busy for longer than is allowed", long, false),
+        ("busy for longer than is allowed", busy_too_long, false),
     ] {
         let pod = stored_pod(|pod| {
             unready(pod);
@@ -129,8 +129,8 @@ async fn unready_pod_allowed_by_rule_is_not_held_as_stale() {
         if released {
             webhook.cache_hold(HoldReason::Busy, "Released");
         }
-        let (counted, response) = webhook.evict(EVICTION).await;
-        assert_eq!(counted, "Allow NotReady", "{name}: {response}");
+        let (decision, response) = webhook.evict(EVICTION).await;
+        assert_eq!(decision, "Allow NotReady", "{name}: {response}");
     }
 }
 
@@ -151,11 +151,11 @@ async fn eviction_waits_for_caches_to_sync() {
     let pods = Health::new("pods", Gauge::default());
     let webhook = webhook_with_rules_and("", None, |handlers| handlers.health = vec![pods.clone()]).await;
     webhook.cache_deployment();
-    let filling = async {
+    let finish_sync = async {
         // Let the eviction start waiting first.
         tokio::task::yield_now().await;
         pods.mark_absent();
     };
-    let ((counted, response), ()) = tokio::join!(webhook.evict(EVICTION), filling);
-    assert_eq!(counted, "Hold AwaitingRestart", "{response}");
+    let ((decision, response), ()) = tokio::join!(webhook.evict(EVICTION), finish_sync);
+    assert_eq!(decision, "Hold AwaitingRestart", "{response}");
 }

@@ -22,7 +22,7 @@ async fn a_thousand_connections_are_served_in_bounded_memory() {
     }
     let server = Child::start(TEST, "").await;
     assert_held(&mut server.client().await).await;
-    let before = server.mebibytes("VmRSS:");
+    let initial_mib = server.mebibytes("VmRSS:");
 
     // All connections are open at the same time, and each is served.
     let mut clients = JoinSet::new();
@@ -32,7 +32,7 @@ async fn a_thousand_connections_are_served_in_bounded_memory() {
     }
     let mut clients = clients.join_all().await;
     futures::future::join_all(clients.iter_mut().map(assert_held)).await;
-    let open = server.mebibytes("VmHWM:");
+    let connected_mib = server.mebibytes("VmHWM:");
 
     // On each connection, send a maximum-size body except for its last byte: first with a length, then chunked.
     drop(clients);
@@ -42,10 +42,10 @@ async fn a_thousand_connections_are_served_in_bounded_memory() {
         ("in chunks", format!("transfer-encoding: chunked\r\n\r\n{:x}\r\n", size + 1)),
     ] {
         let head = format!("POST {} HTTP/1.1\r\nhost: w\r\n{head}", webhook::EVICTION_PATH);
-        let mut crowd = JoinSet::new();
+        let mut senders = JoinSet::new();
         for _ in 0..CONNECTIONS {
             let (address, connector, head) = (server.address, server.connector.clone(), head.clone());
-            crowd.spawn(async move {
+            senders.spawn(async move {
                 let Ok(mut stream) = connect(address, &connector).await else { return };
                 if stream.write_all(head.as_bytes()).await.is_ok() && stream.write_all(&vec![b' '; size]).await.is_ok()
                 {
@@ -56,14 +56,14 @@ async fn a_thousand_connections_are_served_in_bounded_memory() {
         }
         // Wait until the bodies that fit in the memory budget have arrived and the others are queued.
         tokio::time::sleep(Duration::from_secs(2)).await;
-        crowd.shutdown().await;
+        senders.shutdown().await;
         println!("bodies {name}: at most {:.0} MiB so far", server.mebibytes("VmHWM:"));
         assert_held(&mut server.client().await).await;
     }
-    let most = server.mebibytes("VmHWM:");
+    let peak_mib = server.mebibytes("VmHWM:");
     println!(
-        "{before:.0} MiB before, at most {open:.0} MiB with {CONNECTIONS} connections, {most:.0} MiB with large bodies"
+        "{initial_mib:.0} MiB before, at most {connected_mib:.0} MiB with {CONNECTIONS} connections, {peak_mib:.0} MiB with large bodies"
     );
-    assert!(most <= MAX_MEMORY_MIB, "the server's peak memory of {most} MiB exceeds the limit");
+    assert!(peak_mib <= MAX_MEMORY_MIB, "the server's peak memory of {peak_mib} MiB exceeds the limit");
     server.end().await;
 }

@@ -62,38 +62,38 @@ impl ReceivedFrame {
 /// Sends the preface and these bytes. Reads frames until the server closes the connection or `is_done` returns true.
 async fn exchange_frames(
     server: &Running,
-    said: Vec<u8>,
-    enough: impl Fn(&[ReceivedFrame]) -> bool,
+    bytes: Vec<u8>,
+    is_done: impl Fn(&[ReceivedFrame]) -> bool,
 ) -> Vec<ReceivedFrame> {
     let stream = server.tls("h2").await.unwrap();
     let (mut read, mut write) = tokio::io::split(stream);
-    let saying = tokio::spawn(async move {
-        let said = [PREFACE, &frame(SETTINGS, 0, 0, &[]), &said].concat();
+    let writer = tokio::spawn(async move {
+        let output = [PREFACE, &frame(SETTINGS, 0, 0, &[]), &bytes].concat();
         // The server may close the connection before everything is sent.
-        if write.write_all(&said).await.is_ok() {
+        if write.write_all(&output).await.is_ok() {
             let _ = write.flush().await;
         }
         write
     });
-    let mut seen = Vec::new();
-    let hearing = async {
+    let mut received = Vec::new();
+    let read_frames = async {
         let mut head = [0; 9];
-        while !enough(&seen) && read.read_exact(&mut head).await.is_ok() {
+        while !is_done(&received) && read.read_exact(&mut head).await.is_ok() {
             let length = u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize;
             let mut payload = vec![0; length];
             if read.read_exact(&mut payload).await.is_err() {
                 break;
             }
-            seen.push(ReceivedFrame {
+            received.push(ReceivedFrame {
                 kind: head[3],
                 stream: u32::from_be_bytes([head[5], head[6], head[7], head[8]]),
                 payload,
             });
         }
     };
-    tokio::time::timeout(PATIENCE, hearing).await.expect("the server neither responded nor closed the connection");
-    saying.abort();
-    seen
+    tokio::time::timeout(PATIENCE, read_frames).await.expect("the server neither responded nor closed the connection");
+    writer.abort();
+    received
 }
 
 /// Returns `count` client stream IDs, which are odd.
@@ -105,13 +105,13 @@ fn streams(count: u32) -> impl Iterator<Item = u32> {
 async fn rapid_reset_closes_the_connection() {
     let server = start_webhook(quick()).await;
     let cancel = 8_u32.to_be_bytes();
-    let said = streams(20_000)
+    let bytes = streams(20_000)
         .flat_map(|stream| {
             [frame(HEADERS, END_HEADERS, stream, &head()), frame(RST_STREAM, 0, stream, &cancel)].concat()
         })
         .collect();
-    let seen = exchange_frames(&server, said, |_| false).await;
-    assert!(seen.iter().any(|seen| seen.kind == GOAWAY), "no GOAWAY was sent");
+    let received = exchange_frames(&server, bytes, |_| false).await;
+    assert!(received.iter().any(|seen| seen.kind == GOAWAY), "no GOAWAY was sent");
     eventually("the connection is closed", || server.telemetry.open_connections() == 0).await;
     assert_held(&mut server.http2().await).await;
 }
@@ -120,41 +120,45 @@ async fn rapid_reset_closes_the_connection() {
 async fn only_streams_beyond_the_limit_are_refused() {
     let server = start_webhook(Options { request_timeout: Duration::from_secs(2), ..quick() }).await;
     // No stream sends its body, so each accepted stream stays open until the request timeout.
-    let said = streams(400).flat_map(|stream| frame(HEADERS, END_HEADERS, stream, &head())).collect();
-    let refused = |seen: &ReceivedFrame| seen.kind == RST_STREAM && seen.code() == REFUSED_STREAM;
-    let (mut answered, mut turned_away) = (0, 0);
-    for seen in exchange_frames(&server, said, |seen| {
-        seen.iter().filter(|seen| seen.kind == HEADERS || refused(seen)).count() == 400
+    let bytes = streams(400).flat_map(|stream| frame(HEADERS, END_HEADERS, stream, &head())).collect();
+    let is_refused = |received: &ReceivedFrame| received.kind == RST_STREAM && received.code() == REFUSED_STREAM;
+    let (mut answered, mut refused_streams) = (0, 0);
+    for received in exchange_frames(&server, bytes, |seen| {
+        seen.iter().filter(|seen| seen.kind == HEADERS || is_refused(seen)).count() == 400
     })
     .await
     {
-        answered += usize::from(seen.kind == HEADERS);
-        turned_away += usize::from(refused(&seen));
+        answered += usize::from(received.kind == HEADERS);
+        refused_streams += usize::from(is_refused(&received));
     }
-    assert_eq!((answered, turned_away), (200, 200), "expected hyper's default limit of 200 concurrent streams");
+    assert_eq!((answered, refused_streams), (200, 200), "expected hyper's default limit of 200 concurrent streams");
     assert_held(&mut server.http2().await).await;
 }
 
 #[tokio::test]
 async fn oversized_headers_close_the_stream_or_connection() {
     let server = start_webhook(quick()).await;
-    let piece = long_header(16_000);
+    let header = long_header(16_000);
     let mut endless = frame(HEADERS, 0, 1, &head());
-    endless.extend((0..2_000).flat_map(|_| frame(CONTINUATION, 0, 1, &piece)));
+    endless.extend((0..2_000).flat_map(|_| frame(CONTINUATION, 0, 1, &header)));
     let mut empty = frame(HEADERS, 0, 1, &head());
     empty.extend((0..100_000).flat_map(|_| frame(CONTINUATION, 0, 1, &[])));
-    for (name, said) in [("large CONTINUATION frames", endless), ("empty CONTINUATION frames", empty)] {
-        let seen = exchange_frames(&server, said, |_| false).await;
-        assert!(seen.iter().all(|seen| seen.kind != HEADERS), "the server responded to unfinished headers in {name}");
+    for (name, bytes) in [("large CONTINUATION frames", endless), ("empty CONTINUATION frames", empty)] {
+        let received = exchange_frames(&server, bytes, |_| false).await;
+        assert!(
+            received.iter().all(|seen| seen.kind != HEADERS),
+            "the server responded to unfinished headers in {name}"
+        );
         eventually("the connection is closed", || server.telemetry.open_connections() == 0).await;
     }
 
     // Headers that are complete but too large fail only their stream.
     let mut long = frame(HEADERS, END_STREAM, 1, &head());
-    long.extend((0..2).flat_map(|_| frame(CONTINUATION, 0, 1, &piece)));
-    long.extend(frame(CONTINUATION, END_HEADERS, 1, &piece));
-    let seen = exchange_frames(&server, long, |seen| seen.iter().any(|seen| seen.stream == 1)).await;
-    let answer = seen.iter().find(|seen| seen.stream == 1 && seen.kind == HEADERS).expect("stream 1 got no response");
+    long.extend((0..2).flat_map(|_| frame(CONTINUATION, 0, 1, &header)));
+    long.extend(frame(CONTINUATION, END_HEADERS, 1, &header));
+    let received = exchange_frames(&server, long, |seen| seen.iter().any(|seen| seen.stream == 1)).await;
+    let answer =
+        received.iter().find(|seen| seen.stream == 1 && seen.kind == HEADERS).expect("stream 1 got no response");
     // `:status: 431` is not in the static table, so it is a literal with the name at index 8.
     assert!(answer.payload.windows(3).any(|text| text == b"431") || answer.payload.len() > 4, "{:?}", answer.payload);
     assert_held(&mut server.http2().await).await;
@@ -174,9 +178,10 @@ async fn invalid_frames_close_the_connection() {
         ("a window that overflows", frame(WINDOW_UPDATE, 0, 0, &[0x7f, 0xff, 0xff, 0xff])),
         ("a short ping", frame(PING, 0, 0, b"x")),
     ];
-    for (name, said) in table {
-        exchange_frames(&server, said, |_| false).await;
-        eventually(&format!("the connection is closed after {name}"), || server.telemetry.open_connections() == 0).await;
+    for (name, bytes) in table {
+        exchange_frames(&server, bytes, |_| false).await;
+        eventually(&format!("the connection is closed after {name}"), || server.telemetry.open_connections() == 0)
+            .await;
     }
     assert_held(&mut server.http2().await).await;
 }
@@ -185,11 +190,11 @@ async fn invalid_frames_close_the_connection() {
 async fn ping_or_settings_flood_closes_the_connection() {
     let limit = Duration::from_millis(500);
     let server = start_webhook(Options { stall_timeout: limit, ..quick() }).await;
-    for kind in [frame(PING, 0, 0, b"belaybel"), frame(SETTINGS, 0, 0, &[])] {
+    for control_frame in [frame(PING, 0, 0, b"belaybel"), frame(SETTINGS, 0, 0, &[])] {
         let mut stream = server.tls("h2").await.unwrap();
         stream.write_all(&[PREFACE, &frame(SETTINGS, 0, 0, &[])].concat()).await.unwrap();
-        let many = kind.repeat(1000);
-        let flood = async { while stream.write_all(&many).await.is_ok() {} };
+        let batch = control_frame.repeat(1000);
+        let flood = async { while stream.write_all(&batch).await.is_ok() {} };
         tokio::time::timeout(PATIENCE, flood).await.expect("the server never closed the connection");
         eventually("the connection is closed", || server.telemetry.open_connections() == 0).await;
     }

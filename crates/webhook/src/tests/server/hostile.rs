@@ -26,7 +26,7 @@ fn nested_maps() -> String {
 #[tokio::test]
 async fn invalid_review_gets_short_400_and_server_recovers() {
     let server = start_webhook(quick()).await;
-    let cut = |eighth: usize| EVICTION.as_bytes()[..EVICTION.len() * eighth / 8].to_vec();
+    let truncated = |eighth: usize| EVICTION.as_bytes()[..EVICTION.len() * eighth / 8].to_vec();
     let noise: Vec<u8> = (0..10_000_u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
     let mut table = vec![
         ("noise", noise),
@@ -49,13 +49,13 @@ async fn invalid_review_gets_short_400_and_server_recovers() {
         ("a deep uid", format!(r#"{{"request":{{"uid":{}}}}}"#, nested_maps()).into_bytes()),
         ("lists that are never closed", "[".repeat(3 << 20).into_bytes()),
     ];
-    table.extend((0..8).map(|eighth| ("a truncated review", cut(eighth))));
+    table.extend((0..8).map(|eighth| ("a truncated review", truncated(eighth))));
     for mut client in server.clients().await {
         for path in PATHS {
             for (name, body) in &table {
-                let got = client.post(path, body.clone()).await.unwrap();
-                assert_eq!(got.status, StatusCode::BAD_REQUEST, "{path}: {name}");
-                assert!(got.text.len() <= MAX_RESPONSE_BYTES, "{path}: {name}: {} bytes", got.text.len());
+                let response = client.post(path, body.clone()).await.unwrap();
+                assert_eq!(response.status, StatusCode::BAD_REQUEST, "{path}: {name}");
+                assert!(response.text.len() <= MAX_RESPONSE_BYTES, "{path}: {name}: {} bytes", response.text.len());
             }
         }
         assert_held(&mut client).await;
@@ -65,27 +65,31 @@ async fn invalid_review_gets_short_400_and_server_recovers() {
 #[tokio::test]
 async fn unknown_fields_do_not_affect_the_response() {
     let server = start_webhook(quick()).await;
-    let held = |more: &str| EVICTION.replacen(r#""uid":"#, &format!(r#"{more},"uid":"#), 1);
+    let with_request_field = |field: &str| EVICTION.replacen(r#""uid":"#, &format!(r#"{field},"uid":"#), 1);
     // The first `uid` in the review is the request's.
-    assert!(held(r#""novel": 1"#).contains(r#""novel": 1,"uid":"#));
-    let user = |more: &str| {
+    assert!(with_request_field(r#""novel": 1"#).contains(r#""novel": 1,"uid":"#));
+    let with_user_field = |field: &str| {
         let at = EVICTION.find(r#""userInfo""#).and_then(|at| Some(at + EVICTION[at..].find('{')? + 1)).unwrap();
-        format!("{}{more},{}", &EVICTION[..at], &EVICTION[at..])
+        format!("{}{field},{}", &EVICTION[..at], &EVICTION[at..])
     };
     let table = [
-        ("deep lists", held(&format!(r#""novel": {}"#, nested()))),
-        ("deep maps", held(&format!(r#""novel": {}"#, nested_maps()))),
-        ("deep extras of the user", user(&format!(r#""extra": {{"a": {}}}"#, nested()))),
-        ("a huge string", held(&format!(r#""novel": "{}""#, "x".repeat(2 << 20)))),
-        ("a huge key", held(&format!(r#""{}": 1"#, "x".repeat(2 << 20)))),
-        ("a huge number", held(&format!(r#""novel": {}"#, "9".repeat(2 << 20)))),
-        ("one key repeated many times", held(&vec![r#""novel": 1"#; 100_000].join(","))),
+        ("deep lists", with_request_field(&format!(r#""novel": {}"#, nested()))),
+        ("deep maps", with_request_field(&format!(r#""novel": {}"#, nested_maps()))),
+        ("deep extras of the user", with_user_field(&format!(r#""extra": {{"a": {}}}"#, nested()))),
+        ("a huge string", with_request_field(&format!(r#""novel": "{}""#, "x".repeat(2 << 20)))),
+        ("a huge key", with_request_field(&format!(r#""{}": 1"#, "x".repeat(2 << 20)))),
+        ("a huge number", with_request_field(&format!(r#""novel": {}"#, "9".repeat(2 << 20)))),
+        ("one key repeated many times", with_request_field(&vec![r#""novel": 1"#; 100_000].join(","))),
     ];
     for mut client in server.clients().await {
         for (name, body) in &table {
-            let got = client.post(EVICTION_PATH, body.clone()).await.unwrap();
-            let answer: serde_json::Value = serde_json::from_str(&got.text).expect(name);
-            assert_eq!((got.status, &answer["response"]["status"]["code"]), (StatusCode::OK, &429.into()), "{name}");
+            let response = client.post(EVICTION_PATH, body.clone()).await.unwrap();
+            let answer: serde_json::Value = serde_json::from_str(&response.text).expect(name);
+            assert_eq!(
+                (response.status, &answer["response"]["status"]["code"]),
+                (StatusCode::OK, &429.into()),
+                "{name}"
+            );
         }
     }
 }
@@ -109,13 +113,13 @@ async fn unparsable_objects_are_allowed_unchanged() {
         for path in PATHS {
             for (name, object) in &table {
                 let body = format!(r#"{{"request": {{"uid": "u", "namespace": "default", "object": {object}}}}}"#);
-                let got = client.post(path, body).await.unwrap();
-                let answer: serde_json::Value = serde_json::from_str(&got.text).expect(name);
+                let http_response = client.post(path, body).await.unwrap();
+                let answer: serde_json::Value = serde_json::from_str(&http_response.text).expect(name);
                 let response = &answer["response"];
-                assert_eq!((got.status, &response["uid"]), (StatusCode::OK, &"u".into()), "{path}: {name}");
+                assert_eq!((http_response.status, &response["uid"]), (StatusCode::OK, &"u".into()), "{path}: {name}");
                 assert_eq!(response["allowed"], true, "{path}: {name}: {answer}");
                 assert!(
-                    response["patch"].is_null() && got.text.len() <= MAX_RESPONSE_BYTES,
+                    response["patch"].is_null() && http_response.text.len() <= MAX_RESPONSE_BYTES,
                     "{path}: {name}: {answer}"
                 );
             }
@@ -130,40 +134,41 @@ async fn body_limit_is_exactly_three_mebibytes() {
     let limit = Options::default().body_limit;
     let padded = |size: usize| EVICTION.to_owned() + &" ".repeat(size - EVICTION.len());
     for mut client in server.clients().await {
-        let got = client.post(EVICTION_PATH, padded(limit)).await.unwrap();
-        assert!(got.status == StatusCode::OK && got.text.contains("429"), "{got:?}");
-        let got = client.post(EVICTION_PATH, padded(limit + 1)).await.unwrap();
-        assert_eq!(got.status, StatusCode::PAYLOAD_TOO_LARGE);
+        let response = client.post(EVICTION_PATH, padded(limit)).await.unwrap();
+        assert!(response.status == StatusCode::OK && response.text.contains("429"), "{response:?}");
+        let response = client.post(EVICTION_PATH, padded(limit + 1)).await.unwrap();
+        assert_eq!(response.status, StatusCode::PAYLOAD_TOO_LARGE);
         assert_held(&mut client).await;
     }
 }
 
 /// Sends raw bytes on a new connection. Returns the response's status line, or an empty string if there is no response.
-async fn send_raw(server: &Running, said: &[u8]) -> String {
+async fn send_raw(server: &Running, bytes: &[u8]) -> String {
     let mut stream = server.tls("http/1.1").await.unwrap();
-    let talk = async {
+    let exchange = async {
         // The server may close the connection before it has read everything.
-        if stream.write_all(said).await.is_ok() {
+        if stream.write_all(bytes).await.is_ok() {
             let _ = stream.flush().await;
         }
         let mut answer = Vec::new();
-        let mut piece = [0; 4096];
+        let mut buffer = [0; 4096];
         while !answer.contains(&b'\n') {
-            match stream.read(&mut piece).await {
-                Ok(size) if size > 0 => answer.extend_from_slice(&piece[..size]),
+            match stream.read(&mut buffer).await {
+                Ok(size) if size > 0 => answer.extend_from_slice(&buffer[..size]),
                 _ => break,
             }
         }
         String::from_utf8_lossy(&answer).lines().next().unwrap_or_default().to_owned()
     };
-    tokio::time::timeout(PATIENCE, talk).await.expect("the server neither responded nor closed the connection")
+    tokio::time::timeout(PATIENCE, exchange).await.expect("the server neither responded nor closed the connection")
 }
 
 #[tokio::test]
 async fn invalid_request_heads_are_rejected() {
     let server = start_webhook(Options { request_timeout: Duration::from_secs(1), ..quick() }).await;
-    let head = |line: &str, more: &str| format!("{line}\r\nhost: w\r\ncontent-type: application/json\r\n{more}\r\n");
-    let post = |more: &str| head(&format!("POST {EVICTION_PATH} HTTP/1.1"), more);
+    let head =
+        |line: &str, headers: &str| format!("{line}\r\nhost: w\r\ncontent-type: application/json\r\n{headers}\r\n");
+    let post = |headers: &str| head(&format!("POST {EVICTION_PATH} HTTP/1.1"), headers);
     let table = [
         ("another method", head(&format!("GET {EVICTION_PATH} HTTP/1.1"), ""), "405"),
         ("an invalid method", head(&format!("B=D {EVICTION_PATH} HTTP/1.1"), ""), "400"),
@@ -182,14 +187,14 @@ async fn invalid_request_heads_are_rejected() {
         ("another version", head(&format!("POST {EVICTION_PATH} HTTP/9.9"), ""), "400"),
     ];
     // The two requests that get 408 never send their bodies.
-    let mut wrong = Vec::new();
-    for (name, said, expected) in table {
-        let answer = send_raw(&server, said.as_bytes()).await;
+    let mut mismatches = Vec::new();
+    for (name, request, expected) in table {
+        let answer = send_raw(&server, request.as_bytes()).await;
         if !answer.starts_with(&format!("HTTP/1.1 {expected} ")) {
-            wrong.push(format!("{name}: expected status {expected}, got {answer:?}"));
+            mismatches.push(format!("{name}: expected status {expected}, got {answer:?}"));
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(mismatches.is_empty(), "{mismatches:#?}");
     for noise in [
         &b"\x00\x01\x02\x03\r\n\r\n"[..],
         &vec![0xff; 100_000],
@@ -209,38 +214,38 @@ async fn slow_clients_are_closed_and_do_not_block_others() {
     let limit = Duration::from_millis(500);
     let options = Options { handshake_timeout: limit, head_timeout: limit, request_timeout: limit, ..quick() };
     let server = start_webhook(options).await;
-    let mut crowd = JoinSet::new();
+    let mut slow_clients = JoinSet::new();
     let hello = [0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03];
     let body = format!("POST {EVICTION_PATH} HTTP/1.1\r\nhost: w\r\ncontent-length: 1000000\r\n\r\n");
     for _ in 0..CROWD {
         let stream = TcpStream::connect(server.address).await.unwrap();
-        crowd.spawn(drip(stream, hello.to_vec()));
-        crowd.spawn(drip(server.tls("http/1.1").await.unwrap(), b"POST /x HTTP/1.1\r\nx: ".to_vec()));
-        crowd.spawn(drip(server.tls("http/1.1").await.unwrap(), body.clone().into_bytes()));
+        slow_clients.spawn(drip(stream, hello.to_vec()));
+        slow_clients.spawn(drip(server.tls("http/1.1").await.unwrap(), b"POST /x HTTP/1.1\r\nx: ".to_vec()));
+        slow_clients.spawn(drip(server.tls("http/1.1").await.unwrap(), body.clone().into_bytes()));
     }
     // Other clients are served while the slow clients are connected.
     assert_held(&mut server.http1().await).await;
-    let all = async { while crowd.join_next().await.is_some() {} };
-    tokio::time::timeout(PATIENCE, all).await.expect("the server did not close every slow connection");
+    let all_closed = async { while slow_clients.join_next().await.is_some() {} };
+    tokio::time::timeout(PATIENCE, all_closed).await.expect("the server did not close every slow connection");
     eventually("the slow connections are closed", || server.telemetry.open_connections() <= 1).await;
     assert_eq!(server.telemetry.unserved_count("SlowBody"), CROWD as u64);
     assert_held(&mut server.http2().await).await;
 }
 
 /// Sends `prefix`, and then one byte every 50 ms until the peer closes the connection.
-async fn drip(stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin, beginning: Vec<u8>) {
+async fn drip(stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin, prefix: Vec<u8>) {
     let (mut read, mut write) = tokio::io::split(stream);
-    let said = async {
-        let mut piece = beginning.as_slice();
-        while write.write_all(piece).await.is_ok() && write.flush().await.is_ok() {
+    let send = async {
+        let mut bytes = prefix.as_slice();
+        while write.write_all(bytes).await.is_ok() && write.flush().await.is_ok() {
             tokio::time::sleep(Duration::from_millis(50)).await;
-            piece = b"x";
+            bytes = b"x";
         }
     };
     let mut answer = Vec::new();
     tokio::select! {
         _ = read.read_to_end(&mut answer) => {}
-        () = said => {}
+        () = send => {}
     }
 }
 
@@ -277,14 +282,14 @@ async fn idle_connections_at_the_limit_do_not_block_new_clients() {
     assert_held(&mut first).await;
     assert_held(&mut second).await;
     // Mix connections that stall in the handshake with connections that stall in the request head.
-    let mut crowd = Vec::new();
+    let mut idle_clients = Vec::new();
     for number in 0..2 * MOST {
         if number % 2 == 0 {
             let connecting = TcpStream::connect(server.address).await.unwrap();
-            crowd.push(tokio::spawn(drip(connecting, vec![0x16])));
+            idle_clients.push(tokio::spawn(drip(connecting, vec![0x16])));
         } else {
             let stream = server.tls("http/1.1").await.unwrap();
-            crowd.push(tokio::spawn(drip(stream, b"POST /x HTTP/1.1\r\n".to_vec())));
+            idle_clients.push(tokio::spawn(drip(stream, b"POST /x HTTP/1.1\r\n".to_vec())));
         }
     }
     assert_held(&mut server.http1().await).await;

@@ -22,8 +22,8 @@ impl Sink<BusyPod> for BusyPodSink {
         self.index.change(|state, touched| {
             let mut known = Vec::new();
             for (namespace, pods) in &state.busy.pods {
-                let of_rule = pods.iter().filter(|(_, views)| views.contains_key(&rule));
-                known.extend(of_rule.map(|(name, _)| PodKey::new(namespace, name)));
+                let selected = pods.iter().filter(|(_, views)| views.contains_key(&rule));
+                known.extend(selected.map(|(name, _)| PodKey::new(namespace, name)));
             }
             for key in &known {
                 state.busy.forget_pod(rule, key);
@@ -54,8 +54,8 @@ pub struct OwnerSink {
 impl OwnerSink {
     /// Returns the fields to cache for owners of this kind: all fields that any rule reads.
     pub fn fields(&self) -> OwnerFields {
-        let asks = |rule: &&Rule| rule.spec.owner.as_ref().is_some_and(|owner| owner.kind == self.kind);
-        let rules: Vec<_> = self.index.rules.iter().filter(asks).collect();
+        let reads_kind = |rule: &&Rule| rule.spec.owner.as_ref().is_some_and(|owner| owner.kind == self.kind);
+        let rules: Vec<_> = self.index.rules.iter().filter(reads_kind).collect();
         let job_fields = rules.iter().filter_map(|rule| rule.spec.owner.as_ref()).flat_map(|owner| &owner.job_fields);
         OwnerFields {
             job_fields: job_fields.cloned().collect(),

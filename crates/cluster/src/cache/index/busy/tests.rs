@@ -71,7 +71,7 @@ struct QueryResult {
     owner: Option<String>,
     linked: BTreeSet<String>,
     /// UID of the pod, if it is active.
-    living: Option<String>,
+    active_uid: Option<String>,
     holds: BTreeSet<String>,
 }
 
@@ -99,13 +99,13 @@ impl Cluster {
     }
 
     /// Returns the pods enqueued since the last call.
-    fn touched(&self) -> Vec<String> {
+    fn take_enqueued(&self) -> Vec<String> {
         self.dirty.take_pods().iter().map(ToString::to_string).collect()
     }
 
     fn query(&self, namespace: &str, name: &str) -> QueryResult {
-        self.index.busy(&PodKey::new(namespace, name), |BusyFacts { governed, active_uid: living, holds }| {
-            let owner = |seen: &StateInputs<'_>| match seen.owner {
+        self.index.busy(&PodKey::new(namespace, name), |BusyFacts { governed, active_uid, holds }| {
+            let owner = |inputs: &StateInputs<'_>| match inputs.owner {
                 OwnerLookup::Owner(owner) => Some(owner.uid.to_string()),
                 OwnerLookup::NotConfigured | OwnerLookup::Missing => None,
             };
@@ -114,10 +114,11 @@ impl Cluster {
                 linked: governed
                     .iter()
                     .flat_map(|governed| &governed.inputs.linked)
-                    .map(|one| one["is"].to_string())
+                    .map(|object| object["is"].to_string())
                     .collect(),
-                governed: governed.map(|one| format!("{} {}", one.rule.spec.name, one.inputs.pod.uid)),
-                living: living.map(str::to_owned),
+                governed: governed
+                    .map(|governed_pod| format!("{} {}", governed_pod.rule.spec.name, governed_pod.inputs.pod.uid)),
+                active_uid: active_uid.map(str::to_owned),
                 holds: holds.iter().map(|hold| hold.name.clone()).collect(),
             }
         })

@@ -18,12 +18,12 @@ const NO_AUTOSCALER: &str = "itself";
 
 /// Returns the name of the autoscaler that governs a workload, or one of the constants above.
 fn governing(index: &Index, name: &str) -> String {
-    let asked = index.with_workload(&key(name), &DefaultPolicy::default(), |workload, _, holds| {
+    let governor = index.with_workload(&key(name), &DefaultPolicy::default(), |workload, _, holds| {
         assert!(holds.is_empty());
         let autoscaler = workload.and_then(|workload| workload.autoscaler);
         autoscaler.map_or(NO_AUTOSCALER, |autoscaler| &autoscaler.object.name).to_owned()
     });
-    asked.unwrap_or_else(|| NO_HANDOVER.to_owned())
+    governor.unwrap_or_else(|| NO_HANDOVER.to_owned())
 }
 
 fn sink(index: &Index, scaler_kind: ScalerKind) -> AutoscalerSink {
@@ -33,27 +33,27 @@ fn sink(index: &Index, scaler_kind: ScalerKind) -> AutoscalerSink {
 #[test]
 fn governing_autoscaler_is_independent_of_event_order() {
     // In order of precedence.
-    let all = [
+    let autoscalers = [
         autoscaler(HorizontalPodAutoscaler, "y", Some("web"), true),
         autoscaler(ScaledObject, "y", Some("web"), false),
         autoscaler(ScaledObject, "z", Some("web"), false),
         autoscaler(HorizontalPodAutoscaler, "a", Some("web"), false),
         autoscaler(HorizontalPodAutoscaler, "b", Some("web"), false),
     ];
-    for turned in 0..all.len() {
+    for rotation in 0..autoscalers.len() {
         let index = Index::default();
         // The Deployment's own surge keeps the workload tracked, whichever autoscaler governs it.
         put(&index, Object::Deployment(deployment("web", 0, true)));
-        let mut coming = all.to_vec();
-        coming.rotate_left(turned);
-        for one in coming {
-            put(&index, Object::Autoscaler(one));
+        let mut events = autoscalers.to_vec();
+        events.rotate_left(rotation);
+        for event in events {
+            put(&index, Object::Autoscaler(event));
         }
-        for one in &all {
-            assert_eq!(governing(&index, "web"), one.name.to_string(), "{turned}");
-            take(&index, Object::Autoscaler(one.clone()));
+        for expected in &autoscalers {
+            assert_eq!(governing(&index, "web"), expected.name.to_string(), "{rotation}");
+            take(&index, Object::Autoscaler(expected.clone()));
         }
-        assert_eq!(governing(&index, "web"), NO_AUTOSCALER, "{turned}");
+        assert_eq!(governing(&index, "web"), NO_AUTOSCALER, "{rotation}");
     }
 }
 
@@ -65,12 +65,12 @@ fn surge_that_outlives_deployment_is_enqueued() {
         put(&index, Object::Autoscaler(autoscaler(HorizontalPodAutoscaler, name, Some(target), true)));
     }
     put(&index, Object::Autoscaler(autoscaler(HorizontalPodAutoscaler, "i", Some("never"), false)));
-    let left = |name: &str| index.orphaned_autoscaler(&key(name)).map(|autoscaler| autoscaler.object.name);
-    assert_eq!((left("web"), left(""), left("never")), (None, Some("elsewhere".into()), None));
+    let orphaned = |name: &str| index.orphaned_autoscaler(&key(name)).map(|autoscaler| autoscaler.object.name);
+    assert_eq!((orphaned("web"), orphaned(""), orphaned("never")), (None, Some("elsewhere".into()), None));
     dirty.take_workloads();
     take(&index, Object::Deployment(deployment("web", 0, false)));
     assert_eq!(dirty.take_workloads(), BTreeSet::from([key("web")]));
-    assert_eq!(left("web"), Some("h".into()));
+    assert_eq!(orphaned("web"), Some("h".into()));
     assert_eq!(governing(&index, "web"), NO_AUTOSCALER, "the workload is still tracked");
 }
 
@@ -101,23 +101,27 @@ fn new_resource_version_enqueues_workload_only_during_handover() {
     let (index, dirty) = Index::with_dirty_tracking(Vec::new());
     put(&index, Object::Deployment(deployment("web", 0, false)));
     let versioned = |version: &str, surged: bool| {
-        let mut one = autoscaler(HorizontalPodAutoscaler, "h", Some("web"), surged);
-        one.view.as_mut().unwrap().object.resource_version = version.into();
-        one
+        let mut hpa = autoscaler(HorizontalPodAutoscaler, "h", Some("web"), surged);
+        hpa.view.as_mut().unwrap().object.resource_version = version.into();
+        hpa
     };
-    let touched = |one: Autoscaler| {
+    let enqueued_counts = |changed: Autoscaler| {
         dirty.take_workloads();
         dirty.take_policies();
-        put(&index, Object::Autoscaler(one));
+        put(&index, Object::Autoscaler(changed));
         (dirty.take_workloads().len(), dirty.take_policies().len())
     };
-    assert_eq!(touched(versioned("1", false)), (1, 1), "an autoscaler affects whether a policy is supported");
-    assert_eq!(touched(versioned("2", false)), (0, 0));
-    assert_eq!(touched(versioned("3", true)), (1, 1));
-    assert_eq!(touched(versioned("4", true)), (1, 0), "reverting the surge needs the autoscaler's new resourceVersion");
-    let mut other = versioned("5", true);
-    other.view.as_mut().unwrap().target = "shop".into();
-    assert_eq!(touched(other), (2, 1), "both the old target and the new target are enqueued");
+    assert_eq!(enqueued_counts(versioned("1", false)), (1, 1), "an autoscaler affects whether a policy is supported");
+    assert_eq!(enqueued_counts(versioned("2", false)), (0, 0));
+    assert_eq!(enqueued_counts(versioned("3", true)), (1, 1));
+    assert_eq!(
+        enqueued_counts(versioned("4", true)),
+        (1, 0),
+        "reverting the surge needs the autoscaler's new resourceVersion"
+    );
+    let mut retargeted = versioned("5", true);
+    retargeted.view.as_mut().unwrap().target = "shop".into();
+    assert_eq!(enqueued_counts(retargeted), (2, 1), "both the old target and the new target are enqueued");
     assert_eq!(governing(&index, "web"), NO_HANDOVER);
     assert_eq!(governing(&index, "shop"), NO_AUTOSCALER, "a surge is tracked even if the Deployment does not exist");
 }
@@ -126,15 +130,15 @@ fn new_resource_version_enqueues_workload_only_during_handover() {
 fn relist_of_one_kind_keeps_other_kind() {
     let index = Index::default();
     put(&index, Object::Deployment(deployment("web", 0, true)));
-    let of = |scaler_kind: ScalerKind, name: &str| autoscaler(scaler_kind, name, Some("web"), false);
-    sink(&index, ScaledObject).replace(vec![of(ScaledObject, "s")]);
+    let web_autoscaler = |scaler_kind: ScalerKind, name: &str| autoscaler(scaler_kind, name, Some("web"), false);
+    sink(&index, ScaledObject).replace(vec![web_autoscaler(ScaledObject, "s")]);
     sink(&index, HorizontalPodAutoscaler)
-        .replace(vec![of(HorizontalPodAutoscaler, "a"), of(HorizontalPodAutoscaler, "b")]);
+        .replace(vec![web_autoscaler(HorizontalPodAutoscaler, "a"), web_autoscaler(HorizontalPodAutoscaler, "b")]);
     assert_eq!(governing(&index, "web"), "s");
     // KEDA is uninstalled.
     sink(&index, ScaledObject).replace(Vec::new());
     assert_eq!(governing(&index, "web"), "a");
-    sink(&index, HorizontalPodAutoscaler).replace(vec![of(HorizontalPodAutoscaler, "b")]);
+    sink(&index, HorizontalPodAutoscaler).replace(vec![web_autoscaler(HorizontalPodAutoscaler, "b")]);
     assert_eq!(governing(&index, "web"), "b");
     // A previously listed autoscaler no longer targets a Deployment.
     sink(&index, HorizontalPodAutoscaler).replace(vec![autoscaler(HorizontalPodAutoscaler, "b", None, false)]);
@@ -157,12 +161,12 @@ fn policy_state_includes_each_deployments_autoscaler() {
     put(&index, Object::Deployment(deployment("x", 0, false)));
     put(&index, Object::Policy(policy("x")));
     let governors = || {
-        let of_policy = |state: &PolicyState<'_>| {
+        let scaler_kinds = |state: &PolicyState<'_>| {
             let scaler_kind =
                 |selected: &SelectedWorkload<'_>| selected.autoscaler.map(|autoscaler| autoscaler.scaler_kind);
             state.deployments.iter().map(scaler_kind).collect::<Vec<_>>()
         };
-        index.map_policies("n", &DefaultPolicy::default(), of_policy)
+        index.map_policies("n", &DefaultPolicy::default(), scaler_kinds)
     };
     assert_eq!(governors(), [[None]]);
     for scaler_kind in SCALER_KINDS {

@@ -37,7 +37,7 @@ fn two_workloads() -> (Index, Dirty) {
     (index, dirty)
 }
 
-fn touched(dirty: &Dirty) -> Vec<String> {
+fn take_enqueued(dirty: &Dirty) -> Vec<String> {
     dirty.take_workloads().iter().map(ToString::to_string).collect()
 }
 
@@ -60,13 +60,13 @@ fn node_removal_enqueues_only_workloads_on_that_node() {
     let (index, dirty) = two_workloads();
     let mut sink = IndexSink(index.clone());
     sink.apply(untainted("a"));
-    assert_eq!(touched(&dirty), [""; 0], "a node without a removal signal affects no workload");
+    assert_eq!(take_enqueued(&dirty), [""; 0], "a node without a removal signal affects no workload");
     sink.apply(tainted("a", "karpenter.sh/disrupted", 0));
-    assert_eq!(touched(&dirty), ["n/x"]);
+    assert_eq!(take_enqueued(&dirty), ["n/x"]);
     sink.apply(tainted("a", "karpenter.sh/disrupted", 9));
-    assert_eq!(touched(&dirty), [""; 0], "an unchanged signal enqueues no workload");
+    assert_eq!(take_enqueued(&dirty), [""; 0], "an unchanged signal enqueues no workload");
     sink.apply(untainted("a"));
-    assert_eq!(touched(&dirty), ["n/x"]);
+    assert_eq!(take_enqueued(&dirty), ["n/x"]);
 }
 
 #[test]
@@ -78,8 +78,8 @@ fn workload_is_tracked_while_node_removal_can_start_handover() {
     assert_eq!(removal_state(&index, &starts_on_node_removal()), None, "another node is being removed");
     sink.apply(tainted("a", "karpenter.sh/disrupted", 5));
     assert_eq!(removal_state(&index, &starts_on_node_removal()), Some((later(5), false, true)));
-    let by_evictions = DefaultPolicy { settings: Settings::default(), ..starts_on_node_removal() };
-    assert_eq!(removal_state(&index, &by_evictions), None, "node removal does not start an OnEviction handover");
+    let starts_on_eviction = DefaultPolicy { settings: Settings::default(), ..starts_on_node_removal() };
+    assert_eq!(removal_state(&index, &starts_on_eviction), None, "node removal does not start an OnEviction handover");
     sink.apply(tainted("a", "DeletionCandidateOfClusterAutoscaler", 7));
     assert_eq!(
         removal_state(&index, &starts_on_node_removal()),
@@ -111,11 +111,11 @@ fn removal_start_time_survives_relist() {
 fn new_leader_enqueues_workloads_on_nodes_being_removed() {
     let (index, dirty) = two_workloads();
     IndexSink(index.clone()).apply(tainted("b", "karpenter.sh/disrupted", 0));
-    touched(&dirty);
+    take_enqueued(&dirty);
     index.enqueue_workloads_with_holds();
-    assert_eq!(touched(&dirty), ["n/y"]);
+    assert_eq!(take_enqueued(&dirty), ["n/y"]);
     IndexSink(index).apply(policy("p"));
-    assert_eq!(touched(&dirty), ["n/y"], "a policy can start handovers");
+    assert_eq!(take_enqueued(&dirty), ["n/y"], "a policy can start handovers");
 }
 
 #[test]
@@ -123,11 +123,11 @@ fn set_signals_reevaluates_cached_nodes() {
     let (index, dirty) = two_workloads();
     let mut sink = IndexSink(index.clone());
     sink.apply(tainted("a", "example.com/going", 0));
-    assert_eq!((touched(&dirty).len(), removal_state(&index, &starts_on_node_removal())), (0, None));
-    let ours = Signals { taints: vec![("example.com/going".into(), None)], ..Signals::default() };
-    index.set_signals(&ours, later(30));
+    assert_eq!((take_enqueued(&dirty).len(), removal_state(&index, &starts_on_node_removal())), (0, None));
+    let custom_signals = Signals { taints: vec![("example.com/going".into(), None)], ..Signals::default() };
+    index.set_signals(&custom_signals, later(30));
     assert_eq!(removal_state(&index, &starts_on_node_removal()), Some((later(30), false, true)));
-    assert_eq!(touched(&dirty), ["n/x"]);
+    assert_eq!(take_enqueued(&dirty), ["n/x"]);
     index.set_signals(&Signals::default(), later(40));
     assert_eq!(removal_state(&index, &starts_on_node_removal()), None);
 }
@@ -137,17 +137,17 @@ fn replacement_pod_query_lists_nodes_being_removed() {
     let (index, _) = two_workloads();
     let mut sink = IndexSink(index.clone());
     sink.apply(tainted("b", "karpenter.sh/disrupted", 0));
-    let mut asked = requests::hold("x", 0, HoldReason::Handover, HoldTrigger::Eviction);
-    asked.spec.workload = WorkloadRef::deployment("x", "u");
-    sink.apply(asked);
+    let mut handover_hold = requests::hold("x", 0, HoldReason::Handover, HoldTrigger::Eviction);
+    handover_hold.spec.workload = WorkloadRef::deployment("x", "u");
+    sink.apply(handover_hold);
     assert_eq!(index.with_new_pod_holds("n", "x", |workload| workload.leaving_nodes.iter().eq(&["b"])), Some(true));
 }
 
 #[test]
 fn drain_state_follows_node_and_is_unknown_until_listed() {
     let (index, _) = two_workloads();
-    let shown = || index.state.read().nodes.drain_state(Some("a"));
-    assert_eq!(shown(), NodeDrain::Unknown);
+    let current_state = || index.state.read().nodes.drain_state(Some("a"));
+    assert_eq!(current_state(), NodeDrain::Unknown);
     for (node, expected) in [
         (untainted("a"), NodeDrain::None),
         (node("a", true), NodeDrain::Cordoned),
@@ -156,6 +156,6 @@ fn drain_state_follows_node_and_is_unknown_until_listed() {
         (tainted("a", "karpenter.sh/disrupted", 0), NodeDrain::Removing),
     ] {
         IndexSink(index.clone()).replace(vec![node.clone()]);
-        assert_eq!(shown(), expected, "{node:?}");
+        assert_eq!(current_state(), expected, "{node:?}");
     }
 }

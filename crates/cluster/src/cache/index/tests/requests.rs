@@ -6,7 +6,7 @@ use belay_decide::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, Ho
 use super::*;
 
 /// Returns an Eviction of this pod. `is_responder` specifies whether Belay is one of its responders.
-fn eviction(name: &str, pod: &str, generation: u8, ours: bool) -> EvictionView {
+fn eviction(name: &str, pod: &str, generation: u8, is_responder: bool) -> EvictionView {
     EvictionView {
         object: ObjectRef {
             namespace: "n".into(),
@@ -17,7 +17,7 @@ fn eviction(name: &str, pod: &str, generation: u8, ours: bool) -> EvictionView {
         pod: pod.into(),
         pod_uid: uid("pod", pod, generation),
         requesters: String::new(),
-        state: ours.then_some(State::Active),
+        state: is_responder.then_some(State::Active),
         reported: ResponderStatus::default(),
         failed: false,
         evicted: false,
@@ -59,20 +59,21 @@ fn changes() -> impl Strategy<Value = Change> {
     let reasons = select(HoldReason::ALL.to_vec());
     let triggers = select(vec![HoldTrigger::Eviction, HoldTrigger::EvictionRequest]);
     prop_oneof![
-        (names(), names(), 0..2_u8, any::<bool>())
-            .prop_map(|(name, pod, generation, ours)| Change::Eviction(eviction(name, pod, generation, ours))),
+        (names(), names(), 0..2_u8, any::<bool>()).prop_map(|(name, pod, generation, is_responder)| Change::Eviction(
+            eviction(name, pod, generation, is_responder)
+        )),
         (names(), 0..2_u8, reasons, triggers)
             .prop_map(|(victim, generation, reason, trigger)| Change::Hold(hold(victim, generation, reason, trigger))),
     ]
 }
 
-fn change(index: &Index, comes: bool, change: Change) {
+fn change(index: &Index, is_applied: bool, change: Change) {
     let mut sink = IndexSink(index.clone());
-    match (comes, change) {
-        (true, Change::Eviction(one)) => sink.apply(one),
-        (false, Change::Eviction(one)) => sink.delete(one),
-        (true, Change::Hold(one)) => sink.apply(one),
-        (false, Change::Hold(one)) => sink.delete(one),
+    match (is_applied, change) {
+        (true, Change::Eviction(view)) => sink.apply(view),
+        (false, Change::Eviction(view)) => sink.delete(view),
+        (true, Change::Hold(view)) => sink.apply(view),
+        (false, Change::Hold(view)) => sink.delete(view),
     }
 }
 
@@ -80,13 +81,13 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn deleting_evictions_and_holds_empties_cache(all in proptest::collection::vec((any::<bool>(), changes()), 1..60)) {
+    fn deleting_evictions_and_holds_empties_cache(events in proptest::collection::vec((any::<bool>(), changes()), 1..60)) {
         let index = Index::default();
-        for (comes, one) in &all {
-            change(&index, *comes, one.clone());
+        for (is_applied, event) in &events {
+            change(&index, *is_applied, event.clone());
         }
-        for (_, one) in all {
-            change(&index, false, one);
+        for (_, event) in events {
+            change(&index, false, event);
         }
         prop_assert!(index.is_empty(), "the cache still has entries for deleted objects");
     }
@@ -95,23 +96,23 @@ proptest! {
 #[test]
 fn query_finds_pod_holds_and_holds_from_earlier_evictions() {
     let index = Index::default();
-    let ours = hold("x", 0, HoldReason::Handover, HoldTrigger::Eviction);
+    let handover = hold("x", 0, HoldReason::Handover, HoldTrigger::Eviction);
     let busy = hold("x", 0, HoldReason::Busy, HoldTrigger::Eviction);
-    let left = hold("x", 1, HoldReason::Handover, HoldTrigger::EvictionRequest);
-    let others = [
+    let leftover = hold("x", 1, HoldReason::Handover, HoldTrigger::EvictionRequest);
+    let unrelated = [
         hold("x", 2, HoldReason::Handover, HoldTrigger::Eviction),
         hold("y", 0, HoldReason::Handover, HoldTrigger::EvictionRequest),
     ];
-    for one in others.iter().chain([&ours, &busy, &left]) {
-        change(&index, true, Change::Hold(one.clone()));
+    for view in unrelated.iter().chain([&handover, &busy, &leftover]) {
+        change(&index, true, Change::Hold(view.clone()));
     }
-    for (name, is_ours) in [("e", true), ("f", false)] {
-        change(&index, true, Change::Eviction(eviction(name, "x", 0, is_ours)));
+    for (name, is_responder) in [("e", true), ("f", false)] {
+        change(&index, true, Change::Eviction(eviction(name, "x", 0, is_responder)));
     }
     index.with_evictions(&PodKey::new("n", "x"), |known| {
         let evictions: Vec<_> = known.evictions.iter().map(|one| one.object.name.as_str()).collect();
         assert_eq!(evictions, ["e"], "Evictions for other responders are not cached");
-        let mut expected = [&ours, &busy, &left];
+        let mut expected = [&handover, &busy, &leftover];
         expected.sort_by_key(|hold| &hold.name);
         assert_eq!(known.holds, expected);
     });
@@ -120,24 +121,24 @@ fn query_finds_pod_holds_and_holds_from_earlier_evictions() {
 #[test]
 fn eviction_or_hold_change_enqueues_pod() {
     let (index, dirty) = Index::with_dirty_tracking(Vec::new());
-    let looked_at = || dirty.take_requests().into_iter().map(|key| key.name.to_string()).collect::<Vec<_>>();
+    let enqueued = || dirty.take_requests().into_iter().map(|key| key.name.to_string()).collect::<Vec<_>>();
     let by_drain = Change::Hold(hold("y", 0, HoldReason::Handover, HoldTrigger::Eviction));
     change(&index, true, by_drain.clone());
-    assert_eq!(looked_at(), Vec::<String>::new(), "the pod has no Eviction");
+    assert_eq!(enqueued(), Vec::<String>::new(), "the pod has no Eviction");
     change(&index, true, Change::Eviction(eviction("e", "x", 0, false)));
-    assert_eq!(looked_at(), Vec::<String>::new(), "Belay is not a responder");
+    assert_eq!(enqueued(), Vec::<String>::new(), "Belay is not a responder");
     change(&index, true, Change::Eviction(eviction("e", "y", 0, true)));
-    assert_eq!(looked_at(), ["y"]);
+    assert_eq!(enqueued(), ["y"]);
     change(&index, true, by_drain);
-    assert_eq!(looked_at(), ["y"]);
-    let begun = Change::Hold(hold("x", 0, HoldReason::Handover, HoldTrigger::EvictionRequest));
-    change(&index, true, begun.clone());
-    assert_eq!(looked_at(), ["x"], "a hold that an Eviction triggered enqueues its pod, even without the Eviction");
+    assert_eq!(enqueued(), ["y"]);
+    let by_request = Change::Hold(hold("x", 0, HoldReason::Handover, HoldTrigger::EvictionRequest));
+    change(&index, true, by_request.clone());
+    assert_eq!(enqueued(), ["x"], "a hold that an Eviction triggered enqueues its pod, even without the Eviction");
     IndexSink(index.clone()).replace(Vec::<EvictionView>::new());
-    assert_eq!(looked_at(), ["x", "y"], "an empty re-list enqueues every pod with an Eviction or a hold from one");
+    assert_eq!(enqueued(), ["x", "y"], "an empty re-list enqueues every pod with an Eviction or a hold from one");
     index.enqueue_eviction_requests();
-    assert_eq!(looked_at(), ["x"]);
-    change(&index, false, begun);
-    assert_eq!(looked_at(), ["x"]);
+    assert_eq!(enqueued(), ["x"]);
+    change(&index, false, by_request);
+    assert_eq!(enqueued(), ["x"]);
     assert_eq!(dirty.take_requests().len(), 0);
 }

@@ -29,7 +29,7 @@ fn node_is_kept_for_first_matching_reason() {
     let disrupt = |value: &str| json!({"annotations": {DO_NOT_DISRUPT: value}});
     let disabled = |value: &str| json!({"annotations": {SCALE_DOWN_DISABLED: value}});
     let labelled = |key: &str| json!({"labels": {key: ""}});
-    let every = json!({
+    let all_reasons = json!({
         "annotations": {DO_NOT_DISRUPT: "true", SCALE_DOWN_DISABLED: "true"},
         "labels": {"node-role.kubernetes.io/control-plane": ""},
     });
@@ -43,7 +43,7 @@ fn node_is_kept_for_first_matching_reason() {
         ("a control plane node", labelled("node-role.kubernetes.io/control-plane"), Some(KeepReason::ControlPlane)),
         ("the legacy control plane label", labelled("node-role.kubernetes.io/master"), Some(KeepReason::ControlPlane)),
         ("a worker node", labelled("node-role.kubernetes.io/worker"), None),
-        ("all three reasons apply", every, Some(KeepReason::DoNotDisrupt)),
+        ("all three reasons apply", all_reasons, Some(KeepReason::DoNotDisrupt)),
     ];
     for (name, metadata, expected) in table {
         assert_eq!(read_node(&metadata, &json!({})).keep, expected, "{name}");
@@ -87,7 +87,7 @@ fn replica_set_has_size_and_owner() {
 #[test]
 fn constraint_applies_only_if_it_selects_own_pods() {
     let labels = json!({"app": "web", "tier": "front", "pod-template-hash": "h"});
-    let own = |selector: &Value| {
+    let applies = |selector: &Value| {
         let constraint = json!({"topologyKey": "zone", "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule",
             "labelSelector": selector});
         let template = json!({"metadata": {"labels": labels}, "spec": {"topologySpreadConstraints": [constraint]}});
@@ -106,7 +106,7 @@ fn constraint_applies_only_if_it_selects_own_pods() {
         ("an invalid selector", expression("tier", "Near", &["front"]), false),
     ];
     for (name, selector, expected) in table {
-        assert_eq!(own(&selector), expected, "{name}");
+        assert_eq!(applies(&selector), expected, "{name}");
     }
 }
 
@@ -150,18 +150,18 @@ fn budget_covers_pods_matching_selector() {
         ("no selector", Value::Null, false, false),
         ("an invalid selector", near, false, false),
     ];
-    let mut written = std::collections::BTreeSet::new();
+    let mut serialized = std::collections::BTreeSet::new();
     for (name, selector, web, api) in table {
         let budget = read_budget(&json!({"selector": selector}), &json!({"disruptionsAllowed": 1}));
         let covers = ((budget.selects)(&labels("web")), (budget.selects)(&labels("api")));
         assert_eq!(covers, (web, api), "{name}");
-        assert!(written.insert(budget.selector), "{name}: different selectors serialize differently");
+        assert!(serialized.insert(budget.selector), "{name}: different selectors serialize differently");
     }
 }
 
 #[test]
 fn budget_exhaustion_time_comes_from_condition() {
-    let denied = |status: &str| {
+    let disruption_allowed = |status: &str| {
         json!({"type": "DisruptionAllowed", "status": status, "reason": "", "message": "",
             "lastTransitionTime": "2026-11-30T11:00:00Z"})
     };
@@ -171,12 +171,12 @@ fn budget_exhaustion_time_comes_from_condition() {
         |allowed: i32, conditions: &[Value]| json!({"disruptionsAllowed": allowed, "conditions": conditions});
     let (nine, eleven) = (Some(at("2026-11-30T09:00:00Z")), Some(at("2026-11-30T11:00:00Z")));
     let table = [
-        ("one disruption is allowed", conditions(1, &[denied("True")]), None),
-        ("one disruption is allowed, but the condition is stale", conditions(1, &[denied("False")]), None),
-        ("no disruption is allowed", conditions(0, &[other.clone(), denied("False")]), eleven),
-        ("disruptionsAllowed is negative", conditions(-1, &[denied("False")]), eleven),
-        ("the condition is Unknown", conditions(0, &[denied("Unknown")]), eleven),
-        ("no disruption is allowed, but the condition is stale", conditions(0, &[denied("True")]), nine),
+        ("one disruption is allowed", conditions(1, &[disruption_allowed("True")]), None),
+        ("one disruption is allowed, but the condition is stale", conditions(1, &[disruption_allowed("False")]), None),
+        ("no disruption is allowed", conditions(0, &[other.clone(), disruption_allowed("False")]), eleven),
+        ("disruptionsAllowed is negative", conditions(-1, &[disruption_allowed("False")]), eleven),
+        ("the condition is Unknown", conditions(0, &[disruption_allowed("Unknown")]), eleven),
+        ("no disruption is allowed, but the condition is stale", conditions(0, &[disruption_allowed("True")]), nine),
         ("no disruption is allowed, and the condition is missing", conditions(0, &[other]), nine),
         ("no status yet", Value::Null, nine),
     ];
@@ -187,10 +187,10 @@ fn budget_exhaustion_time_comes_from_condition() {
 
 #[test]
 fn budget_can_allow_evicting_unready_pods() {
-    let lets_go = |spec: &Value| read_budget(spec, &Value::Null).lets_unready_go;
-    assert!(lets_go(&json!({"unhealthyPodEvictionPolicy": "AlwaysAllow"})));
-    assert!(!lets_go(&json!({"unhealthyPodEvictionPolicy": "IfHealthyBudget"})));
-    assert!(!lets_go(&json!({})));
+    let allows_unready = |spec: &Value| read_budget(spec, &Value::Null).lets_unready_go;
+    assert!(allows_unready(&json!({"unhealthyPodEvictionPolicy": "AlwaysAllow"})));
+    assert!(!allows_unready(&json!({"unhealthyPodEvictionPolicy": "IfHealthyBudget"})));
+    assert!(!allows_unready(&json!({})));
     for (current, wanted, expected) in [(3, 3, true), (4, 3, true), (2, 3, false), (0, 0, false)] {
         let status = json!({"currentHealthy": current, "desiredHealthy": wanted, "disruptionsAllowed": 0});
         assert_eq!(read_budget(&json!({}), &status).lets_unready_go, expected, "{current} of {wanted}");
@@ -246,9 +246,9 @@ fn consolidate_after_never_disables_consolidation() {
         (json!({"spec": {}}), false),
         (json!({}), false),
     ];
-    for (merge, is_still) in table {
+    for (merge, never_consolidates) in table {
         let mut raw = json!({"apiVersion": "karpenter.sh/v1", "kind": "NodePool", "metadata": {"name": "default"}});
         json_patch::merge(&mut raw, &merge);
-        assert_eq!(pool(&object(raw)), Pool { name: "default".into(), never_consolidates: is_still }, "{merge}");
+        assert_eq!(pool(&object(raw)), Pool { name: "default".into(), never_consolidates }, "{merge}");
     }
 }

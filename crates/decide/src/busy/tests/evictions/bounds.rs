@@ -8,7 +8,7 @@ use super::*;
 fn earliest_deadline_bounds_hold() {
     let hours = |hours: i64| hours * 3600;
     // Hours since the pod became busy, the hold was recorded and the first request arrived; hours until the deadline.
-    for (since, recorded, first, until) in [
+    for (since, recorded, first_request, remaining_hours) in [
         (None, None, None, Some(6)),
         (Some(0), None, None, Some(6)),
         (Some(2), None, None, Some(4)),
@@ -24,9 +24,9 @@ fn earliest_deadline_bounds_hold() {
         let scene = since.map_or_else(|| Scene::settled("Busy"), |since| Scene::busy_for(hours(since)));
         let job = since.map(|since| after(-hours(since)));
         let scene = recorded.into_iter().fold(scene, |scene, ago| scene.holding(HoldReason::Busy, hours(ago)));
-        let case = Case::of(scene).with(|case| {
+        let case = Case::cached(scene).with(|case| {
             case.uptime = 1_000_000;
-            case.memory = first.map(|ago| Memory {
+            case.memory = first_request.map(|ago| Memory {
                 first_request: moment(-hours(ago), 1_000_000 - hours(ago) as u64),
                 last_request: Duration::from_secs(999_995),
                 job_started: job,
@@ -36,8 +36,12 @@ fn earliest_deadline_bounds_hold() {
         });
         let answer = case.decision().answer;
         let held = answer.held().map(|held| held.deadline);
-        assert_eq!(held, until.map(|until| after(hours(until))), "{since:?} {recorded:?} {first:?}: {answer:?}");
-        if until.is_none() {
+        assert_eq!(
+            held,
+            remaining_hours.map(|until| after(hours(until))),
+            "{since:?} {recorded:?} {first_request:?}: {answer:?}"
+        );
+        if remaining_hours.is_none() {
             assert_eq!(answer, Answer::Allow(Allowed::DeadlinePassed));
         }
     }
@@ -47,14 +51,14 @@ fn earliest_deadline_bounds_hold() {
 fn setting_clock_back_does_not_extend_hold() {
     for hours_back in [1, 5, 24] {
         // Without a usable EvictionHold or busy-since, only the replica's uptime bounds the hold.
-        let mut case = Case::of(Scene::settled("Busy"));
+        let mut case = Case::cached(Scene::settled("Busy"));
         assert_eq!(case.request_eviction(true), "hold PodBusy");
         case.scene.holds[0].spec.deadline = after(1_000_000);
         let case = case.after(6 * 3600).with(|case| case.scene.now -= SignedDuration::from_hours(hours_back));
         assert_eq!(format_step(&case.step()), "allow DeadlinePassed", "{hours_back} h");
     }
     // Setting the clock forward only ends the hold sooner.
-    let mut case = Case::of(Scene::settled("Busy"));
+    let mut case = Case::cached(Scene::settled("Busy"));
     case.request_eviction(true);
     let case = case.with(|case| case.scene.now += SignedDuration::from_hours(6));
     assert_eq!(format_step(&case.step()), "allow DeadlinePassed");
@@ -62,7 +66,7 @@ fn setting_clock_back_does_not_extend_hold() {
 
 #[test]
 fn release_does_not_apply_to_next_job() {
-    let mut case = Case::of(Scene::busy_for(6 * 3600 - 10));
+    let mut case = Case::cached(Scene::busy_for(6 * 3600 - 10));
     assert_eq!(case.request_eviction(true), "hold PodBusy");
     let mut case = case.after(10);
     assert_eq!(case.request_eviction(true), "allow DeadlinePassed");
@@ -81,7 +85,7 @@ fn release_does_not_apply_to_next_job() {
 
 #[test]
 fn unrecorded_hold_expires_across_consecutive_jobs() {
-    let mut case = Case::of(Scene::busy_for(0).with(|scene| scene.rule.max_busy = SignedDuration::from_secs(300)));
+    let mut case = Case::cached(Scene::busy_for(0).with(|scene| scene.rule.max_busy = SignedDuration::from_secs(300)));
     let mut answers = Vec::new();
     for _ in 0..14 {
         answers.push(case.request_eviction(false));
@@ -99,7 +103,7 @@ fn unrecorded_hold_expires_across_consecutive_jobs() {
 #[test]
 fn released_eviction_hold_allows_eviction() {
     for phase in [Phase::Released, Phase::Completed] {
-        let mut case = Case::of(Scene::busy_for(60).holding(HoldReason::Busy, 0)).with(|case| {
+        let mut case = Case::cached(Scene::busy_for(60).holding(HoldReason::Busy, 0)).with(|case| {
             case.scene.holds[0].status.phase = phase;
             case.scene.holds[0].status.outcome = Some(Outcome::Expired);
         });
@@ -111,23 +115,23 @@ fn released_eviction_hold_allows_eviction() {
 
 #[test]
 fn unrecorded_hold_is_short_without_busy_since() {
-    let mut unrecorded = Case::of(Scene::settled("Busy"));
+    let mut unrecorded = Case::cached(Scene::settled("Busy"));
     for (second, expected) in
         [(0, "hold PodBusy"), (29, "hold PodBusy"), (1, "allow NotRecorded"), (60, "allow Released")]
     {
         unrecorded = unrecorded.after(second);
         assert_eq!(unrecorded.request_eviction(false), expected);
     }
-    let mut noted = Case::of(Scene::busy_for(60));
+    let mut with_busy_since = Case::cached(Scene::busy_for(60));
     for (second, expected) in
         [(0, "hold PodBusy"), (30, "hold PodBusy"), (5 * 3600, "hold PodBusy"), (3600, "allow DeadlinePassed")]
     {
-        noted = noted.after(second);
-        assert_eq!(noted.request_eviction(false), expected);
+        with_busy_since = with_busy_since.after(second);
+        assert_eq!(with_busy_since.request_eviction(false), expected);
     }
     // If the annotation is removed, the ownership record still has the time.
     let stripped = Scene::busy_for(60).with(|scene| scene.external_write(&Key::annotation(BUSY_SINCE), None));
-    let mut stripped = Case::of(stripped);
+    let mut stripped = Case::cached(stripped);
     assert_eq!(stripped.request_eviction(false), "hold PodBusy");
     let mut stripped = stripped.after(100);
     assert_eq!(stripped.request_eviction(false), "hold PodBusy");
@@ -142,7 +146,7 @@ fn unrecorded_hold_is_short_without_busy_since() {
 /// The runner was held once, the drain was abandoned, and its first job starts hours later.
 #[test]
 fn abandoned_drain_does_not_shorten_later_hold() {
-    let mut case = Case::of(Scene::settled("Starting"));
+    let mut case = Case::cached(Scene::settled("Starting"));
     assert_eq!(case.request_eviction(true), "hold PodStarting");
     // The controller deleted the hold because the pod stayed idle.
     let case = case.after(8 * 3600).with(|case| {
@@ -155,7 +159,7 @@ fn abandoned_drain_does_not_shorten_later_hold() {
     assert_eq!(case.held().deadline, after(14 * 3600));
 
     // The same applies after an old job, before the controller has marked the next one.
-    let mut case = Case::of(Scene::busy_for(60));
+    let mut case = Case::cached(Scene::busy_for(60));
     assert_eq!(case.request_eviction(true), "hold PodBusy");
     let mut case = case.after(8 * 3600);
     case.scene = Scene { now: case.scene.now, ..Scene::settled("Busy") };
@@ -164,7 +168,7 @@ fn abandoned_drain_does_not_shorten_later_hold() {
 
 #[test]
 fn late_busy_since_keeps_first_request_time() {
-    let mut case = Case::of(Scene::settled("Busy"));
+    let mut case = Case::cached(Scene::settled("Busy"));
     assert_eq!(case.request_eviction(false), "hold PodBusy");
     let mut case = case.after(3).with(|case| case.scene.settle());
     assert_eq!(case.scene.mark(&Key::annotation(BUSY_SINCE)), Some("2026-11-30T14:00:03Z"));

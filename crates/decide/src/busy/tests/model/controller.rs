@@ -30,36 +30,36 @@ pub(super) struct Leader {
 
 impl World {
     /// Reconciles once and applies the plan.
-    pub(super) fn reconcile_once(&mut self, lag: Lag, fate: WriteOutcome) -> Plan {
-        let lost = fate == WriteOutcome::Lost;
-        self.laws.fresh &= lag == [0; 3];
-        let seen = self.leader.cache.read(&self.history, lag);
+    pub(super) fn reconcile_once(&mut self, lag: Lag, write_outcome: WriteOutcome) -> Plan {
+        let lost = write_outcome == WriteOutcome::Lost;
+        self.invariants.fresh &= lag == [0; 3];
+        let cached = self.leader.cache.read(&self.history, lag);
         let rule = &self.rules[self.rule];
         let input = Input {
-            governed: Some((rule, seen.state_inputs())),
+            governed: Some((rule, cached.state_inputs())),
             existing_uid: None,
             siblings: 0,
-            holds: seen.holds.iter().collect(),
+            holds: cached.holds.iter().collect(),
             node: NodeDrain::None,
             history_ttl: HISTORY,
             now: after(self.time),
         };
-        let before = self.leader.memory.clone();
-        let plan = reconcile(&input, before.as_ref());
-        assert_eq!(reconcile(&input, before.as_ref()), plan, "reconcile must be deterministic");
+        let previous_memory = self.leader.memory.clone();
+        let plan = reconcile(&input, previous_memory.as_ref());
+        assert_eq!(reconcile(&input, previous_memory.as_ref()), plan, "reconcile must be deterministic");
         self.leader.memory.clone_from(&plan.memory);
-        if fate == WriteOutcome::Raced {
-            self.kubelet();
+        if write_outcome == WriteOutcome::Raced {
+            self.kubelet_update();
         }
         for sequence in &plan.sequences {
-            let done = sequence.iter().take_while(|action| self.perform(action, lost)).count();
+            let applied = sequence.iter().take_while(|action| self.perform(action, lost)).count();
             let is_patch = matches!(sequence.first(), Some(Action::PatchPod { .. }));
-            if is_patch && (done == 0 || lost) {
+            if is_patch && (applied == 0 || lost) {
                 self.leader.memory =
-                    self.leader.memory.take().and_then(|memory| memory.after_failed_patch(before.as_ref()));
+                    self.leader.memory.take().and_then(|memory| memory.after_failed_patch(previous_memory.as_ref()));
             }
             self.record_snapshot();
-            if done > 0 && !lost {
+            if applied > 0 && !lost {
                 // The controller waits until its cache shows its own write.
                 self.leader.cache.0 = [self.history.len() - 1; 3];
             }
@@ -71,23 +71,24 @@ impl World {
     fn perform(&mut self, action: &Action, lost: bool) -> bool {
         match action {
             Action::PatchPod { pod, changes } => {
-                let is_same = *pod.uid == *self.pod.uid && *pod.resource_version == *self.pod.resource_version;
-                if is_same {
+                let preconditions_match =
+                    *pod.uid == *self.pod.uid && *pod.resource_version == *self.pod.resource_version;
+                if preconditions_match {
                     self.check_patch(changes, lost);
                     patch(&mut self.pod, changes);
                 }
-                is_same
+                preconditions_match
             }
             Action::UpdateHold { hold, status } => {
-                let known = self.holds.iter_mut().find(|known| known.uid == hold.uid);
-                let Some(known) = known.filter(|known| known.resource_version == hold.resource_version) else {
+                let stored = self.holds.iter_mut().find(|known| known.uid == hold.uid);
+                let Some(stored) = stored.filter(|known| known.resource_version == hold.resource_version) else {
                     return false;
                 };
-                assert_ne!(known.status, *status, "the status update changes nothing");
-                assert!(known.status.phase <= status.phase, "a hold returned to an earlier phase");
-                known.status = status.clone();
+                assert_ne!(stored.status, *status, "the status update changes nothing");
+                assert!(stored.status.phase <= status.phase, "a hold returned to an earlier phase");
+                stored.status = status.clone();
                 self.counter += 1;
-                known.resource_version = self.counter.to_string();
+                stored.resource_version = self.counter.to_string();
                 true
             }
             Action::DeleteHold { hold } => {

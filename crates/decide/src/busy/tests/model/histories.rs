@@ -45,26 +45,28 @@ impl World {
         match step {
             Step::Owner(phase) => self.set_owner_phase(phase),
             Step::Linked(linked) => self.linked = if linked { vec![json!({})] } else { Vec::new() },
-            Step::Kubelet => self.kubelet(),
-            Step::Recreate(own, lag) => self.recreate(own.map(|(key, value)| (hints::keys()[key].clone(), value)), lag),
+            Step::Kubelet => self.kubelet_update(),
+            Step::Recreate(user_hint, lag) => {
+                self.recreate(user_hint.map(|(key, value)| (hints::keys()[key].clone(), value)), lag);
+            }
             Step::Switch => self.rule = 1 - self.rule,
-            Step::Look(lag, fate) => drop(self.reconcile_once(lag, fate)),
+            Step::Look(lag, write_outcome) => drop(self.reconcile_once(lag, write_outcome)),
             Step::Settle => {
                 for _ in 0..4 {
                     self.reconcile_once([0; 3], WriteOutcome::Done);
                 }
             }
             Step::Restart => self.restart(),
-            Step::Person(deed) => self.apply_user_action(deed),
+            Step::Person(action) => self.apply_user_action(action),
             Step::Feud(key) => {
                 self.apply_user_action(UserAction::Remove(key));
                 self.record_snapshot();
                 self.reconcile_once([0; 3], WriteOutcome::Done);
             }
             Step::Advance(seconds) => self.time += seconds,
-            Step::Ask(who, lag, lost) => drop(self.request_eviction(who, lag, lost)),
-            Step::RestartReplica(who) => self.restart_replica(who),
-            Step::Clock(who, ahead) => self.clock(who, ahead),
+            Step::Ask(replica, lag, lost) => drop(self.request_eviction(replica, lag, lost)),
+            Step::RestartReplica(replica) => self.restart_replica(replica),
+            Step::Clock(replica, ahead) => self.clock(replica, ahead),
             Step::LoseHolds => self.lose_holds(),
         }
         self.record_snapshot();
@@ -77,11 +79,11 @@ fn configs() -> impl Strategy<Value = Config> {
 }
 
 fn lags() -> impl Strategy<Value = Lag> {
-    let one = || prop_oneof![3 => Just(0_u8), 1 => 0..6_u8];
-    prop_oneof![2 => Just([0; 3]), 1 => [one(), one(), one()]]
+    let watch_lag = || prop_oneof![3 => Just(0_u8), 1 => 0..6_u8];
+    prop_oneof![2 => Just([0; 3]), 1 => [watch_lag(), watch_lag(), watch_lag()]]
 }
 
-fn fates() -> impl Strategy<Value = WriteOutcome> {
+fn write_outcomes() -> impl Strategy<Value = WriteOutcome> {
     prop_oneof![6 => Just(WriteOutcome::Done), 1 => Just(WriteOutcome::Lost), 2 => Just(WriteOutcome::Raced)]
 }
 
@@ -91,7 +93,7 @@ fn keys() -> impl Strategy<Value = usize> {
     prop_oneof![1 => Just(safe_to_evict.expect("safe-to-evict is a hint key")), 1 => 0..hints::keys().len()]
 }
 
-fn owners() -> impl Strategy<Value = Step> {
+fn owner_steps() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => prop::sample::select(vec!["Idle", "Busy", "Starting", "Done"]).prop_map(|phase| Step::Owner(Some(phase))),
         1 => Just(Step::Owner(None)),
@@ -100,9 +102,9 @@ fn owners() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn people() -> impl Strategy<Value = Step> {
+fn user_steps() -> impl Strategy<Value = Step> {
     let values = prop::sample::select(vec!["true", "false", "theirs", "1048576"]);
-    let deed = prop_oneof![
+    let action = prop_oneof![
         3 => (keys(), values).prop_map(|(key, value)| UserAction::Set(key, value)),
         5 => keys().prop_map(UserAction::Remove),
         1 => Just(UserAction::Strip),
@@ -111,38 +113,38 @@ fn people() -> impl Strategy<Value = Step> {
         1 => prop::sample::select(vec!["junk", "{}", "[1]"]).prop_map(UserAction::Junk),
         1 => (1..12_u8).prop_map(UserAction::Restore),
     ];
-    deed.prop_map(Step::Person)
+    action.prop_map(Step::Person)
 }
 
-fn times() -> impl Strategy<Value = Step> {
+fn time_steps() -> impl Strategy<Value = Step> {
     prop_oneof![4 => 1..20_i64, 2 => Just(60), 1 => Just(900), 1 => Just(1801), 1 => Just(3600)].prop_map(Step::Advance)
 }
 
 /// Generates steps that affect hints.
 fn steps() -> impl Strategy<Value = Step> {
-    let own = prop::option::of((keys(), prop::sample::select(vec!["true", "theirs"])));
+    let user_hint = prop::option::of((keys(), prop::sample::select(vec!["true", "theirs"])));
     prop_oneof![
-        4 => owners(),
-        4 => people(),
+        4 => owner_steps(),
+        4 => user_steps(),
         2 => keys().prop_map(Step::Feud),
-        3 => times(),
-        4 => (lags(), fates()).prop_map(|(lag, fate)| Step::Look(lag, fate)),
+        3 => time_steps(),
+        4 => (lags(), write_outcomes()).prop_map(|(lag, fate)| Step::Look(lag, fate)),
         3 => Just(Step::Settle),
         1 => Just(Step::Restart),
-        1 => prop_oneof![3 => (own, lags()).prop_map(|(own, lag)| Step::Recreate(own, lag)), 1 => Just(Step::Switch)],
+        1 => prop_oneof![3 => (user_hint, lags()).prop_map(|(own, lag)| Step::Recreate(own, lag)), 1 => Just(Step::Switch)],
     ]
 }
 
 /// Generates steps that affect holds.
 fn drains() -> impl Strategy<Value = Step> {
-    let asks = (0..2_usize, lags(), prop::bool::weighted(0.2));
+    let requests = (0..2_usize, lags(), prop::bool::weighted(0.2));
     prop_oneof![
-        3 => owners(),
-        1 => people(),
+        3 => owner_steps(),
+        1 => user_steps(),
         4 => prop_oneof![3 => 1..40_i64, 1 => Just(100), 1 => Just(290)].prop_map(Step::Advance),
-        2 => (lags(), fates()).prop_map(|(lag, fate)| Step::Look(lag, fate)),
+        2 => (lags(), write_outcomes()).prop_map(|(lag, fate)| Step::Look(lag, fate)),
         3 => Just(Step::Settle),
-        8 => asks.prop_map(|(who, lag, lost)| Step::Ask(who, lag, lost)),
+        8 => requests.prop_map(|(who, lag, lost)| Step::Ask(who, lag, lost)),
         1 => prop_oneof![
             2 => (0..2_usize).prop_map(Step::RestartReplica),
             2 => (0..2_usize, prop_oneof![Just(0_i64), -400..400_i64]).prop_map(|(who, ahead)| Step::Clock(who, ahead)),
@@ -159,9 +161,9 @@ fn hints_history() -> impl Strategy<Value = (Config, Vec<Step>)> {
 fn holds_history() -> impl Strategy<Value = (Config, Vec<Step>, bool)> {
     let config = any::<bool>().prop_map(|on_completion| Config { max_busy: 300, on_completion });
     // Start with a busy pod.
-    (config, vec(drains(), 1..60), any::<bool>()).prop_map(|(config, steps, led)| {
-        let begun = [Step::Owner(Some("Busy")), Step::Settle];
-        (config, begun.into_iter().chain(steps).collect(), led)
+    (config, vec(drains(), 1..60), any::<bool>()).prop_map(|(config, steps, with_controller)| {
+        let setup = [Step::Owner(Some("Busy")), Step::Settle];
+        (config, setup.into_iter().chain(steps).collect(), with_controller)
     })
 }
 
@@ -197,20 +199,20 @@ proptest! {
 #[test]
 fn histories_cover_all_invariants() {
     let mut runner = proptest::test_runner::TestRunner::new(runner(1));
-    let mut met = BTreeSet::new();
+    let mut covered = BTreeSet::new();
     for _ in 0..200 {
         let (config, steps) = hints_history().new_tree(&mut runner).unwrap().current();
         let mut world = World::new(config);
         for step in steps {
             world.step(step);
         }
-        met.extend(world.laws.covered);
+        covered.extend(world.invariants.covered);
         let (config, steps, _) = holds_history().new_tree(&mut runner).unwrap().current();
         let mut world = World::new(config);
         for step in steps {
             world.step(step);
         }
-        met.extend(world.laws.covered);
+        covered.extend(world.invariants.covered);
     }
     let expected = BTreeSet::from([
         "DeadlinePassed",
@@ -224,5 +226,5 @@ fn histories_cover_all_invariants() {
         "held",
         "on-completion",
     ]);
-    assert_eq!(met, expected);
+    assert_eq!(covered, expected);
 }

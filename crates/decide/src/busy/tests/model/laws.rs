@@ -51,15 +51,20 @@ fn record(pod: &BusyPod) -> Record {
     Record::parse(pod.managed.as_deref())
 }
 
-fn present<'a>(pod: &'a BusyPod, key: &Key) -> Option<&'a str> {
+fn current_value<'a>(pod: &'a BusyPod, key: &Key) -> Option<&'a str> {
     pod.marks.get(key).map(String::as_str)
 }
 
 impl Invariants {
     /// Returns the times at which this controller process restored or gave up `key`.
-    fn answers(&self, life: u32, key: &Key) -> Vec<i64> {
-        let of = (life, key.clone());
-        [&self.restored, &self.given_up].into_iter().filter_map(|times| times.get(&of)).flatten().copied().collect()
+    fn removal_response_times(&self, process: u32, key: &Key) -> Vec<i64> {
+        let process_key = (process, key.clone());
+        [&self.restored, &self.given_up]
+            .into_iter()
+            .filter_map(|times| times.get(&process_key))
+            .flatten()
+            .copied()
+            .collect()
     }
 
     /// Resets the per-pod state after the pod is recreated.
@@ -77,70 +82,78 @@ impl Invariants {
 impl World {
     /// Checks a patch that Belay is about to apply to the pod.
     pub(super) fn check_patch(&mut self, changes: &BTreeMap<Key, Option<String>>, lost: bool) {
-        let (before, mut then) = (record(&self.pod), self.pod.clone());
-        crate::busy::testing::patch(&mut then, changes);
-        let now = record(&then);
-        let (time, life) = (self.time, self.leader.restarts);
+        let (old_record, mut patched_pod) = (record(&self.pod), self.pod.clone());
+        crate::busy::testing::patch(&mut patched_pod, changes);
+        let new_record = record(&patched_pod);
+        let (time, process) = (self.time, self.leader.restarts);
         assert!(!changes.is_empty(), "an empty patch");
-        let laws = &mut self.laws;
-        laws.lost += usize::from(lost);
+        let invariants = &mut self.invariants;
+        invariants.lost += usize::from(lost);
         for (key, value) in changes.iter().filter(|(key, _)| key.name() != MANAGED_ANNOTATION) {
-            let there = present(&self.pod, key);
-            assert!(!laws.foreign.contains(key), "{key}={there:?} belongs to another client and became {value:?}");
-            assert!(!before.is_given_up(key), "{key} was given up");
-            assert_ne!(there, value.as_deref(), "the patch does not change the value");
-            assert_eq!(now.written(key), value.as_deref(), "the written value must be recorded");
-            if there.is_none() && before.written(key).is_some() {
-                laws.covered.insert("a key put back");
-                let times = laws.restored.entry((life, key.clone())).or_default();
+            let old_value = current_value(&self.pod, key);
+            assert!(
+                !invariants.foreign.contains(key),
+                "{key}={old_value:?} belongs to another client and became {value:?}"
+            );
+            assert!(!old_record.is_given_up(key), "{key} was given up");
+            assert_ne!(old_value, value.as_deref(), "the patch does not change the value");
+            assert_eq!(new_record.written(key), value.as_deref(), "the written value must be recorded");
+            if old_value.is_none() && old_record.written(key).is_some() {
+                invariants.covered.insert("a key put back");
+                let times = invariants.restored.entry((process, key.clone())).or_default();
                 times.push(time);
-                let lately = times.iter().filter(|at| time - **at < HOUR).count();
-                assert!(lately <= 2 + laws.lost, "{key} was restored {lately} times within an hour");
+                let within_hour = times.iter().filter(|at| time - **at < HOUR).count();
+                assert!(within_hour <= 2 + invariants.lost, "{key} was restored {within_hour} times within an hour");
             }
         }
         // Keys that Belay no longer owns.
-        for key in hints::keys().iter().filter(|key| before.written(key).is_some() && now.written(key).is_none()) {
-            if now.is_given_up(key) {
-                laws.covered.insert("a key given up");
+        for key in
+            hints::keys().iter().filter(|key| old_record.written(key).is_some() && new_record.written(key).is_none())
+        {
+            if new_record.is_given_up(key) {
+                invariants.covered.insert("a key given up");
                 // Count the removals that were restored, or given up in a record that was later lost.
-                let answers = laws.answers(life, key);
-                let lately = answers.iter().filter(|at| time - **at < HOUR).count();
-                assert!(lately >= 2, "{key} was given up after only {lately} earlier removals within an hour");
-                let removals = laws.removed.get(key).copied().unwrap_or_default();
-                assert!(removals > answers.len(), "{key} was removed only {removals} times");
-                laws.given_up.entry((life, key.clone())).or_default().push(time);
-            } else if present(&then, key).is_some() {
-                laws.covered.insert("a key yielded");
-                assert!(laws.foreign.contains(key), "{key} was yielded although no other client had changed it");
+                let response_times = invariants.removal_response_times(process, key);
+                let within_hour = response_times.iter().filter(|at| time - **at < HOUR).count();
+                assert!(
+                    within_hour >= 2,
+                    "{key} was given up after only {within_hour} earlier removals within an hour"
+                );
+                let removals = invariants.removed.get(key).copied().unwrap_or_default();
+                assert!(removals > response_times.len(), "{key} was removed only {removals} times");
+                invariants.given_up.entry((process, key.clone())).or_default().push(time);
+            } else if current_value(&patched_pod, key).is_some() {
+                invariants.covered.insert("a key yielded");
+                assert!(invariants.foreign.contains(key), "{key} was yielded although no other client had changed it");
             }
         }
         // All other keys match the record.
-        for key in now.keys().filter(|key| now.written(key).is_some()) {
-            assert_eq!(present(&then, key), now.written(key), "{key} is not as recorded");
+        for key in new_record.keys().filter(|key| new_record.written(key).is_some()) {
+            assert_eq!(current_value(&patched_pod, key), new_record.written(key), "{key} is not as recorded");
         }
         for name in ["false", "on-completion"] {
             if changes.values().flatten().any(|value| value == name) {
-                laws.covered.insert(name);
+                invariants.covered.insert(name);
             }
         }
     }
 
     /// Records a write to the pod by another client.
     pub(super) fn observe_external_write(&mut self, before: &BusyPod) {
-        let (was, now) = (record(before), record(&self.pod));
-        self.laws.hints_untouched = false;
+        let (old_record, new_record) = (record(before), record(&self.pod));
+        self.invariants.hints_untouched = false;
         for key in hints::keys() {
-            let (then, there) = (present(before, &key), present(&self.pod, &key));
+            let (old_value, new_value) = (current_value(before, &key), current_value(&self.pod, &key));
             // Ownership follows the current record, even if that was restored or deleted.
-            let is_foreign = there.is_some() && holder(&now, &key, there) == Holder::Other;
+            let is_foreign = new_value.is_some() && holder(&new_record, &key, new_value) == Holder::Other;
             if is_foreign {
-                self.laws.foreign.insert(key.clone())
+                self.invariants.foreign.insert(key.clone())
             } else {
-                self.laws.foreign.remove(&key)
+                self.invariants.foreign.remove(&key)
             };
             let missing = |record: &Record, present: Option<&str>| record.written(&key).is_some() && present.is_none();
-            if missing(&now, there) && !missing(&was, then) {
-                *self.laws.removed.entry(key.clone()).or_default() += 1;
+            if missing(&new_record, new_value) && !missing(&old_record, old_value) {
+                *self.invariants.removed.entry(key.clone()).or_default() += 1;
             }
         }
     }
@@ -164,43 +177,43 @@ impl World {
     pub(super) fn check_converged(&mut self) {
         let pod = &self.pod;
         let recorded = record(pod);
-        let of = |key: &Key| holder(&recorded, key, present(pod, key));
+        let holder_of = |key: &Key| holder(&recorded, key, current_value(pod, key));
         let key = Key::annotation(BUSY_SINCE);
         let now = after(self.time);
-        let noted: Option<Timestamp> =
-            recorded.written(&key).filter(|_| of(&key) == Holder::Belay).and_then(|since| since.parse().ok());
+        let busy_since: Option<Timestamp> =
+            recorded.written(&key).filter(|_| holder_of(&key) == Holder::Belay).and_then(|since| since.parse().ok());
         let limit = jiff::SignedDuration::from_secs(self.config.max_busy);
-        let possible: Vec<HintState> = match (self.truth(), noted) {
+        let possible: Vec<HintState> = match (self.truth(), busy_since) {
             (State::Busy, Some(since)) if now >= since + limit => vec![HintState::Overdue(since)],
             (State::Busy, Some(since)) => vec![HintState::Busy(since)],
             // Only the process knows when the job started: just now, a minute ago (for `on-completion`) or long ago.
             (State::Busy, None) => {
-                assert_eq!(of(&key), Holder::Other, "a busy pod must have busy-since");
-                let minute = now - jiff::SignedDuration::from_secs(60);
-                vec![HintState::Busy(now), HintState::Busy(minute), HintState::Overdue(now)]
+                assert_eq!(holder_of(&key), Holder::Other, "a busy pod must have busy-since");
+                let minute_ago = now - jiff::SignedDuration::from_secs(60);
+                vec![HintState::Busy(now), HintState::Busy(minute_ago), HintState::Overdue(now)]
             }
             _ => vec![HintState::Free],
         };
-        let is_true = |told: &HintState| {
-            let (values, _) = desired(&self.rules[self.rule].spec.hints, *told, now);
-            let ours = values.iter().filter(|(key, _)| of(key) != Holder::Other);
-            ours.clone().all(|(key, value)| present(pod, key) == value.as_deref())
+        let matches_pod = |hint_state: &HintState| {
+            let (values, _) = desired(&self.rules[self.rule].spec.hints, *hint_state, now);
+            let managed = values.iter().filter(|(key, _)| holder_of(key) != Holder::Other);
+            managed.clone().all(|(key, value)| current_value(pod, key) == value.as_deref())
         };
-        assert!(possible.iter().any(is_true), "{:?} {:?} is not {possible:?}", pod.marks, pod.managed);
-        if let Some(since) = noted {
+        assert!(possible.iter().any(matches_pod), "{:?} {:?} is not {possible:?}", pod.marks, pod.managed);
+        if let Some(since) = busy_since {
             assert!(since <= now && self.truth() == State::Busy);
         }
 
         // The state is stable across a restart, until the next timed change.
-        let moments = if matches!(possible[..], [HintState::Busy(_)]) { [0, 1] } else { [0, 100] };
-        for (index, moment) in moments.into_iter().enumerate() {
-            self.time += moment;
-            if index == 1 && noted.is_some() {
+        let time_steps = if matches!(possible[..], [HintState::Busy(_)]) { [0, 1] } else { [0, 100] };
+        for (index, seconds) in time_steps.into_iter().enumerate() {
+            self.time += seconds;
+            if index == 1 && busy_since.is_some() {
                 self.restart();
             }
             let plan = self.reconcile_once([0; 3], WriteOutcome::Done);
-            let soon = plan.wake_at.is_some_and(|at| at <= after(self.time));
-            assert!(plan.sequences.is_empty() && !soon, "not converged: {plan:?}");
+            let is_due = plan.wake_at.is_some_and(|at| at <= after(self.time));
+            assert!(plan.sequences.is_empty() && !is_due, "not converged: {plan:?}");
         }
     }
 }

@@ -25,10 +25,10 @@ pub(super) enum UserAction {
 }
 
 impl World {
-    pub(super) fn apply_user_action(&mut self, deed: UserAction) {
+    pub(super) fn apply_user_action(&mut self, action: UserAction) {
         let before = self.pod.clone();
         let key = |index: usize| hints::keys()[index].clone();
-        match deed {
+        match action {
             UserAction::Set(index, value) => drop(self.pod.marks.insert(key(index), value.to_owned())),
             UserAction::Remove(index) => drop(self.pod.marks.remove(&key(index))),
             UserAction::Strip => self.pod.marks.clear(),
@@ -39,10 +39,10 @@ impl World {
             }
             UserAction::Junk(junk) => self.pod.managed = Some(junk.into()),
             UserAction::Restore(ago) => {
-                let ago = self.history.len().saturating_sub(1 + usize::from(ago));
-                let then = &self.history[ago].pod;
-                if then.uid == self.pod.uid {
-                    (self.pod.marks, self.pod.managed) = (then.marks.clone(), then.managed.clone());
+                let position = self.history.len().saturating_sub(1 + usize::from(ago));
+                let earlier_pod = &self.history[position].pod;
+                if earlier_pod.uid == self.pod.uid {
+                    (self.pod.marks, self.pod.managed) = (earlier_pod.marks.clone(), earlier_pod.managed.clone());
                 }
             }
         }

@@ -18,7 +18,7 @@ use crate::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldView, hold_name};
 #[derive(Debug, Default)]
 pub(super) struct Replica {
     /// Number of restarts.
-    life: u32,
+    restarts: u32,
     /// The start time, in true time.
     started: i64,
     /// How far the wall clock is ahead, in seconds.
@@ -30,21 +30,21 @@ pub(super) struct Replica {
 
 impl World {
     /// Requests the eviction and returns whether the pod is held. If `lost`, the EvictionHold is not created.
-    pub(super) fn request_eviction(&mut self, who: usize, lag: Lag, lost: bool) -> bool {
-        let replica = &mut self.replicas[who];
-        let seen = replica.cache.read(&self.history, lag);
+    pub(super) fn request_eviction(&mut self, replica_index: usize, lag: Lag, lost: bool) -> bool {
+        let replica = &mut self.replicas[replica_index];
+        let cached = replica.cache.read(&self.history, lag);
         let now = Moment {
             wall: after(self.time + replica.offset),
             uptime: Duration::from_secs(u64::try_from(self.time - replica.started).expect("time does not go back")),
         };
-        let memory = replica.memory.as_ref().filter(|(uid, _)| *uid == seen.pod.uid).map(|(_, memory)| *memory);
-        let of = |reason| seen.holds.iter().find(|hold| hold.is_for(reason, &seen.pod.uid));
+        let memory = replica.memory.as_ref().filter(|(uid, _)| *uid == cached.pod.uid).map(|(_, memory)| *memory);
+        let hold_for = |reason| cached.holds.iter().find(|hold| hold.is_for(reason, &cached.pod.uid));
         let request = Request { namespace: "ci", name: "w", uid: None, dry_run: false, evictor: "drainer" };
         let mut facts = Facts {
             rule: &self.rules[self.rule],
-            state_inputs: seen.state_inputs(),
-            busy: of(HoldReason::Busy),
-            retire: of(HoldReason::Retire),
+            state_inputs: cached.state_inputs(),
+            busy: hold_for(HoldReason::Busy),
+            retire: hold_for(HoldReason::Retire),
             source: ReadSource::Cached,
         };
         let mut step = decide(&request, &Rules::default(), &facts, memory.as_ref(), now);
@@ -57,21 +57,21 @@ impl World {
             step = decide(&request, &Rules::default(), &facts, memory.as_ref(), now);
         }
         let Step::Decided(decision) = step else { return false };
-        let uid = seen.pod.uid.clone();
-        self.replicas[who].memory =
-            decision.memory.map(|memory| (uid.clone(), memory)).or_else(|| self.replicas[who].memory.take());
+        let uid = cached.pod.uid.clone();
+        self.replicas[replica_index].memory =
+            decision.memory.map(|memory| (uid.clone(), memory)).or_else(|| self.replicas[replica_index].memory.take());
         let Answer::Hold(held) = &decision.answer else {
             assert!(decision.record.is_none(), "an allowed eviction is not recorded");
-            self.laws.covered.insert(decision.answer.reason());
+            self.invariants.covered.insert(decision.answer.reason());
             return false;
         };
         assert!(now.wall < held.deadline, "held at {} until {}", now.wall, held.deadline);
         if uid == self.pod.uid {
-            self.check_hold(who, lag);
+            self.check_hold(replica_index, lag);
         }
         match decision.record {
             Some(spec) if !lost => self.create_hold(spec),
-            Some(_) => self.laws.recorded = false,
+            Some(_) => self.invariants.recorded = false,
             None => {}
         }
         true
@@ -96,23 +96,27 @@ impl World {
     }
 
     /// Checks the invariants after the current pod was held.
-    fn check_hold(&mut self, who: usize, lag: Lag) {
+    fn check_hold(&mut self, replica_index: usize, lag: Lag) {
         let (time, limit) = (self.time, self.config.max_busy);
-        let life = self.replicas[who].life;
-        if self.laws.period.is_none() || lag != [0; 3] {
+        let restarts = self.replicas[replica_index].restarts;
+        if self.invariants.period.is_none() || lag != [0; 3] {
             // A decision from a lagging cache is only bounded once the cache catches up.
             return;
         }
-        self.laws.covered.insert("held");
+        self.invariants.covered.insert("held");
         // A release that the replica can observe is final.
-        let fresh = self.holds.iter().find(|hold| hold.is_for(HoldReason::Busy, &self.pod.uid));
-        assert!(fresh.is_none_or(|hold| !hold.status.phase.is_released()), "held although it is released");
+        let current_hold = self.holds.iter().find(|hold| hold.is_for(HoldReason::Busy, &self.pod.uid));
+        assert!(current_hold.is_none_or(|hold| !hold.status.phase.is_released()), "held although it is released");
         // With correct clocks, both the EvictionHold and busy-since bound the hold.
-        let begun = *self.laws.held.get_or_insert(time);
-        if self.laws.recorded && self.laws.clocks && self.laws.fresh {
-            assert!(time < begun + limit, "held for {} s, beyond the EvictionHold's deadline", time - begun);
+        let first_held_at = *self.invariants.held.get_or_insert(time);
+        if self.invariants.recorded && self.invariants.clocks && self.invariants.fresh {
+            assert!(
+                time < first_held_at + limit,
+                "held for {} s, beyond the EvictionHold's deadline",
+                time - first_held_at
+            );
         }
-        if self.laws.clocks
+        if self.invariants.clocks
             && self.truth() == State::Busy
             && let Some(since) = self.busy_since()
         {
@@ -120,13 +124,13 @@ impl World {
         }
         // A process's uptime bounds the hold regardless of clocks and of the EvictionHold. The bound restarts when the
         // controller marks a new job.
-        let says = self.busy_since();
-        let begun = self.laws.held_by.entry((who, life)).or_insert((time, says));
-        if begun.1 != says {
-            *begun = (time, says);
+        let busy_since = self.busy_since();
+        let process_hold = self.invariants.held_by.entry((replica_index, restarts)).or_insert((time, busy_since));
+        if process_hold.1 != busy_since {
+            *process_hold = (time, busy_since);
         }
-        if self.laws.hints_untouched {
-            assert!(time < begun.0 + limit, "held by one process for {} s", time - begun.0);
+        if self.invariants.hints_untouched {
+            assert!(time < process_hold.0 + limit, "held by one process for {} s", time - process_hold.0);
         }
     }
 
@@ -141,42 +145,42 @@ impl World {
 
     /// Starts a new period if the pod or its state changed in the last step.
     pub(super) fn update_period(&mut self) {
-        let kind = match self.truth() {
+        let period = match self.truth() {
             State::Idle | State::Done => None,
             State::Busy => Some((&*self.pod.uid, true)),
             State::Starting => Some((&*self.pod.uid, false)),
         };
-        let kind = kind.map(|(uid, is_busy)| (uid.to_owned(), is_busy));
-        if kind != self.laws.period {
-            let laws = &mut self.laws;
-            laws.period = kind;
-            (laws.held, laws.held_by) = Default::default();
-            (laws.recorded, laws.hints_untouched, laws.fresh) = (true, true, true);
-            laws.clocks = self.replicas.iter().all(|replica| replica.offset == 0);
+        let period = period.map(|(uid, is_busy)| (uid.to_owned(), is_busy));
+        if period != self.invariants.period {
+            let invariants = &mut self.invariants;
+            invariants.period = period;
+            (invariants.held, invariants.held_by) = Default::default();
+            (invariants.recorded, invariants.hints_untouched, invariants.fresh) = (true, true, true);
+            invariants.clocks = self.replicas.iter().all(|replica| replica.offset == 0);
         }
     }
 
-    pub(super) fn restart_replica(&mut self, who: usize) {
-        let Replica { life, offset, .. } = self.replicas[who];
+    pub(super) fn restart_replica(&mut self, replica_index: usize) {
+        let Replica { restarts: life, offset, .. } = self.replicas[replica_index];
         let cache = Cache([self.history.len() - 1; 3]);
-        self.replicas[who] = Replica { life: life + 1, started: self.time, offset, memory: None, cache };
+        self.replicas[replica_index] = Replica { restarts: life + 1, started: self.time, offset, memory: None, cache };
     }
 
     /// Sets a replica's wall clock `ahead` seconds ahead.
-    pub(super) fn clock(&mut self, who: usize, ahead: i64) {
-        self.laws.clocks &= ahead == 0;
-        self.replicas[who].offset = ahead;
+    pub(super) fn clock(&mut self, replica_index: usize, ahead: i64) {
+        self.invariants.clocks &= ahead == 0;
+        self.replicas[replica_index].offset = ahead;
     }
 
     /// Deletes all holds.
     pub(super) fn lose_holds(&mut self) {
-        self.laws.recorded &= self.holds.is_empty();
+        self.invariants.recorded &= self.holds.is_empty();
         self.holds.clear();
     }
 
     /// Requests the eviction every five seconds without further faults, and checks that the unchanged pod is released
     /// in time. If `with_controller`, a controller also reconciles.
-    pub(super) fn drain_to_the_end(&mut self, led: bool) {
+    pub(super) fn drain_to_the_end(&mut self, with_controller: bool) {
         for replica in &mut self.replicas {
             replica.offset = 0;
         }
@@ -184,7 +188,7 @@ impl World {
         while [0, 1].map(|who| self.request_eviction(who, [0; 3], false)).contains(&true) {
             self.record_snapshot();
             assert!(self.time <= until, "still held after {} s of eviction requests", self.config.max_busy);
-            if led {
+            if with_controller {
                 self.reconcile_once([0; 3], WriteOutcome::Done);
             }
             self.time += 5;

@@ -33,9 +33,9 @@ fn jobs_add_up_during_drain_without_hold() {
         (NodeDrain::Cordoned, OnBusy::Allow, 92),
         (NodeDrain::Cordoned, OnBusy::Hold, 600),
     ];
-    for (node, on_busy, from) in table {
+    for (node, on_busy, unprotected_from) in table {
         let free = free_seconds(worker().with(|scene| (scene.node, scene.rule.on_busy) = (node, on_busy)));
-        assert_eq!(free, (from..600).collect::<Vec<_>>(), "{node:?}, {on_busy:?}");
+        assert_eq!(free, (unprotected_from..600).collect::<Vec<_>>(), "{node:?}, {on_busy:?}");
     }
 }
 
@@ -55,8 +55,8 @@ fn busy_since_updates_are_rate_limited() {
 fn jobs_add_up_until_drain_is_abandoned() {
     let mut scene = worker().holding(HoldReason::Busy, 0);
     scene.holds[0].spec.deadline = after(90);
-    let going_on = scene.clone().with(|scene| scene.node = NodeDrain::Cordoned);
-    assert_eq!(free_seconds(going_on), (92..600).collect::<Vec<_>>());
+    let still_cordoned = scene.clone().with(|scene| scene.node = NodeDrain::Cordoned);
+    assert_eq!(free_seconds(still_cordoned), (92..600).collect::<Vec<_>>());
     // From the first job after the deadline to the first job that starts a minute after the release.
     assert_eq!(free_seconds(scene), (92..161).collect::<Vec<_>>());
 }

@@ -122,16 +122,16 @@ fn existing_values_are_never_modified() {
     ] {
         scene.external_write(&key, Some(value));
     }
-    let theirs = scene.pod.marks.clone();
+    let foreign_values = scene.pod.marks.clone();
     for phase in ["Busy", "Idle", "Done", "Busy"] {
         scene.set_owner_phase(phase);
         scene.settle();
         scene.now += SignedDuration::from_secs(100);
         scene.settle();
-        for (key, value) in &theirs {
+        for (key, value) in &foreign_values {
             assert_eq!(scene.mark(key), Some(&**value), "{phase} {key}");
         }
-        assert!(scene.record().keys().all(|key| !theirs.contains_key(key)), "{phase}");
+        assert!(scene.record().keys().all(|key| !foreign_values.contains_key(key)), "{phase}");
     }
 }
 
@@ -174,8 +174,8 @@ fn unselected_pod_loses_only_belays_hints() {
         panic!("expected a patch");
     };
     assert_eq!(pod, object);
-    let gone = [key(BUSY_SINCE), key(DO_NOT_DISRUPT), Key::label(BUSY_LABEL)];
-    let mut expected: BTreeMap<_, _> = gone.into_iter().map(|key| (key, None)).collect();
+    let removed_keys = [key(BUSY_SINCE), key(DO_NOT_DISRUPT), Key::label(BUSY_LABEL)];
+    let mut expected: BTreeMap<_, _> = removed_keys.into_iter().map(|key| (key, None)).collect();
     expected.insert(key(MANAGED_ANNOTATION), Some(r#"{"example.com/of-another-part":"y"}"#.to_owned()));
     assert_eq!(changes, expected);
     patch(&mut scene.pod, &changes);
@@ -197,15 +197,16 @@ fn empty_record_is_removed() {
         scene.external_write(&key(DO_NOT_DISRUPT), None);
         scene.reconcile_once();
     }
-    let forgotten = |scene: &Scene| remove_hints(&object(scene), scene.pod.managed.as_deref(), &scene.pod.marks, false);
-    let Some(Action::PatchPod { changes, .. }) = forgotten(&scene) else { panic!("expected a patch") };
+    let removal_patch =
+        |scene: &Scene| remove_hints(&object(scene), scene.pod.managed.as_deref(), &scene.pod.marks, false);
+    let Some(Action::PatchPod { changes, .. }) = removal_patch(&scene) else { panic!("expected a patch") };
     patch(&mut scene.pod, &changes);
     assert_eq!((scene.marks(), scene.pod.managed.clone()), (Vec::new(), None));
-    assert_eq!(forgotten(&scene), None);
+    assert_eq!(removal_patch(&scene), None);
     // Unrecorded values and an invalid record are not modified.
     let foreign = Scene::new("Idle").with(|scene| {
         scene.external_write(&key(SAFE_TO_EVICT), Some("true"));
         scene.pod.managed = Some("junk".into());
     });
-    assert_eq!(forgotten(&foreign), None);
+    assert_eq!(removal_patch(&foreign), None);
 }

@@ -7,71 +7,75 @@ fn foreign_write<'a>(pod: &'a str, set: &'a str) -> ForeignWrite<'a> {
     ForeignWrite { pod, node: Some("n1"), set, replaced_ours: true }
 }
 
-fn note(other_writers: &mut OtherWriters, signs: &[ForeignWrite<'_>], seconds: i64) -> Vec<Scope> {
-    let stood = signs.iter().flat_map(|sign| other_writers.note(*sign, PERIOD, after(seconds)));
-    stood.map(|standing| standing.scope).collect()
+fn record_writes(other_writers: &mut OtherWriters, writes: &[ForeignWrite<'_>], seconds: i64) -> Vec<Scope> {
+    let pause_changes = writes.iter().flat_map(|write| other_writers.note(*write, PERIOD, after(seconds)));
+    pause_changes.map(|change| change.scope).collect()
 }
 
 /// Records the writes, with the last one 20 seconds after the others.
-fn note_in_two_bursts(other_writers: &mut OtherWriters, signs: &[ForeignWrite<'_>], seconds: i64) -> Vec<Scope> {
-    let (last, first) = signs.split_last().expect("there is at least one write");
-    assert_eq!(note(other_writers, first, seconds - 20), []);
-    note(other_writers, std::slice::from_ref(last), seconds)
+fn record_in_two_bursts(other_writers: &mut OtherWriters, writes: &[ForeignWrite<'_>], seconds: i64) -> Vec<Scope> {
+    let (last, first) = writes.split_last().expect("there is at least one write");
+    assert_eq!(record_writes(other_writers, first, seconds - 20), []);
+    record_writes(other_writers, std::slice::from_ref(last), seconds)
 }
 
 #[test]
 fn single_burst_is_a_manual_edit_regardless_of_size() {
-    let names: Vec<String> = (0..300).map(|at| format!("pod-{at}")).collect();
+    let names: Vec<String> = (0..300).map(|index| format!("pod-{index}")).collect();
     // Period, seconds between writes, and the number of writes after which a controller is detected.
-    let minutes = SignedDuration::from_mins(10);
+    let ten_minutes = SignedDuration::from_mins(10);
     let table = [
-        (minutes, 0.0, None),
-        (minutes, 0.2, None),
-        (minutes, 1.0, Some(61)),
-        (minutes, 9.0, Some(8)),
-        (minutes, 10.0, Some(3)),
-        (minutes, 60.0, Some(3)),
+        (ten_minutes, 0.0, None),
+        (ten_minutes, 0.2, None),
+        (ten_minutes, 1.0, Some(61)),
+        (ten_minutes, 9.0, Some(8)),
+        (ten_minutes, 10.0, Some(3)),
+        (ten_minutes, 60.0, Some(3)),
         (SignedDuration::from_secs(1), 0.25, Some(3)),
         (SignedDuration::from_secs(1), 0.001, None),
     ];
-    for (period, pause, expected) in table {
+    for (period, gap, expected) in table {
         let mut other_writers = OtherWriters::default();
-        let stood = names.iter().enumerate().position(|(at, pod)| {
-            let now = START + SignedDuration::from_secs_f64(at as f64 * pause);
+        let detected_at = names.iter().enumerate().position(|(index, pod)| {
+            let now = START + SignedDuration::from_secs_f64(index as f64 * gap);
             other_writers.expire(period, now);
             !other_writers.note(foreign_write(pod, "web"), period, now).is_empty()
         });
-        assert_eq!(stood.map(|at| at + 1), expected, "{period:?}, {pause}");
+        assert_eq!(detected_at.map(|index| index + 1), expected, "{period:?}, {gap}");
     }
 }
 
 #[test]
 fn single_burst_across_workloads_pauses_the_node() {
-    let signs = [foreign_write("a", "web"), foreign_write("b", "web"), foreign_write("c", "api")];
-    assert_eq!(note(&mut OtherWriters::default(), &signs, 0), [Scope::Node("n1".into())]);
+    let writes = [foreign_write("a", "web"), foreign_write("b", "web"), foreign_write("c", "api")];
+    assert_eq!(record_writes(&mut OtherWriters::default(), &writes, 0), [Scope::Node("n1".into())]);
 }
 
 #[test]
 fn rewrite_of_foreign_value_counts_as_second_burst() {
-    let three = [foreign_write("a", "web"), foreign_write("b", "web"), foreign_write("c", "web")];
-    let again = |pod| ForeignWrite { replaced_ours: false, ..foreign_write(pod, "web") };
+    let three_writes = [foreign_write("a", "web"), foreign_write("b", "web"), foreign_write("c", "web")];
+    let rewrite = |pod| ForeignWrite { replaced_ours: false, ..foreign_write(pod, "web") };
     let mut other_writers = OtherWriters::default();
-    assert_eq!(note(&mut other_writers, &three, 0), []);
-    assert_eq!(note(&mut other_writers, &[again("a")], 9), [], "a write after 9 seconds is in the same burst");
-    assert_eq!(note(&mut other_writers, &[again("a")], 60), [Scope::Set("web".into())]);
+    assert_eq!(record_writes(&mut other_writers, &three_writes, 0), []);
+    assert_eq!(
+        record_writes(&mut other_writers, &[rewrite("a")], 9),
+        [],
+        "a write after 9 seconds is in the same burst"
+    );
+    assert_eq!(record_writes(&mut other_writers, &[rewrite("a")], 60), [Scope::Set("web".into())]);
     // Two edits far apart.
     let mut other_writers = OtherWriters::default();
-    assert_eq!(note(&mut other_writers, &three, 0), []);
+    assert_eq!(record_writes(&mut other_writers, &three_writes, 0), []);
     other_writers.expire(PERIOD, after(600));
-    assert_eq!(note(&mut other_writers, &[again("a")], 600), []);
+    assert_eq!(record_writes(&mut other_writers, &[rewrite("a")], 600), []);
     assert!(other_writers.writes.is_empty());
 }
 
 #[test]
 fn clock_set_back_does_not_extend_pause() {
     let mut other_writers = OtherWriters::default();
-    let three = [foreign_write("a", "web"), foreign_write("b", "web"), foreign_write("c", "web")];
-    assert_eq!(note_in_two_bursts(&mut other_writers, &three, 50_000).len(), 1);
+    let three_writes = [foreign_write("a", "web"), foreign_write("b", "web"), foreign_write("c", "web")];
+    assert_eq!(record_in_two_bursts(&mut other_writers, &three_writes, 50_000).len(), 1);
     assert_eq!(other_writers.expire(PERIOD, after(0)), []);
     assert_eq!(other_writers.next_expiry(), Some(after(600)));
     assert_eq!(other_writers.expire(PERIOD, after(600)).len(), 1);
@@ -82,10 +86,10 @@ fn clock_set_back_does_not_extend_pause() {
     // Writes far in the future are ignored, but those timestamped slightly ahead by another thread count.
     for (ahead, expected) in [(50_000, 0), (1, 1)] {
         let mut other_writers = OtherWriters::default();
-        assert_eq!(note(&mut other_writers, &three[..2], ahead), []);
+        assert_eq!(record_writes(&mut other_writers, &three_writes[..2], ahead), []);
         assert_eq!(other_writers.expire(PERIOD, after(0)), []);
-        assert_eq!(note(&mut other_writers, &three[2..], 0), []);
-        assert_eq!(note(&mut other_writers, &three[2..], 60).len(), expected, "{ahead}");
+        assert_eq!(record_writes(&mut other_writers, &three_writes[2..], 0), []);
+        assert_eq!(record_writes(&mut other_writers, &three_writes[2..], 60).len(), expected, "{ahead}");
     }
 }
 
@@ -115,16 +119,19 @@ fn three_pods_indicate_a_controller_but_two_do_not() {
             vec![],
         ),
     ];
-    for (name, signs, expected) in table {
-        assert_eq!(note_in_two_bursts(&mut OtherWriters::default(), signs, 0), *expected, "{name}");
+    for (name, writes, expected) in table {
+        assert_eq!(record_in_two_bursts(&mut OtherWriters::default(), writes, 0), *expected, "{name}");
     }
 }
 
 #[test]
 fn edits_far_apart_do_not_add_up() {
     let mut other_writers = OtherWriters::default();
-    for (at, pod) in ["a", "b", "c", "d"].into_iter().enumerate() {
-        assert!(note(&mut other_writers, &[foreign_write(pod, "web")], at as i64 * 400).is_empty(), "{pod}");
+    for (index, pod) in ["a", "b", "c", "d"].into_iter().enumerate() {
+        assert!(
+            record_writes(&mut other_writers, &[foreign_write(pod, "web")], index as i64 * 400).is_empty(),
+            "{pod}"
+        );
     }
 }
 
@@ -132,17 +139,17 @@ fn edits_far_apart_do_not_add_up() {
 fn pause_expires_after_last_write_and_doubles() {
     let mut other_writers = OtherWriters::default();
     let web = Scope::Set("web".into());
-    let three = [foreign_write("a", "web"), foreign_write("b", "web"), foreign_write("c", "web")];
-    assert_eq!(note_in_two_bursts(&mut other_writers, &three, 0), std::slice::from_ref(&web));
+    let three_writes = [foreign_write("a", "web"), foreign_write("b", "web"), foreign_write("c", "web")];
+    assert_eq!(record_in_two_bursts(&mut other_writers, &three_writes, 0), std::slice::from_ref(&web));
     assert_eq!(other_writers.count(), (0, 1));
     // The other controller writes again, this time not over Belay's value.
-    note(&mut other_writers, &[ForeignWrite { replaced_ours: false, ..foreign_write("d", "web") }], 300);
+    record_writes(&mut other_writers, &[ForeignWrite { replaced_ours: false, ..foreign_write("d", "web") }], 300);
     assert!(other_writers.expire(PERIOD, after(600)).is_empty());
     assert_eq!(other_writers.next_expiry(), Some(after(900)));
     assert_eq!(other_writers.expire(PERIOD, after(900)), [PauseChange { scope: web.clone(), until: None }]);
     assert!(!other_writers.is_paused(&web) && other_writers.expire(PERIOD, after(901)).is_empty(), "reported once");
     // The other controller is still active, so the pause doubles.
-    assert_eq!(note_in_two_bursts(&mut other_writers, &three, 1000), std::slice::from_ref(&web));
+    assert_eq!(record_in_two_bursts(&mut other_writers, &three_writes, 1000), std::slice::from_ref(&web));
     assert!(other_writers.expire(PERIOD, after(2199)).is_empty());
     assert_eq!(other_writers.expire(PERIOD, after(2200)).len(), 1);
     // After a quiet time as long as the next pause, the scope is forgotten.

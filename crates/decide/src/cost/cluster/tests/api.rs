@@ -119,19 +119,19 @@ impl Api {
         self.pods.get_mut(name).expect("the pod exists")
     }
 
-    fn number(&mut self) -> u32 {
+    fn next_serial(&mut self) -> u32 {
         self.serial += 1;
         self.serial
     }
 
     /// Adds a pod that has been ready for an hour.
     pub(super) fn run(&mut self, set: &str, node: &str) -> PodName {
-        let number = self.number();
-        let pod = pod(&format!("{set}-{number:03}"), set, node);
+        let serial = self.next_serial();
+        let pod = pod(&format!("{set}-{serial:03}"), set, node);
         let name = (pod.namespace.clone(), pod.name.clone());
         let known = KnownPod {
             pod,
-            resource_version: number.to_string().into(),
+            resource_version: serial.to_string().into(),
             present: None,
             managed: None,
             labels: labels(&[("app", set)]),
@@ -153,11 +153,11 @@ impl Api {
     }
 
     /// Modifies a pod and bumps its resource version.
-    pub(super) fn change(&mut self, name: &PodName, bend: impl FnOnce(&mut KnownPod)) {
-        let number = self.number();
+    pub(super) fn change(&mut self, name: &PodName, mutate: impl FnOnce(&mut KnownPod)) {
+        let serial = self.next_serial();
         let known = self.pod(name);
-        bend(known);
-        known.resource_version = number.to_string().into();
+        mutate(known);
+        known.resource_version = serial.to_string().into();
     }
 
     /// Binds a pod, and sets its value in the same write.
@@ -166,8 +166,8 @@ impl Api {
             known.pod.node = Some(node.into());
             if let Some(value) = value {
                 let annotations = bind_annotations(value, None);
-                let of = |key: &str| annotations.get(key).map(String::as_str);
-                annotate(known, of(COST_ANNOTATION), of(MANAGED_ANNOTATION));
+                let annotation = |key: &str| annotations.get(key).map(String::as_str);
+                annotate(known, annotation(COST_ANNOTATION), annotation(MANAGED_ANNOTATION));
             }
         });
     }
@@ -212,7 +212,7 @@ impl Api {
                 None => cluster.remove_claim(name),
             },
             Object::Pool(name) => match self.pools.get(name) {
-                Some(is_still) => cluster.put_pool(name, *is_still),
+                Some(is_consolidation_off) => cluster.put_pool(name, *is_consolidation_off),
                 None => cluster.remove_pool(name),
             },
             Object::Set(uid) => match self.sets.get(uid) {
@@ -270,13 +270,15 @@ impl Api {
     pub(super) fn perform(&mut self, cluster: &Cluster, name: &PodName) -> bool {
         let Some((known, desired)) = cluster.pending_write(&name.0, &name.1) else { return false };
         let removals = self.removals.entry(known.pod.uid.clone()).or_default();
-        let wanted = write(known, desired, removals, self.now).expect("a pending write produces a patch");
-        let [Action::PatchPod { pod, changes }, ..] = &wanted.sequence[..] else { panic!("no patch: {wanted:?}") };
-        let Some(there) = self.pods.get(name) else { return false };
-        if *pod.uid != *there.pod.uid || *pod.resource_version != *there.resource_version {
+        let planned_write = write(known, desired, removals, self.now).expect("a pending write produces a patch");
+        let [Action::PatchPod { pod, changes }, ..] = &planned_write.sequence[..] else {
+            panic!("no patch: {planned_write:?}")
+        };
+        let Some(stored) = self.pods.get(name) else { return false };
+        if *pod.uid != *stored.pod.uid || *pod.resource_version != *stored.resource_version {
             return false;
         }
-        let (mut present, mut managed) = (there.present.clone(), there.managed.clone());
+        let (mut present, mut managed) = (stored.present.clone(), stored.managed.clone());
         for (key, value) in changes {
             let value = value.as_deref().map(Into::into);
             match key.name() {
@@ -293,11 +295,11 @@ impl Api {
     pub(super) fn settle(&mut self, cluster: &mut Cluster) {
         for _ in 0..8 {
             cluster.reconcile(self.now);
-            let asking = cluster.pending_writes();
-            if asking.is_empty() {
+            let pending = cluster.pending_writes();
+            if pending.is_empty() {
                 return;
             }
-            for name in asking {
+            for name in pending {
                 self.perform(cluster, &name);
                 self.sync_pod(cluster, &name);
             }
@@ -306,26 +308,27 @@ impl Api {
     }
 
     /// Returns the nodes merged with their NodeClaims and NodePools, and with the scopes in which Belay is `paused`.
-    fn merged_nodes(&self, down: &BTreeSet<Scope>) -> Nodes {
+    fn merged_nodes(&self, paused: &BTreeSet<Scope>) -> Nodes {
         let mut nodes = Nodes::new();
-        for (name, told) in &self.nodes {
-            let mut facts = told.clone();
+        for (name, observed) in &self.nodes {
+            let mut facts = observed.clone();
             for claim in self.claims.values().filter(|claim| claim.node.as_ref() == Some(name)) {
                 facts.leaving |= claim.leaving;
                 facts.drifted |= claim.drifted;
             }
-            let unnamed = facts.pool.as_ref().filter(|pool| !self.options.pools.iter().any(|all| all.contains(*pool)));
-            if facts.keep.is_none() && unnamed.is_some_and(|pool| self.pools.get(pool) == Some(&true)) {
+            let unlisted_pool =
+                facts.pool.as_ref().filter(|pool| !self.options.pools.iter().any(|all| all.contains(*pool)));
+            if facts.keep.is_none() && unlisted_pool.is_some_and(|pool| self.pools.get(pool) == Some(&true)) {
                 facts.keep = Some(KeepReason::ConsolidationOff);
             }
-            facts.paused = down.contains(&Scope::Node(name.clone()));
+            facts.paused = paused.contains(&Scope::Node(name.clone()));
             nodes.insert(name.clone(), facts);
         }
         nodes
     }
 
     /// Returns since when a pod cannot be evicted, following `pkg/registry/core/pod/storage/eviction.go`.
-    fn blocked(&self, known: &KnownPod) -> Option<Timestamp> {
+    fn blocked_since(&self, known: &KnownPod) -> Option<Timestamp> {
         let pod = &known.pod;
         if pod.terminating || matches!(pod.phase, PodPhase::Pending | PodPhase::Succeeded | PodPhase::Failed) {
             return None;
@@ -352,27 +355,27 @@ impl Api {
     pub(super) fn compute_from_scratch(
         &self,
         cluster: &Cluster,
-        down: &BTreeSet<Scope>,
-        remembered: RankingHistory<'_>,
+        paused_scopes: &BTreeSet<Scope>,
+        history: RankingHistory<'_>,
     ) -> (Pass, Vec<PodName>) {
-        let nodes = self.merged_nodes(down);
+        let nodes = self.merged_nodes(paused_scopes);
         let names: Vec<PodName> = self.pods.keys().cloned().collect();
         let pods: Vec<CostPod> = self
             .pods
             .values()
-            .map(|known| CostPod { blocked_since: self.blocked(known), ..self.observed(known).pod })
+            .map(|known| CostPod { blocked_since: self.blocked_since(known), ..self.observed(known).pod })
             .collect();
         let sets: Vec<SetView> = self
             .sets
             .values()
             .map(|known| SetView {
-                paused: down.contains(&Scope::Set(known.set.uid.clone())),
+                paused: paused_scopes.contains(&Scope::Set(known.set.uid.clone())),
                 skip_reason: cluster.set(&known.set.uid).and_then(|set| set.skip_reason),
                 ..known.set.clone()
             })
             .collect();
         let input = Input { nodes: &nodes, pods: &pods, sets: &sets, options: &self.options, now: self.now };
-        (pass_with_history(&input, remembered), names)
+        (pass_with_history(&input, history), names)
     }
 }
 

@@ -19,19 +19,19 @@ fn zones() -> (Api, Cluster) {
 
 /// Simulates the webhook admitting a binding.
 fn admit_binding(api: &mut Api, cluster: &mut Cluster, name: &PodName, node: &str) -> Option<i32> {
-    let coming = api.pods[name].pod.clone();
-    let value = cluster.value_at_bind(&coming, node, api.now);
-    cluster.assume(&coming, node, value, api.now);
+    let unbound_pod = api.pods[name].pod.clone();
+    let value = cluster.value_at_bind(&unbound_pod, node, api.now);
+    cluster.assume(&unbound_pod, node, value, api.now);
     api.bind(name, node, value);
     value
 }
 
 #[test]
 fn burst_bound_before_any_is_observed_needs_no_writes() {
-    for (label, is_seen) in [("pods observed at creation", true), ("pods not observed before binding", false)] {
+    for (label, is_observed) in [("pods observed at creation", true), ("pods not observed before binding", false)] {
         let (mut api, mut cluster) = zones();
         let names: Vec<PodName> = (0..30).map(|_| api.create("web")).collect();
-        for name in names.iter().filter(|_| is_seen) {
+        for name in names.iter().filter(|_| is_observed) {
             api.sync_pod(&mut cluster, name);
         }
         cluster.reconcile(api.now);
@@ -46,7 +46,7 @@ fn burst_bound_before_any_is_observed_needs_no_writes() {
         }
         cluster.reconcile(api.now);
         assert_eq!(cluster.pending_writes(), BTreeSet::new(), "{label}");
-        assert!(cluster.assumed.is_empty(), "{label}: no pod should be assumed after all are observed");
+        assert!(cluster.assumed_pods.is_empty(), "{label}: no pod should be assumed after all are observed");
         for name in &names {
             api.serve(name);
             api.sync_pod(&mut cluster, name);
@@ -64,12 +64,12 @@ fn burst_observed_while_binding_needs_no_writes() {
     let (mut api, mut cluster) = zones();
     let names: Vec<PodName> = (0..30).map(|_| api.create("web")).collect();
     let mut lagging = std::collections::VecDeque::new();
-    for (at, (name, node)) in names.iter().zip(["a1", "b1", "c1"].into_iter().cycle()).enumerate() {
+    for (index, (name, node)) in names.iter().zip(["a1", "b1", "c1"].into_iter().cycle()).enumerate() {
         admit_binding(&mut api, &mut cluster, name, node);
         lagging.push_back(name.clone());
-        while lagging.len() > at % 5 {
-            let seen = lagging.pop_front().expect("the queue is not empty");
-            api.sync_pod(&mut cluster, &seen);
+        while lagging.len() > index % 5 {
+            let delivered = lagging.pop_front().expect("the queue is not empty");
+            api.sync_pod(&mut cluster, &delivered);
         }
         cluster.reconcile(api.now);
         assert_eq!(cluster.pending_writes(), BTreeSet::new(), "after {name:?}");
@@ -83,41 +83,41 @@ fn failed_binding_expires() {
     for name in [&failed, &next] {
         api.sync_pod(&mut cluster, name);
     }
-    let coming = |name: &PodName| api.pods[name].pod.clone();
-    let first = cluster.value_at_bind(&coming(&failed), "a1", api.now);
-    cluster.assume(&coming(&failed), "a1", first, api.now);
-    let at = |cluster: &Cluster, seconds| {
-        cluster.value_at_bind(&coming(&next), "a1", api.now + SignedDuration::from_secs(seconds))
+    let unbound_pod = |name: &PodName| api.pods[name].pod.clone();
+    let first = cluster.value_at_bind(&unbound_pod(&failed), "a1", api.now);
+    cluster.assume(&unbound_pod(&failed), "a1", first, api.now);
+    let value_after = |cluster: &Cluster, seconds| {
+        cluster.value_at_bind(&unbound_pod(&next), "a1", api.now + SignedDuration::from_secs(seconds))
     };
-    assert!(at(&cluster, 0) < first, "the next pod gets a higher tier than the assumed pod");
-    assert_eq!(at(&cluster, 29), at(&cluster, 0));
-    assert_eq!(at(&cluster, 30), first, "the assumed pod has expired");
+    assert!(value_after(&cluster, 0) < first, "the next pod gets a higher tier than the assumed pod");
+    assert_eq!(value_after(&cluster, 29), value_after(&cluster, 0));
+    assert_eq!(value_after(&cluster, 30), first, "the assumed pod has expired");
     // The pod is finally bound elsewhere, and the latest binding wins.
-    cluster.assume(&coming(&failed), "b1", at(&cluster, 30), api.now + SignedDuration::from_secs(31));
-    assert_eq!(at(&cluster, 32), first);
-    assert_eq!(cluster.assumed.len(), 1);
+    cluster.assume(&unbound_pod(&failed), "b1", value_after(&cluster, 30), api.now + SignedDuration::from_secs(31));
+    assert_eq!(value_after(&cluster, 32), first);
+    assert_eq!(cluster.assumed_pods.len(), 1);
     cluster.reconcile(api.now + SignedDuration::from_mins(5));
-    assert!(cluster.assumed.is_empty());
+    assert!(cluster.assumed_pods.is_empty());
 }
 
 #[test]
 fn assumed_binding_is_removed_with_its_pod() {
     let (mut api, mut cluster) = zones();
-    for is_seen in [true, false] {
-        let (gone, next) = (api.create("web"), api.create("web"));
-        if is_seen {
-            api.sync_pod(&mut cluster, &gone);
+    for is_observed in [true, false] {
+        let (deleted, next) = (api.create("web"), api.create("web"));
+        if is_observed {
+            api.sync_pod(&mut cluster, &deleted);
         }
-        let alone = cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now);
-        admit_binding(&mut api, &mut cluster, &gone, "a1");
-        assert!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now) < alone);
+        let value_alone = cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now);
+        admit_binding(&mut api, &mut cluster, &deleted, "a1");
+        assert!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now) < value_alone);
         // The pod's last observed state before its deletion is unbound if `is_observed`, and bound otherwise.
-        if !is_seen {
-            api.sync_pod(&mut cluster, &gone);
+        if !is_observed {
+            api.sync_pod(&mut cluster, &deleted);
         }
-        cluster.remove_pod(&gone.0, &gone.1);
-        assert!(cluster.assumed.is_empty());
-        assert_eq!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now), alone);
+        cluster.remove_pod(&deleted.0, &deleted.1);
+        assert!(cluster.assumed_pods.is_empty());
+        assert_eq!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now), value_alone);
         api.pods.clear();
     }
 }
@@ -140,7 +140,7 @@ fn binding_never_overwrites_foreign_value() {
     let (mut api, mut cluster) = zones();
     let name = api.create("web");
     api.sync_pod(&mut cluster, &name);
-    let coming = |cost_owner| CostPod { cost_owner, ..api.pods[&name].pod.clone() };
+    let pod_with_owner = |cost_owner| CostPod { cost_owner, ..api.pods[&name].pod.clone() };
     let table = [
         (CostOwner::Absent, true),
         (CostOwner::Theirs { value: 5, replaced: false }, false),
@@ -150,11 +150,15 @@ fn binding_never_overwrites_foreign_value() {
         (CostOwner::Ours(-5), false),
     ];
     for (cost_owner, expected) in table {
-        assert_eq!(cluster.value_at_bind(&coming(cost_owner), "a1", api.now).is_some(), expected, "{cost_owner:?}");
+        assert_eq!(
+            cluster.value_at_bind(&pod_with_owner(cost_owner), "a1", api.now).is_some(),
+            expected,
+            "{cost_owner:?}"
+        );
     }
     // A pod from a live read can have an unknown ReplicaSet, or none.
     for set in [Some("x-set".into()), None] {
-        assert_eq!(cluster.value_at_bind(&CostPod { set, ..coming(CostOwner::Absent) }, "a1", api.now), None);
+        assert_eq!(cluster.value_at_bind(&CostPod { set, ..pod_with_owner(CostOwner::Absent) }, "a1", api.now), None);
     }
 }
 
@@ -183,43 +187,47 @@ fn assumed_pod_of_another_set_is_ignored() {
     api.set("api").constraints = vec![spread_constraint(ZONE, 1), spread_constraint(HOSTNAME, 1)];
     api.sync_all(&mut cluster);
     let (web, other) = (api.create("web"), api.create("api"));
-    let alone = cluster.value_at_bind(&api.pods[&web].pod, "a1", api.now);
+    let value_alone = cluster.value_at_bind(&api.pods[&web].pod, "a1", api.now);
     admit_binding(&mut api, &mut cluster, &other, "a1");
-    assert_eq!(cluster.value_at_bind(&api.pods[&web].pod, "a1", api.now), alone);
+    assert_eq!(cluster.value_at_bind(&api.pods[&web].pod, "a1", api.now), value_alone);
 }
 
 #[test]
 fn binding_is_assumed_while_pod_is_observed_unbound() {
     let (mut api, mut cluster) = zones();
-    let (coming, next) = (api.create("web"), api.create("web"));
-    let alone = cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now);
-    let mut seen = api.clone();
-    admit_binding(&mut api, &mut cluster, &coming, "a1");
-    let after_it = cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now);
-    assert!(after_it < alone);
+    let (first, next) = (api.create("web"), api.create("web"));
+    let value_alone = cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now);
+    let mut stale_api = api.clone();
+    admit_binding(&mut api, &mut cluster, &first, "a1");
+    let value_after_first = cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now);
+    assert!(value_after_first < value_alone);
     // The pod's status was updated in the meantime, and the watch delivers that update first.
-    seen.sync_pod(&mut cluster, &coming);
-    seen.change(&coming, |_| {});
-    seen.sync_pod(&mut cluster, &coming);
-    assert_eq!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now), after_it);
-    api.sync_pod(&mut cluster, &coming);
-    assert_eq!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now), after_it, "a bound pod is counted once");
+    stale_api.sync_pod(&mut cluster, &first);
+    stale_api.change(&first, |_| {});
+    stale_api.sync_pod(&mut cluster, &first);
+    assert_eq!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now), value_after_first);
+    api.sync_pod(&mut cluster, &first);
+    assert_eq!(
+        cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now),
+        value_after_first,
+        "a bound pod is counted once"
+    );
 }
 
 #[test]
 fn binding_ignores_pods_awaiting_their_first_value() {
     let (mut api, mut cluster) = zones();
     // These pods are bound while the webhook is unavailable.
-    for (at, node) in ["a1", "b1", "c1"].into_iter().cycle().take(30).enumerate() {
+    for (index, node) in ["a1", "b1", "c1"].into_iter().cycle().take(30).enumerate() {
         let name = api.create("web");
         api.bind(&name, node, None);
         api.sync_pod(&mut cluster, &name);
-        assert_eq!(api.pods.len(), at + 1);
+        assert_eq!(api.pods.len(), index + 1);
     }
-    let coming = api.create("web");
-    let coming = api.pods[&coming].pod.clone();
-    let alone = cluster.value_at_bind(&coming, "a1", api.now).expect("spread pods get a value");
-    assert_eq!(alone / 2048, -1, "the pod should get the first tier, because pods without a value are ignored");
+    let unbound_name = api.create("web");
+    let unbound_pod = api.pods[&unbound_name].pod.clone();
+    let bound_value = cluster.value_at_bind(&unbound_pod, "a1", api.now).expect("spread pods get a value");
+    assert_eq!(bound_value / 2048, -1, "the pod should get the first tier, because pods without a value are ignored");
 }
 
 #[test]

@@ -12,63 +12,65 @@ type Mutation<'a> = &'a dyn Fn(&mut Api);
 
 #[test]
 fn pod_is_blocked_when_kubernetes_would_deny_eviction() {
-    let used_up = |api: &mut Api, name: &str| {
+    let add_exhausted_budget = |api: &mut Api, name: &str| {
         let created = after(-1000);
         let budget = Budget { exhausted_since: Some(after(-900)), created, ..budget(name, ("app", "web")) };
         api.budgets.insert(shop(name), budget);
     };
-    let pod = |api: &mut Api, bend: fn(&mut CostPod)| api.change(&shop("web-001"), |known| bend(&mut known.pod));
+    let change_pod =
+        |api: &mut Api, mutate: fn(&mut CostPod)| api.change(&shop("web-001"), |known| mutate(&mut known.pod));
     let table: [(&str, Option<i64>, Mutation<'_>); 14] = [
         ("no budget", None, &|_| {}),
         ("a budget that allows the eviction", None, &|api| {
             api.budgets.insert(shop("web"), budget("web", ("app", "web")));
         }),
         ("a budget for other pods", None, &|api| {
-            used_up(api, "web");
+            add_exhausted_budget(api, "web");
             let others = Budget { exhausted_since: Some(after(-900)), ..budget("web", ("app", "api")) };
             api.budgets.insert(shop("web"), others);
         }),
         ("a budget in another namespace", None, &|api| {
-            let mut far = budget("web", ("app", "web"));
-            (far.namespace, far.exhausted_since) = ("far".into(), Some(after(-900)));
-            api.budgets.insert(("far".into(), "web".into()), far);
+            let mut other_namespace = budget("web", ("app", "web"));
+            (other_namespace.namespace, other_namespace.exhausted_since) = ("far".into(), Some(after(-900)));
+            api.budgets.insert(("far".into(), "web".into()), other_namespace);
         }),
-        ("an exhausted budget", Some(-900), &|api| used_up(api, "web")),
+        ("an exhausted budget", Some(-900), &|api| add_exhausted_budget(api, "web")),
         ("a pod created later", Some(-60), &|api| {
-            used_up(api, "web");
-            pod(api, |pod| pod.created = after(-60));
+            add_exhausted_budget(api, "web");
+            change_pod(api, |pod| pod.created = after(-60));
         }),
         ("a pending pod", None, &|api| {
-            used_up(api, "web");
-            pod(api, |pod| pod.phase = PodPhase::Pending);
+            add_exhausted_budget(api, "web");
+            change_pod(api, |pod| pod.phase = PodPhase::Pending);
         }),
         ("a finished pod", None, &|api| {
-            used_up(api, "web");
-            pod(api, |pod| pod.phase = PodPhase::Succeeded);
+            add_exhausted_budget(api, "web");
+            change_pod(api, |pod| pod.phase = PodPhase::Succeeded);
         }),
         ("a terminating pod", None, &|api| {
-            used_up(api, "web");
-            pod(api, |pod| pod.terminating = true);
+            add_exhausted_budget(api, "web");
+            change_pod(api, |pod| pod.terminating = true);
         }),
         ("an unready pod", Some(-900), &|api| {
-            used_up(api, "web");
-            pod(api, |pod| pod.readiness = Readiness::NotReady(None));
+            add_exhausted_budget(api, "web");
+            change_pod(api, |pod| pod.readiness = Readiness::NotReady(None));
         }),
         ("an unready pod with AlwaysAllow", None, &|api| {
-            used_up(api, "web");
+            add_exhausted_budget(api, "web");
             api.budgets.get_mut(&shop("web")).unwrap().lets_unready_go = true;
-            pod(api, |pod| pod.readiness = Readiness::NotReady(None));
+            change_pod(api, |pod| pod.readiness = Readiness::NotReady(None));
         }),
         ("a ready pod with AlwaysAllow", Some(-900), &|api| {
-            used_up(api, "web");
+            add_exhausted_budget(api, "web");
             api.budgets.get_mut(&shop("web")).unwrap().lets_unready_go = true;
         }),
         ("two permissive budgets, since the second was created", Some(-100), &|api| {
             for (name, ago) in [("one", -100), ("two", -2000)] {
-                let both = Budget { created: after(ago), lets_unready_go: true, ..budget(name, ("app", "web")) };
-                api.budgets.insert(shop(name), both);
+                let permissive_budget =
+                    Budget { created: after(ago), lets_unready_go: true, ..budget(name, ("app", "web")) };
+                api.budgets.insert(shop(name), permissive_budget);
             }
-            pod(api, |pod| pod.readiness = Readiness::NotReady(None));
+            change_pod(api, |pod| pod.readiness = Readiness::NotReady(None));
         }),
         ("three budgets, since the second was created", Some(-200), &|api| {
             for (name, ago) in [("one", -100), ("two", -2000), ("three", -200)] {
@@ -76,9 +78,9 @@ fn pod_is_blocked_when_kubernetes_would_deny_eviction() {
             }
         }),
     ];
-    for (name, expected, bend) in table {
+    for (name, expected, mutate) in table {
         let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a")]).with_set("web", &[("a1", 1)]);
-        bend(&mut api);
+        mutate(&mut api);
         let blocked = |cluster: &Cluster| cluster.pods_of("web-set")[0].0.pod.blocked_since;
         assert_eq!(blocked(&api.cluster()), expected.map(after), "{name}");
         // The budgets arrive after the pod, and are then removed.
@@ -138,7 +140,7 @@ fn exhausted_budget_removes_rank_only_after_settle() {
 fn changed_selector_applies_to_newly_selected_pods() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("b1", "b")]);
     api = api.with_set("web", &[("a1", 1)]).with_set("api", &[("b1", 1)]);
-    let of = |app| Budget { exhausted_since: Some(after(-900)), ..budget("one", ("app", app)) };
+    let budget_for = |app| Budget { exhausted_since: Some(after(-900)), ..budget("one", ("app", app)) };
     let mut cluster = api.cluster();
     let protected = |cluster: &mut Cluster| -> Vec<String> {
         cluster.reconcile(after(0));
@@ -147,10 +149,10 @@ fn changed_selector_applies_to_newly_selected_pods() {
         verdicts.map(|(node, _)| node.to_owned()).collect()
     };
     for (budget, expected) in [
-        (of("web"), vec!["a1"]),
-        (of("api"), vec!["b1"]),
-        (Budget { exhausted_since: None, ..of("api") }, vec![]),
-        (of("api"), vec!["b1"]),
+        (budget_for("web"), vec!["a1"]),
+        (budget_for("api"), vec!["b1"]),
+        (Budget { exhausted_since: None, ..budget_for("api") }, vec![]),
+        (budget_for("api"), vec!["b1"]),
     ] {
         cluster.put_budget(budget);
         assert_eq!(protected(&mut cluster), expected);
@@ -175,11 +177,11 @@ fn expired_hold_clears_at_next_full_reconcile() {
         known.hold_until = Some(after(400));
     });
     api.sync_all(&mut cluster);
-    let mut held = |seconds| {
+    let mut is_held_at = |seconds| {
         cluster.reconcile(after(seconds));
         is_held(&cluster)
     };
-    assert_eq!([0, 300, 599, 600, 601].map(&mut held), [true, true, true, false, false]);
+    assert_eq!([0, 300, 599, 600, 601].map(&mut is_held_at), [true, true, true, false, false]);
     // The watch delivers the pod again, now without the hold.
     api.now = after(601);
     api.sync_all(&mut cluster);

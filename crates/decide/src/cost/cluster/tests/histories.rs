@@ -21,12 +21,12 @@ fn options() -> impl Strategy<Value = Options> {
     })
 }
 
-fn node_name(at: usize) -> Arc<str> {
-    format!("n{at}").into()
+fn node_name(index: usize) -> Arc<str> {
+    format!("n{index}").into()
 }
 
-fn set_name(at: usize) -> String {
-    format!("s{at}")
+fn set_name(index: usize) -> String {
+    format!("s{index}")
 }
 
 struct History {
@@ -37,56 +37,66 @@ struct History {
     /// The scopes that the cluster reported as paused.
     paused: BTreeSet<Scope>,
     /// Whether the last full reconcile ran at the current time, so that time cannot cause a difference.
-    exact: bool,
+    is_time_exact: bool,
     /// The pending writes at the last reconcile.
     pending: BTreeMap<PodName, (Box<str>, Option<i32>)>,
     /// The desired values at the last reconcile, by pod UID.
     desired: BTreeMap<Arc<str>, Option<i32>>,
     order: Vec<String>,
     /// The previous ranking at the time the nodes were last ranked.
-    last: Ranking,
+    previous_ranking: Ranking,
 }
 
 impl History {
     fn new(options: Options) -> Self {
         let mut api = Api::new(options.clone());
-        for at in 0..NODES - 2 {
-            api.nodes.insert(node_name(at), pooled(node(&node_name(at), ZONES[at % 3]), Some(at % 2)));
+        for index in 0..NODES - 2 {
+            api.nodes.insert(node_name(index), pooled(node(&node_name(index), ZONES[index % 3]), Some(index % 2)));
         }
-        for at in 0..SETS {
-            let constraints = if at % 2 == 0 { vec![] } else { vec![spread_constraint(ZONE, 1)] };
-            api = api.with_set(&set_name(at), &[("n0", 1), ("n1", 1)]);
-            api.set(&set_name(at)).constraints = constraints;
+        for index in 0..SETS {
+            let constraints = if index % 2 == 0 { vec![] } else { vec![spread_constraint(ZONE, 1)] };
+            api = api.with_set(&set_name(index), &[("n0", 1), ("n1", 1)]);
+            api.set(&set_name(index)).constraints = constraints;
         }
         let cluster = Cluster::new(options, PAUSE_PERIOD);
-        let untold = api.objects().into_iter().collect();
-        let (down, asked, desired, order, last) = Default::default();
-        Self { api, cluster, undelivered: untold, paused: down, exact: true, pending: asked, desired, order, last }
+        let initial_objects = api.objects().into_iter().collect();
+        let (no_pauses, no_writes, desired, order, last) = Default::default();
+        Self {
+            api,
+            cluster,
+            undelivered: initial_objects,
+            paused: no_pauses,
+            is_time_exact: true,
+            pending: no_writes,
+            desired,
+            order,
+            previous_ranking: last,
+        }
     }
 
-    fn pod(&self, at: usize) -> Option<PodName> {
+    fn pod(&self, index: usize) -> Option<PodName> {
         let pods = &self.api.pods;
-        pods.keys().nth(at.checked_rem(pods.len())?).cloned()
+        pods.keys().nth(index.checked_rem(pods.len())?).cloned()
     }
 
-    fn on_pod(&mut self, at: usize, bend: impl FnOnce(&mut KnownPod)) {
-        if let Some(name) = self.pod(at) {
-            self.api.change(&name, bend);
+    fn on_pod(&mut self, index: usize, mutate: impl FnOnce(&mut KnownPod)) {
+        if let Some(name) = self.pod(index) {
+            self.api.change(&name, mutate);
             self.undelivered.push(Object::Pod(name));
         }
     }
 
-    fn on_node(&mut self, at: usize, bend: impl FnOnce(&mut NodeFacts)) {
-        if let Some(facts) = self.api.nodes.get_mut(&node_name(at)) {
-            bend(facts);
-            self.undelivered.push(Object::Node(node_name(at)));
+    fn on_node(&mut self, index: usize, mutate: impl FnOnce(&mut NodeFacts)) {
+        if let Some(facts) = self.api.nodes.get_mut(&node_name(index)) {
+            mutate(facts);
+            self.undelivered.push(Object::Node(node_name(index)));
         }
     }
 
-    fn on_set(&mut self, at: usize, bend: impl FnOnce(&mut SetView)) {
-        let uid: Arc<str> = format!("{}-set", set_name(at)).into();
-        let fresh = || KnownSet { set: set(&set_name(at), 20), deployment: None };
-        bend(&mut self.api.sets.entry(uid.clone()).or_insert_with(fresh).set);
+    fn on_set(&mut self, index: usize, mutate: impl FnOnce(&mut SetView)) {
+        let uid: Arc<str> = format!("{}-set", set_name(index)).into();
+        let new_set = || KnownSet { set: set(&set_name(index), 20), deployment: None };
+        mutate(&mut self.api.sets.entry(uid.clone()).or_insert_with(new_set).set);
         self.undelivered.push(Object::Set(uid));
     }
 
@@ -127,16 +137,16 @@ impl History {
             Step::Write { which } => self.write(which),
             Step::WriteAll => (0..self.cluster.pending_writes().len()).for_each(|at| self.write(at)),
             Step::Tick { seconds } => {
-                let left = SETTLE - 1 - now.as_second().rem_euclid(SETTLE);
-                if left > 0 {
-                    self.exact = false;
-                    self.api.now += SignedDuration::from_secs(seconds.min(left));
+                let seconds_left = SETTLE - 1 - now.as_second().rem_euclid(SETTLE);
+                if seconds_left > 0 {
+                    self.is_time_exact = false;
+                    self.api.now += SignedDuration::from_secs(seconds.min(seconds_left));
                 }
             }
             Step::Settle { settles, seconds } => {
-                let began = now.as_second() - now.as_second().rem_euclid(SETTLE);
-                self.api.now = Timestamp::from_second(began + settles * SETTLE + seconds).unwrap();
-                self.exact = true;
+                let period_start = now.as_second() - now.as_second().rem_euclid(SETTLE);
+                self.api.now = Timestamp::from_second(period_start + settles * SETTLE + seconds).unwrap();
+                self.is_time_exact = true;
                 self.reconcile(0);
             }
             Step::Relist => {
@@ -163,11 +173,11 @@ impl History {
                 let unbound = self.api.pods.iter().filter(|(_, known)| known.pod.node.is_none());
                 let unbound: Vec<PodName> = unbound.map(|(name, _)| name.clone()).collect();
                 let Some(name) = pod.checked_rem(unbound.len()).map(|at| unbound[at].clone()) else { return };
-                let coming = self.api.pods[&name].pod.clone();
+                let unbound_pod = self.api.pods[&name].pod.clone();
                 let node = node_name(node);
-                let value = valued.then(|| self.cluster.value_at_bind(&coming, &node, now)).flatten();
+                let value = valued.then(|| self.cluster.value_at_bind(&unbound_pod, &node, now)).flatten();
                 if valued {
-                    self.cluster.assume(&coming, &node, value, now);
+                    self.cluster.assume(&unbound_pod, &node, value, now);
                 }
                 self.api.bind(&name, &node, value);
                 self.undelivered.push(Object::Pod(name));
@@ -204,11 +214,11 @@ impl History {
     fn apply_object_step(&mut self, step: Step) {
         let now = self.api.now;
         match step {
-            Step::AddNode { node: at, zone, minutes } => {
+            Step::AddNode { node: index, zone, minutes } => {
                 let created = now - SignedDuration::from_mins(minutes);
-                let facts = NodeFacts { created, ..node(&node_name(at), ZONES[zone]) };
-                self.api.nodes.insert(node_name(at), pooled(facts, Some(at % 2)));
-                self.undelivered.push(Object::Node(node_name(at)));
+                let facts = NodeFacts { created, ..node(&node_name(index), ZONES[zone]) };
+                self.api.nodes.insert(node_name(index), pooled(facts, Some(index % 2)));
+                self.undelivered.push(Object::Node(node_name(index)));
             }
             Step::RemoveNode { node } => {
                 self.api.nodes.remove(&node_name(node));
@@ -240,8 +250,8 @@ impl History {
                 }
                 self.undelivered.push(Object::Pool(name));
             }
-            Step::Budget { budget: at, app, exhausted, lets_unready_go, created } => {
-                let name = shop(&format!("b{at}"));
+            Step::Budget { budget: index, app, exhausted, lets_unready_go, created } => {
+                let name = shop(&format!("b{index}"));
                 let budget = Budget {
                     exhausted_since: exhausted.map(|ago| now - SignedDuration::from_secs(ago)),
                     created: now - SignedDuration::from_secs(created),
@@ -269,8 +279,8 @@ impl History {
 
     /// Performs a pending write from the cluster's copy of the pod, which may be stale.
     fn write(&mut self, which: usize) {
-        let asking = self.cluster.pending_writes();
-        let Some(name) = which.checked_rem(asking.len()).and_then(|at| asking.into_iter().nth(at)) else { return };
+        let pending = self.cluster.pending_writes();
+        let Some(name) = which.checked_rem(pending.len()).and_then(|at| pending.into_iter().nth(at)) else { return };
         if self.api.perform(&self.cluster, &name) {
             self.undelivered.push(Object::Pod(name));
         }
@@ -278,25 +288,25 @@ impl History {
 
     /// Delivers the changes in random order, some of them twice, and reconciles.
     fn reconcile(&mut self, seed: u32) {
-        let mut untold = std::mem::take(&mut self.undelivered);
-        untold.sort_by_key(|object| shuffle_key(object, seed));
-        for object in &untold {
+        let mut undelivered = std::mem::take(&mut self.undelivered);
+        undelivered.sort_by_key(|object| shuffle_key(object, seed));
+        for object in &undelivered {
             self.api.sync(&mut self.cluster, object);
         }
         let before = self.cluster.ranking().clone();
-        let look = self.cluster.reconcile(self.api.now);
-        if look.ranked.is_some() {
-            self.last = before;
+        let outcome = self.cluster.reconcile(self.api.now);
+        if outcome.ranked.is_some() {
+            self.previous_ranking = before;
         }
-        for stand_down in &look.pause_changes {
-            match stand_down.until {
-                Some(_) => assert!(self.paused.insert(stand_down.scope.clone()), "paused twice: {stand_down:?}"),
-                None => assert!(self.paused.remove(&stand_down.scope), "was not paused: {stand_down:?}"),
+        for change in &outcome.pause_changes {
+            match change.until {
+                Some(_) => assert!(self.paused.insert(change.scope.clone()), "paused twice: {change:?}"),
+                None => assert!(self.paused.remove(&change.scope), "was not paused: {change:?}"),
             }
         }
-        self.check_pending_writes(&look);
-        self.check_order(&look);
-        if self.exact {
+        self.check_pending_writes(&outcome);
+        self.check_order(&outcome);
+        if self.is_time_exact {
             self.check_against_scratch();
         }
         self.desired = self
@@ -311,26 +321,30 @@ impl History {
     /// Returns whether a node has pods and a rank that none of their values encodes.
     fn has_unwritten_rank(&self) -> bool {
         let occupancy = |node: &str| self.cluster.occupancies.get(node);
-        let is_unsaid = |found: &Occupancy| found.pods > 0 && found.current_rank().is_none();
-        self.cluster.ranking().order().filter_map(occupancy).any(is_unsaid)
+        let is_unwritten =
+            |node_occupancy: &Occupancy| node_occupancy.pods > 0 && node_occupancy.current_rank().is_none();
+        self.cluster.ranking().order().filter_map(occupancy).any(is_unwritten)
     }
 
     /// Checks that the outcome lists every pod whose pending write changed.
-    fn check_pending_writes(&mut self, look: &ReconcileOutcome) {
-        let asking = self.cluster.pending_writes().into_iter().map(|name| {
+    fn check_pending_writes(&mut self, outcome: &ReconcileOutcome) {
+        let current_writes = self.cluster.pending_writes().into_iter().map(|name| {
             let (known, desired) = self.cluster.pending_write(&name.0, &name.1).expect("the write is pending");
             (name.clone(), (known.resource_version.clone(), desired))
         });
-        let asking: BTreeMap<_, _> = asking.collect();
-        for (name, what) in &asking {
-            assert!(look.pods.contains(name) || self.pending.get(name) == Some(what), "unreported: {name:?} {what:?}");
+        let current_writes: BTreeMap<_, _> = current_writes.collect();
+        for (name, pending_write) in &current_writes {
+            assert!(
+                outcome.pods.contains(name) || self.pending.get(name) == Some(pending_write),
+                "unreported: {name:?} {pending_write:?}"
+            );
         }
-        self.pending = asking;
+        self.pending = current_writes;
     }
 
-    fn check_order(&mut self, look: &ReconcileOutcome) {
+    fn check_order(&mut self, outcome: &ReconcileOutcome) {
         let order: Vec<String> = self.cluster.ranking().order().map(str::to_owned).collect();
-        assert_eq!(look.ranked.is_some_and(|ranked| ranked.new_order), order != self.order);
+        assert_eq!(outcome.ranked.is_some_and(|ranked| ranked.new_order), order != self.order);
         self.order = order;
     }
 
@@ -338,10 +352,10 @@ impl History {
         let (pass, names) = self.api.compute_from_scratch(
             &self.cluster,
             &self.paused,
-            RankingHistory { last: Some(&self.last), freed: Some(&self.cluster.freed) },
+            RankingHistory { last: Some(&self.previous_ranking), freed: Some(&self.cluster.freed) },
         );
         assert_eq!(*self.cluster.ranking(), pass.ranking);
-        for (at, name) in names.iter().enumerate() {
+        for (index, name) in names.iter().enumerate() {
             let known = &self.api.pods[name];
             let desired = desired_of(&self.cluster, name);
             let (known_set, written) = (known.pod.set.as_ref(), known.pod.cost_owner.written());
@@ -351,14 +365,14 @@ impl History {
                 assert!(desired == written || before == Some(desired) || desired.is_none(), "{name:?}: {desired:?}");
                 continue;
             }
-            assert_eq!(desired, pass.desired[at], "{known:?}");
-            let asks = self.cluster.pending_writes().contains(name);
-            assert_eq!(asks, pass.writes.contains(&at), "{known:?} should have {desired:?}");
+            assert_eq!(desired, pass.desired[index], "{known:?}");
+            let is_pending = self.cluster.pending_writes().contains(name);
+            assert_eq!(is_pending, pass.writes.contains(&index), "{known:?} should have {desired:?}");
         }
         assert_eq!(self.cluster.pods.all().count(), names.len());
-        let down =
+        let paused_count =
             |is_node: bool| self.paused.iter().filter(|scope| matches!(scope, Scope::Node(_)) == is_node).count();
-        assert_eq!(self.cluster.paused_counts(), (down(true), down(false)));
+        assert_eq!(self.cluster.paused_counts(), (paused_count(true), paused_count(false)));
     }
 }
 
@@ -393,9 +407,9 @@ proptest! {
         options in options(),
     ) {
         let mut world = History::new(options);
-        for (step, looks, seed) in history {
+        for (step, should_reconcile, seed) in history {
             world.step(step);
-            if looks {
+            if should_reconcile {
                 world.reconcile(seed);
             }
         }
@@ -413,18 +427,18 @@ proptest! {
             world.step(step);
         }
         world.step(Step::Settle { settles: 1, seconds: 0 });
-        let (one, other) = (restarted(&world.api, seeds.0), restarted(&world.api, seeds.1));
-        prop_assert_eq!(one.ranking(), other.ranking());
-        prop_assert_eq!(one.pending_writes(), other.pending_writes());
+        let (first, second) = (restarted(&world.api, seeds.0), restarted(&world.api, seeds.1));
+        prop_assert_eq!(first.ranking(), second.ranking());
+        prop_assert_eq!(first.pending_writes(), second.pending_writes());
         for name in world.api.pods.keys() {
-            prop_assert_eq!(desired_of(&one, name), desired_of(&other, name));
-            let known = |name: &PodName| world.api.pods[name].pod.set.as_ref().is_none_or(|uid| world.api.sets.contains_key(uid));
+            prop_assert_eq!(desired_of(&first, name), desired_of(&second, name));
+            let has_known_set = |name: &PodName| world.api.pods[name].pod.set.as_ref().is_none_or(|uid| world.api.sets.contains_key(uid));
             // A process that has run for longer also knows about pauses, unwritten ranks, recently unblocked nodes, and
             // workloads that wrote negative values.
-            let was_steered = world.api.sets.keys().any(|uid| one.set(uid) != world.cluster.set(uid));
-            let knows_more = was_steered || !world.paused.is_empty() || one.paused_counts() != (0, 0) || world.has_unwritten_rank() || !world.cluster.freed.is_empty();
-            if !knows_more && known(name) {
-                prop_assert_eq!(desired_of(&one, name), desired_of(&world.cluster, name));
+            let was_steered = world.api.sets.keys().any(|uid| first.set(uid) != world.cluster.set(uid));
+            let knows_more = was_steered || !world.paused.is_empty() || first.paused_counts() != (0, 0) || world.has_unwritten_rank() || !world.cluster.freed.is_empty();
+            if !knows_more && has_known_set(name) {
+                prop_assert_eq!(desired_of(&first, name), desired_of(&world.cluster, name));
             }
         }
     }
@@ -436,12 +450,12 @@ proptest! {
             world.step(step);
         }
         world.step(Step::Settle { settles: 1, seconds: 0 });
-        let asking = world.cluster.pending_writes();
+        let pending = world.cluster.pending_writes();
         world.api.relist(&mut world.cluster);
-        let look = world.cluster.reconcile(world.api.now);
-        prop_assert_eq!(look.ranked, None);
-        prop_assert_eq!(look.pods, asking);
-        prop_assert_eq!(look.pause_changes, vec![]);
+        let outcome = world.cluster.reconcile(world.api.now);
+        prop_assert_eq!(outcome.ranked, None);
+        prop_assert_eq!(outcome.pods, pending);
+        prop_assert_eq!(outcome.pause_changes, vec![]);
     }
 
     #[test]
@@ -456,7 +470,7 @@ proptest! {
         world.cluster.reconcile(api.now);
         let cluster = &world.cluster;
         prop_assert!(cluster.pods.is_empty() && cluster.sets.is_empty() && cluster.sets_by_deployment.is_empty());
-        prop_assert!(cluster.observed.is_empty() && cluster.nodes.is_empty() && cluster.occupancies.is_empty());
+        prop_assert!(cluster.observed_nodes.is_empty() && cluster.nodes.is_empty() && cluster.occupancies.is_empty());
         prop_assert!(cluster.claims.is_empty() && cluster.claims_by_node.is_empty() && cluster.pools.is_empty());
         prop_assert!(cluster.budgets.names().is_empty() && cluster.freed.is_empty());
     }

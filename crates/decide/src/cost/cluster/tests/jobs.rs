@@ -18,13 +18,13 @@ fn with_runner() -> (Api, Cluster, PodName) {
     (api, cluster, runner)
 }
 
-fn hold(api: &mut Api, cluster: &mut Cluster, runner: &PodName, hold: Option<PodHold>) {
+fn set_hold(api: &mut Api, cluster: &mut Cluster, runner: &PodName, hold: Option<PodHold>) {
     api.change(runner, |known| known.pod.hold = hold);
     api.sync_pod(cluster, runner);
 }
 
 /// Reconciles, performs all writes, and returns how many there were.
-fn writes(api: &mut Api, cluster: &mut Cluster) -> usize {
+fn count_writes(api: &mut Api, cluster: &mut Cluster) -> usize {
     cluster.reconcile(api.now);
     let count = cluster.pending_writes().len();
     api.settle(cluster);
@@ -40,14 +40,14 @@ fn frequent_jobs_remove_rank_only_once() {
     let (mut api, mut cluster, runner) = with_runner();
     let mut written = Vec::new();
     for _ in 0..60 {
-        hold(&mut api, &mut cluster, &runner, Some(PodHold::DoNotDisrupt));
-        written.push(writes(&mut api, &mut cluster));
+        set_hold(&mut api, &mut cluster, &runner, Some(PodHold::DoNotDisrupt));
+        written.push(count_writes(&mut api, &mut cluster));
         api.now += SignedDuration::from_secs(40);
-        hold(&mut api, &mut cluster, &runner, None);
-        written.push(writes(&mut api, &mut cluster));
+        set_hold(&mut api, &mut cluster, &runner, None);
+        written.push(count_writes(&mut api, &mut cluster));
         assert!(is_just_freed(&cluster));
         api.now += SignedDuration::from_secs(20);
-        written.push(writes(&mut api, &mut cluster));
+        written.push(count_writes(&mut api, &mut cluster));
     }
     assert_eq!(written[0], 5, "the rank is removed immediately");
     assert_eq!(written[1..].iter().sum::<usize>(), 0, "{written:?}");
@@ -55,23 +55,23 @@ fn frequent_jobs_remove_rank_only_once() {
 
 #[test]
 fn unblocked_node_is_ranked_again_after_settle() {
-    for (freed, still, again) in [(0, 599, 600), (299, 599, 600), (300, 899, 900)] {
+    for (freed_at, still_protected_at, ranked_at) in [(0, 599, 600), (299, 599, 600), (300, 899, 900)] {
         let (mut api, mut cluster, runner) = with_runner();
-        hold(&mut api, &mut cluster, &runner, Some(PodHold::DoNotDisrupt));
-        writes(&mut api, &mut cluster);
-        api.now = after(freed);
-        hold(&mut api, &mut cluster, &runner, None);
-        for (seconds, expected) in [(freed, 0), (still, 0), (again, 5)] {
+        set_hold(&mut api, &mut cluster, &runner, Some(PodHold::DoNotDisrupt));
+        count_writes(&mut api, &mut cluster);
+        api.now = after(freed_at);
+        set_hold(&mut api, &mut cluster, &runner, None);
+        for (seconds, expected) in [(freed_at, 0), (still_protected_at, 0), (ranked_at, 5)] {
             api.now = after(seconds);
-            assert_eq!(writes(&mut api, &mut cluster), expected, "{freed}, {seconds}");
-            assert_eq!(is_just_freed(&cluster), expected == 0, "{freed}, {seconds}");
+            assert_eq!(count_writes(&mut api, &mut cluster), expected, "{freed_at}, {seconds}");
+            assert_eq!(is_just_freed(&cluster), expected == 0, "{freed_at}, {seconds}");
         }
     }
 }
 
 #[test]
 fn terminated_blocking_pod_also_delays_ranking() {
-    let ends: [fn(&mut Api, &mut Cluster, &PodName); 3] = [
+    let terminations: [fn(&mut Api, &mut Cluster, &PodName); 3] = [
         |api, cluster, runner| {
             api.change(runner, |known| known.pod.terminating = true);
             api.sync_pod(cluster, runner);
@@ -86,26 +86,26 @@ fn terminated_blocking_pod_also_delays_ranking() {
             assert!(!api.pods.contains_key(runner));
         },
     ];
-    for end in ends {
+    for terminate in terminations {
         let (mut api, mut cluster, runner) = with_runner();
-        hold(&mut api, &mut cluster, &runner, Some(PodHold::Unmanaged));
-        writes(&mut api, &mut cluster);
-        end(&mut api, &mut cluster, &runner);
+        set_hold(&mut api, &mut cluster, &runner, Some(PodHold::Unmanaged));
+        count_writes(&mut api, &mut cluster);
+        terminate(&mut api, &mut cluster, &runner);
         cluster.reconcile(api.now);
         assert!(is_just_freed(&cluster));
         // A new process has no such history, and ranks the node normally.
-        let mut begun = api.cluster();
-        begun.reconcile(api.now);
-        assert!(begun.ranking().rank_of("a1").is_some());
+        let mut restarted = api.cluster();
+        restarted.reconcile(api.now);
+        assert!(restarted.ranking().rank_of("a1").is_some());
     }
 }
 
 #[test]
 fn freed_time_clears_on_node_removal_or_clock_set_back() {
     let (mut api, mut cluster, runner) = with_runner();
-    hold(&mut api, &mut cluster, &runner, Some(PodHold::DoNotDisrupt));
-    writes(&mut api, &mut cluster);
-    hold(&mut api, &mut cluster, &runner, None);
+    set_hold(&mut api, &mut cluster, &runner, Some(PodHold::DoNotDisrupt));
+    count_writes(&mut api, &mut cluster);
+    set_hold(&mut api, &mut cluster, &runner, None);
     cluster.reconcile(api.now);
     assert!(is_just_freed(&cluster));
     let mut set_back = cluster.clone();

@@ -37,8 +37,8 @@ fn strip(api: &mut Api, cluster: &mut Cluster, name: &str) {
 
 /// Simulates another controller that sets or removes the values of these pods, the last one 20 seconds later.
 fn foreign_writes(api: &mut Api, cluster: &mut Cluster, names: [&str; 3], value: Option<&str>) {
-    for (at, name) in names.into_iter().enumerate() {
-        if at == 2 {
+    for (index, name) in names.into_iter().enumerate() {
+        if index == 2 {
             api.now += SignedDuration::from_secs(20);
         }
         match value {
@@ -58,10 +58,10 @@ fn set(name: &str) -> Scope {
 
 /// Reconciles, and returns the scopes that were paused and those that resumed.
 fn pause_changes(cluster: &mut Cluster, now: Timestamp) -> (Vec<Scope>, Vec<Scope>) {
-    let (down, back): (Vec<_>, Vec<_>) =
-        cluster.reconcile(now).pause_changes.into_iter().partition(|one| one.until.is_some());
-    let scopes = |stand_downs: Vec<PauseChange>| stand_downs.into_iter().map(|one| one.scope).collect();
-    (scopes(down), scopes(back))
+    let (paused, resumed): (Vec<_>, Vec<_>) =
+        cluster.reconcile(now).pause_changes.into_iter().partition(|change| change.until.is_some());
+    let scopes = |changes: Vec<PauseChange>| changes.into_iter().map(|change| change.scope).collect();
+    (scopes(paused), scopes(resumed))
 }
 
 fn is_paused(cluster: &Cluster, node: &str) -> bool {
@@ -89,7 +89,7 @@ fn controller_is_detected_by_pod_and_set_counts() {
             act(&mut api, &mut cluster, name);
         }
         assert_eq!(pause_changes(&mut cluster, api.now), (expected.clone(), vec![]), "{label}");
-        let count = |is_node: bool| expected.iter().filter(|one| matches!(one, Scope::Node(_)) == is_node).count();
+        let count = |is_node: bool| expected.iter().filter(|scope| matches!(scope, Scope::Node(_)) == is_node).count();
         assert_eq!(cluster.paused_counts(), (count(true), count(false)), "{label}");
         assert_eq!(pause_changes(&mut cluster, api.now), (vec![], vec![]), "{label}: reported once");
     }
@@ -99,22 +99,22 @@ fn controller_is_detected_by_pod_and_set_counts() {
 fn paused_node_loses_values_and_new_pods_get_none() {
     let (mut api, mut cluster) = settled_cluster();
     foreign_writes(&mut api, &mut cluster, ["web-001", "web-002", "api-007"], Some("5"));
-    let look = cluster.reconcile(api.now);
-    assert_eq!(look.pause_changes, [PauseChange { scope: node("a1"), until: Some(api.now + PAUSE_PERIOD) }]);
+    let outcome = cluster.reconcile(api.now);
+    assert_eq!(outcome.pause_changes, [PauseChange { scope: node("a1"), until: Some(api.now + PAUSE_PERIOD) }]);
     assert!(is_paused(&cluster, "a1") && !is_paused(&cluster, "b1"));
     let others = ["web-003", "api-008", "api-009"].map(shop);
     for name in &others {
-        assert!(look.pods.contains(name), "{name:?} is reported");
+        assert!(outcome.pods.contains(name), "{name:?} is reported");
         assert_eq!(cluster.pending_write(&name.0, &name.1).map(|(_, value)| value), Some(None), "{name:?}");
     }
-    let coming = api.create("api");
-    assert_eq!(cluster.value_at_bind(&api.pods[&coming].pod, "a1", api.now), None);
-    assert!(cluster.value_at_bind(&api.pods[&coming].pod, "b1", api.now).is_some());
+    let unbound = api.create("api");
+    assert_eq!(cluster.value_at_bind(&api.pods[&unbound].pod, "a1", api.now), None);
+    assert!(cluster.value_at_bind(&api.pods[&unbound].pod, "b1", api.now).is_some());
     // The pause also applies to tiers, which are otherwise written on protected nodes.
     api.set("api").constraints = vec![spread_constraint(ZONE, 1)];
     api.sync_all(&mut cluster);
     cluster.reconcile(api.now);
-    assert_eq!(cluster.value_at_bind(&api.pods[&coming].pod, "a1", api.now), None);
+    assert_eq!(cluster.value_at_bind(&api.pods[&unbound].pod, "a1", api.now), None);
     api.settle(&mut cluster);
     for name in &others {
         assert_eq!(api.pods[name].present, None, "{name:?}");
@@ -128,27 +128,27 @@ fn paused_node_loses_values_and_new_pods_get_none() {
 fn paused_set_loses_values_on_every_node() {
     let (mut api, mut cluster) = settled_cluster();
     foreign_writes(&mut api, &mut cluster, ["web-001", "web-002", "web-004"], Some("5"));
-    let look = cluster.reconcile(api.now);
-    assert_eq!(look.pause_changes, [PauseChange { scope: set("web"), until: Some(api.now + PAUSE_PERIOD) }]);
+    let outcome = cluster.reconcile(api.now);
+    assert_eq!(outcome.pause_changes, [PauseChange { scope: set("web"), until: Some(api.now + PAUSE_PERIOD) }]);
     for name in ["web-003", "web-005", "web-006"] {
-        assert!(look.pods.contains(&shop(name)), "{name} is reported");
+        assert!(outcome.pods.contains(&shop(name)), "{name} is reported");
         assert_eq!(cluster.pending_write("shop", name).map(|(_, value)| value), Some(None), "{name}");
     }
     for name in ["api-007", "api-008", "api-009"] {
         assert_eq!(cluster.pending_write("shop", name), None, "{name} belongs to a ReplicaSet that is not paused");
     }
-    let coming = api.create("web");
-    assert_eq!(cluster.value_at_bind(&api.pods[&coming].pod, "b1", api.now), None);
+    let unbound = api.create("web");
+    assert_eq!(cluster.value_at_bind(&api.pods[&unbound].pod, "b1", api.now), None);
     // The pause survives scaling and a re-list.
     api.set("web").replicas = 4;
     api.relist(&mut cluster);
     cluster.reconcile(api.now);
-    assert_eq!(cluster.value_at_bind(&api.pods[&coming].pod, "b1", api.now), None);
+    assert_eq!(cluster.value_at_bind(&api.pods[&unbound].pod, "b1", api.now), None);
     // It also survives the ReplicaSet being removed and added again.
     cluster.remove_set("web-set");
     api.sync(&mut cluster, &Object::Set("web-set".into()));
     cluster.reconcile(api.now);
-    assert_eq!(cluster.value_at_bind(&api.pods[&coming].pod, "b1", api.now), None);
+    assert_eq!(cluster.value_at_bind(&api.pods[&unbound].pod, "b1", api.now), None);
     assert!(cluster.set("web-set").is_some_and(|set| set.paused));
 }
 
@@ -174,11 +174,11 @@ fn resumes_and_rewrites_values_after_quiet_period() {
     rewrite(&mut api, &mut cluster, "web-001", "6");
     api.settle(&mut cluster);
     assert_eq!(cluster.next_reconcile(after(700)), after(850), "the end of the pause should trigger a reconcile");
-    for (seconds, is_over) in [(600, false), (849, false), (850, true)] {
+    for (seconds, is_expired) in [(600, false), (849, false), (850, true)] {
         api.now = after(seconds);
-        let expected = if is_over { vec![node("a1")] } else { vec![] };
+        let expected = if is_expired { vec![node("a1")] } else { vec![] };
         assert_eq!(pause_changes(&mut cluster, api.now), (vec![], expected), "{seconds}");
-        assert_eq!(is_paused(&cluster, "a1"), !is_over, "{seconds}");
+        assert_eq!(is_paused(&cluster, "a1"), !is_expired, "{seconds}");
     }
     assert_eq!(cluster.paused_counts(), (0, 0));
     let others = ["web-003", "api-008", "api-009"].map(shop);
@@ -186,8 +186,8 @@ fn resumes_and_rewrites_values_after_quiet_period() {
     api.settle(&mut cluster);
     // More foreign writes double the pause.
     foreign_writes(&mut api, &mut cluster, ["web-003", "api-008", "api-009"], Some("5"));
-    let look = cluster.reconcile(api.now);
-    assert_eq!(look.pause_changes, [PauseChange { scope: node("a1"), until: Some(api.now + PAUSE_PERIOD * 2) }]);
+    let outcome = cluster.reconcile(api.now);
+    assert_eq!(outcome.pause_changes, [PauseChange { scope: node("a1"), until: Some(api.now + PAUSE_PERIOD * 2) }]);
 }
 
 #[test]
@@ -198,8 +198,8 @@ fn paused_set_resumes() {
     api.settle(&mut cluster);
     api.now += PAUSE_PERIOD;
     assert_eq!(pause_changes(&mut cluster, api.now), (vec![], vec![set("web")]));
-    let all: BTreeSet<_> = (1..=6).map(|at| shop(&format!("web-{at:03}"))).collect();
-    assert_eq!(cluster.pending_writes(), all, "a removed value does not become foreign");
+    let web_pods: BTreeSet<_> = (1..=6).map(|index| shop(&format!("web-{index:03}"))).collect();
+    assert_eq!(cluster.pending_writes(), web_pods, "a removed value does not become foreign");
 }
 
 #[test]
@@ -265,8 +265,8 @@ fn writes_by_other_belay_features_do_not_extend_pause() {
 #[test]
 fn values_never_owned_do_not_cause_pause() {
     let (mut api, mut cluster) = settled_cluster();
-    for number in 0..5 {
-        let name = api.create(if number % 2 == 0 { "web" } else { "api" });
+    for index in 0..5 {
+        let name = api.create(if index % 2 == 0 { "web" } else { "api" });
         api.bind(&name, "a1", None);
         api.sync_pod(&mut cluster, &name);
         rewrite(&mut api, &mut cluster, &name.1, "5");
@@ -299,25 +299,25 @@ fn edits_found_at_startup_do_not_cause_pause() {
     foreign_writes(&mut api, &mut cluster, ["web-001", "web-002", "api-007"], Some("5"));
     assert_eq!(pause_changes(&mut cluster, api.now), (vec![node("a1")], vec![]));
     // A new process starts before Belay has given up any of the rewritten pods.
-    let mut begun = Cluster::new(api.options.clone(), PAUSE_PERIOD);
+    let mut restarted = Cluster::new(api.options.clone(), PAUSE_PERIOD);
     for object in api.objects() {
         api.now += SignedDuration::from_secs(20);
-        api.sync(&mut begun, &object);
+        api.sync(&mut restarted, &object);
     }
-    assert_eq!(pause_changes(&mut begun, api.now), (vec![], vec![]));
+    assert_eq!(pause_changes(&mut restarted, api.now), (vec![], vec![]));
     let yielded = ["web-001", "web-002", "api-007"].map(shop);
-    assert_eq!(begun.pending_writes(), BTreeSet::from(yielded));
+    assert_eq!(restarted.pending_writes(), BTreeSet::from(yielded));
     // New foreign writes do cause a pause.
-    api.settle(&mut begun);
-    foreign_writes(&mut api, &mut begun, ["web-003", "api-008", "api-009"], Some("5"));
-    assert_eq!(pause_changes(&mut begun, api.now), (vec![node("a1")], vec![]));
+    api.settle(&mut restarted);
+    foreign_writes(&mut api, &mut restarted, ["web-003", "api-008", "api-009"], Some("5"));
+    assert_eq!(pause_changes(&mut restarted, api.now), (vec![node("a1")], vec![]));
 }
 
 #[test]
 fn bulk_edit_causes_pause_only_if_repeated() {
     let (mut api, mut cluster) = settled_cluster();
-    for at in 1..=6 {
-        rewrite(&mut api, &mut cluster, &format!("web-{at:03}"), "5");
+    for index in 1..=6 {
+        rewrite(&mut api, &mut cluster, &format!("web-{index:03}"), "5");
     }
     api.settle(&mut cluster);
     api.now += SignedDuration::from_secs(60);
@@ -326,12 +326,12 @@ fn bulk_edit_causes_pause_only_if_repeated() {
     let name = api.create("web");
     api.bind(&name, "a1", Some(-1024));
     api.sync_pod(&mut cluster, &name);
-    let mut other = (api.clone(), cluster.clone());
+    let mut fork = (api.clone(), cluster.clone());
     rewrite(&mut api, &mut cluster, &name.1, "5");
     assert_eq!(pause_changes(&mut cluster, api.now), (vec![set("web")], vec![]));
     // Or it can change a value that is already foreign.
-    rewrite(&mut other.0, &mut other.1, "web-001", "6");
-    assert_eq!(pause_changes(&mut other.1, api.now), (vec![set("web")], vec![]));
+    rewrite(&mut fork.0, &mut fork.1, "web-001", "6");
+    assert_eq!(pause_changes(&mut fork.1, api.now), (vec![set("web")], vec![]));
 }
 
 #[test]
@@ -354,26 +354,26 @@ fn pause_expires_between_full_reconciles() {
     cluster.reconcile(api.now);
     assert_eq!((cluster.next_reconcile(api.now), cluster.pending_writes()), (after(620), BTreeSet::new()));
     api.now = after(620);
-    let look = cluster.reconcile(api.now);
-    assert_eq!(look.pause_changes, [PauseChange { scope: set("web"), until: None }]);
-    assert_eq!(look.pods.len(), 6, "{:?}", look.pods);
+    let outcome = cluster.reconcile(api.now);
+    assert_eq!(outcome.pause_changes, [PauseChange { scope: set("web"), until: None }]);
+    assert_eq!(outcome.pods.len(), 6, "{:?}", outcome.pods);
 }
 
 #[test]
 fn pause_length_resets_after_long_quiet_period() {
     for (minutes, doubled) in [(0, true), (19, true), (20, false)] {
         let (mut api, mut cluster) = settled_cluster();
-        let comes = |api: &mut Api, cluster: &mut Cluster| {
+        let trigger_pause = |api: &mut Api, cluster: &mut Cluster| {
             foreign_writes(api, cluster, ["web-001", "web-002", "web-004"], None);
-            cluster.reconcile(api.now).pause_changes.first().and_then(|stand_down| stand_down.until)
+            cluster.reconcile(api.now).pause_changes.first().and_then(|change| change.until)
         };
-        assert_eq!(comes(&mut api, &mut cluster), Some(api.now + PAUSE_PERIOD));
+        assert_eq!(trigger_pause(&mut api, &mut cluster), Some(api.now + PAUSE_PERIOD));
         api.settle(&mut cluster);
         api.now += PAUSE_PERIOD;
         api.settle(&mut cluster);
         api.now += SignedDuration::from_mins(minutes);
         api.settle(&mut cluster);
         let expected = PAUSE_PERIOD * if doubled { 2 } else { 1 };
-        assert_eq!(comes(&mut api, &mut cluster), Some(api.now + expected), "{minutes} minutes");
+        assert_eq!(trigger_pause(&mut api, &mut cluster), Some(api.now + expected), "{minutes} minutes");
     }
 }

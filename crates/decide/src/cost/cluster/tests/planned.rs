@@ -16,8 +16,8 @@ fn three_nodes() -> (Api, Cluster) {
 }
 
 /// Publishes one plan per minute, cycling through `planned_nodes`. Returns the number of writes.
-fn plans(api: &mut Api, cluster: &mut Cluster, minutes: usize, winners: &[&[&str]]) -> usize {
-    let each = winners.iter().cycle().take(minutes).map(|nodes| {
+fn publish_plans(api: &mut Api, cluster: &mut Cluster, minutes: usize, planned_nodes: &[&[&str]]) -> usize {
+    let writes_per_minute = planned_nodes.iter().cycle().take(minutes).map(|nodes| {
         cluster.put_plan(&nodes.iter().map(|node| (*node).into()).collect::<Vec<_>>(), api.now);
         api.now += SignedDuration::from_mins(1);
         cluster.reconcile(api.now);
@@ -25,7 +25,7 @@ fn plans(api: &mut Api, cluster: &mut Cluster, minutes: usize, winners: &[&[&str
         api.settle(cluster);
         writes
     });
-    each.sum()
+    writes_per_minute.sum()
 }
 
 fn order(cluster: &Cluster) -> Vec<&str> {
@@ -35,30 +35,38 @@ fn order(cluster: &Cluster) -> Vec<&str> {
 #[test]
 fn consistently_planned_node_ranks_first_until_dropped() {
     let (mut api, mut cluster) = three_nodes();
-    assert_eq!(plans(&mut api, &mut cluster, 5, &[&["full"]]), 0);
-    assert_eq!(plans(&mut api, &mut cluster, 6, &[&["full"]]), 20, "expected one write per pod on the planned node");
+    assert_eq!(publish_plans(&mut api, &mut cluster, 5, &[&["full"]]), 0);
+    assert_eq!(
+        publish_plans(&mut api, &mut cluster, 6, &[&["full"]]),
+        20,
+        "expected one write per pod on the planned node"
+    );
     assert_eq!(order(&cluster), ["full", "spare", "half"]);
-    assert_eq!(plans(&mut api, &mut cluster, 5, &[&[]]), 0);
-    assert_eq!(plans(&mut api, &mut cluster, 6, &[&[]]), 20);
+    assert_eq!(publish_plans(&mut api, &mut cluster, 5, &[&[]]), 0);
+    assert_eq!(publish_plans(&mut api, &mut cluster, 6, &[&[]]), 20);
     assert_eq!(order(&cluster), ["spare", "half", "full"]);
 }
 
 #[test]
 fn flapping_plan_causes_no_writes() {
     let (mut api, mut cluster) = three_nodes();
-    let wavering: [&[&str]; 4] = [&["full"], &["full"], &["half"], &[]];
-    assert_eq!(plans(&mut api, &mut cluster, 60, &wavering), 0);
-    plans(&mut api, &mut cluster, 11, &[&["full"]]);
-    assert_eq!(plans(&mut api, &mut cluster, 60, &wavering), 0, "expected no writes while the node ranks first");
+    let flapping: [&[&str]; 4] = [&["full"], &["full"], &["half"], &[]];
+    assert_eq!(publish_plans(&mut api, &mut cluster, 60, &flapping), 0);
+    publish_plans(&mut api, &mut cluster, 11, &[&["full"]]);
+    assert_eq!(
+        publish_plans(&mut api, &mut cluster, 60, &flapping),
+        0,
+        "expected no writes while the node ranks first"
+    );
 }
 
 #[test]
 fn new_process_keeps_planned_order() {
     let (mut api, mut cluster) = three_nodes();
-    plans(&mut api, &mut cluster, 11, &[&["full"]]);
-    let mut next = api.cluster();
-    assert_eq!(plans(&mut api, &mut next, 20, &[&["full"]]), 0);
-    assert_eq!(order(&next)[0], "full");
+    publish_plans(&mut api, &mut cluster, 11, &[&["full"]]);
+    let mut restarted = api.cluster();
+    assert_eq!(publish_plans(&mut api, &mut restarted, 20, &[&["full"]]), 0);
+    assert_eq!(order(&restarted)[0], "full");
 }
 
 #[test]
@@ -67,6 +75,6 @@ fn blocking_pod_keeps_planned_node_unranked() {
     let runner = api.run("web", "full");
     api.change(&runner, |known| known.pod.hold = Some(PodHold::DoNotDisrupt));
     api.sync_pod(&mut cluster, &runner);
-    plans(&mut api, &mut cluster, 11, &[&["full"]]);
+    publish_plans(&mut api, &mut cluster, 11, &[&["full"]]);
     assert_eq!(order(&cluster), ["spare", "half"]);
 }

@@ -5,7 +5,7 @@ use super::api::*;
 use crate::testing::after;
 
 /// Creates the Karpenter node `own`, and the emptier node `fixed` in a node group.
-fn mixed(pools: &[&str]) -> Api {
+fn mixed_cluster(pools: &[&str]) -> Api {
     let pools = (!pools.is_empty()).then(|| pools.iter().copied().map(Into::into).collect());
     let mut api = Api::new(Options { pools, ..Options::default() }).with_nodes(&[("own", "a"), ("fixed", "a")]);
     api.node("own").pool = Some("general".into());
@@ -24,7 +24,7 @@ fn order(api: &Api, cluster: &mut Cluster) -> String {
 #[test]
 fn node_group_alongside_karpenter_is_ranked_only_if_listed() {
     for (pools, expected) in [(&[][..], "own"), (&["sys*"], "fixed"), (&["*"], "fixed own")] {
-        let api = mixed(pools);
+        let api = mixed_cluster(pools);
         assert_eq!(order(&api, &mut api.cluster()), expected, "{pools:?}");
     }
 }
@@ -32,7 +32,7 @@ fn node_group_alongside_karpenter_is_ranked_only_if_listed() {
 #[test]
 fn never_consolidated_pool_is_ranked_only_by_exact_name() {
     for (pools, expected) in [(&[][..], ""), (&["gen*"], ""), (&["general"], "own")] {
-        let mut api = mixed(pools);
+        let mut api = mixed_cluster(pools);
         api.pools.insert("general".into(), true);
         assert_eq!(order(&api, &mut api.cluster()), expected, "{pools:?}");
     }
@@ -40,12 +40,12 @@ fn never_consolidated_pool_is_ranked_only_by_exact_name() {
 
 #[test]
 fn node_group_is_ranked_when_draining_or_without_karpenter() {
-    let bends: [fn(&mut Api); 2] = [|api| api.node("fixed").node.unschedulable = true, |api| api.pools.clear()];
-    for bend in bends {
-        let mut api = mixed(&[]);
+    let mutations: [fn(&mut Api); 2] = [|api| api.node("fixed").node.unschedulable = true, |api| api.pools.clear()];
+    for mutate in mutations {
+        let mut api = mixed_cluster(&[]);
         let mut cluster = api.cluster();
         assert_eq!(order(&api, &mut cluster), "own");
-        bend(&mut api);
+        mutate(&mut api);
         assert_eq!(order(&api, &mut cluster), "fixed own");
     }
 }
@@ -53,7 +53,7 @@ fn node_group_is_ranked_when_draining_or_without_karpenter() {
 #[test]
 fn node_being_removed_is_ranked_despite_blocking_budget() {
     for (leaving, drifted, expected) in [(false, false, ""), (true, false, "own"), (false, true, "own")] {
-        let mut api = mixed(&[]);
+        let mut api = mixed_cluster(&[]);
         api.budgets.insert(shop("web"), Budget { exhausted_since: Some(after(-900)), ..budget("web", ("app", "web")) });
         api.node("own").leaving = leaving;
         api.node("own").drifted = drifted;

@@ -69,21 +69,21 @@ fn never_consolidated_pool_protects_only_its_nodes() {
     let mut cluster = api.cluster();
     let verdicts = |cluster: &mut Cluster| {
         cluster.reconcile(after(0));
-        let of = |node| match cluster.ranking().verdict(node) {
+        let keep_reason = |node| match cluster.ranking().verdict(node) {
             Some(Verdict::Protected(Protection::Node(keep))) => Some(*keep),
             _ => None,
         };
-        ["a1", "a2", "a3"].map(of)
+        ["a1", "a2", "a3"].map(keep_reason)
     };
-    let (off, own) = (Some(KeepReason::ConsolidationOff), Some(KeepReason::DoNotDisrupt));
-    assert_eq!(verdicts(&mut cluster), [None, own, None]);
+    let (off, annotated) = (Some(KeepReason::ConsolidationOff), Some(KeepReason::DoNotDisrupt));
+    assert_eq!(verdicts(&mut cluster), [None, annotated, None]);
     cluster.put_pool("still", true);
-    assert_eq!(verdicts(&mut cluster), [off, own, None], "the node's annotation takes precedence");
+    assert_eq!(verdicts(&mut cluster), [off, annotated, None], "the node's annotation takes precedence");
     cluster.put_pool("other", true);
     cluster.retain_pools(&HashSet::from(["still".into()]));
-    assert_eq!(verdicts(&mut cluster), [off, own, None]);
+    assert_eq!(verdicts(&mut cluster), [off, annotated, None]);
     cluster.retain_pools(&HashSet::from(["other".into()]));
-    assert_eq!(verdicts(&mut cluster), [None, own, None]);
+    assert_eq!(verdicts(&mut cluster), [None, annotated, None]);
 }
 
 #[test]
@@ -94,22 +94,22 @@ fn pods_of_detached_set_are_not_related_pods() {
         known.deployment = Some("web-deployment".into());
     }
     let mut cluster = api.cluster();
-    let first = |cluster: &Cluster| -> Vec<String> {
+    let first_batch = |cluster: &Cluster| -> Vec<String> {
         let batches = cluster.removal_order("new-set", after(0));
         batches[0].iter().map(|pod| pod.name.to_string()).collect()
     };
     // This pod shares its node with another pod of the same workload.
-    assert_eq!(first(&cluster), ["new-002"]);
+    assert_eq!(first_batch(&cluster), ["new-002"]);
     for deployment in [None, Some("another-deployment".into())] {
         api.sets.get_mut("old-set").unwrap().deployment = deployment;
         api.sync(&mut cluster, &Object::Set("old-set".into()));
-        assert_eq!(first(&cluster).len(), 2, "the two pods should tie without the related pod");
+        assert_eq!(first_batch(&cluster).len(), 2, "the two pods should tie without the related pod");
     }
     api.sets.get_mut("old-set").unwrap().deployment = Some("web-deployment".into());
     api.sync(&mut cluster, &Object::Set("old-set".into()));
-    assert_eq!(first(&cluster), ["new-002"], "the reattached ReplicaSet's pod should be related again");
+    assert_eq!(first_batch(&cluster), ["new-002"], "the reattached ReplicaSet's pod should be related again");
     cluster.remove_set("old-set");
-    assert_eq!(first(&cluster).len(), 2);
+    assert_eq!(first_batch(&cluster).len(), 2);
 }
 
 #[test]
@@ -134,9 +134,9 @@ fn removal_order_uses_current_values() {
         let batches = cluster.removal_order("web-set", now).into_iter();
         batches.map(|batch| batch.iter().map(|pod| pod.name.to_string()).collect()).collect()
     };
-    let mut doubled = names(&cluster, api.now);
-    doubled[0].sort();
-    assert_eq!(doubled, [vec!["web-001", "web-002"], vec!["web-003"]]);
+    let mut default_order = names(&cluster, api.now);
+    default_order[0].sort();
+    assert_eq!(default_order, [vec!["web-001", "web-002"], vec!["web-003"]]);
     annotate(api.pod(&shop("web-003")), Some("-5"), None);
     annotate(api.pod(&shop("web-001")), Some("5"), None);
     api.sync_all(&mut cluster);
@@ -204,11 +204,11 @@ fn pods_of_unknown_set_keep_their_values() {
     api.settle(&mut cluster);
     let set = api.sets.remove("web-set").expect("the ReplicaSet exists");
     // A new process that has not observed the ReplicaSet yet.
-    let mut begun = api.cluster();
-    begun.reconcile(api.now);
-    assert_eq!(begun.pending_writes(), BTreeSet::new(), "the pods should keep their values");
+    let mut restarted = api.cluster();
+    restarted.reconcile(api.now);
+    assert_eq!(restarted.pending_writes(), BTreeSet::new(), "the pods should keep their values");
     api.node("a1").keep = Some(KeepReason::DoNotDisrupt);
-    for cluster in [&mut cluster, &mut begun] {
+    for cluster in [&mut cluster, &mut restarted] {
         api.relist(cluster);
         cluster.reconcile(api.now);
         assert_eq!(cluster.pending_writes(), BTreeSet::new(), "a pod should keep its value if its node changes");
@@ -235,8 +235,8 @@ fn pod_value_follows_its_current_owner() {
             &BTreeSet::new(),
             RankingHistory { last: Some(cluster.ranking()), freed: None },
         );
-        for (at, name) in names.iter().enumerate() {
-            assert_eq!(desired_of(&cluster, name), pass.desired[at], "{name:?} of {set:?}");
+        for (index, name) in names.iter().enumerate() {
+            assert_eq!(desired_of(&cluster, name), pass.desired[index], "{name:?} of {set:?}");
         }
         desired_of(&cluster, &name)
     };
@@ -251,20 +251,20 @@ fn pod_value_follows_its_current_owner() {
 fn only_ranks_mode_reports_no_pods() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("b1", "b")]);
     api = api.with_set("web", &[("a1", 1), ("b1", 1)]);
-    let mut whole = api.cluster();
-    whole.reconcile(api.now);
-    let mut ranks = Cluster::new(api.options.clone(), PAUSE_PERIOD).only_ranks();
-    api.sync_all(&mut ranks);
-    let look = ranks.reconcile(api.now);
-    assert!(look.ranked.is_some() && look.pods.is_empty());
-    assert!(ranks.dirty.sets.is_empty() && ranks.dirty.pods.is_empty());
-    assert_eq!(ranks.ranking(), whole.ranking());
+    let mut full_cluster = api.cluster();
+    full_cluster.reconcile(api.now);
+    let mut ranks_only = Cluster::new(api.options.clone(), PAUSE_PERIOD).only_ranks();
+    api.sync_all(&mut ranks_only);
+    let outcome = ranks_only.reconcile(api.now);
+    assert!(outcome.ranked.is_some() && outcome.pods.is_empty());
+    assert!(ranks_only.dirty.sets.is_empty() && ranks_only.dirty.pods.is_empty());
+    assert_eq!(ranks_only.ranking(), full_cluster.ranking());
     let name = api.create("web");
-    api.sync_pod(&mut ranks, &name);
-    let coming = &api.pods[&name].pod;
-    let rank = whole.ranking().rank_of("a1");
+    api.sync_pod(&mut ranks_only, &name);
+    let unbound_pod = &api.pods[&name].pod;
+    let rank = full_cluster.ranking().rank_of("a1");
     assert!(rank.is_some());
-    assert_eq!(ranks.value_at_bind(coming, "a1", api.now), rank);
+    assert_eq!(ranks_only.value_at_bind(unbound_pod, "a1", api.now), rank);
 }
 
 #[test]
@@ -285,22 +285,22 @@ fn queries_reflect_updates() {
     assert_eq!(cluster.pending_write("shop", "web-009"), None);
     assert_eq!(cluster.pending_write("far", "web-001"), None);
     // A pod can get a value on a ranked node, or on any node if its ReplicaSet is spread.
-    let may = |cluster: &Cluster| {
+    let may_have_values = |cluster: &Cluster| {
         [("web-set", "a1"), ("web-set", "b1"), ("x-set", "a1")].map(|(set, node)| cluster.may_have_value(set, node))
     };
-    assert_eq!(may(&cluster), [true, false, false]);
+    assert_eq!(may_have_values(&cluster), [true, false, false]);
     api.set("web").constraints = vec![spread_constraint(ZONE, 1)];
     api.sync_all(&mut cluster);
-    assert_eq!(may(&cluster), [true, true, false]);
+    assert_eq!(may_have_values(&cluster), [true, true, false]);
     api.set("web").replicas = 1;
     api.sync_all(&mut cluster);
-    assert_eq!(may(&cluster), [false, false, false]);
+    assert_eq!(may_have_values(&cluster), [false, false, false]);
     api.options.span_zones = true;
     api.set("web").constraints.clear();
     api.set("web").replicas = 2;
     let mut spanning = api.cluster();
     spanning.reconcile(api.now);
-    assert_eq!(may(&spanning), [true, true, false]);
+    assert_eq!(may_have_values(&spanning), [true, true, false]);
 }
 
 #[test]
@@ -309,7 +309,7 @@ fn assumed_binding_lasts_30s_in_either_clock_direction() {
     let name = api.create("web");
     cluster.assume(&api.pods[&name].pod, "a1", None, api.now);
     for (seconds, expected) in [(-3600, false), (-30, false), (-1, true), (0, true), (29, true), (30, false)] {
-        let is_unexpired = cluster.assumed.values().any(|assumed| assumed.is_unexpired(after(seconds)));
+        let is_unexpired = cluster.assumed_pods.values().any(|assumed| assumed.is_unexpired(after(seconds)));
         assert_eq!(is_unexpired, expected, "{seconds}");
     }
 }
@@ -317,14 +317,14 @@ fn assumed_binding_lasts_30s_in_either_clock_direction() {
 #[test]
 fn changes_between_reconcile_steps_are_not_lost() {
     // More nodes and ReplicaSets than one step processes.
-    let names: Vec<String> = (0..70).map(|at| format!("n{at:02}")).collect();
+    let names: Vec<String> = (0..70).map(|index| format!("n{index:02}")).collect();
     let nodes: Vec<(&str, &str)> = names.iter().map(|name| (&**name, "a")).collect();
     let mut api = Api::new(Options { max_nodes: 10, ..Options::default() }).with_nodes(&nodes);
-    for (at, name) in names.iter().enumerate() {
-        api = api.with_set(&format!("s{}", at % 20), &[(name, 1 + at % 3), (&names[0], 1)]);
+    for (index, name) in names.iter().enumerate() {
+        api = api.with_set(&format!("s{}", index % 20), &[(name, 1 + index % 3), (&names[0], 1)]);
     }
-    let mut begun = api.cluster();
-    begun.reconcile(api.now);
+    let mut initial = api.cluster();
+    initial.reconcile(api.now);
     // Force a full reconcile.
     api.now = after(600);
     let late = api.run("s3", "n07");
@@ -335,19 +335,19 @@ fn changes_between_reconcile_steps_are_not_lost() {
     };
     let mut steps = 0;
     loop {
-        let (mut one, mut other) = (begun.clone(), begun.clone());
-        one.reconcile(api.now);
-        change(&mut one);
-        one.reconcile(api.now);
+        let (mut sequential, mut interleaved) = (initial.clone(), initial.clone());
+        sequential.reconcile(api.now);
+        change(&mut sequential);
+        sequential.reconcile(api.now);
         let mut progress = ReconcileProgress::default();
-        let done = (0..steps).any(|_| other.reconcile_step(&mut progress, api.now).is_some());
-        change(&mut other);
-        while !done && other.reconcile_step(&mut progress, api.now).is_none() {}
-        other.reconcile(api.now);
-        assert_eq!(group_of(&other, "n50"), Some(Group::Draining), "after {steps} steps");
+        let done = (0..steps).any(|_| interleaved.reconcile_step(&mut progress, api.now).is_some());
+        change(&mut interleaved);
+        while !done && interleaved.reconcile_step(&mut progress, api.now).is_none() {}
+        interleaved.reconcile(api.now);
+        assert_eq!(group_of(&interleaved, "n50"), Some(Group::Draining), "after {steps} steps");
         assert_eq!(
-            (one.ranking(), one.pending_writes()),
-            (other.ranking(), other.pending_writes()),
+            (sequential.ranking(), sequential.pending_writes()),
+            (interleaved.ranking(), interleaved.pending_writes()),
             "after {steps} steps"
         );
         if done {

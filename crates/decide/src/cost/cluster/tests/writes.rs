@@ -43,8 +43,8 @@ fn change() -> impl Strategy<Value = Change> {
     ]
 }
 
-fn zone(at: usize) -> &'static str {
-    ["a", "b", "c"][at % 3]
+fn zone(index: usize) -> &'static str {
+    ["a", "b", "c"][index % 3]
 }
 
 fn apply(api: &mut Api, change: &Change) {
@@ -65,8 +65,8 @@ fn apply(api: &mut Api, change: &Change) {
         }
         Change::RemovePods { node, count } => {
             let on_node = api.pods.iter().filter(|(_, known)| known.pod.node.as_deref() == Some(&name(node)));
-            let gone: Vec<PodName> = on_node.map(|(name, _)| name.clone()).take(*count).collect();
-            api.pods.retain(|name, _| !gone.contains(name));
+            let removed: Vec<PodName> = on_node.map(|(name, _)| name.clone()).take(*count).collect();
+            api.pods.retain(|name, _| !removed.contains(name));
         }
         Change::Constrain { set, skew } => {
             let constraints = if *skew == 0 { Vec::new() } else { vec![spread_constraint(ZONE, *skew)] };
@@ -79,7 +79,7 @@ fn apply(api: &mut Api, change: &Change) {
 
 prop_compose! {
     /// Generates a settled cluster. Each pod is given as ReplicaSet, node, and whether the pod is new.
-    fn at_rest(is_spread: bool)(
+    fn settled_cluster(is_spread: bool)(
         pods in vec((0..3_usize, 0..6_usize, any::<bool>()), 0..40),
         spread in vec(if is_spread { 1..4_usize } else { 0..1 }, 3),
         max_nodes in prop_oneof![2..7_usize, Just(50)],
@@ -113,12 +113,12 @@ prop_compose! {
 }
 
 /// Returns the desired value of every pod with a pending write.
-fn wanted(cluster: &Cluster) -> BTreeMap<PodName, Option<i32>> {
-    let asked = |name: PodName| {
+fn pending_values(cluster: &Cluster) -> BTreeMap<PodName, Option<i32>> {
+    let with_value = |name: PodName| {
         let (_, value) = cluster.pending_write(&name.0, &name.1).expect("the write is pending");
         (name, value)
     };
-    cluster.pending_writes().into_iter().map(asked).collect()
+    cluster.pending_writes().into_iter().map(with_value).collect()
 }
 
 proptest! {
@@ -126,7 +126,7 @@ proptest! {
 
     #[test]
     fn desired_values_are_stable_under_any_write_order(
-        (mut api, mut cluster) in at_rest(false),
+        (mut api, mut cluster) in settled_cluster(false),
         change in change(),
         picks in vec((any::<prop::sample::Index>(), any::<bool>(), any::<bool>()), 150),
     ) {
@@ -135,36 +135,36 @@ proptest! {
         }
         apply(&mut api, &change);
         api.relist(&mut cluster);
-        let look = cluster.reconcile(api.now);
-        let decided = wanted(&cluster);
-        let mut left: Vec<PodName> = decided.keys().cloned().collect();
-        let mut unseen: Vec<PodName> = Vec::new();
-        for (pick, sees, looks) in picks {
-            if !left.is_empty() {
-                let name = left.swap_remove(pick.index(left.len()));
+        let outcome = cluster.reconcile(api.now);
+        let decided = pending_values(&cluster);
+        let mut remaining: Vec<PodName> = decided.keys().cloned().collect();
+        let mut undelivered: Vec<PodName> = Vec::new();
+        for (pick, should_deliver, should_reconcile) in picks {
+            if !remaining.is_empty() {
+                let name = remaining.swap_remove(pick.index(remaining.len()));
                 prop_assert!(api.perform(&cluster, &name));
-                unseen.push(name);
+                undelivered.push(name);
             }
-            if sees || left.is_empty() {
-                for name in unseen.drain(..) {
+            if should_deliver || remaining.is_empty() {
+                for name in undelivered.drain(..) {
                     api.sync_pod(&mut cluster, &name);
                 }
             }
-            if looks {
+            if should_reconcile {
                 cluster.reconcile(api.now);
             }
-            for (name, value) in wanted(&cluster) {
-                prop_assert_eq!(decided.get(&name), Some(&value), "{:?}, {} left: {:?}", name, left.len(), look.ranked);
+            for (name, value) in pending_values(&cluster) {
+                prop_assert_eq!(decided.get(&name), Some(&value), "{:?}, {} left: {:?}", name, remaining.len(), outcome.ranked);
             }
         }
         cluster.reconcile(api.now);
-        prop_assert_eq!(wanted(&cluster), BTreeMap::new());
+        prop_assert_eq!(pending_values(&cluster), BTreeMap::new());
     }
 
     /// When tiers change, the values already written can make the remaining ones fit differently.
     #[test]
     fn tiers_converge_with_at_most_two_writes_per_pod(
-        (mut api, mut cluster) in at_rest(true),
+        (mut api, mut cluster) in settled_cluster(true),
         change in change(),
         picks in vec(any::<prop::sample::Index>(), 150),
     ) {
@@ -173,17 +173,17 @@ proptest! {
         cluster.reconcile(api.now);
         let mut writes: BTreeMap<PodName, usize> = BTreeMap::new();
         for pick in picks {
-            let left: Vec<PodName> = wanted(&cluster).into_keys().collect();
-            if left.is_empty() {
+            let remaining: Vec<PodName> = pending_values(&cluster).into_keys().collect();
+            if remaining.is_empty() {
                 break;
             }
-            let name = pick.get(&left);
+            let name = pick.get(&remaining);
             prop_assert!(api.perform(&cluster, name));
             api.sync_pod(&mut cluster, name);
             cluster.reconcile(api.now);
             *writes.entry(name.clone()).or_default() += 1;
         }
-        prop_assert_eq!(wanted(&cluster), BTreeMap::new());
+        prop_assert_eq!(pending_values(&cluster), BTreeMap::new());
         prop_assert!(writes.values().all(|count| *count <= 2), "{:?}", writes);
     }
 }

@@ -4,7 +4,7 @@ use crate::view::ObjectRef;
 use crate::view::ScalerKind;
 use crate::view::surge::SurgeRecord;
 
-fn raised(minimum: Option<i32>, surge: Option<i32>) -> AutoscalerView {
+fn raised_autoscaler(minimum: Option<i32>, surge: Option<i32>) -> AutoscalerView {
     AutoscalerView {
         scaler_kind: ScalerKind::HorizontalPodAutoscaler,
         object: ObjectRef {
@@ -34,14 +34,22 @@ fn raised(minimum: Option<i32>, surge: Option<i32>) -> AutoscalerView {
 
 #[test]
 fn leftover_minimum_is_restored_unless_changed_externally() {
-    let words = |autoscaler: &AutoscalerView| {
+    let describe_actions = |autoscaler: &AutoscalerView| {
         let plan = crate::handover::Plan { sequences: vec![leftover(autoscaler)], ..Default::default() };
         crate::testing::describe_plan(&plan).concat()
     };
-    let back = ["HorizontalPodAutoscaler: 2, no record", "event: SurgeEnded"];
-    assert_eq!(words(&raised(Some(4), Some(1))), back);
-    let record_alone = ["HorizontalPodAutoscaler: no record"];
-    assert_eq!(words(&raised(Some(5), Some(1))), record_alone, "another client set the minimum to 5");
-    assert_eq!(words(&raised(Some(2), Some(0))), record_alone, "the minimum is already restored");
-    assert_eq!(leftover(&raised(Some(4), None)), [], "there is no surge");
+    let restored = ["HorizontalPodAutoscaler: 2, no record", "event: SurgeEnded"];
+    assert_eq!(describe_actions(&raised_autoscaler(Some(4), Some(1))), restored);
+    let only_record_removed = ["HorizontalPodAutoscaler: no record"];
+    assert_eq!(
+        describe_actions(&raised_autoscaler(Some(5), Some(1))),
+        only_record_removed,
+        "another client set the minimum to 5"
+    );
+    assert_eq!(
+        describe_actions(&raised_autoscaler(Some(2), Some(0))),
+        only_record_removed,
+        "the minimum is already restored"
+    );
+    assert_eq!(leftover(&raised_autoscaler(Some(4), None)), [], "there is no surge");
 }

@@ -35,23 +35,23 @@ fn webhook_denial_matches_hold_status() {
     ];
     for stage in waiting {
         let held = answer(&stage);
-        let written = stage.apply_status_updates();
-        assert_eq!(held.reason(), written.holds[0].status.reason);
-        assert_eq!(held.held().map(|held| held.awaited.as_str()), Some(written.holds[0].status.message.as_str()));
+        let updated = stage.apply_status_updates();
+        assert_eq!(held.reason(), updated.holds[0].status.reason);
+        assert_eq!(held.held().map(|held| held.awaited.as_str()), Some(updated.holds[0].status.message.as_str()));
     }
 }
 
 #[test]
 fn webhook_allows_only_pods_released_by_controller() {
     let enough = Stage::surged(&["a", "b"], 1).with_surge_pod("d", 3);
-    let let_go = |victim: &'static str| {
+    let with_released = |victim: &'static str| {
         enough.clone().with(move |stage| stage.record().released = vec![format!("{victim}-uid")])
     };
     let plenty = Stage::requested(&["a"]).with(|stage| stage.pods.push(pod("d", SET, "node-d")));
     let table = [
         ("enough pods are available, but none is released", enough.clone(), "AwaitingTurn"),
-        ("the record releases this pod", let_go("a"), "Released"),
-        ("the record releases another pod, which is replaced first", let_go("b"), "ReplacementNotCreated"),
+        ("the record releases this pod", with_released("a"), "Released"),
+        ("the record releases another pod, which is replaced first", with_released("b"), "ReplacementNotCreated"),
         ("enough pods are available without a surge", plenty, "AwaitingSurge"),
     ];
     for (name, stage, reason) in table {

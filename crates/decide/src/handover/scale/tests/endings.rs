@@ -9,38 +9,39 @@ fn waiting(victims: &[&'static str]) -> Stage {
 }
 
 /// Marks the hold as released one second ago with this outcome.
-fn released(stage: &mut Stage, at: usize, outcome: &str) {
+fn mark_released(stage: &mut Stage, index: usize, outcome: &str) {
     let now = stage.now;
-    let status = &mut stage.holds[at].status;
+    let status = &mut stage.holds[index].status;
     status.phase = Phase::Released;
     status.reason = outcome.into();
     status.released_at = Some(now - jiff::SignedDuration::from_secs(1));
-    let uid = stage.holds[at].spec.victim_uid.clone();
+    let uid = stage.holds[index].spec.victim_uid.clone();
     stage.record().awaited.retain(|awaited| *awaited != uid);
 }
 
 #[test]
 fn surge_ends_only_after_eviction_requests_stop() {
-    let at = |seconds| waiting(&["a"]).with(|stage| stage.now = after(seconds));
+    let at_second = |seconds| waiting(&["a"]).with(|stage| stage.now = after(seconds));
     let abandoned: Expected<'_> =
         &[&["Deployment: 3, no record", "event: SurgeEnded", "a-auid: Released Abandoned", "event: EvictionReleased"]];
-    let asked = |seconds| at(360).with(|stage| stage.holds[0].status.last_requested_at = Some(after(seconds)));
+    let requested_again_at =
+        |seconds| at_second(360).with(|stage| stage.holds[0].status.last_requested_at = Some(after(seconds)));
     check(vec![
-        ("the only request was six minutes ago", at(360), abandoned),
-        ("the only request was just under six minutes ago", at(359), &[]),
-        ("the eviction was requested again", asked(1), &[]),
-        ("the cordon ended", at(300).with(|stage| stage.leaving.retain(|node| *node == "node-a")), &[]),
+        ("the only request was six minutes ago", at_second(360), abandoned),
+        ("the only request was just under six minutes ago", at_second(359), &[]),
+        ("the eviction was requested again", requested_again_at(1), &[]),
+        ("the cordon ended", at_second(300).with(|stage| stage.leaving.retain(|node| *node == "node-a")), &[]),
         (
             "the node is being removed, so no request is needed",
-            at(360).with(|stage| {
+            at_second(360).with(|stage| {
                 stage.holds[0].spec.trigger = crate::view::hold::HoldTrigger::NodeRemoval;
                 stage.cordoned.push("node-a");
             }),
             &[],
         ),
     ]);
-    assert_eq!(at(300).plan().wake_at, Some(after(360)));
-    assert_eq!(asked(100).plan().wake_at, Some(after(460)));
+    assert_eq!(at_second(300).plan().wake_at, Some(after(360)));
+    assert_eq!(requested_again_at(100).plan().wake_at, Some(after(460)));
 }
 
 #[test]
@@ -49,27 +50,27 @@ fn surge_lasts_until_released_pod_is_gone_or_abandoned() {
         stage.now = after(600);
         stage.holds[0].status.last_requested_at = Some(after(599));
     });
-    let standing = expired.clone().with(|stage| released(stage, 0, "Expired"));
-    let gone = standing.clone().with(|stage| drop(stage.pods.remove(0)));
-    let left = standing.clone().with(|stage| stage.now = after(599 + 360));
+    let still_running = expired.clone().with(|stage| mark_released(stage, 0, "Expired"));
+    let gone = still_running.clone().with(|stage| drop(stage.pods.remove(0)));
+    let requests_stopped = still_running.clone().with(|stage| stage.now = after(599 + 360));
     check(vec![
         ("the deadline passes", expired, &[&["a-auid: Released Expired", "warning: HandoverFailed"]]),
-        ("a scale-down would remove the surge pod, so the client must evict", standing, &[]),
+        ("a scale-down would remove the surge pod, so the client must evict", still_running, &[]),
         ("the pod is gone", gone, &[&["Deployment: 3, no record", "event: SurgeEnded"]]),
-        ("eviction requests stopped", left, &[&["Deployment: 3, no record", "event: SurgeEnded"]]),
+        ("eviction requests stopped", requests_stopped, &[&["Deployment: 3, no record", "event: SurgeEnded"]]),
     ]);
 }
 
 #[test]
 fn scale_down_removes_released_pod_when_possible() {
-    let stage = Stage::surged(&["a"], 1).with_surge_pod("d", 4).with(|stage| released(stage, 0, "Expired"));
+    let stage = Stage::surged(&["a"], 1).with_surge_pod("d", 4).with(|stage| mark_released(stage, 0, "Expired"));
     check(vec![("the surge pod is now available", stage, &[&["Deployment: 3, record"]])]);
 }
 
 #[test]
 fn deletion_cost_is_removed_if_pod_is_not_evicted() {
     let stage = waiting(&["a"]).with(|stage| {
-        released(stage, 0, "Abandoned");
+        mark_released(stage, 0, "Abandoned");
         stage.deployment.surge = None;
         stage.scaled(3);
     });
@@ -82,17 +83,21 @@ fn deletion_cost_is_removed_if_pod_is_not_evicted() {
 
 #[test]
 fn overwritten_replica_count_is_raised_again_only_once() {
-    let set = |replicas: i32| waiting(&["a"]).with(move |stage| stage.scaled(replicas));
-    let again = set(3).with(|stage| stage.record().renewed = true);
+    let scaled_to = |replicas: i32| waiting(&["a"]).with(move |stage| stage.scaled(replicas));
+    let overwritten_twice = scaled_to(3).with(|stage| stage.record().renewed = true);
     let given_up: Expected<'_> = &[&["Deployment: no record", "a-auid: Released Reverted", "warning: HandoverFailed"]];
     check(vec![
-        ("replicas were reset to the original count", set(3), &[&["Deployment: 4, record", "warning: SurgeRenewed"]]),
-        ("replicas were raised", set(6), &[&["Deployment: 7, record", "warning: SurgeRenewed"]]),
-        ("replicas were lowered", set(1), &[&["Deployment: 2, record", "warning: SurgeRenewed"]]),
-        ("replicas were overwritten a second time", again, given_up),
+        (
+            "replicas were reset to the original count",
+            scaled_to(3),
+            &[&["Deployment: 4, record", "warning: SurgeRenewed"]],
+        ),
+        ("replicas were raised", scaled_to(6), &[&["Deployment: 7, record", "warning: SurgeRenewed"]]),
+        ("replicas were lowered", scaled_to(1), &[&["Deployment: 2, record", "warning: SurgeRenewed"]]),
+        ("replicas were overwritten a second time", overwritten_twice, given_up),
         (
             "no hold needs the surge",
-            set(5).with(|stage| drop(stage.pods.remove(0))),
+            scaled_to(5).with(|stage| drop(stage.pods.remove(0))),
             &[
                 &["a-auid: Released VictimGone", "event: EvictionReleased"],
                 &["Deployment: no record", "event: SurgeEnded"],
@@ -100,7 +105,7 @@ fn overwritten_replica_count_is_raised_again_only_once() {
         ),
         (
             "replicas were set to zero",
-            set(0),
+            scaled_to(0),
             &[
                 &["a-auid: Released NotNeeded", "event: EvictionReleased"],
                 &["Deployment: no record", "event: SurgeEnded"],
@@ -118,7 +123,7 @@ fn overwritten_replica_count_is_raised_again_only_once() {
             &[&["a: patch"], &["Deployment: no record", "a-auid: Released Reverted", "warning: HandoverFailed"]],
         ),
     ]);
-    let renewed = set(6).plan().sequences.concat().into_iter().find_map(|action| match action {
+    let renewed = scaled_to(6).plan().sequences.concat().into_iter().find_map(|action| match action {
         crate::action::Action::Surge { record, .. } => record,
         _ => None,
     });
@@ -129,12 +134,12 @@ fn overwritten_replica_count_is_raised_again_only_once() {
 #[test]
 fn surge_ends_immediately_when_protection_is_disabled() {
     let released: &[&str] = &["a-auid: Released NotNeeded", "event: EvictionReleased"];
-    let back: &[&str] = &["Deployment: 3, no record", "event: SurgeEnded"];
-    let by_restart = |stage: Stage| {
+    let restored: &[&str] = &["Deployment: 3, no record", "event: SurgeEnded"];
+    let switch_to_restart = |stage: Stage| {
         stage.with(|stage| stage.protection.as_mut().expect("protection should be set").settings.mode = Mode::Restart)
     };
     check(vec![
-        ("protection was disabled", waiting(&["a"]).with(|stage| stage.protection = None), &[back, released]),
+        ("protection was disabled", waiting(&["a"]).with(|stage| stage.protection = None), &[restored, released]),
         (
             "the strategy is Recreate now",
             waiting(&["a"]).with(|stage| stage.deployment.strategy = crate::view::Strategy::Recreate),
@@ -142,20 +147,20 @@ fn surge_ends_immediately_when_protection_is_disabled() {
         ),
         (
             "switched to Restart: the surge is cleared from the hold first",
-            by_restart(waiting(&["a"])),
+            switch_to_restart(waiting(&["a"])),
             &[&["a-auid: Active ReplacementNotReady", "Deployment: 3, no record", "event: SurgeEnded"]],
         ),
-        ("there are no holds", waiting(&[]), &[back]),
-        ("there are no holds, nor protection", waiting(&[]).with(|stage| stage.protection = None), &[back]),
+        ("there are no holds", waiting(&[]), &[restored]),
+        ("there are no holds, nor protection", waiting(&[]).with(|stage| stage.protection = None), &[restored]),
     ]);
 }
 
 #[test]
 fn surge_continues_while_its_hold_is_missing_from_cache() {
-    let unseen = waiting(&["a"]).with(|stage| stage.holds.clear());
-    let deleted = unseen.clone().with(|stage| stage.now = after(362));
+    let hold_not_cached = waiting(&["a"]).with(|stage| stage.holds.clear());
+    let deleted = hold_not_cached.clone().with(|stage| stage.now = after(362));
     check(vec![
-        ("the cache may be stale", unseen, &[]),
+        ("the cache may be stale", hold_not_cached, &[]),
         ("the hold was deleted", deleted, &[&["Deployment: 3, no record", "event: SurgeEnded"]]),
     ]);
 }
@@ -164,10 +169,10 @@ fn surge_continues_while_its_hold_is_missing_from_cache() {
 fn pod_deleted_during_hold_gets_correct_outcome() {
     let gone = |stage: Stage| stage.with(|stage| drop(stage.pods.remove(0)));
     let served = || gone(Stage::surged(&["a"], 1).with_surge_pod("d", 3));
-    let alone = || gone(Stage::surged(&["a"], 1));
-    let word = |stage: Stage| stage.words()[0][0].clone();
-    assert_eq!(word(served()), "a-auid: Released HandedOver", "enough other pods are available");
-    assert_eq!(word(alone()), "a-auid: Released VictimGone", "another client deleted the pod");
-    assert_eq!(word(alone().with(|stage| stage.now = after(600))), "a-auid: Released Expired");
-    assert_eq!(word(served().with(|stage| stage.now = after(600))), "a-auid: Released HandedOver");
+    let without_surge_pod = || gone(Stage::surged(&["a"], 1));
+    let first_action = |stage: Stage| stage.words()[0][0].clone();
+    assert_eq!(first_action(served()), "a-auid: Released HandedOver", "enough other pods are available");
+    assert_eq!(first_action(without_surge_pod()), "a-auid: Released VictimGone", "another client deleted the pod");
+    assert_eq!(first_action(without_surge_pod().with(|stage| stage.now = after(600))), "a-auid: Released Expired");
+    assert_eq!(first_action(served().with(|stage| stage.now = after(600))), "a-auid: Released HandedOver");
 }

@@ -6,7 +6,7 @@ use crate::policy::Trigger;
 use crate::view::hold::{HoldTrigger, Outcome};
 
 /// Returns a state in which the eviction of `c` was abandoned an hour ago, and that of `a` was just requested.
-fn given_up_before() -> Stage {
+fn with_earlier_abandoned_hold() -> Stage {
     Stage::requested(&["c", "a"]).with(|stage| {
         let status = stage.holds[0].status.clone();
         stage.holds[0].status = status.released(Outcome::Abandoned, String::new(), after(-3600));
@@ -23,7 +23,7 @@ fn surge_of(plan: &Plan) -> Option<SurgeRecord> {
 
 #[test]
 fn pod_of_abandoned_hold_counts_in_later_surges() {
-    let stage = given_up_before();
+    let stage = with_earlier_abandoned_hold();
     assert_eq!(surge_of(&stage.plan()).map(|record| record.floor), Some(3), "pod c counts as available");
 
     let surged = stage.with(|stage| {
@@ -36,7 +36,8 @@ fn pod_of_abandoned_hold_counts_in_later_surges() {
     let waiting = surged.clone().apply_status_updates();
     assert_eq!(waiting.words(), [[""; 0]; 0], "a release needs a surge pod, which does not exist yet");
     let served = surged.with_surge_pod("d", 3);
-    let let_go: Expected<'_> = &[&["Deployment: 3, record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
+    let released: Expected<'_> =
+        &[&["Deployment: 3, record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
     let gone = served.clone().with(|stage| {
         let record = stage.record();
         (record.surge, record.awaited, record.released) = (0, Vec::new(), vec!["a-uid".into()]);
@@ -46,7 +47,7 @@ fn pod_of_abandoned_hold_counts_in_later_surges() {
         stage.holds[1].status = status.released(Outcome::HandedOver, String::new(), stage.now);
     });
     check(vec![
-        ("the surge pod is available", served, let_go),
+        ("the surge pod is available", served, released),
         ("the surge ends when pod a is gone", gone, &[&["a-auid: Completed HandedOver"], &["Deployment: no record"]]),
     ]);
 }
@@ -69,61 +70,66 @@ fn proactive_handover_scales_down_one_pod_at_a_time() {
         stage.values.remove("b");
         stage.find("b").expect("pod b should exist").scale_down_mark = ScaleDownMark::Free;
     });
-    let let_go: Expected<'_> = &[&["Deployment: 3, record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
-    let going = first.clone().with(|stage| {
+    let released: Expected<'_> =
+        &[&["Deployment: 3, record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
+    let first_released = first.clone().with(|stage| {
         let record = stage.record();
         (record.surge, record.awaited, record.released) = (0, vec!["b-uid".into()], vec!["a-uid".into()]);
         stage.scaled(3);
         let status = stage.holds[0].status.clone();
         stage.holds[0].status = status.released(Outcome::HandedOver, String::new(), stage.now);
     });
-    let going = going.apply_status_updates();
-    let gone = going.clone().with(|stage| stage.pods[0].terminating = true);
-    let busy = gone.clone().with(|stage| stage.deployment.status.replicas = 4);
-    let asked = both.clone().with(|stage| {
+    let going = first_released.apply_status_updates();
+    let first_terminating = going.clone().with(|stage| stage.pods[0].terminating = true);
+    let status_lagging = first_terminating.clone().with(|stage| stage.deployment.status.replicas = 4);
+    let requested = both.clone().with(|stage| {
         for hold in &mut stage.holds {
             hold.status.last_requested_at = Some(after(3));
         }
     });
-    let by_evictor: Expected<'_> = &[&["Deployment: record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
-    let other = first.clone().with(|stage| stage.values.extend([("c", i32::MIN)]));
+    let released_for_eviction: Expected<'_> =
+        &[&["Deployment: record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
+    let other_pod_cheaper = first.clone().with(|stage| stage.values.extend([("c", i32::MIN)]));
     check(vec![
         (
             "a scale-down could remove either pod",
             both.with(|stage| stage.find("d").expect("pod d should exist").ready_since = None).apply_status_updates(),
             &[&["b: patch"]],
         ),
-        ("only the first pod is marked, so it is released", first, let_go),
+        ("only the first pod is marked, so it is released", first, released),
         ("the first pod is still running", going, &[]),
-        ("the eviction client evicts the pod, if there is one", asked, by_evictor),
-        ("no release if a scale-down would remove another pod", other, &[]),
+        ("the eviction client evicts the pod, if there is one", requested, released_for_eviction),
+        ("no release if a scale-down would remove another pod", other_pod_cheaper, &[]),
     ]);
-    let words = gone.words().concat();
-    assert!(words.contains(&"Deployment: 4, record".to_owned()), "the next surge pod is added: {words:?}");
-    assert!(!busy.words().concat().iter().any(|word| word.contains("no record")), "the surge does not end earlier");
+    let actions = first_terminating.words().concat();
+    assert!(actions.contains(&"Deployment: 4, record".to_owned()), "the next surge pod is added: {actions:?}");
+    assert!(
+        !status_lagging.words().concat().iter().any(|action| action.contains("no record")),
+        "the surge does not end earlier"
+    );
 }
 
 #[test]
 fn unrequested_hold_is_deleted_instead_of_released() {
-    let late = cordoned(&["a"]).with(|stage| stage.now = after(600));
-    let asked = late.clone().with(|stage| stage.holds[0].status.last_requested_at = Some(after(599)));
-    let forgotten = late.clone().with(|stage| stage.holds.clear());
-    let stays = cordoned(&["a"]).apply_status_updates().with(|stage| {
+    let at_deadline = cordoned(&["a"]).with(|stage| stage.now = after(600));
+    let requested = at_deadline.clone().with(|stage| stage.holds[0].status.last_requested_at = Some(after(599)));
+    let hold_deleted = at_deadline.clone().with(|stage| stage.holds.clear());
+    let uncordoned = cordoned(&["a"]).apply_status_updates().with(|stage| {
         stage.now = after(500);
         stage.cordoned.clear();
     });
     check(vec![
-        ("the hold's deadline passes", late, &[&["a-auid: delete", "event: HandoverPutOff"]]),
-        ("eviction was requested", asked, &[&["a-auid: Released Expired", "warning: HandoverFailed"]]),
+        ("the hold's deadline passes", at_deadline, &[&["a-auid: delete", "event: HandoverPutOff"]]),
+        ("eviction was requested", requested, &[&["a-auid: Released Expired", "warning: HandoverFailed"]]),
         (
             "the node is no longer being removed",
-            stays,
+            uncordoned,
             &[&["Deployment: 3, no record", "event: SurgeEnded", "a-auid: delete", "event: NodeStays"]],
         ),
     ]);
-    let words = forgotten.words().concat();
-    assert!(words.iter().any(|word| word.contains("a: hold, Doom")), "the hold is recreated: {words:?}");
-    assert!(!words.iter().any(|word| word.contains("Deployment")), "the surge continues: {words:?}");
+    let actions = hold_deleted.words().concat();
+    assert!(actions.iter().any(|word| word.contains("a: hold, Doom")), "the hold is recreated: {actions:?}");
+    assert!(!actions.iter().any(|word| word.contains("Deployment")), "the surge continues: {actions:?}");
 }
 
 #[test]

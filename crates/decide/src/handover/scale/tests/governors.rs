@@ -37,9 +37,9 @@ fn with_autoscaler(autoscaler: AutoscalerView) -> Stage {
 
 #[test]
 fn minimum_is_raised_above_current_replicas() {
-    let begun = |number: &str| -> Vec<Vec<String>> {
-        let words = ["a-auid: Active AwaitingSurge", "event: EvictionHeld", number, "event: HandoverStarted"];
-        vec![words.map(str::to_owned).into()]
+    let surge_started = |scale_action: &str| -> Vec<Vec<String>> {
+        let actions = ["a-auid: Active AwaitingSurge", "event: EvictionHeld", scale_action, "event: HandoverStarted"];
+        vec![actions.map(str::to_owned).into()]
     };
     let keda = |minimum| AutoscalerView { scaler_kind: ScalerKind::ScaledObject, ..autoscaler(minimum, 9) };
     let table = [
@@ -49,15 +49,18 @@ fn minimum_is_raised_above_current_replicas() {
         ("the autoscaler is a ScaledObject", keda(None), "ScaledObject: 4, record"),
         ("the surge reaches the maximum", autoscaler(Some(1), 4), "HorizontalPodAutoscaler: 4, record"),
     ];
-    for (name, autoscaler, number) in table {
-        assert_eq!(with_autoscaler(autoscaler).words(), begun(number), "{name}");
+    for (name, autoscaler, scale_action) in table {
+        assert_eq!(with_autoscaler(autoscaler).words(), surge_started(scale_action), "{name}");
     }
     let many = with_autoscaler(autoscaler(Some(1), 4)).with(|stage| {
         stage.request_eviction("b", 1);
         stage.protection.as_mut().expect("protection should be set").settings.surge_replicas = 2;
     });
-    let words = many.words().concat();
-    assert!(words.contains(&"HorizontalPodAutoscaler: 4, record".to_owned()), "no more than the maximum: {words:?}");
+    let actions = many.words().concat();
+    assert!(
+        actions.contains(&"HorizontalPodAutoscaler: 4, record".to_owned()),
+        "no more than the maximum: {actions:?}"
+    );
 }
 
 #[test]
@@ -74,73 +77,90 @@ fn hold_is_blocked_if_autoscaler_is_at_maximum_or_paused() {
 fn minimum_is_restored_before_replicas_are_scaled_down() {
     let served = |original| surged(original, 4).with_surge_pod("d", 3);
     let released = &["a-auid: Released HandedOver", "event: EvictionReleased"];
-    let follow: Expected<'_> = &[&["web: scale to 3", "a-auid: Released HandedOver", "event: EvictionReleased"]];
-    let due = |stage: &mut Stage| {
+    let scaled_down_and_released: Expected<'_> =
+        &[&["web: scale to 3", "a-auid: Released HandedOver", "event: EvictionReleased"]];
+    let record_release = |stage: &mut Stage| {
         let scaler = stage.autoscaler.as_mut().expect("the autoscaler should exist");
         scaler.minimum = Some(1);
         let record = scaler.surge.as_mut().expect("the surge record should exist");
         (record.surge, record.awaited, record.released) = (0, Vec::new(), vec!["a-uid".into()]);
     };
-    let another_goes_first = |stage: &mut Stage| stage.values.extend([("b", i32::MIN)]);
+    let make_other_pod_cheapest = |stage: &mut Stage| stage.values.extend([("b", i32::MIN)]);
     let lagging = |stage: &mut Stage| {
-        due(stage);
+        record_release(stage);
         stage.holds[0].status.phase = Phase::Released;
         stage.holds[0].status.reason = "HandedOver".into();
         stage.holds[0].status.released_at = Some(stage.now);
     };
-    let down = served(Some(1)).with(lagging).with(|stage| stage.scaled(3));
-    let gone = served(Some(1)).with(lagging).with(|stage| {
+    let scaled_down = served(Some(1)).with(lagging).with(|stage| stage.scaled(3));
+    let terminating = served(Some(1)).with(lagging).with(|stage| {
         stage.scaled(3);
         stage.pods[0].terminating = true;
     });
     check(vec![
         ("the minimum was one", served(Some(1)), &[&["HorizontalPodAutoscaler: 1, record"]]),
         ("the minimum was unset", served(None), &[&["HorizontalPodAutoscaler: default, record"]]),
-        ("Belay scales down before it releases the hold", served(Some(1)).with(due), follow),
-        ("a scale-down would remove another pod", served(Some(1)).with(due).with(another_goes_first), &[released]),
-        ("already scaled down", served(Some(1)).with(due).with(|stage| stage.scaled(3)), &[released]),
+        (
+            "Belay scales down before it releases the hold",
+            served(Some(1)).with(record_release),
+            scaled_down_and_released,
+        ),
+        (
+            "a scale-down would remove another pod",
+            served(Some(1)).with(record_release).with(make_other_pod_cheapest),
+            &[released],
+        ),
+        ("already scaled down", served(Some(1)).with(record_release).with(|stage| stage.scaled(3)), &[released]),
         ("the autoscaler is lagging", served(Some(1)).with(lagging), &[&["web: scale to 3"]]),
-        ("the ReplicaSet is scaling down", down, &[]),
-        ("the pod is terminating", gone, &[&["HorizontalPodAutoscaler: no record"]]),
+        ("the ReplicaSet is scaling down", scaled_down, &[]),
+        ("the pod is terminating", terminating, &[&["HorizontalPodAutoscaler: no record"]]),
     ]);
     let reason = |stage: &Stage| answer(stage).reason();
-    assert_eq!(reason(&served(Some(1)).with(due)), "AwaitingTurn", "the webhook waits as well");
-    assert_eq!(reason(&served(Some(1)).with(due).with(|stage| stage.scaled(3))), "Released");
-    let busy = served(Some(1)).with(due).with(|stage| stage.scaled(5));
-    assert_eq!(busy.words(), [released.map(str::to_owned)], "the load needs more replicas: the client evicts the pod");
+    assert_eq!(reason(&served(Some(1)).with(record_release)), "AwaitingTurn", "the webhook waits as well");
+    assert_eq!(reason(&served(Some(1)).with(record_release).with(|stage| stage.scaled(3))), "Released");
+    let under_load = served(Some(1)).with(record_release).with(|stage| stage.scaled(5));
+    assert_eq!(
+        under_load.words(),
+        [released.map(str::to_owned)],
+        "the load needs more replicas: the client evicts the pod"
+    );
 }
 
 #[test]
 fn replicas_added_for_load_are_not_scaled_down() {
-    let busy = surged(Some(1), 6).with(|stage| drop(stage.pods.remove(0)));
-    let busy = busy.with_surge_pod("d", 3);
-    let word = busy.words().concat();
-    assert!(word.contains(&"HorizontalPodAutoscaler: 1, no record".to_owned()), "{word:?}");
-    assert!(!word.iter().any(|word| word.contains("scale to")), "{word:?}");
-    let quiet = surged(Some(1), 4).with(|stage| drop(stage.pods.remove(0))).with_surge_pod("d", 3);
-    assert!(quiet.words().concat().contains(&"web: scale to 3".to_owned()), "scaled down from the raised minimum");
+    let under_load = surged(Some(1), 6).with(|stage| drop(stage.pods.remove(0)));
+    let under_load = under_load.with_surge_pod("d", 3);
+    let actions = under_load.words().concat();
+    assert!(actions.contains(&"HorizontalPodAutoscaler: 1, no record".to_owned()), "{actions:?}");
+    assert!(!actions.iter().any(|actions| actions.contains("scale to")), "{actions:?}");
+    let without_load = surged(Some(1), 4).with(|stage| drop(stage.pods.remove(0))).with_surge_pod("d", 3);
+    assert!(
+        without_load.words().concat().contains(&"web: scale to 3".to_owned()),
+        "scaled down from the raised minimum"
+    );
 }
 
 #[test]
 fn reverted_minimum_is_raised_excluding_surge_pods() {
-    let set = |minimum, replicas| {
+    let with_minimum = |minimum, replicas| {
         surged(Some(1), replicas).with(move |stage| {
             stage.autoscaler.as_mut().expect("the autoscaler should exist").minimum = Some(minimum);
         })
     };
-    let word = |stage: Stage| stage.words().concat().into_iter().find(|word| word.starts_with("Horizontal"));
-    assert_eq!(word(set(1, 4)).as_deref(), Some("HorizontalPodAutoscaler: 4, record"));
-    assert_eq!(word(set(2, 3)).as_deref(), Some("HorizontalPodAutoscaler: 4, record"));
-    assert_eq!(word(set(6, 4)).as_deref(), Some("HorizontalPodAutoscaler: 7, record"));
+    let autoscaler_action =
+        |stage: Stage| stage.words().concat().into_iter().find(|word| word.starts_with("Horizontal"));
+    assert_eq!(autoscaler_action(with_minimum(1, 4)).as_deref(), Some("HorizontalPodAutoscaler: 4, record"));
+    assert_eq!(autoscaler_action(with_minimum(2, 3)).as_deref(), Some("HorizontalPodAutoscaler: 4, record"));
+    assert_eq!(autoscaler_action(with_minimum(6, 4)).as_deref(), Some("HorizontalPodAutoscaler: 7, record"));
 }
 
 #[test]
 fn surge_on_former_scale_target_is_ended_first() {
-    let came =
+    let autoscaler_added =
         Stage::surged(&["a"], 1).apply_status_updates().with(|stage| stage.autoscaler = Some(autoscaler(Some(1), 9)));
-    let first: Expected<'_> =
+    let old_surge_ended: Expected<'_> =
         &[&["a-auid: Active ReplacementNotCreated", "Deployment: 3, no record", "event: SurgeEnded"]];
-    let then = came.clone().with(|stage| {
+    let after_old_surge = autoscaler_added.clone().with(|stage| {
         let plan = stage.plan_with_live_read().sequences.concat();
         let Some(crate::action::Action::UpdateHold { status, .. }) = plan.first() else { panic!("{plan:?}") };
         stage.holds[0].status = status.clone();
@@ -149,16 +169,23 @@ fn surge_on_former_scale_target_is_ended_first() {
         stage.values.clear();
         stage.find("a").expect("pod a should exist").scale_down_mark = ScaleDownMark::Free;
     });
-    let begun: Expected<'_> =
+    let surge_started: Expected<'_> =
         &[&["a-auid: Active AwaitingSurge", "HorizontalPodAutoscaler: 4, record", "event: HandoverStarted"]];
-    check(vec![("autoscaler added during a surge", came.clone(), first), ("raised for the same pod", then, begun)]);
-    let pointed = surged(Some(1), 4).with(|stage| {
+    check(vec![
+        ("autoscaler added during a surge", autoscaler_added.clone(), old_surge_ended),
+        ("raised for the same pod", after_old_surge, surge_started),
+    ]);
+    let retargeted = surged(Some(1), 4).with(|stage| {
         let scaler = stage.autoscaler.as_mut().expect("the autoscaler should exist");
         scaler.surge.as_mut().expect("the surge record should exist").workload = "another".into();
     });
-    let word = |stage: Stage| stage.words().concat().into_iter().find(|word| word.contains("record"));
-    assert_eq!(word(came).as_deref(), Some("Deployment: 3, no record"), "an autoscaler was added");
-    assert_eq!(word(pointed).as_deref(), Some("HorizontalPodAutoscaler: 1, no record"), "the HPA was retargeted");
+    let record_action = |stage: Stage| stage.words().concat().into_iter().find(|word| word.contains("record"));
+    assert_eq!(record_action(autoscaler_added).as_deref(), Some("Deployment: 3, no record"), "an autoscaler was added");
+    assert_eq!(
+        record_action(retargeted).as_deref(),
+        Some("HorizontalPodAutoscaler: 1, no record"),
+        "the HPA was retargeted"
+    );
 }
 
 #[test]
@@ -167,6 +194,6 @@ fn spare_pod_at_maximum_releases_only_one_hold() {
         (stage.deployment.surge, stage.autoscaler) = (None, Some(autoscaler(Some(4), 4)));
         stage.holds.iter_mut().for_each(|hold| hold.status.restarted_at = None);
     });
-    let words = crate::testing::describe_plan(&stage.plan()).concat();
-    assert_eq!(words.iter().filter(|word| word.ends_with("HandedOver")).count(), 1, "{words:?}");
+    let actions = crate::testing::describe_plan(&stage.plan()).concat();
+    assert_eq!(actions.iter().filter(|word| word.ends_with("HandedOver")).count(), 1, "{actions:?}");
 }

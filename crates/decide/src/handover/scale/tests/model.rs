@@ -35,7 +35,7 @@ struct Config {
     max_surge: i32,
     min_ready: i32,
     /// `readinessDeadlineSeconds`.
-    limit: u32,
+    deadline_seconds: u32,
     /// The autoscaler's maximum, or `None` if there is no autoscaler.
     maximum: Option<i32>,
     /// Whether cordoning a node triggers a handover (`trigger: OnDoom`).
@@ -46,7 +46,7 @@ struct Config {
 #[derive(Clone, Debug)]
 struct Pod {
     view: PodView,
-    value: Option<Box<str>>,
+    deletion_cost: Option<Box<str>>,
     record: Record,
     version: u64,
     created: Timestamp,
@@ -120,29 +120,29 @@ impl Cluster {
         }
     }
 
-    fn next(&mut self) -> u64 {
+    fn next_serial(&mut self) -> u64 {
         self.serial += 1;
         self.serial
     }
 
     fn deployment_written(&mut self) {
-        self.deployment.resource_version = self.next().to_string();
+        self.deployment.resource_version = self.next_serial().to_string();
     }
 
     /// Returns the field that users set, which must be restored in the end: the replicas or the autoscaler's minimum.
-    fn number(&self) -> Option<i32> {
+    fn scaled_field(&self) -> Option<i32> {
         self.autoscaler.as_ref().map_or(Some(self.deployment.replicas), |autoscaler| autoscaler.minimum)
     }
 
-    fn set_number(&mut self, number: Option<i32>) {
-        let version = self.next().to_string();
+    fn set_scaled_field(&mut self, value: Option<i32>) {
+        let version = self.next_serial().to_string();
         match &mut self.autoscaler {
             Some(autoscaler) => {
-                autoscaler.minimum = number;
+                autoscaler.minimum = value;
                 autoscaler.object.resource_version = version;
             }
             None => {
-                self.deployment.replicas = number.unwrap_or(1);
+                self.deployment.replicas = value.unwrap_or(1);
                 self.deployment.generation += 1;
                 self.deployment.resource_version = version;
             }
@@ -153,8 +153,8 @@ impl Cluster {
         (0..self.pods.len()).filter(|&at| self.is_active(at)).collect()
     }
 
-    fn is_active(&self, at: usize) -> bool {
-        let view = &self.pods[at].view;
+    fn is_active(&self, index: usize) -> bool {
+        let view = &self.pods[index].view;
         !view.terminating && !view.is_finished()
     }
 
@@ -168,19 +168,19 @@ impl Cluster {
     }
 
     /// Marks the pod as terminating.
-    fn delete(&mut self, at: usize, time: i64) {
-        let version = self.next();
-        let pod = &mut self.pods[at];
+    fn delete(&mut self, index: usize, time: i64) {
+        let version = self.next_serial();
+        let pod = &mut self.pods[index];
         pod.view.terminating = true;
         pod.version = version;
         pod.gone_at.get_or_insert(time + 2);
     }
 
-    fn pod_written(&mut self, at: usize) {
-        let version = self.next();
-        let pod = &mut self.pods[at];
+    fn pod_written(&mut self, index: usize) {
+        let version = self.next_serial();
+        let pod = &mut self.pods[index];
         pod.version = version;
-        pod.view.scale_down_mark = ScaleDownMark::read(pod.value.as_deref(), &pod.record);
+        pod.view.scale_down_mark = ScaleDownMark::read(pod.deletion_cost.as_deref(), &pod.record);
     }
 }
 
@@ -200,12 +200,12 @@ impl Pod {
                 sidecar_restarts: 0,
                 created: self.created,
                 priority: 0,
-                cost_owner: CostOwner::read(self.value.as_deref(), &self.record),
+                cost_owner: CostOwner::read(self.deletion_cost.as_deref(), &self.record),
                 movable: true,
                 hold: None,
                 blocked_since: None,
             },
-            value: self.value.clone(),
+            value: self.deletion_cost.clone(),
             record: self.record.clone(),
             resource_version: self.version.to_string().into(),
         }
@@ -315,39 +315,40 @@ impl World {
             let live: Vec<CostPod> = active.iter().map(|&at| self.cluster.pods[at].live().pod).collect();
             let pods: Vec<&CostPod> = live.iter().collect();
             let order = removal::order(&pods, &[], |at| pods[at].cost_owner.effective(), now).concat();
-            let gone: Vec<usize> = order.into_iter().take(surplus).map(|place| active[place]).collect();
-            self.watch_removal(&gone);
-            for at in gone {
-                self.cluster.delete(at, self.time);
+            let removed: Vec<usize> = order.into_iter().take(surplus).map(|place| active[place]).collect();
+            self.watch_removal(&removed);
+            for index in removed {
+                self.cluster.delete(index, self.time);
             }
         }
         self.checkpoint();
     }
 
     fn create_pod(&mut self) {
-        let number = self.cluster.next();
+        let serial = self.cluster.next_serial();
         let view = PodView {
-            uid: format!("pod-{number}").into(),
+            uid: format!("pod-{serial}").into(),
             node: None,
             phase: PodPhase::Pending,
             ready_since: None,
-            ..pod(&format!("web-{number}"), SET, "")
+            ..pod(&format!("web-{serial}"), SET, "")
         };
-        let (created, version) = (self.now(), number);
+        let (created, version) = (self.now(), serial);
         let ready_at = self.startup.map(|startup| self.time + startup);
         let (value, record) = (None, Record::default());
-        self.cluster.pods.push(Pod { view, value, record, version, created, ready_at, gone_at: None });
+        self.cluster.pods.push(Pod { view, deletion_cost: value, record, version, created, ready_at, gone_at: None });
     }
 
     /// Runs the scheduler and the kubelets once.
     fn run_pods(&mut self) {
         let (time, now) = (self.time, self.now());
         self.cluster.pods.retain(|pod| pod.gone_at.is_none_or(|at| at > time));
-        for at in 0..self.cluster.pods.len() {
-            let on = |node: &str| self.cluster.pods.iter().filter(|pod| pod.view.node.as_deref() == Some(node)).count();
-            let free = NODES.into_iter().filter(|node| !self.cluster.cordoned.contains(node));
-            let emptiest = free.min_by_key(|node| on(node));
-            let pod = &mut self.cluster.pods[at];
+        for index in 0..self.cluster.pods.len() {
+            let pod_count_on =
+                |node: &str| self.cluster.pods.iter().filter(|pod| pod.view.node.as_deref() == Some(node)).count();
+            let schedulable = NODES.into_iter().filter(|node| !self.cluster.cordoned.contains(node));
+            let emptiest = schedulable.min_by_key(|node| pod_count_on(node));
+            let pod = &mut self.cluster.pods[index];
             let before = pod.view.clone();
             if pod.view.node.is_none() && !pod.view.terminating {
                 pod.view.node = emptiest.map(Into::into);
@@ -360,7 +361,7 @@ impl World {
                 }
             }
             if pod.view != before {
-                self.cluster.pod_written(at);
+                self.cluster.pod_written(index);
             }
         }
         self.checkpoint();
@@ -368,6 +369,6 @@ impl World {
 }
 
 /// Returns the ReplicaSet, which never changes.
-fn set() -> crate::view::ReplicaSetView {
+fn only_replica_set() -> crate::view::ReplicaSetView {
     replica_set(SET, 1, None)
 }

@@ -27,11 +27,11 @@ fn replica_count_uses_policy_field_manager() {
             settings.field_manager = manager.map(str::to_owned);
         });
         let actions = stage.plan().sequences.concat().into_iter();
-        let of_numbers = actions.filter_map(|action| match action {
+        let field_managers = actions.filter_map(|action| match action {
             Action::Surge { field_manager, .. } | Action::Scale { field_manager, .. } => Some(field_manager),
             _ => None,
         });
-        of_numbers.collect::<Vec<_>>()
+        field_managers.collect::<Vec<_>>()
     };
     assert_eq!(managers(Some("flux-client-side-apply")), [Some("flux-client-side-apply".to_owned())]);
     assert_eq!(managers(None), [None], "Belay uses its own field manager by default");
@@ -40,53 +40,61 @@ fn replica_count_uses_policy_field_manager() {
 #[test]
 fn rejected_surge_is_reported_in_hold() {
     let stage = Stage::requested(&["a"]).with(|stage| stage.refused = Some("missing permission"));
-    let told = stage.plan().sequences.concat().into_iter().find_map(|action| match action {
+    let reported = stage.plan().sequences.concat().into_iter().find_map(|action| match action {
         Action::UpdateHold { status, .. } => Some((status.reason, status.message)),
         _ => None,
     });
     let message = "cannot add a surge replica (retrying): missing permission";
-    assert_eq!(told, Some(("AwaitingSurge".to_owned(), message.to_owned())));
+    assert_eq!(reported, Some(("AwaitingSurge".to_owned(), message.to_owned())));
 }
 
 #[test]
 fn surge_size_is_hold_count_capped_by_policy() {
-    let of = |victims: &[&'static str], most| {
+    let requested_with_max = |victims: &[&'static str], max_surge| {
         Stage::requested(victims).with(|stage| {
-            stage.protection.as_mut().expect("protection should be set").settings.surge_replicas = most;
+            stage.protection.as_mut().expect("protection should be set").settings.surge_replicas = max_surge;
         })
     };
     let raised = |stage: Stage| {
-        let words = stage.words().concat();
-        words.into_iter().find(|word| word.starts_with("Deployment")).expect("the replicas are raised")
+        let actions = stage.words().concat();
+        actions.into_iter().find(|word| word.starts_with("Deployment")).expect("the replicas are raised")
     };
-    assert_eq!(raised(of(&["a", "b"], 1)), "Deployment: 4, record");
-    assert_eq!(raised(of(&["a", "b"], 2)), "Deployment: 5, record");
-    assert_eq!(raised(of(&["a", "b"], 9)), "Deployment: 5, record");
+    assert_eq!(raised(requested_with_max(&["a", "b"], 1)), "Deployment: 4, record");
+    assert_eq!(raised(requested_with_max(&["a", "b"], 2)), "Deployment: 5, record");
+    assert_eq!(raised(requested_with_max(&["a", "b"], 9)), "Deployment: 5, record");
     let grown = Stage::surged(&["a", "b"], 1).with(|stage| {
         stage.protection.as_mut().expect("protection should be set").settings.surge_replicas = 2;
     });
     assert_eq!(raised(grown.clone()), "Deployment: 5, record", "more pods are held");
     let action = grown.plan_with_live_read().sequences.concat();
-    let record_then = action.iter().find_map(|action| match action {
+    let written_record = action.iter().find_map(|action| match action {
         Action::Surge { record, .. } => record.clone(),
         _ => None,
     });
     let awaited = vec!["a-uid".into(), "b-uid".into()];
-    assert_eq!(record_then, Some(SurgeRecord { surge: 2, awaited, ..record() }), "other fields are unchanged");
+    assert_eq!(written_record, Some(SurgeRecord { surge: 2, awaited, ..record() }), "other fields are unchanged");
 }
 
 #[test]
 fn surge_waits_for_rollout_to_complete() {
-    let bent = |bend: fn(&mut Stage)| Stage::requested(&["a"]).with(bend);
+    let requested_with = |modify: fn(&mut Stage)| Stage::requested(&["a"]).with(modify);
     let waits = |reason: &'static str| -> Vec<Vec<String>> {
         vec![vec![format!("a-auid: Active {reason}"), "event: EvictionHeld".into()]]
     };
     let table = [
-        ("the newest spec is not observed", bent(|stage| stage.deployment.generation = 2), "RolloutNotObserved"),
-        ("pods of an older revision are left", bent(|stage| stage.deployment.status.replicas = 4), "ReleaseUnderWay"),
+        (
+            "the newest spec is not observed",
+            requested_with(|stage| stage.deployment.generation = 2),
+            "RolloutNotObserved",
+        ),
+        (
+            "pods of an older revision are left",
+            requested_with(|stage| stage.deployment.status.replicas = 4),
+            "ReleaseUnderWay",
+        ),
         (
             "the held pod belongs to an older revision, and no newer pod exists",
-            bent(|stage| {
+            requested_with(|stage| {
                 stage.deployment.revision = Some(2);
                 stage.sets.push(replica_set("58c6", 2, None));
             }),
@@ -94,7 +102,7 @@ fn surge_waits_for_rollout_to_complete() {
         ),
         (
             "the held pod belongs to an older revision, and newer pods are available",
-            bent(|stage| {
+            requested_with(|stage| {
                 stage.deployment.revision = Some(2);
                 stage.sets.push(replica_set("58c6", 2, None));
                 stage.pods.push(pod("d", "58c6", "node-d"));
@@ -106,15 +114,15 @@ fn surge_waits_for_rollout_to_complete() {
         assert_eq!(stage.words(), waits(reason), "{name}");
         assert_eq!(stage.apply_status_updates().words(), [[""; 0]; 0], "{name}: a second reconcile writes nothing");
     }
-    let broken = bent(|stage| {
+    let one_pod_unready = requested_with(|stage| {
         stage.deployment.status.available = 2;
         stage.pods[2].ready_since = None;
     });
-    let begun = broken.plan().sequences.concat().into_iter().find_map(|action| match action {
+    let started = one_pod_unready.plan().sequences.concat().into_iter().find_map(|action| match action {
         Action::Surge { record, .. } => record,
         _ => None,
     });
-    assert_eq!(begun.map(|record| record.floor), Some(2), "an unready pod does not block the handover");
+    assert_eq!(started.map(|record| record.floor), Some(2), "an unready pod does not block the handover");
 }
 
 #[test]
@@ -143,32 +151,36 @@ fn held_pod_gets_lowest_cost_once_surge_is_observed() {
 
 #[test]
 fn hold_waits_until_availability_is_restored() {
-    let bent = |bend: fn(&mut Stage)| Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(bend);
+    let surged_with = |modify: fn(&mut Stage)| Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(modify);
     let table = [
         ("the surge pod does not exist", Stage::surged(&["a"], 1), "ReplacementNotCreated"),
         (
             "the surge pod is starting",
-            bent(|stage| {
-                let stand_in = stage.find("d").expect("pod d should exist");
-                (stand_in.ready_since, stand_in.phase) = (None, PodPhase::Pending);
+            surged_with(|stage| {
+                let surge_pod = stage.find("d").expect("pod d should exist");
+                (surge_pod.ready_since, surge_pod.phase) = (None, PodPhase::Pending);
             }),
             "ReplacementStarting",
         ),
         (
             "the surge pod is not ready",
-            bent(|stage| stage.find("d").expect("pod d should exist").ready_since = None),
+            surged_with(|stage| stage.find("d").expect("pod d should exist").ready_since = None),
             "ReplacementNotReady",
         ),
-        ("within minReadySeconds", bent(|stage| stage.deployment.min_ready_seconds = 60), "ReplacementNotAvailable"),
-        ("its node is being removed", bent(|stage| stage.leaving.push("node-d")), "ReplacementOnDoomedNode"),
+        (
+            "within minReadySeconds",
+            surged_with(|stage| stage.deployment.min_ready_seconds = 60),
+            "ReplacementNotAvailable",
+        ),
+        ("its node is being removed", surged_with(|stage| stage.leaving.push("node-d")), "ReplacementOnDoomedNode"),
         (
             "another pod is not ready",
-            bent(|stage| stage.find("b").expect("pod b should exist").ready_since = None),
+            surged_with(|stage| stage.find("b").expect("pod b should exist").ready_since = None),
             "ReplacementNotReady",
         ),
         (
             "another pod is being deleted",
-            bent(|stage| stage.find("b").expect("pod b should exist").terminating = true),
+            surged_with(|stage| stage.find("b").expect("pod b should exist").terminating = true),
             "ReplacementNotCreated",
         ),
     ];
@@ -178,8 +190,8 @@ fn hold_waits_until_availability_is_restored() {
         assert_eq!(stage.words(), [[""; 0]; 0], "{name}: a second reconcile writes nothing");
         assert!(stage.plan().wake_at.is_some_and(|at| at > stage.now), "{name}: the hold is requeued");
     }
-    let minute = bent(|stage| stage.deployment.min_ready_seconds = 60).apply_status_updates();
-    assert_eq!(minute.plan().wake_at, Some(after(63)), "when the surge pod becomes available");
+    let with_min_ready = surged_with(|stage| stage.deployment.min_ready_seconds = 60).apply_status_updates();
+    assert_eq!(with_min_ready.plan().wake_at, Some(after(63)), "when the surge pod becomes available");
 }
 
 #[test]
@@ -193,29 +205,29 @@ fn pods_ready_before_surge_count_on_any_node() {
 fn last_held_pod_is_removed_by_scale_down() {
     let stage = Stage::surged(&["a"], 1).with_surge_pod("d", 3);
     let expected: &[&[&str]] = &[&["Deployment: 3, record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
-    let record_then = stage.plan_with_live_read().sequences.concat().into_iter().find_map(|action| match action {
+    let written_record = stage.plan_with_live_read().sequences.concat().into_iter().find_map(|action| match action {
         Action::Surge { record, .. } => record,
         _ => None,
     });
     let released = vec!["a-uid".to_owned()];
-    let back = SurgeRecord { surge: 0, released, ..record() };
-    assert_eq!(record_then, Some(back.clone()), "one write releases the pod and restores the replica count");
+    let restored = SurgeRecord { surge: 0, released, ..record() };
+    assert_eq!(written_record, Some(restored.clone()), "one write releases the pod and restores the replica count");
 
     let released = stage.clone().with(|stage| {
-        stage.deployment.surge = Some(back.clone());
+        stage.deployment.surge = Some(restored.clone());
         stage.deployment.replicas = 3;
         stage.holds[0].status.phase = Phase::Released;
         stage.holds[0].status.reason = "HandedOver".into();
         stage.holds[0].status.released_at = Some(stage.now);
     });
-    let lost = released.clone().with(|stage| stage.holds[0].status.phase = Phase::Active);
-    let going = released.clone().with(|stage| stage.pods[0].terminating = true);
+    let hold_update_lost = released.clone().with(|stage| stage.holds[0].status.phase = Phase::Active);
+    let terminating = released.clone().with(|stage| stage.pods[0].terminating = true);
     let gone = released.clone().with(|stage| drop(stage.pods.remove(0)));
     check(vec![
         ("enough other pods are available", stage, expected),
         ("no action while the pod is running", released, &[]),
-        ("the hold update was lost", lost, &[&["a-auid: Released HandedOver", "event: EvictionReleased"]]),
-        ("the pod is terminating", going, &[&["Deployment: no record"]]),
+        ("the hold update was lost", hold_update_lost, &[&["a-auid: Released HandedOver", "event: EvictionReleased"]]),
+        ("the pod is terminating", terminating, &[&["Deployment: no record"]]),
         ("the pod is gone", gone, &[&["a-auid: Completed HandedOver"], &["Deployment: no record"]]),
     ]);
 }
@@ -224,13 +236,13 @@ fn last_held_pod_is_removed_by_scale_down() {
 fn all_held_pods_except_the_last_are_evicted_by_clients() {
     let first = Stage::surged(&["a", "b"], 1).with_surge_pod("d", 3);
     let released: &[&[&str]] = &[&["Deployment: record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
-    let let_go = first.clone().with(|stage| {
+    let first_released = first.clone().with(|stage| {
         stage.record().released = vec!["a-uid".into()];
         stage.record().awaited = vec!["b-uid".into()];
         stage.holds[0].status.phase = Phase::Released;
         stage.holds[0].status.reason = "HandedOver".into();
     });
-    let waiting = let_go.clone().apply_status_updates();
+    let waiting = first_released.clone().apply_status_updates();
     let replaced = waiting.clone().with(|stage| drop(stage.pods.remove(0))).with_surge_pod("e", 9);
     let last: &[&[&str]] = &[
         &["a-auid: Completed HandedOver"],
@@ -245,18 +257,18 @@ fn all_held_pods_except_the_last_are_evicted_by_clients() {
 
 #[test]
 fn no_scale_down_if_it_would_remove_another_pod() {
-    let bent = |bend: fn(&mut Stage)| Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(bend);
+    let surged_with = |modify: fn(&mut Stage)| Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(modify);
     let released: &[&[&str]] = &[&["Deployment: record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
-    let user = |stage: &mut Stage| {
+    let set_user_cost = |stage: &mut Stage| {
         stage.values.insert("a", 7);
         stage.find("a").expect("pod a should exist").scale_down_mark = ScaleDownMark::Taken;
     };
     check(vec![
-        ("a user set the held pod's deletion cost", bent(user), released),
-        ("a user gave another pod a lower cost", bent(|stage| stage.values.extend([("b", i32::MIN)])), released),
+        ("a user set the held pod's deletion cost", surged_with(set_user_cost), released),
+        ("a user gave another pod a lower cost", surged_with(|stage| stage.values.extend([("b", i32::MIN)])), released),
         (
             "another pod has been unready since before the surge",
-            bent(|stage| {
+            surged_with(|stage| {
                 stage.record().floor = 2;
                 stage.find("b").expect("pod b should exist").ready_since = None;
             }),
@@ -264,7 +276,7 @@ fn no_scale_down_if_it_would_remove_another_pod() {
         ),
         (
             "the ReplicaSet has not created all of its pods",
-            bent(|stage| {
+            surged_with(|stage| {
                 stage.scaled(5);
                 stage.record().surge = 2;
             }),

@@ -49,13 +49,13 @@ fn indirect_owner_is_found_through_intermediate_owner() {
     cluster.pods(MEMBER).apply(controlled(pod("w", "p-1", 0), set(), "s", "s-1"));
     cluster.owners(pool()).apply(owner("", "p", "pool-1"));
     assert_eq!(cluster.query("ci", "w").owner, None, "the intermediate owner is not cached yet");
-    let led_by = |uid: &str| Owner {
+    let set_controlled_by = |uid: &str| Owner {
         controller: Some(ControllerRef { kind: pool(), name: "p".into(), uid: uid.into() }),
         ..owner("ci", "s", "s-1")
     };
-    cluster.owners(set()).apply(led_by("pool-1"));
+    cluster.owners(set()).apply(set_controlled_by("pool-1"));
     assert_eq!(cluster.query("ci", "w").owner, Some("pool-1".into()));
-    cluster.owners(set()).apply(led_by("pool-0"));
+    cluster.owners(set()).apply(set_controlled_by("pool-0"));
     assert_eq!(cluster.query("ci", "w").owner, None, "the intermediate owner has another controller now");
     cluster.owners(set()).apply(owner("ci", "s", "s-1"));
     assert_eq!(cluster.query("ci", "w").owner, None, "the intermediate owner no longer has a controller");
@@ -77,10 +77,13 @@ fn owner_is_found_for_uncached_new_pod() {
     let cluster = Cluster::new();
     cluster.owners(runner()).apply(owner("ci", "r", "r-1"));
     let rule = &cluster.index.rules()[RUNNER];
-    let found =
-        |pod: BusyPod| cluster.index.owner_of_new_pod(rule, &pod, |found| matches!(found, OwnerLookup::Owner(_)));
-    assert!(found(controlled(pod("", "", 0), runner(), "r", "r-1")), "a new pod needs no name or UID to find its owner");
-    assert!(!found(controlled(pod("", "", 0), runner(), "r", "r-0")));
+    let finds_owner =
+        |pod: BusyPod| cluster.index.owner_of_new_pod(rule, &pod, |lookup| matches!(lookup, OwnerLookup::Owner(_)));
+    assert!(
+        finds_owner(controlled(pod("", "", 0), runner(), "r", "r-1")),
+        "a new pod needs no name or UID to find its owner"
+    );
+    assert!(!finds_owner(controlled(pod("", "", 0), runner(), "r", "r-0")));
 }
 
 #[test]
@@ -94,13 +97,13 @@ fn linked_pod_counts_only_while_active_for_the_same_pod() {
         ("in another namespace", LinkedPod { namespace: "other".into(), ..linked("job", "w", 10) }, quoted([])),
         ("the pod itself", linked("w", "w", 10), quoted([])),
     ];
-    for (name, one, expected) in table {
+    for (name, linked_pod, expected) in table {
         let cluster = Cluster::new();
         cluster.pods(RUNNER).apply(pod("w", "p-1", 0));
-        cluster.linked("job-of").apply(one.clone());
+        cluster.linked("job-of").apply(linked_pod.clone());
         cluster.linked("task-of").apply(linked("task", "w", 10));
         assert_eq!(cluster.query("ci", "w").linked, expected, "{name}");
-        cluster.linked("job-of").delete(one);
+        cluster.linked("job-of").delete(linked_pod);
         assert_eq!(cluster.query("ci", "w").linked, quoted([]), "{name}, after the linked pod is deleted");
     }
 }
@@ -112,15 +115,15 @@ fn relabeled_linked_pod_moves_to_new_target() {
         cluster.pods(RUNNER).apply(pod(name, uid, 0));
     }
     cluster.linked("job-of").apply(linked("job", "v", 10));
-    cluster.touched();
+    cluster.take_enqueued();
     cluster.linked("job-of").apply(linked("job", "w", 10));
     assert_eq!(cluster.query("ci", "v").linked, quoted([]));
     assert_eq!(cluster.query("ci", "w").linked, quoted(["job"]));
-    assert_eq!(cluster.touched(), ["ci/v", "ci/w"]);
+    assert_eq!(cluster.take_enqueued(), ["ci/v", "ci/w"]);
     // The cached link is removed, regardless of the deleted object's final state.
     cluster.linked("job-of").delete(linked("job", "v", 10));
     assert_eq!(cluster.query("ci", "w").linked, quoted([]));
-    assert_eq!(cluster.touched(), ["ci/w"]);
+    assert_eq!(cluster.take_enqueued(), ["ci/w"]);
 }
 
 #[test]
@@ -152,7 +155,7 @@ fn hold_replaced_under_same_name_is_removed() {
     cluster.views().apply(hold("one", HoldReason::Retire, "w", "r"));
     assert!(cluster.query("ci", "v").holds.is_empty());
     assert_eq!(cluster.query("ci", "w").holds, ["one".into()].into());
-    assert_eq!(cluster.touched(), ["ci/v", "ci/w"]);
+    assert_eq!(cluster.take_enqueued(), ["ci/v", "ci/w"]);
     // The deleted object's final state differs from the cached one.
     cluster.views().delete(hold("one", HoldReason::Handover, "v", "r"));
     assert!(cluster.index.is_empty());
@@ -161,11 +164,15 @@ fn hold_replaced_under_same_name_is_removed() {
 #[test]
 fn hold_is_found_by_reason_and_full_uid() {
     let busy = hold("own-p1-busy", HoldReason::Busy, "own", "r");
-    let all = [&busy];
-    let of = |reason, uid: &str| find_hold(&all, reason, &pod("own", uid, 0)).map(|hold| hold.name.as_str());
-    assert_eq!(of(HoldReason::Busy, "p-1"), Some("own-p1-busy"));
-    assert_eq!(of(HoldReason::Retire, "p-1"), None);
-    assert_eq!(of(HoldReason::Busy, "p-1-and-more"), None, "the hold belongs to another pod with the same name");
+    let holds = [&busy];
+    let found_name = |reason, uid: &str| find_hold(&holds, reason, &pod("own", uid, 0)).map(|hold| hold.name.as_str());
+    assert_eq!(found_name(HoldReason::Busy, "p-1"), Some("own-p1-busy"));
+    assert_eq!(found_name(HoldReason::Retire, "p-1"), None);
+    assert_eq!(
+        found_name(HoldReason::Busy, "p-1-and-more"),
+        None,
+        "the hold belongs to another pod with the same name"
+    );
 }
 
 #[test]
@@ -181,11 +188,11 @@ fn pods_with_hints_are_indexed_by_name() {
 #[test]
 fn owners_and_linked_pods_keep_fields_that_rules_read() {
     let cluster = Cluster::new();
-    let whole = json!({"status": {"busy": true, "more": 1}, "spec": {}});
-    assert_eq!(cluster.owners(pool()).fields().read.project(&whole), json!({"status": {"busy": true}}));
-    assert_eq!(cluster.owners(set()).fields().read.project(&whole), json!({}), "no rule reads an intermediate owner");
-    assert_eq!(cluster.linked("job-of").fields().project(&whole), json!({"status": {"busy": true}}));
-    assert_eq!(cluster.linked("task-of").fields().project(&whole), json!({}), "the rule only counts linked pods");
+    let object = json!({"status": {"busy": true, "more": 1}, "spec": {}});
+    assert_eq!(cluster.owners(pool()).fields().read.project(&object), json!({"status": {"busy": true}}));
+    assert_eq!(cluster.owners(set()).fields().read.project(&object), json!({}), "no rule reads an intermediate owner");
+    assert_eq!(cluster.linked("job-of").fields().project(&object), json!({"status": {"busy": true}}));
+    assert_eq!(cluster.linked("task-of").fields().project(&object), json!({}), "the rule only counts linked pods");
 }
 
 #[test]
@@ -200,22 +207,22 @@ fn pod_is_active_until_terminating_or_finished() {
     for (name, view, expected) in table {
         let cluster = Cluster::new();
         cluster.views().apply(view);
-        assert_eq!(cluster.query("ci", "w").living.as_deref(), expected, "{name}");
+        assert_eq!(cluster.query("ci", "w").active_uid.as_deref(), expected, "{name}");
     }
 }
 
 #[test]
 fn siblings_are_counted_only_if_rule_deletes_owner() {
     let cluster = Cluster::new();
-    let of_owner = |name: &str, uid: &str| controlled(pod(name, uid, 0), runner(), "r", "r-1");
-    cluster.pods(RUNNER).apply(of_owner("v", "p-1"));
+    let owned_pod = |name: &str, uid: &str| controlled(pod(name, uid, 0), runner(), "r", "r-1");
+    cluster.pods(RUNNER).apply(owned_pod("v", "p-1"));
     assert_eq!(cluster.siblings("ci", "v"), 0);
-    cluster.pods(PLAIN).apply(of_owner("w", "p-2"));
+    cluster.pods(PLAIN).apply(owned_pod("w", "p-2"));
     assert_eq!(cluster.siblings("ci", "v"), 1, "a sibling is counted even if another rule governs it");
-    cluster.pods(PLAIN).apply(BusyPod { phase: PodPhase::Failed, ..of_owner("w", "p-2") });
+    cluster.pods(PLAIN).apply(BusyPod { phase: PodPhase::Failed, ..owned_pod("w", "p-2") });
     assert_eq!(cluster.siblings("ci", "v"), 0, "a finished pod is not counted");
     cluster.pods(RUNNER).apply(controlled(pod("w", "p-3", 0), runner(), "r", "r-2"));
     assert_eq!(cluster.siblings("ci", "v"), 0, "a pod of another owner with the same name is not counted");
-    cluster.pods(PLAIN).apply(of_owner("x", "p-4"));
+    cluster.pods(PLAIN).apply(owned_pod("x", "p-4"));
     assert_eq!(cluster.siblings("ci", "x"), 0, "siblings are not counted if the pod's rule deletes no owner");
 }

@@ -7,34 +7,34 @@ use super::*;
 use crate::watch::Sink;
 
 /// An index into [`kinds`].
-type KindNumber = usize;
+type KindIndex = usize;
 
 fn kinds() -> [GroupKind; 3] {
     [runner(), pool(), set()]
 }
 
 /// Returns the namespace for an object of this kind. Kind 1 (Pool) is cluster-scoped.
-fn namespace_of(kind: KindNumber, namespace: &str) -> &str {
+fn namespace_of(kind: KindIndex, namespace: &str) -> &str {
     if kind == 1 { "" } else { namespace }
 }
 
 /// Returns a UID for an object. `incarnation` distinguishes objects that are deleted and recreated with the same name.
-fn uid_of(kind: KindNumber, namespace: &str, name: &str, generation: u8) -> String {
-    format!("{kind} {}/{name} {generation}", namespace_of(kind, namespace))
+fn uid_of(kind: KindIndex, namespace: &str, name: &str, incarnation: u8) -> String {
+    format!("{kind} {}/{name} {incarnation}", namespace_of(kind, namespace))
 }
 
-fn controller_of(namespace: &str, reference: Option<&(KindNumber, &str, u8)>) -> Option<ControllerRef> {
-    let (kind, name, generation) = reference?;
-    let uid = uid_of(*kind, namespace, name, *generation).as_str().into();
+fn controller_of(namespace: &str, reference: Option<&(KindIndex, &str, u8)>) -> Option<ControllerRef> {
+    let (kind, name, incarnation) = reference?;
+    let uid = uid_of(*kind, namespace, name, *incarnation).as_str().into();
     Some(ControllerRef { kind: kinds()[*kind].clone(), name: (*name).into(), uid })
 }
 
 /// A watch event.
 #[derive(Clone, Debug)]
 enum WatchEvent<T> {
-    Put(T),
-    Gone(T),
-    All(Vec<T>),
+    Apply(T),
+    Delete(T),
+    Replace(Vec<T>),
 }
 
 /// A watch event for one sink. The first field, if any, selects the sink by rule index, owner kind or link label.
@@ -42,7 +42,7 @@ enum WatchEvent<T> {
 #[expect(clippy::large_enum_variant, reason = "a test case has fewer than 60 changes, so their size does not matter")]
 enum Change {
     Pods(usize, WatchEvent<BusyPod>),
-    Owners(KindNumber, WatchEvent<Owner>),
+    Owners(KindIndex, WatchEvent<Owner>),
     Linked(&'static str, WatchEvent<LinkedPod>),
     Holds(WatchEvent<HoldView>),
     Views(WatchEvent<PodView>),
@@ -63,17 +63,20 @@ impl<T> Default for List<T> {
 
 impl<T: Clone> List<T> {
     /// Applies an event, and returns the old and new objects under the names it affects.
-    fn apply(&mut self, number: usize, news: &WatchEvent<T>, name: impl Fn(&T) -> (&str, &str)) -> Vec<T> {
-        let key = |one: &T| (number, name(one).0.to_owned(), name(one).1.to_owned());
-        match news {
-            WatchEvent::Put(one) => self.0.insert(key(one), one.clone()).into_iter().chain([one.clone()]).collect(),
-            WatchEvent::Gone(one) => self.0.remove(&key(one)).into_iter().chain([one.clone()]).collect(),
-            WatchEvent::All(all) => {
-                let (gone, kept) = std::mem::take(&mut self.0).into_iter().partition(|((of, ..), _)| *of == number);
-                let gone: BTreeMap<_, _> = gone;
+    fn apply(&mut self, watch_index: usize, event: &WatchEvent<T>, name: impl Fn(&T) -> (&str, &str)) -> Vec<T> {
+        let key = |object: &T| (watch_index, name(object).0.to_owned(), name(object).1.to_owned());
+        match event {
+            WatchEvent::Apply(object) => {
+                self.0.insert(key(object), object.clone()).into_iter().chain([object.clone()]).collect()
+            }
+            WatchEvent::Delete(object) => self.0.remove(&key(object)).into_iter().chain([object.clone()]).collect(),
+            WatchEvent::Replace(listed) => {
+                let (replaced, kept) =
+                    std::mem::take(&mut self.0).into_iter().partition(|((index, ..), _)| *index == watch_index);
+                let replaced: BTreeMap<_, _> = replaced;
                 self.0 = kept;
-                self.0.extend(all.iter().map(|one| (key(one), one.clone())));
-                gone.into_values().chain(all.iter().cloned()).collect()
+                self.0.extend(listed.iter().map(|object| (key(object), object.clone())));
+                replaced.into_values().chain(listed.iter().cloned()).collect()
             }
         }
     }
@@ -95,74 +98,82 @@ impl Model {
     fn apply(&mut self, change: &Change) -> BTreeSet<String> {
         let before = self.clone();
         match change {
-            Change::Pods(rule, news) => {
-                let pods = self.pods.apply(*rule, news, |pod| (&pod.namespace, &pod.name));
+            Change::Pods(rule, event) => {
+                let pods = self.pods.apply(*rule, event, |pod| (&pod.namespace, &pod.name));
                 pods.iter().map(|pod| format!("{}/{}", pod.namespace, pod.name)).collect()
             }
-            Change::Owners(kind, news) => {
-                let owners = self.owners.apply(*kind, news, |owner| (&owner.namespace, &owner.name));
+            Change::Owners(kind, event) => {
+                let owners = self.owners.apply(*kind, event, |owner| (&owner.namespace, &owner.name));
                 let uids: BTreeSet<_> = owners.into_iter().map(|owner| owner.uid).collect();
                 before.pods_owned_by(&uids).union(&self.pods_owned_by(&uids)).cloned().collect()
             }
-            Change::Linked(label, news) => {
-                let number = LABELS.iter().position(|known| known == label).unwrap();
-                let pods = self.linked.apply(number, news, |pod| (&pod.namespace, &pod.name));
+            Change::Linked(label, event) => {
+                let label_index = LABELS.iter().position(|known| known == label).unwrap();
+                let pods = self.linked.apply(label_index, event, |pod| (&pod.namespace, &pod.name));
                 pods.iter().map(|pod| format!("{}/{}", pod.namespace, pod.to)).collect()
             }
-            Change::Holds(news) => {
-                let holds = self.holds.apply(0, news, |hold| (&hold.namespace, &hold.name));
-                let of_busy = holds.iter().filter(|hold| hold.spec.reason != HoldReason::Handover);
-                of_busy.map(|hold| format!("{}/{}", hold.namespace, hold.spec.victim_name)).collect()
+            Change::Holds(event) => {
+                let holds = self.holds.apply(0, event, |hold| (&hold.namespace, &hold.name));
+                let non_handover = holds.iter().filter(|hold| hold.spec.reason != HoldReason::Handover);
+                non_handover.map(|hold| format!("{}/{}", hold.namespace, hold.spec.victim_name)).collect()
             }
-            Change::Views(news) => {
-                let views = self.views.apply(0, news, |view| (&view.namespace, &view.name));
-                let named = views.iter().map(|view| format!("{}/{}", view.namespace, view.name));
-                let held = self.holds.0.values().filter(|_| matches!(news, WatchEvent::All(_)));
-                named.chain(held.map(|hold| format!("{}/{}", hold.namespace, hold.spec.victim_name))).collect()
+            Change::Views(event) => {
+                let views = self.views.apply(0, event, |view| (&view.namespace, &view.name));
+                let changed_pods = views.iter().map(|view| format!("{}/{}", view.namespace, view.name));
+                let held = self.holds.0.values().filter(|_| matches!(event, WatchEvent::Replace(_)));
+                changed_pods.chain(held.map(|hold| format!("{}/{}", hold.namespace, hold.spec.victim_name))).collect()
             }
         }
     }
 
     /// Returns the pods that these UIDs own, directly or through an intermediate owner.
     fn pods_owned_by(&self, uids: &BTreeSet<Box<str>>) -> BTreeSet<String> {
-        let controlled = |controller: Option<&ControllerRef>, by: &BTreeSet<Box<str>>| {
-            controller.is_some_and(|controller| by.contains(&controller.uid))
+        let controlled = |controller: Option<&ControllerRef>, owner_uids: &BTreeSet<Box<str>>| {
+            controller.is_some_and(|controller| owner_uids.contains(&controller.uid))
         };
-        let steps = self.owners.0.values().filter(|owner| controlled(owner.controller.as_ref(), uids));
-        let all: BTreeSet<_> = steps.map(|owner| owner.uid.clone()).chain(uids.iter().cloned()).collect();
-        let pods = self.pods.0.values().filter(|pod| controlled(pod.controller.as_ref(), &all));
+        let intermediates = self.owners.0.values().filter(|owner| controlled(owner.controller.as_ref(), uids));
+        let controller_uids: BTreeSet<_> =
+            intermediates.map(|owner| owner.uid.clone()).chain(uids.iter().cloned()).collect();
+        let pods = self.pods.0.values().filter(|pod| controlled(pod.controller.as_ref(), &controller_uids));
         pods.map(|pod| format!("{}/{}", pod.namespace, pod.name)).collect()
     }
 
     fn owner(&self, kind: &GroupKind, namespace: &str, controller: Option<&ControllerRef>) -> Option<&Owner> {
         let controller = controller?;
-        let number = kinds().iter().position(|known| known == kind)?;
-        let namespace = namespace_of(number, namespace);
-        let owner = self.owners.0.get(&(number, namespace.to_owned(), controller.name.to_string()))?;
+        let kind_index = kinds().iter().position(|known| known == kind)?;
+        let namespace = namespace_of(kind_index, namespace);
+        let owner = self.owners.0.get(&(kind_index, namespace.to_owned(), controller.name.to_string()))?;
         (controller.kind == *kind && owner.uid == controller.uid).then_some(owner)
     }
 
     fn query(&self, rules: &[Rule], namespace: &str, name: &str) -> QueryResult {
-        let of_name = self
-            .pods
-            .0
-            .iter()
-            .filter(|((_, in_namespace, named), _)| (in_namespace.as_str(), named.as_str()) == (namespace, name));
-        let governed = of_name.map(|((number, ..), pod)| (&rules[*number], pod)).next();
+        let rule_matches =
+            self.pods.0.iter().filter(|((_, in_namespace, pod_name), _)| {
+                (in_namespace.as_str(), pod_name.as_str()) == (namespace, name)
+            });
+        let governed = rule_matches.map(|((rule_index, ..), pod)| (&rules[*rule_index], pod)).next();
         let owner = governed.and_then(|(rule, pod)| {
-            let asked = rule.spec.owner.as_ref()?;
-            let controller = match &asked.through {
+            let owner_rule = rule.spec.owner.as_ref()?;
+            let controller = match &owner_rule.through {
                 None => pod.controller.as_ref(),
                 Some(through) => self.owner(through, namespace, pod.controller.as_ref())?.controller.as_ref(),
             };
-            self.owner(&asked.kind, namespace, controller)
+            self.owner(&owner_rule.kind, namespace, controller)
         });
         let linked = governed.map(|(rule, pod)| {
             let label = LABELS.iter().position(|label| rule.spec.linked_label.as_deref() == Some(label));
-            let of_label = self.linked.0.iter().filter(|((of, ..), _)| Some(*of) == label).map(|(_, one)| one);
-            let to_pod = of_label.filter(|one| *one.namespace == *namespace && *one.to == *name);
-            let counts = |one: &&LinkedPod| !one.finished && one.created >= pod.created && one.name != pod.name;
-            to_pod.filter(counts).map(|one| one.object["is"].to_string()).collect()
+            let with_label = self
+                .linked
+                .0
+                .iter()
+                .filter(|((label_index, ..), _)| Some(*label_index) == label)
+                .map(|(_, linked_pod)| linked_pod);
+            let linked_to_pod =
+                with_label.filter(|linked_pod| *linked_pod.namespace == *namespace && *linked_pod.to == *name);
+            let applies = |linked_pod: &&LinkedPod| {
+                !linked_pod.finished && linked_pod.created >= pod.created && linked_pod.name != pod.name
+            };
+            linked_to_pod.filter(applies).map(|linked_pod| linked_pod.object["is"].to_string()).collect()
         });
         let holds = self.holds.0.values().filter(|hold| {
             hold.spec.reason != HoldReason::Handover && hold.namespace == namespace && hold.spec.victim_name == name
@@ -171,7 +182,7 @@ impl Model {
             governed: governed.map(|(rule, pod)| format!("{} {}", rule.spec.name, pod.uid)),
             owner: owner.map(|owner| owner.uid.to_string()),
             linked: linked.unwrap_or_default(),
-            living: self.active_uid(namespace, name),
+            active_uid: self.active_uid(namespace, name),
             holds: holds.map(|hold| hold.name.clone()).collect(),
         }
     }
@@ -197,27 +208,30 @@ fn names() -> impl Strategy<Value = &'static str> {
     select(NAMES.to_vec())
 }
 
-fn references() -> impl Strategy<Value = Option<(KindNumber, &'static str, u8)>> {
+fn references() -> impl Strategy<Value = Option<(KindIndex, &'static str, u8)>> {
     proptest::option::weighted(0.8, (0..3_usize, names(), 0..2_u8))
 }
 
 fn pods() -> impl Strategy<Value = BusyPod> {
     (namespaces(), names(), 0..2_u8, references(), 0..3_i64).prop_map(
-        |(namespace, name, generation, owner, created)| BusyPod {
+        |(namespace, name, incarnation, owner, created)| BusyPod {
             namespace: namespace.into(),
             controller: controller_of(namespace, owner.as_ref()),
-            ..pod(name, &generation.to_string(), created)
+            ..pod(name, &incarnation.to_string(), created)
         },
     )
 }
 
-fn owners(kind: KindNumber) -> impl Strategy<Value = Owner> {
+fn owners(kind: KindIndex) -> impl Strategy<Value = Owner> {
     (namespaces(), names(), 0..2_u8, references(), any::<bool>()).prop_map(
-        move |(namespace, name, generation, above, says)| Owner {
+        move |(namespace, name, incarnation, parent, flag)| Owner {
             // A cluster-scoped object can only have a cluster-scoped controller.
-            controller: controller_of(namespace, above.as_ref().filter(|(above, ..)| kind != 1 || *above == 1)),
-            object: json!({ "says": says }),
-            ..owner(namespace_of(kind, namespace), name, &uid_of(kind, namespace, name, generation))
+            controller: controller_of(
+                namespace,
+                parent.as_ref().filter(|(parent_kind, ..)| kind != 1 || *parent_kind == 1),
+            ),
+            object: json!({ "says": flag }),
+            ..owner(namespace_of(kind, namespace), name, &uid_of(kind, namespace, name, incarnation))
         },
     )
 }
@@ -239,9 +253,9 @@ fn holds() -> impl Strategy<Value = HoldView> {
 
 fn views() -> impl Strategy<Value = PodView> {
     (namespaces(), names(), 0..2_u8, any::<bool>(), any::<bool>()).prop_map(
-        |(namespace, name, generation, terminating, has_busy_hints)| PodView {
+        |(namespace, name, incarnation, terminating, has_busy_hints)| PodView {
             namespace: namespace.into(),
-            uid: generation.to_string().as_str().into(),
+            uid: incarnation.to_string().as_str().into(),
             terminating,
             ..view(name, has_busy_hints)
         },
@@ -250,59 +264,59 @@ fn views() -> impl Strategy<Value = PodView> {
 
 /// Generates watch events. The object in a delete event can differ from the cached one.
 fn watch_events<T: Clone + std::fmt::Debug + 'static>(
-    one: impl Strategy<Value = T> + Clone + 'static,
+    objects: impl Strategy<Value = T> + Clone + 'static,
 ) -> BoxedStrategy<WatchEvent<T>> {
     prop_oneof![
-        5 => one.clone().prop_map(WatchEvent::Put),
-        2 => one.clone().prop_map(WatchEvent::Gone),
-        1 => proptest::collection::vec(one, 0..5).prop_map(WatchEvent::All),
+        5 => objects.clone().prop_map(WatchEvent::Apply),
+        2 => objects.clone().prop_map(WatchEvent::Delete),
+        1 => proptest::collection::vec(objects, 0..5).prop_map(WatchEvent::Replace),
     ]
     .boxed()
 }
 
 fn changes() -> impl Strategy<Value = Change> {
     prop_oneof![
-        4 => (0..4_usize, watch_events(pods().boxed())).prop_map(|(rule, news)| Change::Pods(rule, news)),
+        4 => (0..4_usize, watch_events(pods().boxed())).prop_map(|(rule, event)| Change::Pods(rule, event)),
         4 => (0..3_usize).prop_flat_map(|kind| {
-            watch_events(owners(kind).boxed()).prop_map(move |news| Change::Owners(kind, news))
+            watch_events(owners(kind).boxed()).prop_map(move |event| Change::Owners(kind, event))
         }),
-        2 => (select(LABELS.to_vec()), watch_events(links().boxed())).prop_map(|(label, news)| Change::Linked(label, news)),
+        2 => (select(LABELS.to_vec()), watch_events(links().boxed())).prop_map(|(label, event)| Change::Linked(label, event)),
         1 => watch_events(holds().boxed()).prop_map(Change::Holds),
         1 => watch_events(views().boxed()).prop_map(Change::Views),
     ]
 }
 
-fn feed<T>(mut sink: impl Sink<T>, news: WatchEvent<T>) {
-    match news {
-        WatchEvent::Put(one) => sink.apply(one),
-        WatchEvent::Gone(one) => sink.delete(one),
-        WatchEvent::All(all) => sink.replace(all),
+fn feed<T>(mut sink: impl Sink<T>, event: WatchEvent<T>) {
+    match event {
+        WatchEvent::Apply(object) => sink.apply(object),
+        WatchEvent::Delete(object) => sink.delete(object),
+        WatchEvent::Replace(listed) => sink.replace(listed),
     }
 }
 
 impl Cluster {
     fn apply(&self, change: Change) {
         match change {
-            Change::Pods(rule, news) => feed(self.pods(rule), news),
-            Change::Owners(kind, news) => feed(self.owners(kinds()[kind].clone()), news),
-            Change::Linked(label, news) => feed(self.linked(label), news),
+            Change::Pods(rule, event) => feed(self.pods(rule), event),
+            Change::Owners(kind, event) => feed(self.owners(kinds()[kind].clone()), event),
+            Change::Linked(label, event) => feed(self.linked(label), event),
             // One sink, `IndexSink`, accepts both holds and pod views.
-            Change::Holds(news) => feed(self.views(), news),
-            Change::Views(news) => feed(self.views(), news),
+            Change::Holds(event) => feed(self.views(), event),
+            Change::Views(event) => feed(self.views(), event),
         }
     }
 
     /// Returns the query result of every pod, and whether the pod has Belay's hints.
     fn query_all(&self) -> BTreeMap<String, (QueryResult, bool)> {
-        all_keys(|namespace, name| {
+        query_each_pod(|namespace, name| {
             (self.query(namespace, name), self.index.has_busy_hints(&PodKey::new(namespace, name)))
         })
     }
 }
 
-fn all_keys<V>(ask: impl Fn(&str, &str) -> V) -> BTreeMap<String, V> {
+fn query_each_pod<V>(query: impl Fn(&str, &str) -> V) -> BTreeMap<String, V> {
     let keys = NAMESPACES.into_iter().flat_map(|namespace| NAMES.map(|name| (namespace, name)));
-    keys.map(|(namespace, name)| (format!("{namespace}/{name}"), ask(namespace, name))).collect()
+    keys.map(|(namespace, name)| (format!("{namespace}/{name}"), query(namespace, name))).collect()
 }
 
 proptest! {
@@ -315,39 +329,39 @@ proptest! {
         let (cluster, mut model) = (Cluster::new(), Model::default());
         let mut before = cluster.query_all();
         for change in changes {
-            let concerned = model.apply(&change);
+            let affected = model.apply(&change);
             cluster.apply(change.clone());
-            let now = cluster.query_all();
-            let expected = all_keys(|namespace, name| {
+            let results = cluster.query_all();
+            let expected = query_each_pod(|namespace, name| {
                 (model.query(cluster.index.rules(), namespace, name), model.has_busy_hints(namespace, name))
             });
-            prop_assert_eq!(&now, &expected, "after {:?}", change);
-            let touched: BTreeSet<_> = cluster.touched().into_iter().collect();
-            for (key, answer) in &now {
+            prop_assert_eq!(&results, &expected, "after {:?}", change);
+            let enqueued: BTreeSet<_> = cluster.take_enqueued().into_iter().collect();
+            for (key, result) in &results {
                 // A pod whose result changed must be enqueued. The exception is a change of only `active_uid` in a pod without
                 // holds, so for such a pod the new `active_uid` is copied into the previous result before comparing.
-                let was = (before[key].0.holds.is_empty() && answer.0.holds.is_empty())
-                    .then(|| (QueryResult { living: answer.0.living.clone(), ..before[key].0.clone() }, before[key].1));
-                let same = was.as_ref().unwrap_or(&before[key]) == answer;
-                prop_assert!(same || touched.contains(key), "{} changed but was not enqueued after {:?}", key, change);
+                let adjusted_before = (before[key].0.holds.is_empty() && result.0.holds.is_empty())
+                    .then(|| (QueryResult { active_uid: result.0.active_uid.clone(), ..before[key].0.clone() }, before[key].1));
+                let is_unchanged = adjusted_before.as_ref().unwrap_or(&before[key]) == result;
+                prop_assert!(is_unchanged || enqueued.contains(key), "{} changed but was not enqueued after {:?}", key, change);
             }
             prop_assert!(
-                touched.is_subset(&concerned),
-                "enqueued {:?}, but only {:?} can be affected by {:?}", touched, concerned, change
+                enqueued.is_subset(&affected),
+                "enqueued {:?}, but only {:?} can be affected by {:?}", enqueued, affected, change
             );
-            before = now;
+            before = results;
         }
         for rule in 0..4 {
-            cluster.apply(Change::Pods(rule, WatchEvent::All(Vec::new())));
+            cluster.apply(Change::Pods(rule, WatchEvent::Replace(Vec::new())));
         }
         for kind in 0..3 {
-            cluster.apply(Change::Owners(kind, WatchEvent::All(Vec::new())));
+            cluster.apply(Change::Owners(kind, WatchEvent::Replace(Vec::new())));
         }
         for label in LABELS {
-            cluster.apply(Change::Linked(label, WatchEvent::All(Vec::new())));
+            cluster.apply(Change::Linked(label, WatchEvent::Replace(Vec::new())));
         }
-        cluster.apply(Change::Holds(WatchEvent::All(Vec::new())));
-        cluster.apply(Change::Views(WatchEvent::All(Vec::new())));
+        cluster.apply(Change::Holds(WatchEvent::Replace(Vec::new())));
+        cluster.apply(Change::Views(WatchEvent::Replace(Vec::new())));
         prop_assert!(cluster.index.is_empty(), "the cache still has entries for deleted objects");
     }
 
@@ -359,19 +373,19 @@ proptest! {
             cluster.apply(change);
         }
         for ((rule, ..), pod) in model.pods.0 {
-            cluster.apply(Change::Pods(rule, WatchEvent::Gone(pod)));
+            cluster.apply(Change::Pods(rule, WatchEvent::Delete(pod)));
         }
         for ((kind, ..), owner) in model.owners.0 {
-            cluster.apply(Change::Owners(kind, WatchEvent::Gone(owner)));
+            cluster.apply(Change::Owners(kind, WatchEvent::Delete(owner)));
         }
         for ((label, ..), linked) in model.linked.0 {
-            cluster.apply(Change::Linked(LABELS[label], WatchEvent::Gone(linked)));
+            cluster.apply(Change::Linked(LABELS[label], WatchEvent::Delete(linked)));
         }
         for hold in model.holds.0.into_values() {
-            cluster.apply(Change::Holds(WatchEvent::Gone(hold)));
+            cluster.apply(Change::Holds(WatchEvent::Delete(hold)));
         }
         for view in model.views.0.into_values() {
-            cluster.apply(Change::Views(WatchEvent::Gone(view)));
+            cluster.apply(Change::Views(WatchEvent::Delete(view)));
         }
         prop_assert!(cluster.index.is_empty(), "the cache still has entries for deleted objects");
     }

@@ -17,7 +17,7 @@ fn settled() -> Cluster {
     cluster.views().apply(hold("web", HoldReason::Handover, "own", "web"));
     cluster.views().apply(view("marked", true));
     cluster.views().apply(view("own", false));
-    cluster.touched();
+    cluster.take_enqueued();
     cluster
 }
 
@@ -82,6 +82,6 @@ fn change_enqueues_only_affected_pods() {
     for (name, change, expected) in table {
         let cluster = settled();
         change(&cluster);
-        assert_eq!(cluster.touched(), *expected, "{name}");
+        assert_eq!(cluster.take_enqueued(), *expected, "{name}");
     }
 }

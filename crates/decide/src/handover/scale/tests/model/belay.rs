@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 
-use super::{Cluster, World, set};
+use super::{Cluster, World, only_replica_set};
 use crate::action::Action;
 use crate::answer::Answer;
 use crate::cost::COST_ANNOTATION;
@@ -49,8 +49,8 @@ pub(super) struct Cache([usize; 3]);
 impl Cache {
     fn advance(&mut self, history: &[Cluster], lag: Lag) -> CachedState {
         let newest = history.len() - 1;
-        for (place, lag) in self.0.iter_mut().zip(lag) {
-            *place = (*place).max(newest.saturating_sub(usize::from(lag)));
+        for (position, lag) in self.0.iter_mut().zip(lag) {
+            *position = (*position).max(newest.saturating_sub(usize::from(lag)));
         }
         let [spec, pods, holds] = self.0.map(|place| &history[place]);
         CachedState {
@@ -81,16 +81,16 @@ impl CachedState {
         self.holds.reverse();
     }
 
-    fn with<R>(&self, ask: impl FnOnce(&Workload<'_>) -> R) -> R {
-        let set = set();
+    fn with_workload<R>(&self, f: impl FnOnce(&Workload<'_>) -> R) -> R {
+        let set = only_replica_set();
         let victims = self.holds.iter().filter(|hold| !hold.status.phase.is_released());
         let leaving_nodes = victims.map(|hold| hold.spec.victim_node.as_str()).chain(self.cordoned.iter().copied());
-        ask(&Workload {
+        f(&Workload {
             deployment: &self.deployment,
             replica_sets: vec![&set],
             pods: self.pods.iter().collect(),
             leaving_nodes: leaving_nodes.collect(),
-            node_removals: self.node_removals.iter().map(|(node, leaving)| (*node, leaving)).collect(),
+            node_removals: self.node_removals.iter().map(|(node, removal)| (*node, removal)).collect(),
             autoscaler: self.autoscaler.as_ref(),
             exclusive_claim: None,
             unreachable_nodes: BTreeSet::new(),
@@ -113,29 +113,29 @@ impl World {
             mode: Mode::Scale,
             trigger: if self.config.starts_on_node_removal { Trigger::OnNodeRemoval } else { Trigger::OnEviction },
             surge_replicas: self.config.max_surge,
-            readiness_deadline_seconds: self.config.limit,
+            readiness_deadline_seconds: self.config.deadline_seconds,
             ..Settings::default()
         };
         (!self.unprotected).then(|| Protection { source: Source::Policy("web".into()), settings })
     }
 
     /// Requests a pod's eviction. With `refused_later`, a PodDisruptionBudget denies it after Belay allows it.
-    pub(super) fn request_eviction(&mut self, replica: usize, at: usize, lag: Lag, refused_later: bool) {
-        let Some(target) = self.cluster.pods.get(at).map(|pod| pod.view.clone()) else { return };
+    pub(super) fn request_eviction(&mut self, replica: usize, pod_index: usize, lag: Lag, refused_later: bool) {
+        let Some(target) = self.cluster.pods.get(pod_index).map(|pod| pod.view.clone()) else { return };
         let protection = self.protection();
         let now = self.now();
-        let asked = &mut self.replicas[replica];
-        let seen = asked.cache.advance(&self.history, lag);
-        let uptime = Duration::from_secs(u64::try_from(self.time - asked.started).unwrap_or(0));
-        let memory = asked.memory.get(&*target.uid).copied();
-        let answer = |seen: &CachedState| {
-            seen.with(|workload| {
+        let webhook = &mut self.replicas[replica];
+        let cached = webhook.cache.advance(&self.history, lag);
+        let uptime = Duration::from_secs(u64::try_from(self.time - webhook.started).unwrap_or(0));
+        let memory = webhook.memory.get(&*target.uid).copied();
+        let decide_with = |cached_state: &CachedState| {
+            cached_state.with_workload(|workload| {
                 let facts = Facts {
                     synced: true,
-                    victim: seen.pods.iter().find(|pod| pod.name == target.name),
+                    victim: cached_state.pods.iter().find(|pod| pod.name == target.name),
                     workload: Some(workload),
                     protection: protection.as_ref(),
-                    hold: seen.holds.iter().find(|hold| hold.spec.victim_uid == *target.uid),
+                    hold: cached_state.holds.iter().find(|hold| hold.spec.victim_uid == *target.uid),
                     opt_in_error: None,
                     controller_is_stopped: false,
                 };
@@ -144,29 +144,33 @@ impl World {
                 decide(&request, &Rules::default(), &facts, memory.as_ref(), Moment { wall: now, uptime })
             })
         };
-        let decision = answer(&seen);
-        let mut reversed = seen.clone();
+        let decision = decide_with(&cached);
+        let mut reversed = cached.clone();
         reversed.reverse();
-        assert_eq!(answer(&reversed), decision, "the same input gives the same answer, in any order of the caches");
+        assert_eq!(
+            decide_with(&reversed),
+            decision,
+            "the same input gives the same answer, in any order of the caches"
+        );
 
         if let Some(memory) = decision.memory {
-            asked.memory.insert(target.uid.to_string(), memory);
+            webhook.memory.insert(target.uid.to_string(), memory);
         }
         if let Some(spec) = decision.record {
-            let is_earlier = |hold: &HoldView| hold.spec.victim_uid == spec.victim_uid && seen.holds.contains(hold);
+            let is_earlier = |hold: &HoldView| hold.spec.victim_uid == spec.victim_uid && cached.holds.contains(hold);
             self.cluster.holds.retain(|hold| !is_earlier(hold));
             self.create_hold(spec);
         }
-        self.watch_answer(at, &decision.answer, lag);
+        self.watch_answer(pod_index, &decision.answer, lag);
         if let Some(hold) = self.cluster.holds.iter().position(|hold| hold.spec.victim_uid == *target.uid) {
-            let version = self.cluster.next().to_string();
+            let version = self.cluster.next_serial().to_string();
             let hold = &mut self.cluster.holds[hold];
             hold.status.last_requested_at = Some(now);
             hold.resource_version = version;
         }
         if matches!(decision.answer, Answer::Allow(_)) && !refused_later {
             self.watch_allowed_eviction(&target.uid);
-            self.cluster.delete(at, self.time);
+            self.cluster.delete(pod_index, self.time);
         }
         self.checkpoint();
     }
@@ -176,12 +180,12 @@ impl World {
         if self.cluster.holds.iter().any(|hold| hold.name == name) {
             return;
         }
-        let number = self.cluster.next();
+        let serial = self.cluster.next_serial();
         self.cluster.holds.push(HoldView {
             namespace: "shop".into(),
             name,
-            uid: format!("hold-{number}"),
-            resource_version: number.to_string(),
+            uid: format!("hold-{serial}"),
+            resource_version: serial.to_string(),
             spec,
             status: HoldStatus::default(),
             created_at: jiff::Timestamp::UNIX_EPOCH,
@@ -193,33 +197,33 @@ impl World {
         self.replicas[replica] = Replica { started: self.time, ..Replica::default() };
     }
 
-    fn plan(&self, seen: &CachedState, live: Option<&[LivePod]>) -> Plan {
+    fn plan(&self, cached: &CachedState, live: Option<&[LivePod]>) -> Plan {
         let protection = self.protection();
         let rules = HandoverRules { history_ttl: HISTORY, ..HandoverRules::default() };
-        let victim = |hold: &HoldView| seen.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
-        let holds: Vec<_> = seen.holds.iter().map(|hold| (hold, victim(hold))).collect();
-        seen.with(|workload| {
+        let victim = |hold: &HoldView| cached.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
+        let holds: Vec<_> = cached.holds.iter().map(|hold| (hold, victim(hold))).collect();
+        cached.with_workload(|workload| {
             let (workload, protection) = (Some(workload), protection.as_ref());
             reconcile(&Input { workload, protection, holds, live, refused: None, rules: &rules, now: self.now() })
         })
     }
 
     /// Runs one reconcile, with a live read if requested, and applies the plan. Returns the number of attempted writes.
-    pub(super) fn run_controller(&mut self, who: usize, lag: Lag, fault: Option<Fault>) -> usize {
-        let seen = self.leaders[who].cache.advance(&self.history, lag);
-        let mut reversed = seen.clone();
+    pub(super) fn run_controller(&mut self, leader: usize, lag: Lag, fault: Option<Fault>) -> usize {
+        let cached = self.leaders[leader].cache.advance(&self.history, lag);
+        let mut reversed = cached.clone();
         reversed.reverse();
-        let mut plan = self.plan(&seen, None);
+        let mut plan = self.plan(&cached, None);
         assert_eq!(self.plan(&reversed, None), plan, "the same input gives the same plan, in any order of the caches");
         if plan.needs_live_pods {
             let live: Vec<_> = self.cluster.pods.iter().map(super::Pod::live).collect();
-            plan = self.plan(&seen, Some(&live));
+            plan = self.plan(&cached, Some(&live));
             let live: Vec<_> = live.into_iter().rev().collect();
             assert_eq!(self.plan(&reversed, Some(&live)), plan, "the same live read gives the same plan");
             assert!(!plan.needs_live_pods, "the plan requests a second live read");
         }
         let open = |hold: &HoldView| !hold.status.phase.is_released();
-        let waits = plan.sequences.is_empty() && seen.holds.iter().any(open);
+        let waits = plan.sequences.is_empty() && cached.holds.iter().any(open);
         assert!(!waits || plan.wake_at.is_some(), "an open hold must be requeued");
         let mut writes = 0;
         for sequence in plan.sequences {
@@ -227,12 +231,13 @@ impl World {
                 if matches!(action, Action::Event(_)) {
                     continue;
                 }
-                let struck = fault.filter(|fault| fault.write == writes);
+                let injected_fault = fault.filter(|fault| fault.write == writes);
                 writes += 1;
-                let fresh = lag == [0; 3];
-                let performed = struck.is_none_or(|fault| fault.performed) && self.apply(action, fresh);
+                let is_cache_current = lag == [0; 3];
+                let performed =
+                    injected_fault.is_none_or(|fault| fault.performed) && self.apply(action, is_cache_current);
                 self.checkpoint();
-                if !performed || struck.is_some() {
+                if !performed || injected_fault.is_some() {
                     break;
                 }
             }
@@ -241,24 +246,24 @@ impl World {
     }
 
     /// Applies a write as the API server would, checking the UID and resourceVersion preconditions.
-    fn apply(&mut self, action: Action, fresh: bool) -> bool {
+    fn apply(&mut self, action: Action, is_cache_current: bool) -> bool {
         match action {
             Action::UpdateHold { hold, status } => {
-                let version = self.cluster.next().to_string();
+                let version = self.cluster.next_serial().to_string();
                 let holds = self.cluster.holds.iter_mut();
-                let Some(found) = holds.into_iter().find(|one| one.object() == hold) else { return false };
-                super::laws::watch_hold(&found.status, &status);
-                if found.status != status {
-                    (found.status, found.resource_version) = (status, version);
+                let Some(stored) = holds.into_iter().find(|one| one.object() == hold) else { return false };
+                super::laws::watch_hold(&stored.status, &status);
+                if stored.status != status {
+                    (stored.status, stored.resource_version) = (status, version);
                 }
             }
             Action::DeleteHold { hold } => {
-                let Some(at) = self.cluster.holds.iter().position(|one| one.object() == hold) else { return false };
-                let gone = self.cluster.holds.remove(at);
-                let is_forgotten =
-                    gone.spec.trigger == HoldTrigger::NodeRemoval && gone.status.last_requested_at.is_none();
-                let is_history = gone.status.phase == crate::view::hold::Phase::Completed;
-                assert!(is_history || is_forgotten, "a hold was deleted in the middle of its drain");
+                let Some(index) = self.cluster.holds.iter().position(|one| one.object() == hold) else { return false };
+                let deleted = self.cluster.holds.remove(index);
+                let is_unrequested =
+                    deleted.spec.trigger == HoldTrigger::NodeRemoval && deleted.status.last_requested_at.is_none();
+                let is_completed = deleted.status.phase == crate::view::hold::Phase::Completed;
+                assert!(is_completed || is_unrequested, "a hold was deleted in the middle of its drain");
             }
             Action::CreateHold { spec, .. } => self.create_hold(spec),
             Action::Surge { scaler_kind, object, number, record, .. } => {
@@ -266,8 +271,8 @@ impl World {
                     return false;
                 }
                 let before = self.record().clone();
-                self.watch_number(number, before.as_ref(), record.as_ref(), fresh);
-                self.cluster.set_number(number);
+                self.watch_number(number, before.as_ref(), record.as_ref(), is_cache_current);
+                self.cluster.set_scaled_field(number);
                 *self.record() = record;
             }
             Action::UpdateSurgeRecord { scaler_kind, object, record } => {
@@ -277,8 +282,8 @@ impl World {
                 let before = self.record().clone();
                 if before != record {
                     self.watch_record(before.as_ref(), record.as_ref());
-                    let (number, generation) = (self.cluster.number(), self.cluster.deployment.generation);
-                    self.cluster.set_number(number);
+                    let (number, generation) = (self.cluster.scaled_field(), self.cluster.deployment.generation);
+                    self.cluster.set_scaled_field(number);
                     self.cluster.deployment.generation = generation;
                     *self.record() = record;
                 }
@@ -292,7 +297,7 @@ impl World {
                 self.scale_to(Some(replicas));
             }
             Action::CopySurge { workload, record, .. } => {
-                let version = self.cluster.next().to_string();
+                let version = self.cluster.next_serial().to_string();
                 let target = &mut self.cluster.deployment;
                 if crate::handover::scale::workload_object_ref(target) != workload {
                     return false;
@@ -300,21 +305,21 @@ impl World {
                 (target.autoscaler_surge, target.resource_version) = (record, version);
             }
             Action::PatchPod { pod, changes } => {
-                let Some(at) = self.cluster.find(&pod.uid) else { return false };
-                let target = &mut self.cluster.pods[at];
+                let Some(index) = self.cluster.find(&pod.uid) else { return false };
+                let target = &mut self.cluster.pods[index];
                 if pod.resource_version != target.version.to_string() {
                     return false;
                 }
                 for (key, value) in changes {
                     match key {
-                        key if key == Key::annotation(COST_ANNOTATION) => target.value = value.map(Into::into),
+                        key if key == Key::annotation(COST_ANNOTATION) => target.deletion_cost = value.map(Into::into),
                         key if key == Key::annotation(MANAGED_ANNOTATION) => {
                             target.record = Record::parse(value.as_deref());
                         }
                         other => panic!("a surge must not patch this pod key: {other}"),
                     }
                 }
-                self.cluster.pod_written(at);
+                self.cluster.pod_written(index);
             }
             other => panic!("unexpected action during a surge: {other:?}"),
         }
@@ -323,12 +328,12 @@ impl World {
 
     /// Returns whether this object controls the replica count and has the current resourceVersion.
     fn is_current_scale_target(&self, scaler_kind: ScalerKind, object: &crate::view::ObjectRef) -> bool {
-        let (kind, present) = match &self.cluster.autoscaler {
+        let (kind, current) = match &self.cluster.autoscaler {
             Some(autoscaler) => (autoscaler.scaler_kind, autoscaler.object.clone()),
             None => (ScalerKind::Deployment, crate::handover::scale::workload_object_ref(&self.cluster.deployment)),
         };
         assert_eq!(kind, scaler_kind);
-        present == *object
+        current == *object
     }
 
     pub(super) fn record(&mut self) -> &mut Option<SurgeRecord> {
@@ -339,7 +344,7 @@ impl World {
     }
 
     /// Returns the latest allowed deadline for a hold that started at second `started`.
-    pub(super) fn limit(&self, asked: i64) -> jiff::Timestamp {
-        after(asked + i64::from(self.config.limit))
+    pub(super) fn limit(&self, started: i64) -> jiff::Timestamp {
+        after(started + i64::from(self.config.deadline_seconds))
     }
 }

@@ -37,7 +37,7 @@ enum Step {
     Restart(usize),
     /// Runs one reconcile in one of the two controllers.
     Lead {
-        who: usize,
+        leader: usize,
         lag: Lag,
         fault: Option<Fault>,
     },
@@ -72,18 +72,18 @@ impl World {
             }
             Step::Ask { replica, pod, lag, refused_later } => self.request_eviction(replica, pod, lag, refused_later),
             Step::Drain(node) => {
-                for at in (0..self.cluster.pods.len()).rev() {
-                    if self.cluster.pods[at].view.node.as_deref() == Some(NODES[node]) {
-                        self.request_eviction(0, at, [0; 3], false);
+                for index in (0..self.cluster.pods.len()).rev() {
+                    if self.cluster.pods[index].view.node.as_deref() == Some(NODES[node]) {
+                        self.request_eviction(0, index, [0; 3], false);
                     }
                 }
             }
             Step::Restart(replica) => self.restart(replica),
-            Step::Lead { who, lag, fault } => drop(self.run_controller(who, lag, fault)),
+            Step::Lead { leader: who, lag, fault } => drop(self.run_controller(who, lag, fault)),
             Step::Cordon(node, true) => drop(self.cluster.cordoned.insert(NODES[node])),
             Step::Cordon(node, false) => drop(self.cluster.cordoned.remove(NODES[node])),
-            Step::Scale(number) => self.person_sets(number),
-            Step::Apply => self.person_sets(self.invariants.wanted.unwrap_or(REPLICAS)),
+            Step::Scale(number) => self.set_as_user(number),
+            Step::Apply => self.set_as_user(self.invariants.wanted.unwrap_or(REPLICAS)),
             Step::Load(load) => {
                 self.invariants.disrupted = true;
                 self.cluster.load = load;
@@ -92,59 +92,60 @@ impl World {
                 self.invariants.disrupted |= !on;
                 self.unprotected = !on;
             }
-            Step::DeletePod(at) => {
+            Step::DeletePod(index) => {
                 self.invariants.disrupted = true;
-                if at < self.cluster.pods.len() {
-                    self.cluster.delete(at, self.time);
+                if index < self.cluster.pods.len() {
+                    self.cluster.delete(index, self.time);
                 }
             }
             Step::Startup(startup) => {
                 self.invariants.disrupted |= startup.is_none();
                 self.startup = startup.map(i64::from);
             }
-            Step::Cost(at, value) => {
+            Step::Cost(index, value) => {
                 self.invariants.costs = true;
-                if let Some(pod) = self.cluster.pods.get_mut(at) {
-                    pod.value = Some(value.to_string().into());
-                    self.cluster.pod_written(at);
+                if let Some(pod) = self.cluster.pods.get_mut(index) {
+                    pod.deletion_cost = Some(value.to_string().into());
+                    self.cluster.pod_written(index);
                 }
             }
         }
-        self.watch_time();
+        self.check_hold_timeouts();
         self.checkpoint();
     }
 
     fn advance(&mut self, seconds: i64) {
         self.time += seconds;
-        self.watch_time();
+        self.check_hold_timeouts();
     }
 
     /// Suspends the availability invariants if a hold is about to expire or be abandoned.
-    fn watch_time(&mut self) {
-        let patience = HandoverRules::default().abandon_after;
-        let is_over = |hold: &HoldView| {
-            let asked = hold.status.last_requested_at.unwrap_or(hold.spec.requested_at);
+    fn check_hold_timeouts(&mut self) {
+        let abandon_after = HandoverRules::default().abandon_after;
+        let is_about_to_end = |hold: &HoldView| {
+            let requested_at = hold.status.last_requested_at.unwrap_or(hold.spec.requested_at);
             let soon = self.now() + jiff::SignedDuration::from_secs(30);
-            soon >= hold.spec.deadline || soon >= asked + patience
+            soon >= hold.spec.deadline || soon >= requested_at + abandon_after
         };
-        let over = self.cluster.holds.iter().filter(|hold| !hold.status.phase.is_released()).any(is_over);
-        self.invariants.disrupted |= over;
+        let any_about_to_end =
+            self.cluster.holds.iter().filter(|hold| !hold.status.phase.is_released()).any(is_about_to_end);
+        self.invariants.disrupted |= any_about_to_end;
     }
 
-    fn person_sets(&mut self, number: i32) {
+    fn set_as_user(&mut self, value: i32) {
         // Setting the current value is not observable. Neither is changing back to the value that Belay wrote.
-        if self.cluster.number() != Some(number) {
-            let ours = self.record().as_ref().filter(|record| record.field_value() == Some(number));
-            self.invariants.wanted = ours.map_or(Some(number), |record| record.original);
+        if self.cluster.scaled_field() != Some(value) {
+            let matching_surge = self.record().as_ref().filter(|record| record.field_value() == Some(value));
+            self.invariants.wanted = matching_surge.map_or(Some(value), |record| record.original);
             self.invariants.disrupted = true;
-            self.cluster.set_number(Some(number));
+            self.cluster.set_scaled_field(Some(value));
         }
     }
 
     /// Requests the eviction of every pod that was ever held, once per second, and asserts that all are allowed in time.
-    fn drain_to_the_end(&mut self, led: bool) {
+    fn drain_to_the_end(&mut self, with_controller: bool) {
         self.invariants.disrupted = true;
-        let until = self.time + i64::from(self.config.limit) + 1;
+        let until = self.time + i64::from(self.config.deadline_seconds) + 1;
         loop {
             let held = |at: &usize| {
                 let view = &self.cluster.pods[*at].view;
@@ -154,11 +155,11 @@ impl World {
             if victims.is_empty() {
                 return;
             }
-            assert!(self.time <= until, "still held after {} s of eviction requests", self.config.limit);
-            for at in victims {
-                self.request_eviction(usize::from(self.time % 2 == 0), at, [0; 3], false);
+            assert!(self.time <= until, "still held after {} s of eviction requests", self.config.deadline_seconds);
+            for index in victims {
+                self.request_eviction(usize::from(self.time % 2 == 0), index, [0; 3], false);
             }
-            if led {
+            if with_controller {
                 self.run_controller(0, [0; 3], None);
             }
             self.round();
@@ -191,23 +192,23 @@ impl World {
 fn configs() -> impl Strategy<Value = Config> {
     let limits = prop_oneof![Just(60), Just(600), Just(3600)];
     let maximum = prop_oneof![2 => Just(None), 1 => (3..7_i32).prop_map(Some)];
-    (1..4_i32, prop_oneof![Just(0), Just(5)], limits, maximum).prop_map(|(most, min_ready, limit, maximum)| Config {
-        max_surge: most,
-        min_ready,
-        limit,
-        maximum,
-        starts_on_node_removal: false,
+    (1..4_i32, prop_oneof![Just(0), Just(5)], limits, maximum).prop_map(|(max_surge, min_ready, limit, maximum)| {
+        Config { max_surge, min_ready, deadline_seconds: limit, maximum, starts_on_node_removal: false }
     })
 }
 
 /// Generates configs with enough time for every handover and enough capacity for a surge pod.
-fn long() -> impl Strategy<Value = Config> {
-    configs().prop_map(|config| Config { limit: 3600, maximum: config.maximum.map(|most| most.max(4)), ..config })
+fn generous_configs() -> impl Strategy<Value = Config> {
+    configs().prop_map(|config| Config {
+        deadline_seconds: 3600,
+        maximum: config.maximum.map(|max| max.max(4)),
+        ..config
+    })
 }
 
 fn lags() -> impl Strategy<Value = Lag> {
-    let one = || prop_oneof![3 => Just(0_u8), 1 => 0..20_u8];
-    prop_oneof![2 => Just([0; 3]), 1 => [one(), one(), one()]]
+    let watch_lag = || prop_oneof![3 => Just(0_u8), 1 => 0..20_u8];
+    prop_oneof![2 => Just([0; 3]), 1 => [watch_lag(), watch_lag(), watch_lag()]]
 }
 
 fn faults() -> impl Strategy<Value = Option<Fault>> {
@@ -223,7 +224,7 @@ fn controller_steps() -> impl Strategy<Value = Step> {
         1 => Just(Step::Replicate),
         1 => Just(Step::RunPods),
         1 => Just(Step::Autoscale),
-        4 => (0..2_usize, lags(), faults()).prop_map(|(who, lag, fault)| Step::Lead { who, lag, fault }),
+        4 => (0..2_usize, lags(), faults()).prop_map(|(who, lag, fault)| Step::Lead { leader: who, lag, fault }),
     ]
 }
 
@@ -240,14 +241,14 @@ fn drains() -> impl Strategy<Value = Step> {
             .prop_map(|(replica, pod, lag, refused_later)| Step::Ask { replica, pod, lag, refused_later }),
         3 => (0..NODES.len()).prop_map(Step::Drain),
         1 => (0..2_usize).prop_map(Step::Restart),
-        10 => (0..2_usize, lags(), faults()).prop_map(|(who, lag, fault)| Step::Lead { who, lag, fault }),
+        10 => (0..2_usize, lags(), faults()).prop_map(|(who, lag, fault)| Step::Lead { leader: who, lag, fault }),
         3 => (0..NODES.len(), any::<bool>()).prop_map(|(node, on)| Step::Cordon(node, on)),
         1 => (0..8_u8).prop_map(|startup| Step::Startup(Some(startup))),
     ]
 }
 
 /// Generates any step.
-fn anything() -> impl Strategy<Value = Step> {
+fn any_step() -> impl Strategy<Value = Step> {
     prop_oneof![
         40 => drains(),
         2 => (1..30_u8).prop_map(Step::Advance),
@@ -279,7 +280,7 @@ proptest! {
     fn replicas_are_restored_once_and_every_hold_ends(
         config in configs(),
         startup in prop_oneof![1 => Just(None), 4 => (0..10_i64).prop_map(Some)],
-        history in vec(anything(), 10..90),
+        history in vec(any_step(), 10..90),
         led in any::<bool>(),
     ) {
         let mut world = World::new(config, startup);
@@ -293,7 +294,7 @@ proptest! {
         for who in 0..2 {
             prop_assert_eq!(world.run_controller(who, [0; 3], None), 0, "a stable cluster needs no writes");
         }
-        prop_assert_eq!(world.cluster.number(), world.invariants.wanted.or(Some(REPLICAS)), "user's value was lost");
+        prop_assert_eq!(world.cluster.scaled_field(), world.invariants.wanted.or(Some(REPLICAS)), "user's value was lost");
         prop_assert_eq!(&*world.record(), &None);
         prop_assert!(!world.cluster.pods.iter().any(super::Pod::is_marked), "a pod still has Belay's deletion cost");
         let holds = world.cluster.holds.iter().filter(|hold| world.cluster.find(&hold.spec.victim_uid).is_none());
@@ -304,7 +305,7 @@ proptest! {
     /// the start of the surge, and a scale-down never removes another pod while a held pod is running.
     #[test]
     fn drains_never_reduce_availability(
-        config in long(),
+        config in generous_configs(),
         startup in 0..8_i64,
         history in vec(drains(), 10..120),
     ) {
@@ -323,15 +324,15 @@ proptest! {
     /// must have no effect, even if their pods are still running.
     #[test]
     fn abandoned_drain_does_not_affect_later_surge(
-        config in long(),
+        config in generous_configs(),
         startup in prop_oneof![1 => Just(None), 1 => (0..10_i64).prop_map(Some)],
-        before in vec(anything(), 5..30),
+        before in vec(any_step(), 5..30),
         history in vec(drains(), 10..60),
     ) {
         let mut world = World::new(config, startup);
         world.invariants.disrupted = true;
         // End with an eviction that is requested once and abandoned, as Cluster Autoscaler does.
-        for step in before.into_iter().chain([Step::Begin(1), Step::Round, Step::Lead { who: 0, lag: [0; 3], fault: None }]) {
+        for step in before.into_iter().chain([Step::Begin(1), Step::Round, Step::Lead { leader: 0, lag: [0; 3], fault: None }]) {
             world.step(step);
         }
         world.start_over();
@@ -344,7 +345,7 @@ proptest! {
     /// availability.
     #[test]
     fn cordons_alone_move_every_pod(
-        config in long().prop_map(|config| Config { starts_on_node_removal: true, ..config }),
+        config in generous_configs().prop_map(|config| Config { starts_on_node_removal: true, ..config }),
         startup in 0..8_i64,
         cordoned in prop::sample::subsequence(vec![0_usize, 1, 2], 1..=3),
         history in vec(controller_steps(), 0..60),
@@ -357,12 +358,12 @@ proptest! {
             world.step(step);
         }
         for _ in 0..90 {
-            world.step(Step::Lead { who: 0, lag: [0; 3], fault: None });
+            world.step(Step::Lead { leader: 0, lag: [0; 3], fault: None });
             world.step(Step::Round);
         }
         let is_left = |pod: &super::Pod| pod.view.node.as_deref().is_some_and(|node| world.cluster.cordoned.contains(node));
         prop_assert!(!world.cluster.pods.iter().any(is_left), "a pod is left on a cordoned node");
-        prop_assert_eq!(world.cluster.number(), Some(REPLICAS));
+        prop_assert_eq!(world.cluster.scaled_field(), Some(REPLICAS));
         prop_assert!(!world.invariants.disrupted);
     }
 }
@@ -371,7 +372,7 @@ proptest! {
 #[test]
 fn histories_cover_every_outcome_and_response() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
-    let strategy = (configs(), prop::option::weighted(0.9, 0..10_i64), vec(anything(), 60..150));
+    let strategy = (configs(), prop::option::weighted(0.9, 0..10_i64), vec(any_step(), 60..150));
     let mut reasons = std::collections::BTreeSet::new();
     let mut counts = [0; 3];
     for _ in 0..400 {

@@ -27,9 +27,9 @@ pub(super) struct Invariants {
     /// The pods that were ever held.
     pub(super) held: BTreeSet<String>,
     /// When each pod was first held in its latest drain.
-    drain_began: BTreeMap<String, i64>,
+    drain_started_at: BTreeMap<String, i64>,
     /// When each pod's eviction was last requested.
-    last_asked: BTreeMap<String, i64>,
+    last_requested_at: BTreeMap<String, i64>,
     /// The pods that Belay's scale-down may remove, if known. Ignored once one of them is removed in another way.
     removable_pods: Option<BTreeSet<String>>,
     /// Every reason seen in a response or a hold.
@@ -44,10 +44,14 @@ impl Invariants {
 }
 
 /// Checks an update of a hold's status.
-pub(super) fn watch_hold(before: &HoldStatus, now: &HoldStatus) {
-    assert!(before.phase <= now.phase, "a hold went back from {:?} to {:?}", before.phase, now.phase);
+pub(super) fn watch_hold(before: &HoldStatus, after: &HoldStatus) {
+    assert!(before.phase <= after.phase, "a hold went back from {:?} to {:?}", before.phase, after.phase);
     if before.phase.is_released() {
-        assert_eq!((before.outcome, before.released_at), (now.outcome, now.released_at), "the outcome was rewritten");
+        assert_eq!(
+            (before.outcome, before.released_at),
+            (after.outcome, after.released_at),
+            "the outcome was rewritten"
+        );
     }
 }
 
@@ -55,28 +59,28 @@ impl World {
     /// Checks a write of the replica count.
     pub(super) fn watch_number(
         &mut self,
-        number: Option<i32>,
+        new_value: Option<i32>,
         before: Option<&SurgeRecord>,
         record: Option<&SurgeRecord>,
-        fresh: bool,
+        is_cache_current: bool,
     ) {
-        let present = self.cluster.number();
-        assert_ne!(number, present, "the write does not change the replica count");
+        let current_value = self.cluster.scaled_field();
+        assert_ne!(new_value, current_value, "the write does not change the replica count");
         self.watch_record(before, record);
         let surge = record.map_or(0, |record| record.surge);
         assert!((0..=self.config.max_surge).contains(&surge), "a surge of {surge} is outside 0..=surgeReplicas");
         if let Some(record) = record.filter(|record| record.surge > 0) {
-            assert_eq!(number, Some(record.raised()), "the record must match the written value");
+            assert_eq!(new_value, Some(record.raised()), "the record must match the written value");
             let maximum = self.config.maximum.unwrap_or(i32::MAX);
             assert!(record.raised() <= maximum, "{} replicas exceed the autoscaler's maximum", record.raised());
         } else {
-            assert_eq!(number, before.and_then(|before| before.original), "the original value must be restored");
+            assert_eq!(new_value, before.and_then(|before| before.original), "the original value must be restored");
             assert!(self.invariants.raised, "the replica count was restored twice");
             self.invariants.raised = false;
             self.invariants.counts[1] += 1;
         }
-        let begins = record.is_some_and(|record| before.is_none_or(|before| before.since != record.since));
-        if let Some(record) = record.filter(|_| begins && fresh && !self.invariants.disrupted) {
+        let is_new_surge = record.is_some_and(|record| before.is_none_or(|before| before.since != record.since));
+        if let Some(record) = record.filter(|_| is_new_surge && is_cache_current && !self.invariants.disrupted) {
             let available = self.cluster.available(self.now());
             assert_eq!(record.floor, available.min(record.base).max(1), "the floor covers all available pods");
         }
@@ -84,10 +88,10 @@ impl World {
             self.invariants.raised = true;
             self.invariants.counts[0] += 1;
         }
-        let lowered = number < present;
-        if lowered && fresh && !self.invariants.costs && !self.invariants.disrupted {
-            let standing = |uid: &&str| self.cluster.find(uid).is_some_and(|at| self.cluster.is_active(at));
-            let victims = self.cluster.holds.iter().map(|hold| hold.spec.victim_uid.as_str()).filter(standing);
+        let lowered = new_value < current_value;
+        if lowered && is_cache_current && !self.invariants.costs && !self.invariants.disrupted {
+            let is_running = |uid: &&str| self.cluster.find(uid).is_some_and(|at| self.cluster.is_active(at));
+            let victims = self.cluster.holds.iter().map(|hold| hold.spec.victim_uid.as_str()).filter(is_running);
             let victims: BTreeSet<String> = victims.map(str::to_owned).collect();
             self.invariants.removable_pods =
                 (!victims.is_empty() && self.cluster.autoscaler.is_none()).then_some(victims);
@@ -106,42 +110,43 @@ impl World {
             assert!(!renews || (record.renewed && !before.renewed), "renewed more than once");
             self.invariants.counts[2] += u32::from(renews);
         }
-        let stays = record.is_some_and(|record| record.surge > 0);
-        let is_theirs = before.is_some_and(|before| self.cluster.number() != before.field_value());
-        if !stays && is_theirs {
+        let is_still_raised = record.is_some_and(|record| record.surge > 0);
+        let was_changed_externally = before.is_some_and(|before| self.cluster.scaled_field() != before.field_value());
+        if !is_still_raised && was_changed_externally {
             self.invariants.raised = false;
         }
     }
 
     /// Checks the pods that the ReplicaSet is about to remove.
-    pub(super) fn watch_removal(&mut self, gone: &[usize]) {
-        let stands = |uid: &String| self.cluster.find(uid).is_some_and(|at| self.cluster.is_active(at));
-        let takes = self.invariants.removable_pods.take().filter(|takes| takes.iter().all(stands));
-        let takes = takes.filter(|_| !self.invariants.disrupted && !self.invariants.costs);
-        for &at in gone {
-            let pod = &self.cluster.pods[at];
-            let is_victim = takes.as_ref().is_none_or(|takes| takes.contains(&*pod.view.uid));
+    pub(super) fn watch_removal(&mut self, removed: &[usize]) {
+        let is_running = |uid: &String| self.cluster.find(uid).is_some_and(|at| self.cluster.is_active(at));
+        let expected_uids = self.invariants.removable_pods.take().filter(|takes| takes.iter().all(is_running));
+        let expected_uids = expected_uids.filter(|_| !self.invariants.disrupted && !self.invariants.costs);
+        for &index in removed {
+            let pod = &self.cluster.pods[index];
+            let is_victim = expected_uids.as_ref().is_none_or(|takes| takes.contains(&*pod.view.uid));
             assert!(is_victim, "a scale-down removes {} while a held pod is running", pod.view.name);
         }
     }
 
     /// Checks the response to an eviction request.
-    pub(super) fn watch_answer(&mut self, at: usize, answer: &Answer, lag: Lag) {
+    pub(super) fn watch_answer(&mut self, pod_index: usize, answer: &Answer, lag: Lag) {
         self.invariants.reasons.insert(answer.reason().to_owned());
-        let victim = &self.cluster.pods[at].view;
+        let victim = &self.cluster.pods[pod_index].view;
         // A stale cache can show a pod that just became ready as not serving.
-        let serves_nobody = matches!(answer, Answer::Allow(Allowed::UnknownPod | Allowed::Pending | Allowed::NotReady));
-        self.invariants.disrupted |= serves_nobody && victim.ready_since.is_some();
-        let last = self.invariants.last_asked.insert(victim.uid.to_string(), self.time);
+        let is_allowed_as_not_serving =
+            matches!(answer, Answer::Allow(Allowed::UnknownPod | Allowed::Pending | Allowed::NotReady));
+        self.invariants.disrupted |= is_allowed_as_not_serving && victim.ready_since.is_some();
+        let last = self.invariants.last_requested_at.insert(victim.uid.to_string(), self.time);
         if last.is_some_and(|last| self.time - last >= crate::drain::DEFAULT_ABANDON_AFTER.as_secs()) {
-            self.invariants.drain_began.remove(&*victim.uid);
+            self.invariants.drain_started_at.remove(&*victim.uid);
         }
         let Answer::Hold(held) = answer else { return };
         self.invariants.held.insert(victim.uid.to_string());
-        let asked = *self.invariants.drain_began.entry(victim.uid.to_string()).or_insert(self.time);
+        let drain_start = *self.invariants.drain_started_at.entry(victim.uid.to_string()).or_insert(self.time);
         if lag == [0; 3] {
-            assert!(self.now() < self.limit(asked), "the pod is held beyond readinessDeadlineSeconds");
-            assert!(held.deadline <= self.limit(asked));
+            assert!(self.now() < self.limit(drain_start), "the pod is held beyond readinessDeadlineSeconds");
+            assert!(held.deadline <= self.limit(drain_start));
         }
     }
 
@@ -150,10 +155,10 @@ impl World {
     pub(super) fn watch_allowed_eviction(&mut self, uid: &str) {
         let hold = self.cluster.holds.iter().find(|hold| hold.spec.victim_uid == uid);
         let Some(released_at) = hold.and_then(|hold| hold.status.released_at) else { return };
-        let is_of_surge = self.record().as_ref().is_some_and(|record| {
+        let is_released_by_this_surge = self.record().as_ref().is_some_and(|record| {
             released_at >= record.since || record.released.iter().any(|released| released == uid)
         });
-        self.invariants.disrupted |= !is_of_surge;
+        self.invariants.disrupted |= !is_released_by_this_surge;
     }
 
     /// Checks availability. Called after each step.
