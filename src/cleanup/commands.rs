@@ -60,8 +60,10 @@ pub(super) async fn undo(client: &Client, rate: &TokenBucket, changed: &mut Vec<
             _ => {}
         }
     }
-    bail!("cleanup undid a node consolidation {PASSES} times, but one is still in progress; set consolidation.mode to Off so \
-         that the controller starts no more, and run cleanup again")
+    bail!(
+        "cleanup undid a node consolidation {PASSES} times, but one is still in progress; set consolidation.mode to Off so \
+         that the controller starts no more, and run cleanup again"
+    )
 }
 
 fn actions(state: &ObservedState) -> Vec<Action> {

@@ -296,7 +296,7 @@ impl Fetcher<'_> {
         let mut settings = Settings::from_config(config, belay_namespace);
         match Api::<Namespace>::all(self.client.clone()).get_opt(self.namespace).await {
             Ok(Some(namespace_object)) if is_ignored(namespace_object.labels()) => {
-                settings.rules.excluded_namespaces.push(namespace_object.name_any())
+                settings.rules.excluded_namespaces.push(namespace_object.name_any());
             }
             Ok(_) => {}
             Err(error) => self.unread.push(format!("namespace {}: {}", self.namespace, describe(&error))),
@@ -307,7 +307,7 @@ impl Fetcher<'_> {
     async fn load_controller(&mut self, index: &Index, key: WorkloadKey) {
         match Api::<DeploymentSubset>::namespaced(self.client.clone(), &key.namespace).get_opt(&key.name).await {
             Ok(Some(controller_deployment)) => {
-                IndexSink(index.clone()).apply(project::deployment(&controller_deployment))
+                IndexSink(index.clone()).apply(project::deployment(&controller_deployment));
             }
             Ok(None) => {}
             Err(error) => self.unread.push(format!("Belay's controller: {}", describe(&error))),

@@ -270,7 +270,7 @@ async fn configuration_defaults_to_config_map() {
                 assert_eq!(api.take_requests()[0].query["labelSelector"], "app.kubernetes.io/part-of=belay", "{name}");
             }
             (Err(error), Err(expected_text)) => {
-                assert!(format!("{error:#}").contains(expected_text), "{name}: {error:#}")
+                assert!(format!("{error:#}").contains(expected_text), "{name}: {error:#}");
             }
             (result, _) => panic!("{name}: {result:?}"),
         }

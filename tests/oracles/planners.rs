@@ -29,7 +29,7 @@ fn karpenter_passes_except_for_local_or_missing_volumes() {
             Verdict::Refused(reason) if reason.contains("VolumeBinding") => refused += 1,
             // It also ignores a missing PersistentVolumeClaim.
             Verdict::Refused(reason) if reason.contains("VolumeRestrictions") && has_feature("missing volumes") => {
-                refused += 1
+                refused += 1;
             }
             other => panic!("{other:?}\n{recipe:?}\n{snapshot}"),
         }

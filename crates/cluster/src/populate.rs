@@ -79,9 +79,8 @@ impl WatchHealth {
 /// watches for deletion costs. Each kind is watched once, even if several capabilities read it.
 pub fn start_watches(watches: &Watches, index: &Index, resources: &Resources, needs: &WatchNeeds) -> WatchHealth {
     let client = || watches.client.clone();
-    let autoscalers = |scaler_kind| AutoscalerSink { index: index.clone(), scaler_kind };
-    let index = || IndexSink(index.clone());
-    let both_caches = || TeeSink(index(), CostSink(needs.costs.clone()));
+    let index_sink = || IndexSink(index.clone());
+    let both_caches = || TeeSink(index_sink(), CostSink(needs.costs.clone()));
     let config = watcher::Config::default;
     let (handovers, holds, costs) = (needs.handovers, needs.holds, needs.costs.is_some());
     let mut health = WatchHealth::default();
@@ -145,53 +144,56 @@ pub fn start_watches(watches: &Watches, index: &Index, resources: &Resources, ne
         watches.start("ReplicationControllers", Api::all(client()), config(), project, CostSink(needs.costs.clone()));
     }
     if holds {
-        health.holds.push(watches.start("EvictionHolds", Api::all(client()), config(), hold, index()));
+        health.holds.push(watches.start("EvictionHolds", Api::all(client()), config(), hold, index_sink()));
         // Optional, because custom RBAC may not grant access to namespaces.
         let (api, ignored) =
             (Api::all(client()), |namespace: &Namespace| Some(IgnoredNamespace(namespace.name_any().into())));
         health
             .holds
-            .push(watches.start("namespaces", api, config().labels(IGNORE_SELECTOR), ignored, index()).optional());
+            .push(watches.start("namespaces", api, config().labels(IGNORE_SELECTOR), ignored, index_sink()).optional());
     }
     if handovers {
-        health.holds.extend([
-            watches.start("HandoverPolicies", Api::all(client()), config(), |object| Some(policy(object)), index()),
-            watches.start(
-                "HorizontalPodAutoscalers",
-                Api::all(client()),
-                config(),
-                |autoscaler: &AutoscalerSubset| Some(project::autoscaler::horizontal(autoscaler)),
-                autoscalers(ScalerKind::HorizontalPodAutoscaler),
-            ),
-            discovery::follow(
-                watches,
-                resources.clone(),
-                scaled_object(),
-                project::autoscaler::scaled_object,
-                autoscalers(ScalerKind::ScaledObject),
-            ),
-        ]);
-        // Optional, because custom RBAC may not grant these kinds, and Deployment handovers work without them.
-        let optional = [
-            discovery::follow(watches, resources.clone(), project::rollout::kind(), project::rollout::rollout, index()),
-            watches.start(
-                "PersistentVolumeClaims",
-                Api::all(client()),
-                config(),
-                |claim| Some(project::claim(claim)),
-                index(),
-            ),
-            watches.start(
-                "StatefulSets",
-                Api::all(client()),
-                config(),
-                |set| Some(project::stateful_set(set)),
-                index(),
-            ),
-        ];
-        health.holds.extend(optional.map(Health::optional));
+        health.holds.extend(watch_handover_kinds(watches, index, resources));
     }
     health
+}
+
+/// Starts the watches that only handovers need.
+fn watch_handover_kinds(watches: &Watches, index: &Index, resources: &Resources) -> Vec<Health> {
+    let client = || watches.client.clone();
+    let autoscalers = |scaler_kind| AutoscalerSink { index: index.clone(), scaler_kind };
+    let index = || IndexSink(index.clone());
+    let config = watcher::Config::default;
+    let required = [
+        watches.start("HandoverPolicies", Api::all(client()), config(), |object| Some(policy(object)), index()),
+        watches.start(
+            "HorizontalPodAutoscalers",
+            Api::all(client()),
+            config(),
+            |autoscaler: &AutoscalerSubset| Some(project::autoscaler::horizontal(autoscaler)),
+            autoscalers(ScalerKind::HorizontalPodAutoscaler),
+        ),
+        discovery::follow(
+            watches,
+            resources.clone(),
+            scaled_object(),
+            project::autoscaler::scaled_object,
+            autoscalers(ScalerKind::ScaledObject),
+        ),
+    ];
+    // Optional, because custom RBAC may not grant these kinds, and Deployment handovers work without them.
+    let optional = [
+        discovery::follow(watches, resources.clone(), project::rollout::kind(), project::rollout::rollout, index()),
+        watches.start(
+            "PersistentVolumeClaims",
+            Api::all(client()),
+            config(),
+            |claim| Some(project::claim(claim)),
+            index(),
+        ),
+        watches.start("StatefulSets", Api::all(client()), config(), |set| Some(project::stateful_set(set)), index()),
+    ];
+    required.into_iter().chain(optional.map(Health::optional)).collect()
 }
 
 /// Returns the Eviction kind, pinned to the API version that Belay supports.

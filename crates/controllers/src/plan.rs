@@ -121,7 +121,7 @@ impl Controller {
                 outcome.pools.values().filter_map(|pool| pool.kept_by.clone()).collect(),
             );
             let mut is_published = self.publish(outcome, &published).await;
-            let next_plan_due = async {
+            let due = async {
                 min_interval.await;
                 if !is_incomplete {
                     tokio::select! {

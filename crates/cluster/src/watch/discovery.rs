@@ -170,15 +170,15 @@ struct KindDiscovery {
 }
 
 impl KindDiscovery {
-    fn new(watches: &Watches, resources: Resources, watched: WatchedKind) -> Self {
-        let purpose = watched.purpose.map(|purpose| format!(" for {purpose}")).unwrap_or_default();
-        let what: Arc<str> = format!("{}{purpose}", watched.kind).into();
+    fn new(watches: &Watches, resources: Resources, target: WatchedKind) -> Self {
+        let purpose = target.purpose.map(|purpose| format!(" for {purpose}")).unwrap_or_default();
+        let what: Arc<str> = format!("{}{purpose}", target.kind).into();
         Self {
             client: watches.client.clone(),
             resources,
-            kind: watched.kind,
-            version: watched.version,
-            config: watched.config,
+            kind: target.kind,
+            version: target.version,
+            config: target.config,
             health: Health::new(Arc::clone(&what), watches.metrics.watch_failing(what)),
             stop: watches.stop.clone(),
         }

@@ -222,7 +222,10 @@ fn invalid_or_oversized_manifest_is_rejected() {
     let table = [
         (deployment("replicas: -1"), "cannot read web.yaml, line 5: invalid number"),
         (deployment("replicas: many"), "cannot read web.yaml, line 5: invalid number"),
-        ("apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec:\n    nodeName: a\n  hostname: b\n".to_owned(), "line 6: invalid YAML: expected a key"),
+        (
+            "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec:\n    nodeName: a\n  hostname: b\n".to_owned(),
+            "line 6: invalid YAML: expected a key",
+        ),
         (object("apps/v1 deployment", TEMPLATE), "use kind \"Deployment\" in apiVersion \"apps/v1\""),
         (object("extensions/v1beta1 Deployment", TEMPLATE), "unknown kind \"Deployment\" in apiVersion \"extensions"),
         (deployment("").replace("name: web", ""), "Deployment has no metadata.name or metadata.generateName"),

@@ -311,8 +311,8 @@ fn only_adds(object: &Value, response: &Value) -> Result<(), String> {
     let mut object = object.clone();
     let operations: Vec<Value> = serde_json::from_slice(&decoded(response)).unwrap();
     for operation in operations {
-        let path = operation["path"].as_str().unwrap();
-        if operation["op"] != "add" || object.pointer(path).is_some_and(|present| !present.is_null()) {
+        let pointer = operation["path"].as_str().unwrap();
+        if operation["op"] != "add" || object.pointer(pointer).is_some_and(|present| !present.is_null()) {
             return Err(format!("{operation} overwrites or removes a value in {object}"));
         }
         let patch: json_patch::Patch = serde_json::from_value(json!([operation])).unwrap();

@@ -174,7 +174,7 @@ impl Indexed for PodView {
         let mut remaining = listed.into_iter();
         while remaining.len() > 0 {
             index.change(|state, touched| {
-                remaining.by_ref().take(LIST_BATCH_SIZE).for_each(|pod| pod.put(state, touched))
+                remaining.by_ref().take(LIST_BATCH_SIZE).for_each(|pod| pod.put(state, touched));
             });
         }
         index.change(|state, touched| Self::known(state, touched));
@@ -397,7 +397,7 @@ fn forget_hold(state: &mut State, hold: &HoldView, touched: &mut Affected) {
     state.requests.take_hold(&removed, touched);
     match removed.spec.reason {
         HoldReason::Handover => {
-            remove_from_set(&mut state.holds_by_workload, &workload_of(&removed), removed.name.as_str())
+            remove_from_set(&mut state.holds_by_workload, &workload_of(&removed), removed.name.as_str());
         }
         _ => remove_from_set(&mut state.busy.holds_by_pod, &victim_of(&removed), removed.name.as_str()),
     }

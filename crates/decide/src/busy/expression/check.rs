@@ -111,7 +111,7 @@ impl<'a> TypeChecker<'a> {
             Type::Object(schema) => match schema.field(name) {
                 Ok(field) => return field,
                 Err(fields) => {
-                    self.unknown_field(&parent, name, &fields.keys().map(String::as_str).collect::<Vec<_>>())
+                    self.unknown_field(&parent, name, &fields.keys().map(String::as_str).collect::<Vec<_>>());
                 }
             },
             other => self.report(format!("{parent} is {} and has no field {name}", other.as_str())),
