@@ -87,7 +87,11 @@ async fn read_state(client: &Client) -> anyhow::Result<Option<ObservedState>> {
         Err(ApplyError::Gone { .. }) => Ok(None),
         // The chart grants this permission only if Execute mode may have been enabled.
         Err(ApplyError::Forbidden { message, .. }) => {
-            tracing::info!(why = message, "skipping consolidation cleanup: missing permission");
+            tracing::info!(
+                why = message,
+                "skipping consolidation cleanup: missing permission, which is expected unless consolidation.mode \
+                 was Execute"
+            );
             Ok(None)
         }
         Err(error) => {

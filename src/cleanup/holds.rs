@@ -20,7 +20,7 @@ pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow:
         Err(ApplyError::Gone { .. }) => Vec::new(),
         // Leftover holds have no effect after `abandonAfter`, so they must not fail an uninstall.
         Err(ApplyError::Forbidden { message, .. }) => {
-            tracing::warn!(%message, "skipping EvictionHold cleanup: missing permission to list them");
+            tracing::warn!(%message, "skipping EvictionHold cleanup: missing permission to list them; delete them with kubectl");
             Vec::new()
         }
         Err(error) => return Err(read_error(error)),

@@ -63,7 +63,9 @@ fn template(deployment: &Value) -> Value {
 
 #[test]
 fn upgrade_keeps_objects_and_pod_templates() {
-    let (before, after) = (Objects::new(chart::parse(&manifest())), render_current());
+    // The version appears in the labels and in the image tag.
+    let earlier = manifest().replace("0.1.0", env!("CARGO_PKG_VERSION"));
+    let (before, after) = (Objects::new(chart::parse(&earlier)), render_current());
     let kept = after.names();
     let removed: Vec<String> = before.names().into_iter().filter(|name| !kept.contains(name)).collect();
     assert_eq!(removed, [] as [String; 0]);

@@ -18,7 +18,10 @@ pub const CA_GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(10);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ExternalCaError {
     /// The file cannot be parsed.
-    #[error("ca.crt does not contain valid PEM certificates ({detail}); the webhook configurations were not updated")]
+    #[error(
+        "ca.crt does not contain valid PEM certificates ({detail}); the webhook configurations were not updated. \
+         Fix ca.crt in the Secret"
+    )]
     NotCertificates {
         /// The parser's reason.
         detail: String,

@@ -39,7 +39,7 @@ pub enum VerifyError {
     #[error("{name:?} is not a DNS name or IP address; check certs.dnsNames")]
     BadName { name: String },
     /// There is no leaf to check.
-    #[error("no serving certificate has been signed yet")]
+    #[error("no serving certificate has been signed yet; waiting for the CA Secret")]
     NoLeaf,
     /// The chain does not verify. The message does not include the current time.
     #[error("the serving certificate failed verification against the CA bundle: {reason}")]

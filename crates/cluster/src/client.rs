@@ -29,7 +29,7 @@ pub enum ClientError {
         reason: String,
     },
     /// The client could not be built.
-    #[error("cannot build the Kubernetes client")]
+    #[error("cannot build the Kubernetes client; check the server address and the certificates in the kubeconfig")]
     Build(#[from] kube::Error),
 }
 

@@ -201,7 +201,7 @@ impl Elector {
         // A leader that fails to renew continues until its deadline, which `is_leader` checks. The deadline usually
         // passes between two ticks, so `was_leading` cannot detect it.
         if !self.leadership.is_leader() && self.leadership.step_down() {
-            tracing::warn!(lease = %self.name, identity = %self.identity, "lost leadership: failed to renew the Lease in time");
+            tracing::warn!(lease = %self.name, identity = %self.identity, "lost leadership: failed to renew the Lease in time; if this repeats, check the API server's latency");
         }
     }
 

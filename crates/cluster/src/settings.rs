@@ -101,7 +101,8 @@ pub async fn reload_on_change(
             Err(error) => {
                 let error = error.to_string();
                 if reported.as_ref() != Some(&error) {
-                    tracing::error!(%error, "failed to reload the configuration; keeping the previous configuration");
+                    tracing::error!(%error, "failed to reload the configuration; keeping the previous configuration until you fix the \
+                         error");
                 }
                 reported = Some(error);
             }

@@ -199,14 +199,15 @@ impl Controller {
                     tracing::info!(pod = %key, hints = %hints.join(" "), "updated the pod's eviction annotations and labels to match its busy state");
                 }
                 Action::DeleteOwner { kind, owner } => {
-                    tracing::info!(pod = %key, %kind, owner = %owner.name, "retired an idle pod by deleting its owner");
+                    tracing::info!(pod = %key, %kind, owner = %owner.name, "deleted an idle pod's owner instead of evicting the pod, as its busy rule specifies \
+                         (eviction.idle: DeleteOwner); no action is needed");
                 }
                 Action::UpdateHold { hold, status } if is_ending(status) => {
                     let outcome = status.outcome.map_or("Released", belay_decide::view::hold::Outcome::as_str);
                     self.shared.metrics.busy_hold_ended(outcome);
                     tracing::info!(
                         pod = %key, hold = %hold.name, outcome, why = %status.message,
-                        "released the eviction hold of a busy rule"
+                        "stopped holding the pod for its busy rule; its eviction is now allowed"
                     );
                 }
                 _ => {}

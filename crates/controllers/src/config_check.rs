@@ -27,7 +27,7 @@ async fn report(shared: &Shared, config: &Config, own_pod: &OwnPod) {
         tracing::info!(%unread, "cannot read the schema of a pod owner's kind; busy rules still apply, but their field names are not validated");
     }
     for mistake in config.mistakes(&schemas) {
-        tracing::warn!(%mistake, "found a mistake in the configuration; using the configuration unchanged");
+        tracing::warn!(%mistake, "found a mistake in the configuration; using the configuration unchanged until you fix the Helm values");
         shared.applier.publish_distinct_event(&own_pod.event(
             true,
             "ConfigurationMistake",

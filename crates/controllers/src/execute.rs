@@ -190,7 +190,8 @@ impl Controller {
             tracing::warn!(
                 node_pool,
                 node_claim,
-                "a replacement node was removed; temporarily launching no replacement nodes in its NodePool"
+                "a node that Belay launched during consolidation was removed; Belay pauses node replacements \
+                     in its NodePool and resumes automatically"
             );
         }
     }

@@ -120,7 +120,7 @@ impl Controller {
                     _ => retry = now.saturating_add(RETRY).ok(),
                 },
                 Err(error) => {
-                    tracing::warn!(workload = %key, %error, "failed to list the workload's pods for a handover; retrying");
+                    tracing::warn!(workload = %key, %error, "failed to list the pods of a workload whose pod is being replaced; retrying");
                     retry = Some(queue::retry_at(&error, now));
                 }
             }
@@ -254,28 +254,29 @@ impl Controller {
                 Action::PatchTemplate { slot, .. } => {
                     tracing::info!(
                         workload = %key, slot = slot.as_deref().unwrap_or("none"),
-                        "patched the pod template for a handover"
+                        "patched the pod template to start or undo the replacement of a pod that is being evicted"
                     );
                 }
                 Action::Surge { scaler_kind, object, number, record: Some(record), .. } => {
                     let (kind, surge) = (scaler_kind.kind(), record.surge);
                     tracing::info!(
                         workload = %key, kind, object = %object.name, number, surge,
-                        "set the replica count for a handover"
+                        "set the replica count to replace a pod before its eviction"
                     );
                 }
                 Action::Surge { scaler_kind, object, number, record: None, .. } => {
                     let kind = scaler_kind.kind();
                     tracing::info!(
                         workload = %key, kind, object = %object.name, number,
-                        "restored the replica count after a handover"
+                        "restored the replica count that Belay raised to replace a pod before its eviction"
                     );
                 }
                 Action::Scale { replicas, .. } => {
-                    tracing::info!(workload = %key, replicas, "set the Deployment's replicas to match the autoscaler minimum that Belay changed for a handover");
+                    tracing::info!(workload = %key, replicas, "set the Deployment's replicas to match the autoscaler minimum that Belay changed to \
+                         replace a pod");
                 }
                 Action::DeleteReplicaSet { set } => {
-                    tracing::info!(workload = %key, set = %set.name, "deleted an empty ReplicaSet left by a handover");
+                    tracing::info!(workload = %key, set = %set.name, "deleted an empty ReplicaSet that Belay created when it restarted the Deployment");
                 }
                 Action::PatchPod { pod, .. } => {
                     tracing::debug!(workload = %key, pod = %pod.name, "patched a pod for a handover");

@@ -74,8 +74,8 @@ impl Controller {
                 if let Some(problem) = &config_error {
                     tracing::warn!(
                         %problem,
-                        "cannot read the webhook configuration; the self-probe cannot verify that evictions use the \
-                         endpoint it tests"
+                        "cannot read the webhook configuration, so Belay's self-check is incomplete; check \
+                             that it exists and that RBAC allows reading it"
                     );
                 }
                 self.last_config_error = config_error;
@@ -91,7 +91,8 @@ impl Controller {
     fn report(&self, transition: Transition, verdict: &Verdict) {
         let (warning, reason) = match transition {
             Transition::Lost => {
-                tracing::warn!(why = %verdict, "the API server cannot reach the webhook");
+                tracing::warn!(why = %verdict, "the API server cannot reach the webhook, so it cannot protect pods; run `belay probe` for \
+                     details");
                 (true, "WebhookNotReached")
             }
             Transition::Recovered => {

@@ -143,8 +143,10 @@ impl Allowed {
                     Some(format!("belay: dry run: the eviction of {} would be held: {}", held.victim, held.awaited))
                 }
                 Answer::Allow(allowed) => {
-                    let released = (*allowed == Self::Released)
-                        .then(|| "the pod's hold was already released during this drain".to_owned());
+                    let released = (*allowed == Self::Released).then(|| {
+                        "Belay already held and released this pod during this drain, so the eviction is allowed"
+                            .to_owned()
+                    });
                     let why = allowed.why_unprotected().or(released)?;
                     Some(format!("belay: dry run: eviction would not be held ({}): {why}", allowed.reason()))
                 }
@@ -165,7 +167,8 @@ impl Allowed {
                  without protection"
             }
             Self::DeadlinePassed => {
-                "the hold timed out before the pod was replaced or finished its work; the eviction is allowed"
+                "the hold timed out before the pod was replaced or finished its work; the eviction is allowed. \
+                     Check the workload's Events for the cause"
             }
             Self::NotRecorded => {
                 "the hold could not be recorded as an EvictionHold; the eviction is allowed. Check the webhook's log \

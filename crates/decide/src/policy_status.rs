@@ -149,9 +149,9 @@ fn target_conditions(policy: &PolicyView, invalid: Option<&str>, targets: &[Targ
     }
     if targets.is_empty() {
         let message = if policy.by_name {
-            "the workload in spec.targetRef does not exist in this namespace"
+            "the workload in spec.targetRef does not exist in this namespace; check its kind and name"
         } else {
-            "no Deployment in this namespace matches spec.selector"
+            "no Deployment in this namespace matches spec.selector; check the Deployments' labels"
         };
         let false_condition =
             |kind| Condition { kind, status: Some(false), reason: "TargetNotFound", message: message.to_owned() };
@@ -250,7 +250,7 @@ fn protected_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition
     let with_mode = |mode: Mode| targets.iter().filter(move |target| target.settings(policy).mode == mode);
     let by_restart = with_mode(Mode::Restart).next().map(|_| {
         format!(
-            "evictions of {} wait for a restart of the Deployment to replace the pod",
+            "evictions of {} wait until Belay has restarted the Deployment to replace the pod",
             names(with_mode(Mode::Restart))
         )
     });

@@ -96,7 +96,8 @@ pub enum Cause {
     )]
     ObjectTooLarge,
     /// The stored objects exceed the total size limit.
-    #[error("objects exceed the total limit of {} MiB; omit kinds that the planner does not need", limits::MAX_STORE_BYTES >> 20)]
+    #[error("objects exceed the total limit of {} MiB; create the input with `belay snapshot`, which keeps only the \
+         fields that Belay reads", limits::MAX_STORE_BYTES >> 20)]
     StoreFull,
     /// The manifests have too many objects.
     #[error(

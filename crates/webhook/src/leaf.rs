@@ -166,7 +166,8 @@ impl RefreshError {
                 tracing::error!(%error, "failed to renew the serving certificate; still serving the current one");
             }
             Effect::LastValidCa => {
-                tracing::error!(%error, "the CA Secret is invalid; signing certificates with the last valid CA");
+                tracing::error!(%error, "the CA Secret is invalid; signing certificates with the last valid CA until you repair or \
+                     delete the Secret");
             }
         }
     }

@@ -44,7 +44,7 @@ fn expected(case: &Value) -> (&'static [&'static str], &'static str) {
         ("drain" | "undefined", _) => (&["Goes"], ""),
         ("wait", _) => (&["Stays"], "on-completion"),
         ("block", "ReplicaCount") => (&["Stays"], "was not found"),
-        ("block", "Replicated") if case["pod"]["metadata"]["ownerReferences"][0].is_null() => {
+        ("block", "Replicated") if case["pod"]["metadata"]["ownerReferences"][0]["controller"] != true => {
             (&["Stays"], "no controller")
         }
         ("block", "Replicated") => (&["Stays"], "custom kind"),

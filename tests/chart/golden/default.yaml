@@ -10,12 +10,12 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 spec:
   maxUnavailable: 1
-  # A replica that is not Ready protects nothing, so it must not hold up a drain either.
+  # A replica that is not Ready protects no pods, so it must not block a drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
@@ -35,12 +35,12 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 spec:
   maxUnavailable: 1
-  # A replica that is not Ready protects nothing, so it must not hold up a drain either.
+  # A replica that is not Ready protects no pods, so it must not block a drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
@@ -60,10 +60,10 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
-# Pods that need a token ask for it themselves; no other one of this account gets any.
+    helm.sh/chart: belay-0.2.0
+# Belay's pods request a token explicitly. Other pods that use this ServiceAccount get none.
 automountServiceAccountToken: false
 
 ---
@@ -78,10 +78,10 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
-# Pods that need a token ask for it themselves; no other one of this account gets any.
+    helm.sh/chart: belay-0.2.0
+# Belay's pods request a token explicitly. Other pods that use this ServiceAccount get none.
 automountServiceAccountToken: false
 
 ---
@@ -95,9 +95,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 data:
   config.yaml: |
     evictionHold:
@@ -152,9 +152,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 rules:
   # Keeps the caBundle of the webhook configurations up to date.
   - apiGroups: [admissionregistration.k8s.io]
@@ -249,9 +249,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -270,13 +270,13 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
-  # Holds are Belay's own record: who may write policies still may not forge or lift a hold.
+  # EvictionHolds are omitted, so that users who can write policies cannot forge or release a hold.
   - apiGroups: [belay.dev]
     resources: [handoverpolicies]
     verbs: [create, update, patch, delete, deletecollection]
@@ -292,9 +292,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 rules:
   # The readiness check verifies the serving certificate against the live caBundle.
   - apiGroups: [admissionregistration.k8s.io]
@@ -359,9 +359,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -382,9 +382,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -406,9 +406,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 rules:
   # Creates and renews the CA.
   - apiGroups: [""]
@@ -444,9 +444,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 rules:
   # Reads the CA to issue the serving certificate.
   - apiGroups: [""]
@@ -466,9 +466,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -490,9 +490,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -514,9 +514,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 spec:
   type: ClusterIP
   selector:
@@ -542,9 +542,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 spec:
   type: ClusterIP
   selector:
@@ -571,9 +571,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 spec:
   type: ClusterIP
   selector:
@@ -600,9 +600,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 spec:
   replicas: 2
   revisionHistoryLimit: 3
@@ -613,7 +613,7 @@ spec:
       app.kubernetes.io/component: controller
   strategy:
     type: RollingUpdate
-    # A replica goes only after its successor is Ready: fewer would be calls that the API server cannot make.
+    # Remove an old replica only after the new one is Ready, so that the API server's calls do not fail.
     rollingUpdate:
       maxSurge: 1
       maxUnavailable: 0
@@ -628,8 +628,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.1.0
-        helm.sh/chart: belay-0.1.0
+        app.kubernetes.io/version: 0.2.0
+        helm.sh/chart: belay-0.2.0
     spec:
       serviceAccountName: belay-controller
       automountServiceAccountToken: true
@@ -641,7 +641,7 @@ spec:
           type: RuntimeDefault
       nodeSelector:
         kubernetes.io/os: linux
-      # The program goes on serving for 10 s after SIGTERM, until every API server has seen that it left, then drains.
+      # After SIGTERM, Belay serves for 10 s so that all API servers see the endpoint's removal, then drains connections.
       terminationGracePeriodSeconds: 30
       topologySpreadConstraints:
         - labelSelector:
@@ -667,7 +667,7 @@ spec:
           whenUnsatisfiable: DoNotSchedule
       containers:
         - name: controller
-          image: "images.example.com/belay-dev/belay:0.1.0"
+          image: "images.example.com/belay-dev/belay:0.2.0"
           imagePullPolicy: IfNotPresent
           args:
             - controller
@@ -686,7 +686,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            # For `belay probe` in this pod, whose rights it has.
+            # Used by `belay probe` when it is run in this pod with the pod's permissions.
             - name: BELAY_VALIDATING_CONFIGURATION
               value: "belay"
             - name: BELAY_STANDBY_PODS
@@ -701,14 +701,14 @@ spec:
             - name: admin
               containerPort: 8080
               protocol: TCP
-          # A minute to start: a large cluster's first lists may take a while; nothing waits for it under `Ignore`.
+          # Allow 60 s for the initial lists in a large cluster. With failurePolicy Ignore, no request waits for this.
           startupProbe:
             httpGet:
               path: /livez
               port: admin
             periodSeconds: 1
             failureThreshold: 60
-          # Ready as soon as it can answer from its caches, and out of the Service within seconds when it cannot.
+          # Ready once the caches are synced, and removed from the Service within seconds if it cannot serve.
           readinessProbe:
             httpGet:
               path: /readyz
@@ -755,9 +755,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 spec:
   replicas: 2
   revisionHistoryLimit: 3
@@ -768,7 +768,7 @@ spec:
       app.kubernetes.io/component: webhook
   strategy:
     type: RollingUpdate
-    # A replica goes only after its successor is Ready: fewer would be calls that the API server cannot make.
+    # Remove an old replica only after the new one is Ready, so that the API server's calls do not fail.
     rollingUpdate:
       maxSurge: 1
       maxUnavailable: 0
@@ -783,8 +783,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.1.0
-        helm.sh/chart: belay-0.1.0
+        app.kubernetes.io/version: 0.2.0
+        helm.sh/chart: belay-0.2.0
     spec:
       serviceAccountName: belay-webhook
       automountServiceAccountToken: true
@@ -796,7 +796,7 @@ spec:
           type: RuntimeDefault
       nodeSelector:
         kubernetes.io/os: linux
-      # The program goes on serving for 10 s after SIGTERM, until every API server has seen that it left, then drains.
+      # After SIGTERM, Belay serves for 10 s so that all API servers see the endpoint's removal, then drains connections.
       terminationGracePeriodSeconds: 30
       topologySpreadConstraints:
         - labelSelector:
@@ -822,7 +822,7 @@ spec:
           whenUnsatisfiable: DoNotSchedule
       containers:
         - name: webhook
-          image: "images.example.com/belay-dev/belay:0.1.0"
+          image: "images.example.com/belay-dev/belay:0.2.0"
           imagePullPolicy: IfNotPresent
           args:
             - webhook
@@ -856,14 +856,14 @@ spec:
             - name: admin
               containerPort: 8080
               protocol: TCP
-          # A minute to start: a large cluster's first lists may take a while; nothing waits for it under `Ignore`.
+          # Allow 60 s for the initial lists in a large cluster. With failurePolicy Ignore, no request waits for this.
           startupProbe:
             httpGet:
               path: /livez
               port: admin
             periodSeconds: 1
             failureThreshold: 60
-          # Ready as soon as it can answer from its caches, and out of the Service within seconds when it cannot.
+          # Ready once the caches are synced, and removed from the Service within seconds if it cannot serve.
           readinessProbe:
             httpGet:
               path: /readyz
@@ -909,11 +909,11 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 webhooks:
-  # No caBundle here: see the validating configuration.
+  # The caBundle is not rendered; see the ValidatingWebhookConfiguration.
   - name: pod.handover.belay.dev
     admissionReviewVersions: [v1]
     clientConfig:
@@ -945,7 +945,7 @@ webhooks:
           operator: NotIn
           values: ["true"]
     matchConditions:
-      # Only a Deployment's pods are handed over: no call is spent on those of Jobs, DaemonSets, StatefulSets and nodes.
+      # Handovers apply only to ReplicaSet pods, so skip the pods of Jobs, DaemonSets and StatefulSets, and mirror pods.
       - name: owned-by-replicaset
         expression: >-
           has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(owner,
@@ -962,12 +962,12 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
 webhooks:
-  # No caBundle here: the controller (or cert-manager's cainjector) owns that field, and a rendered one, even empty,
-  # would be fought over.
+  # The caBundle is not rendered. The controller or cert-manager's cainjector owns the field, and a rendered value, even
+  # an empty one, would conflict with it.
   - name: eviction.hold.belay.dev
     admissionReviewVersions: [v1]
     clientConfig:
@@ -982,13 +982,13 @@ webhooks:
         resources: [pods/eviction]
         operations: [CREATE]
         scope: Namespaced
-    # Evictions posted as policy/v1beta1 (Cluster Autoscaler) are the same thing.
+    # Also matches policy/v1beta1 evictions, which Cluster Autoscaler sends.
     matchPolicy: Equivalent
-    # A hold is recorded and starts a handover (or retires an owner), which outlives the request; a dry run does neither.
+    # Except in a dry run, a request can create an EvictionHold, which starts a handover or deletes an idle pod's owner.
     sideEffects: NoneOnDryRun
     failurePolicy: Ignore
     timeoutSeconds: 3
-    # No objectSelector: it would look at the labels of the Eviction, which has none.
+    # No objectSelector, because it would match the labels of the Eviction, which has none.
     namespaceSelector:
       
       matchExpressions:
@@ -1000,7 +1000,7 @@ webhooks:
         - key: belay.dev/ignore
           operator: NotIn
           values: ["true"]
-  # The way of the entry above, for probes alone: they ask whether evictions come to Belay.
+  # Matches only self-probes, which check that evictions reach Belay through the same Service as the entry above.
   - name: canary.hold.belay.dev
     admissionReviewVersions: [v1]
     clientConfig:
@@ -1017,7 +1017,7 @@ webhooks:
         scope: Namespaced
     matchPolicy: Equivalent
     sideEffects: None
-    # Whatever becomes of a probe, Belay's own pods can be evicted.
+    # A failed call must never block the eviction of Belay's own pods.
     failurePolicy: Ignore
     timeoutSeconds: 3
     namespaceSelector:
@@ -1031,7 +1031,7 @@ webhooks:
         expression: has(request.dryRun) && request.dryRun
       - name: of-a-probe
         expression: has(object.metadata.annotations) && "belay.dev/probe" in object.metadata.annotations
-  # The first entry once more, by half of the replicas: it holds where that one meets a replica that has just died.
+  # Standby entry, served by half of the replicas. It holds the eviction if the first entry calls a crashed replica.
   - name: a.eviction.hold.belay.dev
     admissionReviewVersions: [v1]
     clientConfig:
@@ -1061,7 +1061,7 @@ webhooks:
         - key: belay.dev/ignore
           operator: NotIn
           values: ["true"]
-  # The first entry once more, by half of the replicas: it holds where that one meets a replica that has just died.
+  # Standby entry, served by half of the replicas. It holds the eviction if the first entry calls a crashed replica.
   - name: b.eviction.hold.belay.dev
     admissionReviewVersions: [v1]
     clientConfig:
@@ -1103,9 +1103,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-10"
@@ -1124,9 +1124,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-10"
@@ -1145,9 +1145,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: probe
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-weight: "-10"
@@ -1165,9 +1165,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1211,9 +1211,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1235,9 +1235,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: probe
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-weight: "-5"
@@ -1260,9 +1260,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1287,9 +1287,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1314,9 +1314,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: probe
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-weight: "-5"
@@ -1342,9 +1342,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1373,9 +1373,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1399,9 +1399,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: probe
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-weight: "-5"
@@ -1425,9 +1425,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1453,9 +1453,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1481,9 +1481,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: probe
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-weight: "-5"
@@ -1502,7 +1502,7 @@ subjects:
 apiVersion: v1
 kind: Pod
 metadata:
-  name: belay-probe-406cc95c
+  name: belay-probe-674ddb08
   namespace: "belay-system"
   labels:
     app.kubernetes.io/component: probe
@@ -1510,8 +1510,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: belay
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: belay-0.1.0
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1530,11 +1530,11 @@ spec:
     kubernetes.io/os: linux
   containers:
     - name: probe
-      image: "images.example.com/belay-dev/belay:0.1.0"
+      image: "images.example.com/belay-dev/belay:0.2.0"
       imagePullPolicy: IfNotPresent
       args:
         - probe
-        # More than one, since the API server chooses a replica each time.
+        # Several attempts, because each call can go to a different replica.
         - --attempts=10
       env:
         - name: POD_NAMESPACE
@@ -1564,26 +1564,26 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-cleanup-cb7e0c26
+  name: belay-cleanup-b448851c
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "0"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:
-  # As long as Helm itself waits for a hook by default.
+  # Matches Helm's default timeout for hooks.
   activeDeadlineSeconds: 300
   backoffLimit: 3
-  # Long enough to read why it failed; the next one may have another name, and so not take its place.
+  # Keeps a failed Job long enough to read its log. The next Job may have a different name and not replace it.
   ttlSecondsAfterFinished: 86400
   template:
     metadata:
@@ -1593,8 +1593,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.1.0
-        helm.sh/chart: belay-0.1.0
+        app.kubernetes.io/version: 0.2.0
+        helm.sh/chart: belay-0.2.0
     spec:
       restartPolicy: Never
       serviceAccountName: belay-cleanup
@@ -1609,7 +1609,7 @@ spec:
         kubernetes.io/os: linux
       containers:
         - name: cleanup
-          image: "images.example.com/belay-dev/belay:0.1.0"
+          image: "images.example.com/belay-dev/belay:0.2.0"
           imagePullPolicy: IfNotPresent
           args:
             - cleanup
@@ -1623,7 +1623,7 @@ spec:
               value: belay-controller
             - name: BELAY_MUTATING_CONFIGURATION
               value: "belay"
-            # A variable, which an older image passes over.
+            # An environment variable instead of a flag, so that older images ignore it.
             - name: BELAY_AS_HOOK
               value: "true"
             - name: BELAY_LOG
@@ -1648,26 +1648,26 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-leftovers-7422a387
+  name: belay-leftovers-c2724320
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.1.0
+    helm.sh/chart: belay-0.2.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "0"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:
-  # As long as Helm itself waits for a hook by default.
+  # Matches Helm's default timeout for hooks.
   activeDeadlineSeconds: 300
   backoffLimit: 3
-  # Long enough to read why it failed; the next one may have another name, and so not take its place.
+  # Keeps a failed Job long enough to read its log. The next Job may have a different name and not replace it.
   ttlSecondsAfterFinished: 86400
   template:
     metadata:
@@ -1677,8 +1677,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.1.0
-        helm.sh/chart: belay-0.1.0
+        app.kubernetes.io/version: 0.2.0
+        helm.sh/chart: belay-0.2.0
     spec:
       restartPolicy: Never
       serviceAccountName: belay-leftovers
@@ -1693,7 +1693,7 @@ spec:
         kubernetes.io/os: linux
       containers:
         - name: leftovers
-          image: "images.example.com/belay-dev/belay:0.1.0"
+          image: "images.example.com/belay-dev/belay:0.2.0"
           imagePullPolicy: IfNotPresent
           args:
             - cleanup
@@ -1707,7 +1707,7 @@ spec:
               value: belay-controller
             - name: BELAY_MUTATING_CONFIGURATION
               value: "belay"
-            # A variable, which an older image passes over.
+            # An environment variable instead of a flag, so that older images ignore it.
             - name: BELAY_AS_HOOK
               value: "true"
             - name: BELAY_LOG

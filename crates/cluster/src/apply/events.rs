@@ -42,7 +42,8 @@ pub(super) async fn publish_all(
         let result = with_timeout(object, publish(recorder, &event)).await;
         metrics.count_write("Event", result.as_ref().err().map_or("Ok", ApplyError::label));
         if let Err(error) = result {
-            tracing::warn!(%error, "failed to publish an Event; dropping it");
+            tracing::warn!(%error, "failed to publish an Event; dropping it (if this repeats, check the RBAC permission to create \
+                 Events)");
         }
     }
 }

@@ -173,7 +173,11 @@ impl Planner {
             // Do not report stopped watches as failing.
             cache_and_token.0.health().for_each(Health::mark_absent);
             if let Some(task) = failed_task {
-                return tracing::error!(task, "a watch of the consolidation planner ended unexpectedly");
+                return tracing::error!(
+                    task,
+                    "a watch of the consolidation planner ended unexpectedly; this is a bug in Belay, see the \
+                     earlier log lines"
+                );
             }
         }
     }

@@ -46,7 +46,7 @@ pub(super) fn roll_back(
             ..other.clone()
         })
         .collect();
-    let note = format!("Rolling back the restart for pod {}: {why}", hold.spec.victim_name);
+    let note = format!("Restoring the pod template that Belay changed to replace pod {}: {why}", hold.spec.victim_name);
     Some(vec![
         Action::UpdateHold { hold: hold.object(), status },
         Action::PatchTemplate {

@@ -208,7 +208,10 @@ impl<'a> Replacement<'a> {
         match self {
             Self::Unschedulable(_) => Some("the replacement pod is unschedulable"),
             Self::Refused(_) => Some("the API server rejects the replacement pod"),
-            Self::AwaitsVolume(..) => Some("the replacement pod cannot mount a volume that another node is using"),
+            Self::AwaitsVolume(..) => Some(
+                "the replacement pod cannot mount a volume that another node is using; use strategy Recreate for \
+                 ReadWriteOnce volumes",
+            ),
             _ => None,
         }
     }

@@ -402,7 +402,10 @@ fn warnings_explain_dry_runs_and_unprotected_evictions() {
         ),
         (
             Allowed::DeadlinePassed,
-            Some("belay: the hold timed out before the pod was replaced or finished its work; the eviction is allowed"),
+            Some(
+                "belay: the hold timed out before the pod was replaced or finished its work; the eviction is allowed. \
+                 Check the workload's Events for the cause",
+            ),
         ),
         (
             Allowed::Reverted,

@@ -19,7 +19,7 @@ pub enum CompileError {
         /// The parser's message.
         problem: String,
     },
-    #[error("expression is nested deeper than {MAX_DEPTH} levels")]
+    #[error("expression is nested deeper than {MAX_DEPTH} levels; simplify it")]
     TooDeep,
     /// The estimated cost exceeds the limit.
     #[error(
@@ -49,7 +49,7 @@ pub enum CompileError {
     #[error("expression is a constant that is not a boolean")]
     Constant,
     /// The parser failed unexpectedly.
-    #[error("internal error in the CEL parser")]
+    #[error("internal error in the CEL parser; please report it as a bug")]
     ParserFailed,
 }
 
@@ -65,6 +65,6 @@ pub enum EvaluationError {
     Failed(String),
     #[error("expression returned {0} instead of a boolean")]
     NotABoolean(String),
-    #[error("internal error in the CEL interpreter")]
+    #[error("internal error in the CEL interpreter; please report it as a bug")]
     InterpreterPanicked,
 }
