@@ -38,15 +38,15 @@ fn answer(case: &Value, request_line: &str) -> Reply {
 
 /// Returns the verdicts that match a recorded case, and text that the reason must contain.
 fn expected(case: &Value) -> (&'static [&'static str], &'static str) {
+    let owners = case["pod"]["metadata"]["ownerReferences"].as_array();
+    let has_controller = owners.into_iter().flatten().any(|owner| owner["controller"] == true);
     match (case["outcome"].as_str().unwrap(), case["rule"].as_str().unwrap_or_default()) {
         _ if case["unseen"].is_string() => (&["Goes", "Ignored"], ""),
         ("skip", _) | ("drain", "DaemonSet") => (&["Ignored"], ""),
         ("drain" | "undefined", _) => (&["Goes"], ""),
         ("wait", _) => (&["Stays"], "on-completion"),
         ("block", "ReplicaCount") => (&["Stays"], "was not found"),
-        ("block", "Replicated") if case["pod"]["metadata"]["ownerReferences"][0]["controller"] != true => {
-            (&["Stays"], "no controller")
-        }
+        ("block", "Replicated") if !has_controller => (&["Stays"], "no controller"),
         ("block", "Replicated") => (&["Stays"], "custom kind"),
         ("block", "System") => (&["Stays"], "kube-system"),
         ("block", "NotSafeToEvict") => (&["Stays"], "\"false\""),

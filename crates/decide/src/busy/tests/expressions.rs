@@ -161,7 +161,7 @@ fn no_expression_exhausts_the_stack() {
         let depth = (MAX_LENGTH - 16) / (open.len() + close.len());
         format!("{}pod{}", open.repeat(depth), close.repeat(depth))
     };
-    let too_deep = "expression is nested deeper than 32 levels";
+    let too_deep = "expression is nested deeper than 32 levels; simplify it";
     for (text, expected) in [
         (nested("(", ")"), too_deep),
         (nested("[", "]"), too_deep),
