@@ -89,8 +89,8 @@ async fn read_state(client: &Client) -> anyhow::Result<Option<ObservedState>> {
         Err(ApplyError::Forbidden { message, .. }) => {
             tracing::info!(
                 why = message,
-                "skipping consolidation cleanup: missing permission, which is expected unless consolidation.mode \
-                 was Execute"
+                "missing permission to check for an unfinished node consolidation; if consolidation.mode was Execute, \
+                 run `belay cleanup` with your own credentials"
             );
             Ok(None)
         }
