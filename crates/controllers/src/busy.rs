@@ -207,7 +207,7 @@ impl Controller {
                     self.shared.metrics.busy_hold_ended(outcome);
                     tracing::info!(
                         pod = %key, hold = %hold.name, outcome, why = %status.message,
-                        "stopped holding the pod for its busy rule; its eviction is now allowed"
+                        "stopped holding the pod for its busy rule"
                     );
                 }
                 _ => {}

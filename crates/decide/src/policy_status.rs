@@ -271,8 +271,8 @@ fn protected_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition
     );
     let deadline_note = targets.first().map(|target| {
         format!(
-            "the deadline resets after {:#} (abandonAfter) without an eviction request, so a client that retries less \
-             often is denied until a replacement pod can start",
+            "no action is needed unless a client retries less often than every {:#} (abandonAfter): each of its \
+             requests starts a new hold, so add such a client to spec.ignoreEvictors",
             target.abandon_after
         )
     });
