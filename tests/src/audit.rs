@@ -4,7 +4,7 @@
 //! log records every write and its author.
 
 use std::collections::BTreeMap;
-use std::io::{Read as _, Seek as _, SeekFrom};
+use std::io::{BufRead as _, BufReader, Seek as _, SeekFrom};
 use std::path::Path;
 
 use anyhow::Context as _;
@@ -15,6 +15,9 @@ use serde_json::Value;
 /// Prefix of the audit annotations that list the webhooks that failed open (Kubernetes,
 /// `staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook/validating/dispatcher.go`).
 const FAILED_OPEN: &str = "failed-open.validating.webhook.admission.k8s.io/";
+
+/// The first bytes of every event.
+const EVENT_START: &str = r#"{"kind":"Event","apiVersion":"audit.k8s.io/"#;
 
 /// A write request that the API server responded to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -103,29 +106,40 @@ pub fn writes(log: &Path, user_prefix: &str) -> anyhow::Result<Vec<Write>> {
     Ok(writes_since(log, 0, user_prefix)?.0)
 }
 
-/// Returns the [`writes`] after byte `offset` of the log, and the offset for the next call. Use this if the log is too
-/// long to read in full repeatedly.
+/// Returns the [`writes`] that start at or after byte `offset` of the log, and the offset for the next call. Use this if
+/// the log is too long to read in full repeatedly.
+///
+/// The offset can be within a line, as the size of the log is while the API server writes an event.
 ///
 /// # Errors
 /// See [`writes`].
 pub fn writes_since(log: &Path, offset: u64, user_prefix: &str) -> anyhow::Result<(Vec<Write>, u64)> {
-    let mut text = String::new();
-    let mut read = || {
-        let mut file = std::fs::File::open(log)?;
-        file.seek(SeekFrom::Start(offset))?;
-        file.read_to_string(&mut text)
-    };
-    read().with_context(|| format!("cannot read {}", log.display()))?;
-    let mut writes = Vec::new();
-    // The last line may still be being written.
-    let complete_lines = text.rfind('\n').map_or("", |end| &text[..=end]);
-    for line in complete_lines.lines() {
-        let event: Event = serde_json::from_str(line).with_context(|| format!("not an audit event: {line}"))?;
-        if event.author().starts_with(user_prefix) {
-            writes.push(Write::from(event));
+    let cannot_read = || format!("cannot read {}", log.display());
+    let mut reader = BufReader::new(std::fs::File::open(log).with_context(cannot_read)?);
+    // The byte before the offset is a newline if a line starts at the offset.
+    let mut position = reader.seek(SeekFrom::Start(offset.saturating_sub(1))).with_context(cannot_read)?;
+    let (mut writes, mut line) = (Vec::new(), Vec::new());
+    loop {
+        line.clear();
+        let length = reader.read_until(b'\n', &mut line).with_context(cannot_read)?;
+        // The last line may still be being written.
+        if !line.ends_with(b"\n") {
+            return Ok((writes, position.max(offset)));
         }
+        if position >= offset {
+            let event = parse(&String::from_utf8_lossy(&line))?;
+            if event.author().starts_with(user_prefix) {
+                writes.push(Write::from(event));
+            }
+        }
+        position += length as u64;
     }
-    Ok((writes, offset + complete_lines.len() as u64))
+}
+
+/// Parses a line. An API server that is killed can leave a partial event, to which its successor appends the next one.
+fn parse(line: &str) -> anyhow::Result<Event> {
+    let last_event = line.rfind(EVENT_START).map_or(line, |start| &line[start..]);
+    serde_json::from_str(last_event).with_context(|| format!("not an audit event: {line}"))
 }
 
 impl From<Event> for Write {

@@ -32,3 +32,23 @@ fn reads_complete_lines_of_the_given_user() {
     };
     assert_eq!(alice_writes.unwrap(), [expected]);
 }
+
+#[test]
+fn partial_events_are_skipped() {
+    let log = std::env::temp_dir().join(format!("belay-audit-partial-{}", std::process::id()));
+    let event = |user: &str| {
+        format!(
+            r#"{EVENT_START}v1","verb":"create","user":{{"username":"{user}"}},"requestReceivedTimestamp":"2026-01-01T00:00:00Z","requestURI":"/"}}"#
+        )
+    };
+    let first = event("alice");
+    let truncated = &event("bob")[..60];
+    std::fs::write(&log, format!("{first}\n{truncated}{}\n", event("carol"))).unwrap();
+    let users = |offset: usize| -> Vec<String> {
+        writes_since(&log, offset as u64, "").unwrap().0.into_iter().map(|write| write.user).collect()
+    };
+    let (all, later) = (users(0), (1..=first.len() + 1).map(users).collect::<Vec<_>>());
+    std::fs::remove_file(&log).unwrap();
+    assert_eq!(all, ["alice", "carol"]);
+    assert!(later.iter().all(|users| users == &["carol"]), "{later:?}");
+}
