@@ -207,6 +207,10 @@ impl Controller {
     async fn perform(&self, key: &WorkloadKey, plan: &Plan, now: Timestamp) -> Option<Timestamp> {
         let mut retry_at: Option<Timestamp> = None;
         for sequence in plan.sequences.iter().filter(|sequence| !self.copies.exceeds_write_limit(key, sequence)) {
+            if let Some(later) = self.refusals.delayed_until(key, sequence, now) {
+                retry_at = retry_at.into_iter().chain([later]).min();
+                continue;
+            }
             let (superseded, result) = self.shared.applier.perform(sequence).await;
             self.pending_writes.add(key, superseded);
             match result {
@@ -221,14 +225,14 @@ impl Controller {
                     } else {
                         tracing::warn!(workload = %key, %error, "handover step failed; retrying");
                     }
-                    let new_rejection = self.refusals.record_failure(key, sequence, &error);
+                    let usual_retry = queue::retry_at(&error, now);
+                    let new_rejection = self.refusals.record_failure(key, sequence, &error, usual_retry);
                     if let Some(message) = &new_rejection {
                         self.report_refusal(key, sequence, message);
                     }
                     // Requeue soon so that the holds' messages show the rejection.
                     let early_retry = if new_rejection.is_some() { now.saturating_add(RETRY).ok() } else { None };
-                    retry_at =
-                        retry_at.into_iter().chain([early_retry.unwrap_or_else(|| queue::retry_at(&error, now))]).min();
+                    retry_at = retry_at.into_iter().chain([early_retry.unwrap_or(usual_retry)]).min();
                 }
             }
         }

@@ -9,6 +9,7 @@ use std::collections::hash_map::Entry;
 
 use belay_decide::action::Action;
 use belay_decide::view::ScalerKind;
+use jiff::Timestamp;
 use parking_lot::Mutex;
 
 use belay_cluster::apply::{ApplyError, scaler_display_name};
@@ -17,12 +18,25 @@ use belay_cluster::project::truncate_message;
 
 /// The error for each workload whose last change was rejected.
 #[derive(Default)]
-pub(super) struct Refusals(Mutex<HashMap<WorkloadKey, String>>);
+pub(super) struct Refusals(Mutex<HashMap<WorkloadKey, Rejection>>);
+
+struct Rejection {
+    message: String,
+    /// Unset after the first rejection, because the second attempt also writes the error to the holds.
+    retry_at: Option<Timestamp>,
+}
 
 impl Refusals {
     /// Returns the error if the workload's last change was rejected.
     pub(super) fn get(&self, key: &WorkloadKey) -> Option<String> {
-        self.0.lock().get(key).cloned()
+        self.0.lock().get(key).map(|rejection| rejection.message.clone())
+    }
+
+    /// Returns when to retry, if these actions repeat a rejected change too soon. Otherwise every change to the
+    /// workload or its pods would cause another attempt.
+    pub(super) fn delayed_until(&self, key: &WorkloadKey, sequence: &[Action], now: Timestamp) -> Option<Timestamp> {
+        let retry_at = self.0.lock().get(key)?.retry_at?;
+        (now < retry_at && sequence.iter().any(|action| changed_object(action).is_some())).then_some(retry_at)
     }
 
     /// Drops the workload's error.
@@ -38,7 +52,13 @@ impl Refusals {
     }
 
     /// Records that one of these actions failed. Returns the error if it is a new rejection of a restart or surge.
-    pub(super) fn record_failure(&self, key: &WorkloadKey, sequence: &[Action], error: &ApplyError) -> Option<String> {
+    pub(super) fn record_failure(
+        &self,
+        key: &WorkloadKey,
+        sequence: &[Action],
+        error: &ApplyError,
+        retry_at: Timestamp,
+    ) -> Option<String> {
         let rejected_object = match error {
             ApplyError::Forbidden { object, .. } | ApplyError::Refused { object, .. } => object,
             // A webhook that fails closed, or that denies with a status code that maps to `Unreachable`.
@@ -47,9 +67,17 @@ impl Refusals {
         };
         sequence.iter().filter_map(changed_object).find(|object| object == rejected_object)?;
         // Keep the first message. It may differ on each attempt, and each change would cause a write and another attempt.
-        let mut errors = self.0.lock();
-        let Entry::Vacant(entry) = errors.entry(key.clone()) else { return None };
-        Some(entry.insert(truncate_message(&error.to_string())).clone())
+        match self.0.lock().entry(key.clone()) {
+            Entry::Occupied(mut entry) => {
+                entry.get_mut().retry_at = Some(retry_at);
+                None
+            }
+            Entry::Vacant(entry) => {
+                let message = truncate_message(&error.to_string());
+                entry.insert(Rejection { message: message.clone(), retry_at: None });
+                Some(message)
+            }
+        }
     }
 }
 

@@ -106,6 +106,24 @@ async fn live_read_error_names_the_workload() {
 }
 
 #[tokio::test]
+async fn rejected_change_is_retried_every_15_seconds_however_often_the_workload_is_reconciled() {
+    let stage = fixture(|_| Reply::Status(403, "deployments.apps \"web\" is forbidden")).await;
+    let object =
+        ObjectRef { namespace: "shop".into(), name: "web".into(), uid: "d".into(), resource_version: "1".into() };
+    let record = Some(testing::surge(Some(3)));
+    let surge =
+        Action::Surge { scaler_kind: ScalerKind::Deployment, object, number: Some(4), record, field_manager: None };
+    let plan = Plan { sequences: vec![vec![surge]], ..Plan::default() };
+    let at = |second| Timestamp::from_second(second).unwrap();
+    // The time of the reconcile, whether it sends the change, and the time of the next reconcile.
+    for (now, is_sent, retry_at) in [(0, true, 2), (2, true, 17), (3, false, 17), (16, false, 17), (17, true, 32)] {
+        assert_eq!(stage.controller.perform(&key(), &plan, at(now)).await, Some(at(retry_at)), "at {now}");
+        let requests = stage.api.take_requests();
+        assert_eq!(requests.iter().any(|request| request.method_and_path == DEPLOYMENT), is_sent, "at {now}");
+    }
+}
+
+#[tokio::test]
 async fn workload_is_skipped_until_cache_reflects_restore() {
     let stage = fixture(|request| match request.method_and_path.as_str() {
         DEPLOYMENT => Reply::Json(json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1",

@@ -236,8 +236,9 @@ async fn rejected_surge_is_reported_in_hold_and_one_event() {
     assert_eq!((requeue_seconds, message), (2, json!("waiting for Belay to add a surge replica to Deployment web")));
     let rejection_message = "cannot add a surge replica (retrying): missing permission for Deployment \
         shop/web: deployments.apps \"web\" is forbidden; grant it in the chart's RBAC";
+    assert_eq!(reconcile_once().await, (15, json!(rejection_message)));
     for _ in 0..2 {
-        assert_eq!(reconcile_once().await, (15, json!(rejection_message)));
+        assert_eq!(reconcile_once().await.1, rejection_message);
         assert_eq!(stored.get(HOLD)["status"]["conditions"][0]["type"], "WriteRejected");
     }
     let events = async {
