@@ -268,7 +268,7 @@ fn protected_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition
         }
     };
     let summary = format!(
-        "{}, for at most {}s per drain{trigger_clause}",
+        "{}, for at most {}s per replacement{trigger_clause}",
         mode_clauses.join(", "),
         policy.settings.readiness_deadline_seconds
     );

@@ -256,7 +256,7 @@ impl Awaited<'_> {
             Self::Surge => format!("waiting for Belay to add a surge replica to {name}"),
             Self::SurgePod { replacement, serving, floor } => {
                 format!(
-                    "{}; {serving} of {floor} required pods available",
+                    "{}; this pod keeps serving until {floor} other pods are available (now {serving})",
                     replacement.describe(deployment.min_ready_seconds)
                 )
             }

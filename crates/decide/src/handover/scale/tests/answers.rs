@@ -66,7 +66,8 @@ fn denial_reports_available_pod_count() {
     let held = held.held().expect("the eviction should be held");
     assert_eq!(
         held.awaited,
-        "replacement pod d is not available yet (minReadySeconds: 2); 2 of 3 required pods available"
+        "replacement pod d is not available yet (minReadySeconds: 2); this pod keeps serving until 3 other pods are \
+         available (now 2)"
     );
     assert_eq!(held.retry_after_seconds, Some(1), "the surge pod becomes available within three seconds");
 }
