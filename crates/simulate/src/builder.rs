@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 pub(crate) use finish::Purpose;
-pub use fit_targets::FitQuery;
+pub use fit_targets::{FitQuery, QueriedWorkload};
 pub(crate) use projection::{Changes, Launch, Projection};
 
 use crate::cluster::expression::{Labels, labels};

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 
 pub use report::{FitReport, FreshNode, FreshNodes, PodFit};
 
-pub use crate::builder::FitQuery;
+pub use crate::builder::{FitQuery, QueriedWorkload};
 pub use crate::not_found::NotFound;
 pub use crate::reason::Because;
 

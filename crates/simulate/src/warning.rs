@@ -37,6 +37,14 @@ pub enum WarningReason {
     PartialInput,
     /// An object, or a file of a directory or archive, could not be parsed and was skipped.
     UnreadableObject,
+    /// A manifest has a custom kind that may create pods, and Belay did not count them.
+    KindNotCounted,
+    /// A manifest has a field that Kubernetes does not know.
+    UnknownField,
+    /// Belay finds room on an existing node for a pod that kube-scheduler has marked Unschedulable.
+    SchedulerDisagrees,
+    /// A pod is placed by a scheduler whose rules Belay does not model.
+    OtherScheduler,
     /// Pods that would move have no CPU or memory requests, so they appear to fit anywhere.
     NoRequests,
     /// Pods that would be evicted have no controller, so nothing recreates them.
