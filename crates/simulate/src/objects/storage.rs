@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Expression, Meta, NodeSelector, Resources, is_default, or_default};
+use super::{Expression, LabelSelector, Meta, NodeSelector, Resources, is_default, or_default};
+use crate::quantity::Quantity;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistentVolumeClaim {
@@ -16,15 +17,24 @@ pub struct PersistentVolumeClaim {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PersistentVolumeClaimSpec {
-    /// Empty until the claim is bound.
+    /// The volume that the claim is bound to, or that it requests by name.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub volume_name: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
-    pub storage_class_name: String,
+    /// `None` requests the default class. An empty name requests a volume without a class.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub storage_class_name: Option<String>,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub access_modes: Vec<String>,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub resources: super::ContainerResources,
+    /// Empty means `Filesystem`.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub volume_mode: String,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub volume_attributes_class_name: String,
+    /// The labels that the volume must have.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub selector: Option<LabelSelector>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +48,14 @@ pub struct PersistentVolume {
     pub metadata: Meta,
     #[serde(default, deserialize_with = "or_default")]
     pub spec: PersistentVolumeSpec,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub status: PersistentVolumeStatus,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PersistentVolumeStatus {
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub phase: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +67,11 @@ pub struct PersistentVolumeSpec {
     pub access_modes: Vec<String>,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub storage_class_name: String,
+    /// Empty means `Filesystem`.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub volume_mode: String,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub volume_attributes_class_name: String,
     /// The nodes that can access the volume.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub node_affinity: VolumeNodeAffinity,
@@ -61,7 +84,7 @@ pub struct PersistentVolumeSpec {
     pub local: Option<OpaqueVolumeSource>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub host_path: Option<OpaqueVolumeSource>,
-    /// The PersistentVolumeClaim that the volume is bound to.
+    /// The PersistentVolumeClaim that the volume is bound to, or is reserved for.
     #[serde(default, skip_serializing_if = "is_default")]
     pub claim_ref: Option<ClaimRef>,
 }
@@ -93,6 +116,9 @@ pub struct ClaimRef {
     pub namespace: String,
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,
+    /// Empty if the volume is reserved for any claim with this name.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub uid: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,6 +133,18 @@ pub struct StorageClass {
     /// At least one term must match.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub allowed_topologies: Vec<TopologyTerm>,
+}
+
+impl StorageClass {
+    /// Returns whether kube-scheduler chooses the volumes of the class's claims.
+    pub(crate) fn waits_for_first_consumer(&self) -> bool {
+        self.volume_binding_mode == "WaitForFirstConsumer"
+    }
+
+    /// Returns whether the class creates volumes dynamically.
+    pub(crate) fn can_provision(&self) -> bool {
+        !matches!(&*self.provisioner, "" | "kubernetes.io/no-provisioner")
+    }
 }
 
 /// One of `allowedTopologies`.
@@ -175,6 +213,25 @@ pub struct CsiDriverSpec {
     /// If true, the driver's volumes can only be used on nodes that run the driver.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub prevent_pod_scheduling_if_missing: bool,
+    /// If true, kube-scheduler checks the driver's CSIStorageCapacity objects before it provisions a volume.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub storage_capacity: bool,
+}
+
+/// A CSIStorageCapacity, which reports the free storage of one StorageClass on some nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CsiStorageCapacity {
+    pub metadata: Meta,
+    #[serde(default, deserialize_with = "or_default")]
+    pub storage_class_name: String,
+    /// The nodes that can access the storage. `None` means no node, and an empty selector means all nodes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub node_topology: Option<LabelSelector>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub capacity: Option<Quantity>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub maximum_volume_size: Option<Quantity>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -36,8 +36,9 @@ impl Simulator<'_> {
             open.intersect_with(pool_nodes);
         }
         self.retain_by_rules(&mut open, pod_info, level);
-        if let Some(volumes) = pod_info.volumes {
-            open.intersect_with(&self.cluster.volumes.by_pod[volumes as usize].reachable_from);
+        let volumes = self.volumes_of(pod);
+        if let Some(volumes) = volumes {
+            open.intersect_with(&volumes.reachable_from);
         }
         if let Some(node) = pod_info.only_on {
             open.retain_only(node);
@@ -53,7 +54,10 @@ impl Simulator<'_> {
         let failing = pod_info.devices.map(|claims| self.cluster.devices.failing(claims, &self.cluster.selection));
         let mut free = std::mem::take(&mut self.free);
         let mut unallocated = Unallocated::default();
-        let ports_and_volumes_fit = |node| self.has_ports(node, shape) && self.can_attach(node, pod_info);
+        let ports_and_volumes_fit = |node| {
+            self.has_ports(node, shape)
+                && volumes.is_none_or(|volumes| self.can_bind(node, volumes) && self.can_attach(node, pod_info))
+        };
         let mut refusal = |node| self.claims.allocate(self.cluster, claims?, node, &mut unallocated).err();
         let required = OnceCell::new();
         let is_evaluated = |node| {

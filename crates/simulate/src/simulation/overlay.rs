@@ -9,8 +9,9 @@ impl Simulator<'_> {
         let pod_info = &self.cluster.pods[pod];
         self.take(pod_info.shape, node, 1);
         self.count(pod, node, 1);
-        if let Some(volumes) = pod_info.volumes {
-            for (driver, volume) in &self.cluster.volumes.by_pod[volumes as usize].attached {
+        if let Some(volumes) = self.volumes_of(pod) {
+            self.bind_volumes(pod, node);
+            for (driver, volume) in &volumes.attached {
                 let existing = self.cluster.volumes.on_nodes.get(&(node, *driver));
                 let added = self.attached.entry((node, *driver)).or_default();
                 if !existing.is_some_and(|volumes_on_node| volumes_on_node.contains(volume)) && !added.contains(volume)
@@ -77,6 +78,7 @@ impl Simulator<'_> {
         for key in std::mem::take(&mut self.attachment_undo_log) {
             self.attached.get_mut(&key).and_then(Vec::pop);
         }
+        self.bindings.undo(&self.cluster.volumes);
         self.claims.undo(self.cluster);
         self.grants.clear();
         self.new_node = None;

@@ -1,0 +1,93 @@
+//! Computes the attached volumes and the attachment limits of each node.
+
+use std::collections::HashMap;
+
+use super::VolumeResolver;
+use crate::cluster::Pod;
+use crate::cluster::volumes::PodVolumes;
+use crate::ids::{IdVec, NodeId, PodId};
+use crate::names::Name;
+use crate::node_set::NodeSet;
+use crate::objects::{PersistentVolume, StorageClass};
+
+const EBS_DRIVER: &str = "ebs.csi.aws.com";
+
+/// In-tree provisioners and the CSI drivers that replace them (`k8s.io/csi-translation-lib`).
+const DRIVERS: [(&str, &str); 6] = [
+    ("kubernetes.io/aws-ebs", EBS_DRIVER),
+    ("kubernetes.io/gce-pd", "pd.csi.storage.gke.io"),
+    ("kubernetes.io/azure-disk", "disk.csi.azure.com"),
+    ("kubernetes.io/azure-file", "file.csi.azure.com"),
+    ("kubernetes.io/vsphere-volume", "csi.vsphere.vmware.com"),
+    ("kubernetes.io/cinder", "cinder.csi.openstack.org"),
+];
+
+/// Returns the CSI driver that serves a volume, if any.
+pub(super) fn driver_of_volume(volume: &PersistentVolume) -> Option<&str> {
+    match (&volume.spec.csi, &volume.spec.aws_elastic_block_store) {
+        (Some(csi), _) => Some(csi.driver.as_str()),
+        (None, Some(_)) => Some(EBS_DRIVER),
+        (None, None) => None,
+    }
+}
+
+/// Returns the CSI driver that serves the volumes that a class provisions.
+pub(super) fn driver_of_class(class: &StorageClass) -> &str {
+    DRIVERS.iter().find(|(old, _)| *old == class.provisioner).map_or(&*class.provisioner, |(_, new)| new)
+}
+
+impl VolumeResolver<'_> {
+    /// Records a volume attachment. With `preventPodSchedulingIfMissing`, only nodes that run the CSI driver qualify.
+    pub(super) fn attach(&mut self, volume: &str, driver: &str, pod: &mut PodVolumes) {
+        let (storage, driver_name) = (self.storage, self.names.intern(driver));
+        if storage.csi_drivers.get(driver).is_some_and(|driver| driver.spec.prevent_pod_scheduling_if_missing) {
+            let with_driver = self.volumes.required_drivers.entry(driver_name).or_insert_with(|| {
+                NodeSet::from_fn(self.nodes.len(), |node| {
+                    let node = storage.csi_nodes.get(self.names.text(self.nodes[node].name));
+                    node.is_some_and(|node| node.spec.drivers.iter().any(|other| other.name == driver))
+                })
+            });
+            pod.reachable_from.intersect_with(with_driver);
+        }
+        pod.attached.push((driver_name, self.names.intern(volume)));
+    }
+
+    /// Adds the attached volumes and attachment limits of each node to the model.
+    pub(super) fn add_attachments(&mut self, pods: &IdVec<PodId, Pod>) {
+        let (names, volumes) = (&mut *self.names, &mut self.volumes);
+        for (node_id, node) in self.nodes.iter_enumerated() {
+            let csi = self.storage.csi_nodes.get(names.text(node.name));
+            for driver in csi.iter().flat_map(|node| &node.spec.drivers) {
+                if let Some(count) = driver.allocatable.as_ref().and_then(|allocatable| allocatable.count) {
+                    volumes.limits.insert((node_id, names.intern(&driver.name)), count);
+                }
+            }
+        }
+        let mut record_attachment = |node: NodeId, driver: Name, volume: Name| {
+            let attached = volumes.on_nodes.entry((node, driver)).or_default();
+            if !attached.contains(&volume) {
+                attached.push(volume);
+            }
+        };
+        for pod in pods {
+            let Some((node, index)) = pod.node.zip(pod.volumes) else { continue };
+            for (driver, volume) in &volumes.by_pod[index as usize].attached {
+                record_attachment(node, *driver, *volume);
+            }
+        }
+        let by_name: HashMap<Name, NodeId> = self.nodes.iter_enumerated().map(|(id, node)| (node.name, id)).collect();
+        for attachment in &self.storage.attachments {
+            let node = names.find(&attachment.spec.node_name).and_then(|name| by_name.get(&name));
+            if let Some(node) = node {
+                let volume = names.intern(&attachment.spec.source.persistent_volume_name);
+                record_attachment(*node, names.intern(&attachment.spec.attacher), volume);
+            }
+        }
+        volumes.overfull = NodeSet::none(self.nodes.len());
+        for ((node, driver), attached) in &volumes.on_nodes {
+            if volumes.limits.get(&(*node, *driver)).is_some_and(|limit| attached.len() as i32 > *limit) {
+                volumes.overfull.insert(*node);
+            }
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! Predicts the bindings that the PersistentVolume controller creates before any pod is scheduled
+//! (`pkg/controller/volume/persistentvolume/pv_controller.go`, `syncUnboundClaim`).
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use jiff::Timestamp;
+
+use super::matching::{self, AvailableVolumes, Criteria, requested_size};
+use super::storage::{Storage, key};
+use crate::builder::missing::missing_message;
+use crate::cluster::volumes::Candidates;
+use crate::names::Names;
+use crate::objects::{ClaimRef, Kind, PersistentVolume, PersistentVolumeClaim, StorageClass};
+
+/// The volume that a claim is bound to, or why it remains unbound.
+type Outcome<'a> = Result<&'a PersistentVolume, String>;
+
+/// The state after the controller has processed all unbound claims.
+#[derive(Debug, Default)]
+pub(super) struct ControllerBindings<'a> {
+    /// By `NAMESPACE/NAME`. A claim that is left to kube-scheduler or to a provisioner has no entry.
+    pub(super) outcomes: HashMap<String, Outcome<'a>>,
+    /// The volumes that claims can select. Those of a `WaitForFirstConsumer` class are all still unbound.
+    pub(super) available: AvailableVolumes<'a>,
+}
+
+impl<'a> ControllerBindings<'a> {
+    pub(super) fn predict(storage: &'a Storage, read_kinds: &BTreeSet<Kind>, names: &mut Names) -> Self {
+        let mut unbound: Vec<&'a PersistentVolumeClaim> =
+            storage.claims.values().filter(|claim| !storage.is_bound(claim)).collect();
+        if unbound.is_empty() {
+            return Self::default();
+        }
+        unbound.sort_by_cached_key(|claim| (claim.metadata.creation_timestamp.unwrap_or(Timestamp::MAX), key(claim)));
+        let bound = storage.claims.values().filter(|claim| storage.is_bound(claim));
+        let mut taken: HashSet<&str> = bound.map(|claim| &*claim.spec.volume_name).collect();
+        let reserved = reserved_volumes(storage, &taken);
+        let (mut outcomes, mut searching) = (HashMap::new(), Vec::new());
+        for claim in unbound {
+            let outcome = if claim.spec.volume_name.is_empty() {
+                let volumes = reserved.get(&(&*claim.metadata.namespace, &*claim.metadata.name));
+                volumes.into_iter().flatten().copied().find(|volume| suits_reserved(storage, volume, claim)).map(Ok)
+            } else {
+                Some(bind_by_name(storage, read_kinds, claim, &taken))
+            };
+            if let Some(Ok(volume)) = outcome {
+                taken.insert(&volume.metadata.name);
+            }
+            match outcome {
+                Some(outcome) => drop(outcomes.insert(key(claim), outcome)),
+                None => searching.push(claim),
+            }
+        }
+        let others = storage.volumes.values().filter(|volume| !taken.contains(&*volume.metadata.name));
+        let mut bindings = Self { outcomes, available: AvailableVolumes::new(others) };
+        bindings.bind_immediate(storage, read_kinds, names, &searching);
+        bindings
+    }
+
+    /// Binds the claims whose class has `volumeBindingMode: Immediate` or does not exist.
+    fn bind_immediate(
+        &mut self,
+        storage: &'a Storage,
+        read_kinds: &BTreeSet<Kind>,
+        names: &mut Names,
+        claims: &[&'a PersistentVolumeClaim],
+    ) {
+        let mut remaining = RemainingVolumes::default();
+        for &claim in claims {
+            let class_name = storage.class_of(claim);
+            let class = storage.classes.get(class_name);
+            if class.is_some_and(StorageClass::waits_for_first_consumer) {
+                continue;
+            }
+            let (criteria, size) = (Criteria::new(claim, class_name), requested_size(claim));
+            let candidates = self.available.candidates(names, criteria, size);
+            let outcome = match (candidates.and_then(|found| remaining.take_best(&self.available, found)), class) {
+                (Some(volume), _) => Ok(self.available.all[volume as usize]),
+                (None, Some(class)) if class.can_provision() => continue,
+                (None, _) => {
+                    let no_provisioner = match class {
+                        Some(_) => format!("StorageClass {class_name} has no provisioner"),
+                        None if class_name.is_empty() => "the claim has no StorageClass to provision one".to_owned(),
+                        None => missing_message(read_kinds, Kind::StorageClass, class_name),
+                    };
+                    Err(format!("{}, and {no_provisioner}", self.available.shortage(names, criteria, size)))
+                }
+            };
+            self.outcomes.insert(key(claim), outcome);
+        }
+    }
+}
+
+/// The available volumes that the controller has not bound so far.
+#[derive(Debug, Default)]
+struct RemainingVolumes {
+    /// The members of each group, as (number of access modes, volume). Taken volumes are removed lazily.
+    by_group: HashMap<u32, BTreeSet<(usize, u32)>>,
+    taken: HashSet<u32>,
+}
+
+impl RemainingVolumes {
+    /// Takes the smallest candidate among those with the fewest access modes (`index.go`, `findByClaim`).
+    fn take_best(&mut self, available: &AvailableVolumes<'_>, candidates: Candidates) -> Option<u32> {
+        let with_modes = |volume: &u32| (available.all[*volume as usize].spec.access_modes.len(), *volume);
+        let members = (self.by_group.entry(candidates.group))
+            .or_insert_with(|| available.groups[candidates.group as usize].iter().map(with_modes).collect());
+        let mut from = (0, candidates.first);
+        loop {
+            let (modes, volume) = *members.range(from..).next()?;
+            from = (modes, candidates.first);
+            if volume >= candidates.first && members.remove(&(modes, volume)) && self.taken.insert(volume) {
+                return Some(volume);
+            }
+        }
+    }
+}
+
+/// Returns the volumes that have a `claimRef` and are not `taken`, by the claim's namespace and name.
+fn reserved_volumes<'a>(
+    storage: &'a Storage,
+    taken: &HashSet<&str>,
+) -> HashMap<(&'a str, &'a str), Vec<&'a PersistentVolume>> {
+    let mut volumes: Vec<&PersistentVolume> =
+        storage.volumes.values().filter(|volume| !taken.contains(&*volume.metadata.name)).collect();
+    volumes.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
+    let mut reserved: HashMap<_, Vec<_>> = HashMap::new();
+    for volume in volumes {
+        if let Some(claim) = &volume.spec.claim_ref {
+            reserved.entry((&*claim.namespace, &*claim.name)).or_default().push(volume);
+        }
+    }
+    reserved
+}
+
+/// Returns whether a volume is reserved for the claim and suits it. The class and the selector do not matter.
+fn suits_reserved(storage: &Storage, volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> bool {
+    volume.spec.claim_ref.as_ref().is_some_and(|reference| refers_to(storage, reference, claim))
+        && Criteria::new(claim, matching::class_of(volume)).mismatch(volume, requested_size(claim)).is_none()
+}
+
+/// Returns whether a `claimRef` refers to this claim, and not to a deleted claim with the same name.
+fn refers_to(storage: &Storage, reference: &ClaimRef, claim: &PersistentVolumeClaim) -> bool {
+    let meta = &claim.metadata;
+    let is_uid_unknown = meta.uid.is_empty() && !storage.is_new(claim);
+    (&reference.namespace, &reference.name) == (&meta.namespace, &meta.name)
+        && (reference.uid.is_empty() || reference.uid == meta.uid || is_uid_unknown)
+}
+
+/// Binds a claim to the volume in its `volumeName`.
+fn bind_by_name<'a>(
+    storage: &'a Storage,
+    read_kinds: &BTreeSet<Kind>,
+    claim: &PersistentVolumeClaim,
+    taken: &HashSet<&str>,
+) -> Outcome<'a> {
+    let name = claim.spec.volume_name.as_str();
+    let volume = storage.volumes.get(name).ok_or_else(|| missing_message(read_kinds, Kind::PersistentVolume, name))?;
+    let obstacle = match &volume.spec.claim_ref {
+        Some(reference) if refers_to(storage, reference, claim) => None,
+        Some(ClaimRef { namespace, name: owner, .. }) => {
+            let is_same_name = (namespace, owner) == (&claim.metadata.namespace, &claim.metadata.name);
+            Some(if is_same_name {
+                "still refers to a deleted claim with the same name; remove its spec.claimRef.uid".to_owned()
+            } else {
+                format!("belongs to PersistentVolumeClaim {namespace}/{owner}")
+            })
+        }
+        None if taken.contains(name) => Some("is taken by another claim".to_owned()),
+        None => Criteria::new(claim, storage.class_of(claim)).mismatch(volume, requested_size(claim)),
+    };
+    obstacle.map_or(Ok(volume), |obstacle| Err(format!("PersistentVolume {name} {obstacle}")))
+}

@@ -1,0 +1,88 @@
+//! The storage objects of the input.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use jiff::Timestamp;
+
+use crate::objects::{
+    CsiDriver, CsiNode, CsiStorageCapacity, Object, PersistentVolume, PersistentVolumeClaim, StorageClass,
+    VolumeAttachment,
+};
+
+/// The annotation that marks the default StorageClass.
+const IS_DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
+
+/// The deprecated annotation that overrides `storageClassName`, on both claims and volumes.
+pub(super) const BETA_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
+
+/// The annotation that the PersistentVolume controller sets on a claim after binding it.
+const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
+
+/// The storage objects that were read.
+#[derive(Clone, Debug, Default)]
+pub(in crate::builder) struct Storage {
+    /// By `NAMESPACE/NAME`.
+    pub(in crate::builder) claims: HashMap<String, PersistentVolumeClaim>,
+    pub(in crate::builder) volumes: HashMap<String, PersistentVolume>,
+    pub(in crate::builder) classes: HashMap<String, StorageClass>,
+    pub(in crate::builder) csi_nodes: HashMap<String, CsiNode>,
+    pub(in crate::builder) csi_drivers: HashMap<String, CsiDriver>,
+    /// By `NAMESPACE/NAME`.
+    pub(in crate::builder) capacities: BTreeMap<String, CsiStorageCapacity>,
+    pub(in crate::builder) attachments: Vec<VolumeAttachment>,
+    /// PersistentVolumeClaims that do not exist yet, as `NAMESPACE/NAME`.
+    new_claims: HashSet<String>,
+    /// StorageClasses that do not exist yet.
+    pub(super) new_classes: HashSet<String>,
+}
+
+impl Storage {
+    /// Records that an object comes from a manifest. Call this before adding the object.
+    pub(in crate::builder) fn record_new(&mut self, object: &Object) {
+        match object {
+            Object::PersistentVolumeClaim(claim) => {
+                self.new_claims.insert(key(claim));
+            }
+            Object::StorageClass(class) if !self.classes.contains_key(&class.metadata.name) => {
+                self.new_classes.insert(class.metadata.name.clone());
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn is_new(&self, claim: &PersistentVolumeClaim) -> bool {
+        !self.new_claims.is_empty() && self.new_claims.contains(&key(claim))
+    }
+
+    /// Returns whether the claim is bound. An existing claim without a status is assumed to have the volume it names.
+    pub(super) fn is_bound(&self, claim: &PersistentVolumeClaim) -> bool {
+        let phase = &claim.status.phase;
+        !claim.spec.volume_name.is_empty()
+            && (phase == "Bound"
+                || claim.metadata.annotation(BIND_COMPLETED).is_some()
+                || (phase.is_empty() && !self.is_new(claim)))
+    }
+
+    /// Returns the name of a claim's StorageClass, which is empty if it has none. A new claim that omits the class gets
+    /// the newest default class (`plugin/pkg/admission/storage/storageclass/setdefault`).
+    pub(in crate::builder) fn class_of<'a>(&'a self, claim: &'a PersistentVolumeClaim) -> &'a str {
+        match claim.metadata.annotation(BETA_CLASS).or(claim.spec.storage_class_name.as_deref()) {
+            Some(class) => class,
+            None if self.is_new(claim) => self.default_class().unwrap_or_default(),
+            None => "",
+        }
+    }
+
+    fn default_class(&self) -> Option<&str> {
+        let classes = self.classes.values().map(|class| &class.metadata);
+        let defaults = classes.filter(|meta| meta.annotation(IS_DEFAULT_CLASS) == Some("true"));
+        let by_age = defaults.map(|meta| (Reverse(meta.creation_timestamp.unwrap_or(Timestamp::MAX)), &*meta.name));
+        by_age.min().map(|(_, name)| name)
+    }
+}
+
+/// Returns `NAMESPACE/NAME`.
+pub(super) fn key(claim: &PersistentVolumeClaim) -> String {
+    format!("{}/{}", claim.metadata.namespace, claim.metadata.name)
+}
