@@ -22,6 +22,7 @@ mod capacity;
 mod catalog;
 mod cel;
 mod claim;
+mod consumption;
 mod explain;
 mod failing;
 mod features;

@@ -90,9 +90,7 @@ impl Machine {
             slice.pool.name.push_str(NEW_NODE_SUFFIX);
             for device in &mut slice.devices {
                 (device.node_name, device.node_selector, device.all_nodes) = (String::new(), None, false);
-                let unique_attributes =
-                    device.attributes.iter_mut().filter(|(name, _)| identifying.contains(attribute_id(name)));
-                unique_attributes.for_each(|(_, value)| make_unique(value));
+                device.attributes.update(|name| identifying.contains(attribute_id(name)), make_unique);
             }
         }
         let inventory =
@@ -144,20 +142,22 @@ pub(crate) fn attribute_id(name: &str) -> &str {
 
 /// Returns the attributes that uniquely identify the devices of these nodes.
 fn identifying_attributes(nodes: &[Vec<ResourceSliceSpec>]) -> BTreeSet<String> {
-    let mut seen: BTreeMap<&str, (usize, HashSet<&DeviceAttribute>)> = BTreeMap::new();
+    // The values of each attribute, or `None` if two devices have the same value.
+    let mut seen: BTreeMap<&str, Option<HashSet<&DeviceAttribute>>> = BTreeMap::new();
     let devices = nodes.iter().flatten().flat_map(|slice| &slice.devices);
     for (name, value) in devices.flat_map(|device| &device.attributes) {
-        let (count, values) = seen.entry(attribute_id(name)).or_default();
-        *count += 1;
-        values.insert(value);
+        let distinct = seen.entry(attribute_id(name)).or_insert_with(|| Some(HashSet::new()));
+        if distinct.as_mut().is_some_and(|values| !values.insert(value)) {
+            *distinct = None;
+        }
     }
     let has_several_nodes =
         nodes.iter().filter(|slices| slices.iter().any(|slice| !slice.devices.is_empty())).count() > 1;
-    let identifying = seen.into_iter().filter(|(name, (count, values))| {
+    let identifying = seen.into_iter().filter(|(name, distinct)| {
         let name = name.to_lowercase().replace('_', "");
         name == "mac"
             || IDENTIFYING.iter().any(|word| name.contains(word))
-            || (has_several_nodes && *count >= MIN_DEVICES_TO_COMPARE && values.len() == *count)
+            || (has_several_nodes && distinct.as_ref().is_some_and(|values| values.len() >= MIN_DEVICES_TO_COMPARE))
     });
     identifying.map(|(name, _)| name.to_owned()).collect()
 }

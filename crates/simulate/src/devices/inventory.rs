@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::claim::Alternative;
+use super::consumption::Consumption;
 use super::node_access::{NodeAccess, Selection};
 use super::pools::PoolError;
 use super::selectors::Verdict;
@@ -56,8 +57,8 @@ pub struct Inventory {
     pub(super) nodes: Vec<NodeDevices>,
     pub(super) selections: Vec<Selection>,
     pub(super) counters: Vec<Counter>,
-    /// The total number of capacities across all devices.
-    pub(super) capacities: usize,
+    /// The total number of capacities of the devices that allow multiple allocations.
+    pub(super) shared_capacities: usize,
     /// Whether `DRAConsumableCapacity` is enabled. If not, a share is treated as the whole device.
     pub(super) has_shares: bool,
 }
@@ -86,13 +87,15 @@ pub(super) struct Device {
     pub(super) needs_counters_gate: bool,
     /// The taints that block allocation, from the device and from DeviceTaintRules.
     pub(super) taints: Box<[DeviceTaint]>,
-    /// The amount that the device consumes of each counter.
-    pub(super) counters: Box<[(u32, Quantity)]>,
-    /// Sorted by name. Empty if `DRAConsumableCapacity` is disabled.
-    pub(super) capacity: Arc<[(String, DeviceCapacity)]>,
-    /// The index of the device's first capacity among the capacities of all devices.
+    pub(super) counters: Consumption,
+    /// Empty if `DRAConsumableCapacity` is disabled.
+    pub(super) capacity: Capacities,
+    /// The index of the device's first capacity among those of all devices with the same `is_shared`.
     pub(super) first_capacity: usize,
 }
+
+/// A device's capacities, sorted by name. Devices with equal capacities share one list.
+pub(super) type Capacities = Arc<[(String, DeviceCapacity)]>;
 
 #[derive(Debug)]
 pub(super) struct Counter {

@@ -1,16 +1,21 @@
 //! Builds an inventory from ResourceSlices: selects the newest generation, validates pools and maps devices to nodes.
 //! A pool here is a DRA resource pool (the slices that share a driver and a pool name), not a NodePool.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::inventory::{Counter, Device, NodeDevices, Pool};
+use super::consumption::{Consumption, ConsumptionBuilder};
+use super::inventory::{Capacities, Counter, Device, NodeDevices, Pool};
 use super::node_access::{NodeAccess, NodeAccessResolver};
 use super::{Catalog, DeviceId, Inventory};
-use crate::objects::{self, DeviceTaint, DeviceTaintSelector, ResourceSliceSpec};
+use crate::objects::{self, DeviceCapacity, DeviceTaint, DeviceTaintSelector, ResourceSliceSpec, SharedMap};
 use crate::quantity::Quantity;
+
+/// The number of preceding devices in a slice whose kind a device can reuse. The API allows 64 devices in a slice that
+/// consumes counters (`k8s.io/api/resource/v1/types.go`, `ResourceSliceMaxDevicesWithAdvancedFeatures`).
+const MAX_COMPARED_DEVICES: usize = 64;
 
 /// The reason why no device can be allocated from a pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +64,9 @@ impl Inventory {
             last_runs: vec![Vec::new(); nodes.len()],
             deferred_pool: vec![None; nodes.len()],
             previous_devices: (&[], 0),
+            capacities: HashMap::new(),
+            unshared_capacities: 0,
+            consumption: ConsumptionBuilder::default(),
         };
         builder.inventory.devices.reserve(slices.iter().map(|slice| slice.devices.len()).sum());
         for pool in slices.chunk_by(|one, other| one.driver == other.driver && one.pool.name == other.pool.name) {
@@ -85,6 +93,10 @@ struct Builder<'a> {
     deferred_pool: Vec<Option<u32>>,
     /// The devices of the previous non-empty slice and the index of the first. Nodes of one type list similar devices.
     previous_devices: (&'a [objects::Device], usize),
+    capacities: HashMap<&'a SharedMap<DeviceCapacity>, Capacities>,
+    /// The number of capacities of the devices that do not allow multiple allocations.
+    unshared_capacities: usize,
+    consumption: ConsumptionBuilder,
 }
 
 /// The state of the pool that is being built.
@@ -168,10 +180,10 @@ impl<'a> Builder<'a> {
                 accesses.push(access);
             }
             let similar = self.previous_devices.0.get(index).map(|like| (like, self.previous_devices.1 + index));
-            self.add_device(pool, device, access, similar);
+            self.add_device(pool, device, access, &slice.devices[..index], similar);
         }
         if !slice.devices.is_empty() {
-            self.previous_devices = (&slice.devices, start as usize);
+            self.previous_devices = (slice.devices.as_slice(), start as usize);
         }
         let needs_gate = slice.per_device_node_selection || !slice.shared_counters.is_empty();
         if needs_gate && !self.catalog.features.partitionable_devices {
@@ -180,11 +192,13 @@ impl<'a> Builder<'a> {
         (start..self.inventory.devices.len() as u32, accesses)
     }
 
+    /// Adds a device. `preceding` are the earlier devices of its slice, which were added last.
     fn add_device(
         &mut self,
         pool: &mut PoolState<'a>,
-        device: &objects::Device,
+        device: &'a objects::Device,
         access: NodeAccess,
+        preceding: &[objects::Device],
         similar: Option<(&objects::Device, usize)>,
     ) {
         let features = self.catalog.features;
@@ -195,28 +209,40 @@ impl<'a> Builder<'a> {
             taints.filter(|taint| features.device_taints && matches!(&*taint.effect, "NoSchedule" | "NoExecute"));
         let taints = taints.cloned().collect();
         let similar_pair = similar.map(|(like, number)| (like, &self.inventory.devices[number]));
-        let kind = self.catalog.selectors.kinds.add(
-            &pool.driver,
-            device,
-            similar_pair.map(|(like, known)| (like, known.kind)),
-        );
-        let capacity: Arc<[_]> = match similar_pair.filter(|(like, _)| like.capacity == device.capacity) {
-            Some((_, existing)) => Arc::clone(&existing.capacity),
-            None => device.capacity.clone().into_iter().filter(|_| features.consumable_capacity).collect(),
+        let mut recent = preceding.iter().rev().zip(self.inventory.devices.iter().rev()).take(MAX_COMPARED_DEVICES);
+        let kinds = &mut self.catalog.selectors.kinds;
+        let kind = match recent.find(|(other, _)| other.shares_properties_with(device)) {
+            Some((_, existing)) => existing.kind,
+            None => kinds.add(&pool.driver, device, similar_pair.map(|(like, known)| (like, known.kind))),
         };
-        let first_capacity = self.inventory.capacities;
-        self.inventory.capacities += capacity.len();
+        let capacity = match similar_pair.filter(|(like, _)| like.capacity == device.capacity) {
+            Some((_, existing)) => Arc::clone(&existing.capacity),
+            None => Arc::clone(self.capacities.entry(&device.capacity).or_insert_with(|| {
+                let consumable = device.capacity.iter().filter(|_| features.consumable_capacity);
+                consumable.map(|(name, capacity)| (name.clone(), capacity.clone())).collect()
+            })),
+        };
+        let is_shared = device.allow_multiple_allocations && features.consumable_capacity;
+        let capacity_count =
+            if is_shared { &mut self.inventory.shared_capacities } else { &mut self.unshared_capacities };
+        let first_capacity = *capacity_count;
+        *capacity_count += capacity.len();
+        let counters = if features.partitionable_devices {
+            pool.consumption(device, &mut self.consumption)
+        } else {
+            Consumption::default()
+        };
         self.inventory.devices.push(Device {
             name: device.name.as_str().into(),
             pool: pool.index,
             kind,
             place: access,
             binds_to_node: device.binds_to_node,
-            is_shared: device.allow_multiple_allocations && features.consumable_capacity,
+            is_shared,
             is_hidden: !device.binding_conditions.is_empty() && !features.binding_conditions,
             needs_counters_gate: !device.consumes_counters.is_empty() && !features.partitionable_devices,
             taints,
-            counters: if features.partitionable_devices { pool.consumption(device) } else { Box::default() },
+            counters,
             capacity,
             first_capacity,
         });
@@ -279,8 +305,7 @@ impl<'a> Builder<'a> {
 
 impl PoolState<'_> {
     /// Returns the amount that a device consumes of each counter.
-    fn consumption(&mut self, device: &objects::Device) -> Box<[(u32, Quantity)]> {
-        let mut consumed: BTreeMap<u32, Quantity> = BTreeMap::new();
+    fn consumption(&mut self, device: &objects::Device, consumed: &mut ConsumptionBuilder) -> Consumption {
         let mut mark_invalid = |problem: String| {
             self.invalid.get_or_insert_with(|| format!("device {} {problem}", device.name));
         };
@@ -295,11 +320,11 @@ impl PoolState<'_> {
             };
             for (name, counter) in &consumption.counters {
                 match indices.get(&**name) {
-                    Some(index) => *consumed.entry(*index).or_default() += counter.value.max(Quantity::ZERO),
+                    Some(index) => consumed.add(*index, counter.value.max(Quantity::ZERO)),
                     None => mark_invalid(format!("references counter {name}, which is not in counter set {set}")),
                 }
             }
         }
-        consumed.into_iter().collect()
+        consumed.finish()
     }
 }

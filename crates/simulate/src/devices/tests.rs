@@ -3,6 +3,7 @@
 mod catalog;
 mod limits;
 mod refusals;
+mod sharing;
 
 use std::collections::BTreeMap;
 

@@ -16,8 +16,11 @@ pub struct Usage {
     holders: Vec<Holders>,
     /// One bit per exclusively allocated device, so that a full node can be rejected with a single check.
     taken: Vec<u64>,
-    /// The amount that shares consume of each capacity.
+    /// The amount that shares consume of each capacity of the devices that allow multiple allocations.
     consumed: Vec<i128>,
+    /// The nonzero amounts for the other devices. They have shares only if their driver no longer allows multiple
+    /// allocations.
+    consumed_of_unshared: BTreeMap<usize, i128>,
     /// The remaining amount of each counter.
     counters: Vec<i128>,
     /// The number of negative counters per pool. kube-scheduler allocates no partition from a pool that has one.
@@ -55,7 +58,8 @@ impl Usage {
         Self {
             holders: vec![Holders::default(); inventory.devices.len()],
             taken: vec![0; inventory.devices.len().div_ceil(64)],
-            consumed: vec![0; inventory.capacities],
+            consumed: vec![0; inventory.shared_capacities],
+            consumed_of_unshared: BTreeMap::new(),
             counters: inventory.counters.iter().map(|counter| to_milli_i128(counter.value).max(0)).collect(),
             overdrawn: vec![0; inventory.pools.len()],
         }
@@ -93,8 +97,8 @@ impl Usage {
             match &entry.share {
                 Some(share) => {
                     self.holders[index].shares += delta;
-                    for (consumed, amount) in self.consumed[device.first_capacity..].iter_mut().zip(share) {
-                        *consumed += i128::from(delta) * to_milli_i128(*amount);
+                    for (capacity_index, amount) in share.iter().enumerate() {
+                        self.consume(device, capacity_index, i128::from(delta) * to_milli_i128(*amount));
                     }
                 }
                 None => {
@@ -105,12 +109,25 @@ impl Usage {
             }
             // A device consumes its counters once, regardless of how many claims use it.
             let usage_change = i128::from(was_free) - i128::from(self.is_free(entry.device));
-            for (counter, amount) in &device.counters {
-                let left = &mut self.counters[*counter as usize];
+            for (counter, amount) in device.counters.iter() {
+                let left = &mut self.counters[counter as usize];
                 let was_overdrawn = *left < 0;
-                *left -= usage_change * to_milli_i128(*amount);
+                *left -= usage_change * to_milli_i128(amount);
                 self.overdrawn[device.pool as usize] += i32::from(*left < 0) - i32::from(was_overdrawn);
             }
+        }
+    }
+
+    /// Adds an amount to what shares consume of the device's capacity at `index`.
+    fn consume(&mut self, device: &Device, index: usize, amount: i128) {
+        let slot = device.first_capacity + index;
+        if device.is_shared {
+            self.consumed[slot] += amount;
+            return;
+        }
+        let total = self.consumed_of_unshared.remove(&slot).unwrap_or(0) + amount;
+        if total != 0 {
+            self.consumed_of_unshared.insert(slot, total);
         }
     }
 
@@ -132,7 +149,13 @@ impl Usage {
     }
 
     pub(super) fn capacity_left(&self, device: &Device, index: usize) -> i128 {
-        to_milli_i128(device.capacity[index].1.value) - self.consumed[device.first_capacity + index]
+        let slot = device.first_capacity + index;
+        let consumed = if device.is_shared {
+            self.consumed[slot]
+        } else {
+            self.consumed_of_unshared.get(&slot).copied().unwrap_or(0)
+        };
+        to_milli_i128(device.capacity[index].1.value) - consumed
     }
 
     pub(super) fn counter_left(&self, counter: u32) -> i128 {
@@ -164,9 +187,9 @@ impl Usage {
             return Some(Obstacle::CountersGateDisabled);
         }
         if !device.counters.is_empty() && !alternative.admin_access && !self.has_consumed_counters(device, id) {
-            let is_short = |(counter, amount): &&(u32, Quantity)| self.counter_left(*counter) < to_milli_i128(*amount);
+            let is_short = |(counter, amount): &(u32, Quantity)| self.counter_left(*counter) < to_milli_i128(*amount);
             if let Some((counter, _)) = device.counters.iter().find(is_short) {
-                return Some(Obstacle::Counter(*counter));
+                return Some(Obstacle::Counter(counter));
             }
             if self.overdrawn[device.pool as usize] > 0 {
                 return Some(Obstacle::Overdrawn);

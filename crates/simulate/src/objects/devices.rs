@@ -2,6 +2,9 @@
 
 mod claim;
 mod class;
+mod device_list;
+mod interner;
+mod shared;
 mod slice;
 
 pub use claim::{
@@ -14,6 +17,8 @@ pub use class::{
     CelDeviceSelector, DeviceClass, DeviceClassSpec, DeviceSelector, DeviceTaintRule, DeviceTaintRuleSpec,
     DeviceTaintSelector,
 };
+pub(crate) use interner::DeviceInterner;
+pub use shared::{SharedMap, SharedMapIter, SharedVec};
 pub use slice::{
     CapacityRequestPolicy, CapacityRequestPolicyRange, Counter, CounterSet, Device, DeviceAttribute, DeviceCapacity,
     DeviceCounterConsumption, DeviceTaint, ResourcePool, ResourceSlice, ResourceSliceSpec,

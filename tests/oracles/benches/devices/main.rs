@@ -4,6 +4,8 @@
 #![expect(clippy::expect_used, reason = "a benchmark reports a failure by panicking")]
 
 mod fit;
+mod mig;
+mod peak_memory;
 #[allow(dead_code, reason = "the module is shared with the other benchmarks")]
 #[path = "../../../../benches/figures/table.rs"]
 mod table;
@@ -155,6 +157,10 @@ fn rejection_nanos(case_json: &Value) -> f64 {
 }
 
 fn main() {
+    if let Ok(nodes) = std::env::var(mig::NODES_VARIABLE) {
+        mig::run_child(nodes.parse().expect("a number of nodes"));
+        return;
+    }
     let (mut table, mut kubernetes) = (Table::default(), Kubernetes::start());
     let plain = |count| claim(count, &Value::Null, &Value::Null);
     let selected = claim(2, &json!({"selectors": [{"cel": {"expression": SELECTOR}}]}), &Value::Null);
@@ -186,5 +192,6 @@ fn main() {
     let what = format!("uncached evaluations of a three-term device selector; Kubernetes: {theirs:.0} per second");
     table.note(&what, format!("{ours:.0} per second"));
     fit::measure(&mut table);
+    mig::measure(&mut table);
     print!("{table}");
 }

@@ -76,7 +76,7 @@ impl<'a> Picks<'a> {
         if !device.is_shared && self.of_device(id).any(|pick| !alternative.admin_access || pick.claim == choice.claim) {
             return Fit::InUse;
         }
-        let is_short = |(counter, amount): &(u32, Quantity)| to_milli_i128(*amount) > self.counter_left(*counter);
+        let is_short = |(counter, amount): (u32, Quantity)| to_milli_i128(amount) > self.counter_left(counter);
         if self.must_consume_counters(alternative, id) && device.counters.iter().any(is_short) {
             return Fit::TooLittleLeft;
         }
@@ -189,8 +189,8 @@ impl<'a> Picks<'a> {
     }
 
     fn adjust_counters(&mut self, id: DeviceId, sign: i128) {
-        for (counter, amount) in &self.query.inventory.get(id).counters {
-            *self.counters.entry(*counter).or_default() += sign * to_milli_i128(*amount);
+        for (counter, amount) in self.query.inventory.get(id).counters.iter() {
+            *self.counters.entry(counter).or_default() += sign * to_milli_i128(amount);
         }
     }
 

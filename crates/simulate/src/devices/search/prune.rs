@@ -45,10 +45,7 @@ impl Pruning {
                     traits.extend([shared as i128, device.counters.len() as i128]);
                     traits.extend((0..shared).map(|capacity_index| query.usage.capacity_left(device, capacity_index)));
                     traits.extend(
-                        device
-                            .counters
-                            .iter()
-                            .flat_map(|(counter, amount)| [(*counter).into(), to_milli_i128(*amount)]),
+                        device.counters.iter().flat_map(|(counter, amount)| [counter.into(), to_milli_i128(amount)]),
                     );
                     traits
                 });
@@ -176,7 +173,7 @@ impl<'a> Search<'a> {
         let mut by_counter: BTreeMap<u32, (usize, i128)> = BTreeMap::new();
         for wanted in wanted.chunk_by(|one, other| one.0 == other.0) {
             let device = self.query.inventory.get(wanted[0].0);
-            let counters = device.counters.iter().map(|(counter, amount)| (*counter, to_milli_i128(*amount)));
+            let counters = device.counters.iter().map(|(counter, amount)| (counter, to_milli_i128(amount)));
             let scarcest = counters
                 .filter(|(_, amount)| *amount > 0)
                 .min_by_key(|(counter, amount)| self.picks.counter_left(*counter) / amount);

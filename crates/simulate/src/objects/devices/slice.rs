@@ -1,9 +1,11 @@
 //! ResourceSlices: the devices that drivers publish.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
+use super::device_list::of_any_version;
+use super::{SharedMap, SharedVec};
 use crate::objects::{Meta, NodeSelector, is_default, or_default};
 use crate::quantity::Quantity;
 
@@ -30,7 +32,7 @@ pub struct ResourceSliceSpec {
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub per_device_node_selection: bool,
     #[serde(default, deserialize_with = "of_any_version", skip_serializing_if = "is_default")]
-    pub devices: Vec<Device>,
+    pub devices: SharedVec<Device>,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub shared_counters: Vec<CounterSet>,
 }
@@ -54,11 +56,11 @@ pub struct Device {
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub name: String,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
-    pub attributes: BTreeMap<String, DeviceAttribute>,
+    pub attributes: SharedMap<DeviceAttribute>,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
-    pub capacity: BTreeMap<String, DeviceCapacity>,
+    pub capacity: SharedMap<DeviceCapacity>,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
-    pub consumes_counters: Vec<DeviceCounterConsumption>,
+    pub consumes_counters: SharedVec<DeviceCounterConsumption>,
     /// Only set in a slice with `perDeviceNodeSelection`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub node_name: String,
@@ -82,20 +84,15 @@ pub struct Device {
     pub inferred_by: Option<BTreeSet<String>>,
 }
 
-/// Deserializes devices of any API version. In v1beta1, all fields except the name are under `basic`.
-fn of_any_version<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Device>, D::Error> {
-    #[derive(Deserialize)]
-    struct Written {
-        basic: Option<Device>,
-        #[serde(flatten)]
-        device: Device,
+impl Device {
+    /// Returns whether selectors cannot distinguish the devices. It compares addresses, so it is fast, but it can
+    /// return false for equal devices that were not interned.
+    pub(crate) fn shares_properties_with(&self, other: &Self) -> bool {
+        self.attributes.ptr_eq(&other.attributes)
+            && self.capacity.ptr_eq(&other.capacity)
+            && self.allow_multiple_allocations == other.allow_multiple_allocations
+            && self.inferred_by == other.inferred_by
     }
-    let written: Vec<Written> = or_default(deserializer)?;
-    let devices = written.into_iter().map(|Written { basic, device }| match basic {
-        Some(basic) => Device { name: device.name, ..basic },
-        None => device,
-    });
-    Ok(devices.collect())
 }
 
 /// The value of an attribute. Exactly one field is set.
@@ -157,7 +154,7 @@ pub struct CapacityRequestPolicyRange {
 pub struct CounterSet {
     pub name: String,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
-    pub counters: BTreeMap<String, Counter>,
+    pub counters: SharedMap<Counter>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -172,7 +169,7 @@ pub struct Counter {
 pub struct DeviceCounterConsumption {
     pub counter_set: String,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
-    pub counters: BTreeMap<String, Counter>,
+    pub counters: SharedMap<Counter>,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub compatibility_groups: Vec<String>,
 }
