@@ -1,5 +1,6 @@
 //! Text output of `belay template`. The free capacity of each new node comes first, then the pods that use the rest.
 
+use belay_simulate::Warning;
 use belay_simulate::template::{NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint};
 
 use crate::page::{HumanReadable, Page, Row, Tone};
@@ -10,19 +11,32 @@ impl HumanReadable for TemplateReport {
         if self.templates.is_empty() {
             page.heading("No NodePools or node groups found", "");
             page.line(2, "Specify a node name, or set --group-label to the label that identifies your node groups.");
+            write_warnings(page, &self.warnings);
         }
         for (index, node) in self.templates.iter().enumerate() {
             if index > 0 {
                 page.gap();
             }
-            template(page, node);
+            template(page, node, if index == 0 { self.warnings.as_slice() } else { &[] });
         }
         words::unpredictable(page, &self.unpredictable);
         words::unread(page, &self.unread);
     }
 }
 
-fn template(page: &mut Page, node: &NodeTemplate) {
+fn write_warnings(page: &mut Page, warnings: &[Warning]) {
+    if warnings.is_empty() {
+        return;
+    }
+    page.gap();
+    page.title("Warnings");
+    for warning in warnings {
+        page.bullet(&warning.message);
+    }
+}
+
+/// Writes a template. The `warnings` follow its summary.
+fn template(page: &mut Page, node: &NodeTemplate, warnings: &[Warning]) {
     let pool_suffix = node.node_pool.as_ref().map(|pool| format!(" in pool {pool}")).unwrap_or_default();
     let type_ = node.instance_type.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
     page.heading(&format!("New node{pool_suffix}"), &type_);
@@ -37,6 +51,7 @@ fn template(page: &mut Page, node: &NodeTemplate) {
     if !node.taints.is_empty() {
         page.line(2, &format!("Taints: {}", taints(&node.taints)));
     }
+    write_warnings(page, warnings);
     pods(page, &node.pods);
     devices(page, &node.devices);
     if !node.differences.is_empty() {
@@ -50,6 +65,12 @@ fn template(page: &mut Page, node: &NodeTemplate) {
         page.line(2, "Labels:");
         node.labels.iter().take(MAX_ROWS).for_each(|(key, value)| page.line(4, &format!("{key}={value}")));
         write_omitted_count(page, node.labels.len().saturating_sub(MAX_ROWS), "label");
+    }
+    if !node.unpredictable_labels.is_empty() {
+        page.gap();
+        page.line(2, "Labels that cannot be predicted:");
+        node.unpredictable_labels.iter().take(MAX_ROWS).for_each(|key| page.line(4, key));
+        write_omitted_count(page, node.unpredictable_labels.len().saturating_sub(MAX_ROWS), "label");
     }
 }
 

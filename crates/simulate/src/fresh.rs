@@ -13,6 +13,7 @@ pub(crate) mod price;
 pub(crate) mod published;
 pub(crate) mod reference_node;
 pub(crate) mod unpredictable;
+pub(crate) mod varying_labels;
 
 pub(crate) use input::{DeviceObjects, PredictorInput};
 pub use instance_type::{InstanceType, Offering};

@@ -18,12 +18,13 @@ pub use crate::fresh::output::{AllocatedDevice, Unpredictable};
 
 use crate::builder::{Builder, Purpose};
 use crate::cluster::expression::{Expression, Labels};
-use crate::cluster::offers::Template;
+use crate::cluster::offers::{Template, VaryingLabel};
 use crate::cluster::overhead::DaemonOverhead;
 use crate::cluster::requirement::Requirements;
 use crate::cluster::{Cluster, Options, Taint};
 use crate::fresh::predictor::{EmptyNode, NewNodeSpec, Predictor};
 use crate::fresh::reference_node::ReferenceNode;
+use crate::fresh::varying_labels::without_optional;
 use crate::fresh::{PredictorInput, output, price};
 use crate::ids::{NodeId, PoolId};
 use crate::names::{Name, Names};
@@ -47,6 +48,8 @@ struct PredictedNode {
     reference: Option<ReferenceNode>,
     instance_type: Option<Name>,
     node_spec: NewNodeSpec,
+    /// The labels that are not reported, although `node_spec` may have them to select DaemonSets.
+    varying_labels: Vec<VaryingLabel>,
     /// `None` if no instance type is known.
     allocatable: Option<Box<[i64]>>,
     overhead: DaemonOverhead,
@@ -76,7 +79,8 @@ pub fn templates(
     }
     let mut unread = unread::unread(&cluster, QueryKind::Template);
     unread.extend(predicted.iter().any(|one| one.allocatable.is_none()).then(unread::instance_types));
-    Ok(TemplateReport { templates, unpredictable: unpredictable.into_iter().collect(), unread })
+    let warnings = std::mem::take(&mut cluster.assumptions);
+    Ok(TemplateReport { warnings, templates, unpredictable: unpredictable.into_iter().collect(), unread })
 }
 
 /// Resolves a name to a pool or, if no pool has that name, to a node.
@@ -124,14 +128,16 @@ fn predict(cluster: &mut Cluster, input: &PredictorInput, subjects: &[Subject]) 
         labels.retain(|(key, _)| *key != host);
         labels.push((host, name));
         labels.sort_unstable();
-        let node_spec = NewNodeSpec { name, labels: labels.into(), taints };
+        let varying_labels =
+            model.as_ref().map(|model| model.varying_labels(predictor.names, nodes)).unwrap_or_default();
+        let node_spec = NewNodeSpec { name, labels: without_optional(&labels, &varying_labels), taints };
         let machine = predictor.machine(model.as_ref(), instance_type);
         let unlimited = vec![i64::MAX; predictor.resources.len()];
         let matches = |names: &Names, term: &[Expression]| node_spec.matches(names, term);
         let empty = EmptyNode { allocatable: allocatable.as_deref().unwrap_or(&unlimited), machine, matches: &matches };
         let overhead =
             predictor.place_daemons(&empty, &static_pods, &predictor.daemon_sets(&node_spec, model.as_ref()));
-        Some(PredictedNode { pool, reference: model, instance_type, node_spec, allocatable, overhead })
+        Some(PredictedNode { pool, reference: model, instance_type, node_spec, varying_labels, allocatable, overhead })
     });
     predicted.flatten().collect()
 }

@@ -1,10 +1,10 @@
 use std::collections::BTreeMap;
 
-use belay_simulate::Reason;
 use belay_simulate::template::{
     AllocatedDevice, NoRoom, NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint,
     Unpredictable,
 };
+use belay_simulate::{Reason, Warning, WarningReason};
 
 use crate::page::{HumanReadable as _, Page};
 
@@ -42,6 +42,7 @@ fn template_shows_free_capacity_first_and_groups_devices() {
         from: "node-a".into(),
         instance_type: Some("p5.48xlarge".into()),
         labels: map(&[("team", "\u{1b}[2J")]),
+        unpredictable_labels: vec!["rack".into()],
         taints: vec![TemplateTaint { key: "gpu".into(), value: String::new(), effect: "NoSchedule".into() }],
         free: map(&[("cpu", "3410m"), ("pods", "51")]),
         devices: (0..8).map(device).collect(),
@@ -74,12 +75,27 @@ fn template_shows_free_capacity_first_and_groups_devices() {
   Labels:
     team=\u{1b}[2J
 
+  Labels that cannot be predicted:
+    rack
+
 Cannot be predicted for new nodes
   POD        POOL  REASON          MESSAGE
   net/agent  gpu   NonLocalDevice  claim nic: not a node-local device
 ";
-    let report = TemplateReport { templates: vec![template], unpredictable: vec![unknown], unread: Vec::new() };
+    let report =
+        TemplateReport { templates: vec![template], unpredictable: vec![unknown], ..TemplateReport::default() };
     assert_eq!(text(&report), expected);
+}
+
+#[test]
+fn warnings_are_shown_once_after_first_summary() {
+    let warnings = vec![Warning::new(WarningReason::AssumedSetting, "A gate is assumed.")];
+    for count in 0..3 {
+        let templates = vec![NodeTemplate::default(); count];
+        let text = text(&TemplateReport { warnings: warnings.clone(), templates, ..TemplateReport::default() });
+        let summary = text.split("No DaemonSet pods").next().unwrap();
+        assert!(summary.contains("A gate is assumed.") && text.matches("Warnings").count() == 1, "{text}");
+    }
 }
 
 #[test]

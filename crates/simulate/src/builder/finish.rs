@@ -32,6 +32,7 @@ use crate::ids::{IdVec, NodeId, PodId, PoolId};
 use crate::names::Name;
 use crate::node_set::NodeSet;
 use crate::objects::{self, Condition, NodeClaim};
+use crate::warning::Warning;
 
 /// The use that a cluster model is built for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,14 +60,15 @@ impl Builder {
         self.autoscaler_pods.complete(&mut options);
         let kubelets = sources.iter().filter_map(|source| source.node.status.node_info.kubelet_version.parse().ok());
         options.kubernetes_version = options.kubernetes_version.or(kubelets.max());
+        let assumptions = self.complete_input(purpose, &mut sources, now, &mut options);
         let pools = self.all_pools(&sources, &options);
         let fixed = self.fixed_prices.take();
         let prices = fixed.as_ref().map_or_else(|| self.node_prices(&sources), |fixed| fixed.of(&sources));
         let mut daemons = self.daemons(&sources);
-        let price_info = fixed.map_or_else(|| self.complete_types(&sources, &pools), |fixed| fixed.info);
+        let price_info = fixed.map_or_else(|| self.complete_types(&sources, &pools, purpose), |fixed| fixed.info);
         self.register_resources(&sources);
         self.add_expected_devices(&sources);
-        let mut nodes = self.nodes(&sources, &pools, now, &options, &prices);
+        let mut nodes = self.nodes(&sources, &pools, now, &options, &prices, purpose);
         let selection = Selection::new(nodes.iter().map(|node| (node.name, &*node.labels, &*node.taints)));
         if purpose == Purpose::Fit {
             self.add_missing_daemon_pods(&daemons, &nodes, &selection);
@@ -121,6 +123,7 @@ impl Builder {
             offers: Offers::default(),
             price_info,
             budget_causes,
+            assumptions,
             min_sizes: Vec::new(),
             autoscaler: Autoscaler::default(),
             has_inferred_groups: sources.iter().any(|source| source.inferred_group.is_some()),
@@ -133,12 +136,28 @@ impl Builder {
         cluster.build_topology(purpose, &self.namespaces);
         cluster.compute_free_resources(purpose);
         cluster.close_virtual_nodes(&sources, purpose);
+        cluster.add_group_limits(&sources, &self.autoscaler_pods, self.autoscaler_status.as_deref());
         if purpose == Purpose::Plan {
-            cluster.add_group_limits(&sources, &self.autoscaler_pods, self.autoscaler_status.as_deref());
             cluster.autoscaler.budgets = autoscalers::pod_budgets(&mut cluster.names, self.budgets.values());
         }
         cluster.merge_target_shapes();
         (cluster, predictor_input)
+    }
+
+    /// Infers feature gates and completes starting nodes, and returns what was assumed. A plan relies on neither,
+    /// because it must not move pods to devices that may not exist.
+    fn complete_input(
+        &mut self,
+        purpose: Purpose,
+        sources: &mut [NodeSource],
+        now: Timestamp,
+        options: &mut Options,
+    ) -> Vec<Warning> {
+        if purpose == Purpose::Plan {
+            return Vec::new();
+        }
+        let gates = self.infer_feature_gates(options);
+        self.complete_starting_nodes(sources, now, options).into_iter().chain(gates).collect()
     }
 
     /// Pairs nodes with their NodeClaims, in the order in which nodes are tried for a pod.
@@ -222,6 +241,7 @@ impl Builder {
         now: Timestamp,
         options: &Options,
         prices: &[Option<(f64, PriceSource)>],
+        purpose: Purpose,
     ) -> IdVec<NodeId, Node> {
         let knows_claims = self.read_kinds.contains(&objects::Kind::NodeClaim);
         let nominations = Nominations::new(self, now);
@@ -257,6 +277,7 @@ impl Builder {
                 has_node_object: source.has_node_object,
                 is_managed: source.is_managed(knows_claims),
                 is_initialized,
+                is_starting: purpose == Purpose::Fit && source.is_starting(now),
                 is_deleting: source.is_deleting(),
                 is_consolidating: source.is_consolidating(),
                 is_replacement: source.is_replacement(),

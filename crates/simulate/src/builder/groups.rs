@@ -1,4 +1,6 @@
-//! Determines which node groups are autoscaled and how small they can become, and closes virtual nodes to pods.
+//! Determines which node groups are autoscaled and their size limits, and closes virtual nodes to pods.
+
+mod max_sizes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +43,7 @@ impl Cluster {
         }
     }
 
-    /// Fills in `min_sizes` and the autoscaler's nodes and flags.
+    /// Fills in the minimum and maximum sizes, and the autoscaler's nodes, groups and flags.
     pub(super) fn add_group_limits(&mut self, sources: &[NodeSource], pods: &AutoscalerPods, status: Option<&str>) {
         let pod = pods.cluster_autoscaler.as_ref();
         let mut groups = status.map(AutoscalerGroup::from_status).unwrap_or_default();
@@ -79,6 +81,9 @@ impl Cluster {
             }
         }
         self.add_system_pools(&members);
+        self.add_max_sizes(&groups, &members);
+        self.autoscaler.empty_groups = max_sizes::empty_groups(&groups, &members);
+        self.autoscaler.lists_all_groups = status_group_count > 0;
         let image_version = pod.and_then(|pod| pod.image.split_once(':')?.1.parse().ok());
         self.autoscaler.version = image_version.or(self.options.kubernetes_version);
         self.autoscaler.flags = pod.map(|pod| pod.flags.clone());

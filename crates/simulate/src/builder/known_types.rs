@@ -3,6 +3,7 @@
 
 mod allocatable;
 mod listed;
+mod reported_resources;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,7 @@ use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
 
 use super::prices::{label_price, offerings};
 use super::source::NodeSource;
-use super::{Builder, reported_types};
+use super::{Builder, Purpose, reported_types};
 use crate::cluster::Pool;
 use crate::cluster::prices::{self, PriceInfo};
 use crate::cluster::provider_labels::sizes::{self, Size};
@@ -21,6 +22,7 @@ use crate::karpenter_metrics::ReportedOffering;
 use crate::objects::{Node, NodePool, Requirement, Resources};
 use crate::quantity::Quantity;
 use allocatable::Estimator;
+use reported_resources::ReportedResources;
 
 /// Well-known labels that have the same value on all nodes of an instance type.
 const INSTANCE_TYPE_LABELS: [&str; 2] = [ARCHITECTURE, OS];
@@ -29,7 +31,13 @@ impl Builder {
     /// Completes the instance types with data from nodes, metrics and type names.
     ///
     /// Returns what was estimated.
-    pub(super) fn complete_types(&mut self, sources: &[NodeSource], pools: &IdVec<PoolId, Pool>) -> PriceInfo {
+    pub(super) fn complete_types(
+        &mut self,
+        sources: &[NodeSource],
+        pools: &IdVec<PoolId, Pool>,
+        purpose: Purpose,
+    ) -> PriceInfo {
+        let reported_resources = (purpose == Purpose::Fit).then(|| ReportedResources::new(&self.types, sources));
         let pools: Vec<&NodePool> = pools.iter().filter_map(|pool| pool.object.as_deref()).collect();
         let live = types_from_nodes(sources.iter().filter(|source| source.has_node_object).map(|source| &source.node));
         let mut info = PriceInfo { has_file: !self.types.is_empty(), ..PriceInfo::default() };
@@ -55,6 +63,9 @@ impl Builder {
         for instance_type in self.types.iter_mut().filter(|one| one.allocatable.is_none()) {
             estimator.estimate(instance_type);
             info.estimated_types.insert(instance_type.name.clone());
+        }
+        if let Some(reported) = reported_resources {
+            self.types.iter_mut().for_each(|instance_type| reported.apply(instance_type));
         }
         offerings::expand(&mut self.types, sources, &pools);
         self.complete_labels(&live, &pools, info.has_file);

@@ -11,7 +11,9 @@ use crate::ids::NodeId;
 use crate::names::Name;
 use crate::version::KubernetesVersion;
 
-/// Cluster Autoscaler's part of the cluster model. It is empty in the models for `fit` and `template`.
+const CUTOFF_FLAG: &str = "expendable-pods-priority-cutoff";
+
+/// Cluster Autoscaler's part of the cluster model.
 #[derive(Debug, Default)]
 pub(crate) struct Autoscaler {
     /// The nodes of the node groups that are treated as autoscaled.
@@ -20,7 +22,11 @@ pub(crate) struct Autoscaler {
     pub(crate) flags: Option<Vec<String>>,
     /// The version in the pod's image tag, or otherwise the cluster's version.
     pub(crate) version: Option<KubernetesVersion>,
-    /// PodDisruptionBudgets by namespace.
+    /// The names of the listed groups that can grow but have no node.
+    pub(crate) empty_groups: Vec<String>,
+    /// The status ConfigMap, which lists every autoscaled group, is in the input.
+    pub(crate) lists_all_groups: bool,
+    /// PodDisruptionBudgets by namespace. Only set for a plan.
     pub(crate) budgets: HashMap<Name, Vec<PodBudget>>,
 }
 
@@ -104,6 +110,11 @@ impl Autoscaler {
         flags.find_map(|flag| flag.strip_prefix("--")?.strip_prefix(name)?.strip_prefix('='))
     }
 
+    /// Returns whether the input shows the priority below which pods are expendable.
+    pub(crate) fn is_cutoff_known(&self) -> bool {
+        self.flags.is_some() && self.flag(CUTOFF_FLAG).is_none_or(|value| value.parse::<i32>().is_ok())
+    }
+
     /// Returns the flags, with the defaults of `config/flags/flags.go` for those that are unset. AKS's managed
     /// autoscaler has a different default for local storage ("Use the cluster autoscaler in AKS", Microsoft).
     pub(crate) fn settings(&self, is_aks: bool) -> Settings {
@@ -112,7 +123,7 @@ impl Autoscaler {
         let duration = |name| self.flag(name).and_then(belay_core::duration::parse);
         let is_at_least = |minor| self.version.is_none_or(|version| version >= KubernetesVersion::new(minor));
         let defaults = drainability::Settings::default();
-        let cutoff = self.flag("expendable-pods-priority-cutoff").and_then(|value| value.parse().ok());
+        let cutoff = self.flag(CUTOFF_FLAG).and_then(|value| value.parse().ok());
         Settings {
             is_scale_down_enabled: boolean("scale-down-enabled", true),
             removes_unready_nodes: boolean("scale-down-unready-enabled", true),

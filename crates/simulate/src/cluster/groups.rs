@@ -1,4 +1,4 @@
-//! Node groups: which nodes are not workers, and how small each group can become.
+//! The size limits of node groups.
 
 /// A minimum size of a node group, or of its nodes in one zone.
 #[derive(Clone, Debug)]
@@ -10,4 +10,15 @@ pub(crate) struct MinSize {
     pub(crate) message: String,
     /// The change that allows a smaller group, as an imperative sentence without a period.
     pub(crate) fix: Option<String>,
+}
+
+/// The maximum size of a node group, or of its nodes in one zone.
+#[derive(Clone, Debug)]
+pub(crate) struct MaxSize {
+    /// The number of existing nodes that count toward the maximum. A node that the autoscaler has requested but that
+    /// has not registered yet is treated as a new node.
+    pub(crate) nodes: usize,
+    /// `None` if the group is not autoscaled.
+    pub(crate) max: Option<usize>,
+    pub(crate) zone: Option<String>,
 }

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::expression::Expression;
+use super::groups::MaxSize;
 use super::overhead::DaemonOverhead;
 use super::requirement::{Requirement, Requirements};
 use super::shape::Toleration;
@@ -18,6 +19,8 @@ pub(crate) struct Offers {
     pub(crate) templates: Vec<Template>,
     /// NodePools with no known or available instance type.
     pub(crate) without_types: Vec<Template>,
+    /// The maximum sizes of node groups. Several templates can share one.
+    pub(crate) max_sizes: Vec<MaxSize>,
     /// NodePools were read, but Karpenter cannot launch nodes in any of them.
     pub(crate) is_no_pool_ready: bool,
     /// Labels that every new node has, even if their values are not known yet.
@@ -64,6 +67,28 @@ pub(crate) struct Template {
     /// The resources that remain under the pool's limits.
     pub(crate) limits: Vec<(Resource, i64)>,
     pub(crate) nodes_left: Option<i64>,
+    /// An index into `Offers::max_sizes`, if the node group's maximum size is known.
+    pub(crate) max_size: Option<usize>,
+    /// `requirements` allows every value that these labels have in the node group.
+    pub(crate) varying_labels: Vec<VaryingLabel>,
+}
+
+/// A label that differs between the nodes of a pool, so that its value on a new node is unpredictable.
+#[derive(Clone, Debug)]
+pub(crate) struct VaryingLabel {
+    pub(crate) key: Name,
+    /// The values on existing nodes.
+    pub(crate) values: Vec<Name>,
+    /// A node can lack the label.
+    pub(crate) is_optional: bool,
+}
+
+impl VaryingLabel {
+    /// Returns whether `matches` accepts some of the label's values but not all. `None` means that the label is absent.
+    pub(crate) fn is_divided_by(&self, matches: impl Fn(Option<Name>) -> bool) -> bool {
+        let mut results = self.values.iter().copied().map(Some).chain(self.is_optional.then_some(None)).map(matches);
+        results.next().is_some_and(|first| results.any(|other| other != first))
+    }
 }
 
 impl Template {
@@ -79,6 +104,8 @@ impl Template {
             node_name_labels: Vec::new(),
             limits,
             nodes_left: None,
+            max_size: None,
+            varying_labels: Vec::new(),
         }
     }
 

@@ -26,13 +26,19 @@ pub struct Features {
     pub list_type_attributes: bool,
     /// `DRAExtendedResource`.
     pub extended_resources: bool,
+    /// The version whose defaults apply.
+    version: Option<KubernetesVersion>,
+    /// Whether each gate was set explicitly, in the order of [`Self::GATES`].
+    is_set: [bool; GATE_COUNT],
 }
+
+const GATE_COUNT: usize = 10;
 
 /// A gate's name, the first Kubernetes version that enables it by default, and its field.
 type Gate = (&'static str, Option<&'static str>, fn(&mut Features) -> &mut bool);
 
 /// The defaults from `k8s.io/kubernetes/pkg/features/kube_features.go`.
-const GATES: [Gate; 10] = [
+const GATES: [Gate; GATE_COUNT] = [
     ("DRAAdminAccess", Some("1.34"), |all| &mut all.admin_access),
     ("DRAConsumableCapacity", Some("1.36"), |all| &mut all.consumable_capacity),
     ("DRADeviceBindingConditions", Some("1.36"), |all| &mut all.binding_conditions),
@@ -59,7 +65,7 @@ impl Features {
 
     /// Returns the default feature gates of a Kubernetes version.
     pub fn for_version(version: KubernetesVersion) -> Self {
-        let mut features = Self::default();
+        let mut features = Self { version: Some(version), ..Self::default() };
         for (_, since, field) in GATES {
             *field(&mut features) = since.is_some_and(|since| since.parse().is_ok_and(|since| version >= since));
         }
@@ -68,8 +74,28 @@ impl Features {
 
     /// Enables or disables a feature gate. Returns false if the name is unknown.
     pub fn set(&mut self, gate: &str, on: bool) -> bool {
-        let Some((_, _, field)) = GATES.iter().find(|(name, ..)| *name == gate) else { return false };
-        *field(self) = on;
+        let Some(index) = position(gate) else { return false };
+        *(GATES[index].2)(self) = on;
+        self.is_set[index] = true;
         true
     }
+
+    /// Returns whether a feature gate is off only because that is its default.
+    pub(crate) fn is_assumed_off(mut self, gate: &str) -> bool {
+        position(gate).is_some_and(|index| !self.is_set[index] && !*(GATES[index].2)(&mut self))
+    }
+
+    /// Names a feature gate that is off and states why, as a phrase that can follow "requires".
+    pub(crate) fn describe_disabled(self, gate: &str) -> String {
+        match self.version.filter(|_| self.is_assumed_off(gate)) {
+            Some(version) => {
+                format!("feature gate {gate} (assumed off for {version}; pass --feature-gates {gate}=true if it is on)")
+            }
+            None => format!("feature gate {gate} (disabled by --feature-gates)"),
+        }
+    }
+}
+
+fn position(gate: &str) -> Option<usize> {
+    Features::GATES.iter().position(|name| *name == gate)
 }

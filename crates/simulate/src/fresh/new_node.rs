@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::new_claims::GrantedDevices;
 use crate::cluster::expression::Expression;
-use crate::cluster::offers::OfferedType;
+use crate::cluster::offers::{OfferedType, Template};
 use crate::cluster::requirement::{Requirement, Requirements};
 use crate::cluster::shape::{HostPort, Shape};
 use crate::cluster::{Cluster, Resource};
@@ -55,6 +55,13 @@ impl LimitUsage {
                 node.types.iter().map(|(number, _)| cluster.offers.types[*number as usize].capacity[resource]);
             *taken = taken.saturating_add(capacities.max().unwrap_or_default());
         }
+    }
+
+    /// Returns what remains of each resource limit of a pool.
+    pub(crate) fn remaining(&self, template: &Template) -> impl Iterator<Item = (Resource, i64)> {
+        template.limits.iter().map(|(resource, left)| {
+            (*resource, left.saturating_sub(self.capacity.get(resource.0 as usize).copied().unwrap_or_default()))
+        })
     }
 }
 
@@ -108,13 +115,11 @@ impl NewNode {
         if node_template.nodes_left.is_some_and(|left| left + removed_in_pool.len() as i64 <= launched.nodes) {
             return Err(NewNodeError::PoolLimits);
         }
-        let remaining_limits: Vec<(Resource, i64)> = node_template
-            .limits
-            .iter()
+        let remaining_limits: Vec<(Resource, i64)> = launched
+            .remaining(node_template)
             .map(|(resource, left)| {
                 let freed = removed_in_pool.iter().map(|node| cluster.capacity_of(*node)[resource.0 as usize]);
-                let taken = launched.capacity.get(resource.0 as usize).copied().unwrap_or_default();
-                (*resource, freed.fold(left.saturating_sub(taken), i64::saturating_add))
+                (resource, freed.fold(left, i64::saturating_add))
             })
             .collect();
         let is_within = |(type_id, _): &&(u32, u32)| {

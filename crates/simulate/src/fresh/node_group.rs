@@ -7,6 +7,7 @@ use belay_core::labels::HOSTNAME;
 use super::host_name;
 use super::predictor::{EmptyNode, NewNodeSpec, Predictor};
 use super::reference_node::{ReferenceNode, is_zonal};
+use super::varying_labels::without_optional;
 use crate::cluster::expression::{Expression, Labels, value_of};
 use crate::cluster::offers::{Offer, OfferedType, Offers, Template};
 use crate::cluster::requirement::{Requirement, Requirements};
@@ -26,6 +27,9 @@ impl Predictor<'_> {
         let names = &*self.names;
         let mut template = Template::new(pool, Requirements::default(), reference.taints(names, nodes));
         template.is_node_group = true;
+        let varying = reference.varying_labels(names, nodes);
+        let is_varying = |key: Name| varying.iter().any(|label| label.key == key);
+        let reference_labels = without_optional(&reference.labels(names, nodes, host_name(0)), &varying);
         let zones: BTreeSet<_> =
             pool_nodes().map(|(_, node)| (node.zone.map(|zone| names.text(zone)), node.zone)).collect();
         let mut values: BTreeMap<Name, Vec<Name>> = offers.well_known.iter().map(|key| (*key, Vec::new())).collect();
@@ -36,9 +40,9 @@ impl Predictor<'_> {
                 pool_nodes().filter(|(_, node)| node.zone == zone).map(|(number, _)| number),
             );
             let Some(zone_node) = zone_reference.map(|there| &nodes[there.node]) else { continue };
-            let labels = in_zone(names, &reference.labels(names, nodes, host_name(0)), &zone_node.labels);
+            let labels = in_zone(names, &reference_labels, &zone_node.labels);
             let mut requirements = Requirements::default();
-            for (key, value) in labels.iter().filter(|(_, value)| *value != host_name(0)) {
+            for (key, value) in labels.iter().filter(|(key, value)| *value != host_name(0) && !is_varying(*key)) {
                 requirements.add(names, *key, &Requirement::one_of(vec![*value]));
                 values.entry(*key).or_default().push(*value);
             }
@@ -59,6 +63,8 @@ impl Predictor<'_> {
                 offers: vec![Offer { requirements: Requirements::default(), price: node.price }],
             });
         }
+        values.extend(varying.iter().map(|label| (label.key, label.values.clone())));
+        template.varying_labels = varying;
         // If the group's nodes lack a well-known label, so does the new node, although Karpenter nodes always have it.
         for (key, values) in values.into_iter().filter(|(key, _)| *key != host) {
             template.requirements.add(names, key, &Requirement::one_of(values));

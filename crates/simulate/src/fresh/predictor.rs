@@ -9,7 +9,7 @@ use super::unpredictable::UncertaintyCheck;
 use super::{InstanceType, PredictorInput};
 use crate::cluster::claims::{Devices, PodClaims, Reachable, Unallocated};
 use crate::cluster::daemons::{Daemon, PodSource};
-use crate::cluster::expression::{Expression, Labels};
+use crate::cluster::expression::{Expression, Labels, value_of};
 use crate::cluster::machine::{Machine, Origin};
 use crate::cluster::overhead::{DaemonOverhead, Outcome, Uncertainty};
 use crate::cluster::shape::Shape;
@@ -80,7 +80,10 @@ impl<'a> Predictor<'a> {
         let selection = Selection::new([(node_spec.name, &*node_spec.labels, &*node_spec.taints)].into_iter());
         let wants = |daemon: &Arc<Daemon>| match reference.filter(|_| daemon.is_inferred) {
             Some(reference_node) => {
-                self.nodes[reference_node.node].pods.iter().any(|pod| daemon.owns(&self.pods[*pod]))
+                let node = &self.nodes[reference_node.node];
+                let is_not_copied = |key| node.label(key).is_some() && value_of(&node_spec.labels, key).is_none();
+                let mut selector = self.shapes[daemon.shape as usize].node_selector.iter();
+                node.pods.iter().any(|pod| daemon.owns(&self.pods[*pod])) && !selector.any(|one| is_not_copied(one.key))
             }
             None => daemon.nodes(self.names, self.shapes, &selection).contains(NodeId::from_index(0)),
         };

@@ -87,6 +87,13 @@ impl<'a> PublishedDevices<'a> {
         pools.into_values().flatten().collect()
     }
 
+    /// Returns the drivers of the slices that [`Self::slices_for_node`] returns.
+    pub(crate) fn drivers_on(&self, node: &str) -> BTreeSet<&'a str> {
+        let published = self.pools_by_node.get(node).into_iter().flatten().map(|&(driver, _)| driver);
+        let hidden = self.hidden.get(node).into_iter().flatten().map(|&(_, result)| result.driver.as_str());
+        published.chain(hidden).collect()
+    }
+
     /// Returns whether a node has local devices from the driver of any of these slices.
     pub(crate) fn has_driver_of(&self, node: &str, slices: &[ResourceSliceSpec]) -> bool {
         slices

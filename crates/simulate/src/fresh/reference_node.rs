@@ -17,22 +17,29 @@ use crate::names::{Name, Names};
 const EPHEMERAL_TAINTS: [&str; 3] =
     ["DeletionCandidateOfClusterAutoscaler", "cloud.google.com/impending-node-termination", "NodeWithImpairedVolumes"];
 
-/// Key prefixes of other ephemeral taints: those of Kubernetes controllers, those that operators use to mark taints for
-/// Cluster Autoscaler, Karpenter's, and those of interruption handlers.
-const EPHEMERAL_TAINT_PREFIXES: [&str; 9] = [
+/// Key prefixes of other taints that report a node's state: those of Kubernetes controllers, those that operators use
+/// to mark taints for Cluster Autoscaler, and those of interruption handlers.
+const EPHEMERAL_TAINT_PREFIXES: [&str; 5] = [
     "node.kubernetes.io/",
     "node.cloudprovider.kubernetes.io/",
-    "readiness.k8s.io/",
-    "startup-taint.cluster-autoscaler.kubernetes.io/",
     "status-taint.cluster-autoscaler.kubernetes.io/",
-    "ignore-taint.cluster-autoscaler.kubernetes.io/",
-    "karpenter.sh/unregistered",
     "aws-node-termination-handler/",
     "belay.dev/",
 ];
 
-/// The key suffix of the startup taints of Cilium and the AWS CSI drivers.
-const EPHEMERAL_TAINT_SUFFIX: &str = "/agent-not-ready";
+/// Key prefixes of the taints that are removed when a node has started.
+const STARTUP_TAINT_PREFIXES: [&str; 7] = [
+    "node.kubernetes.io/not-ready",
+    "node.kubernetes.io/network-unavailable",
+    "node.cloudprovider.kubernetes.io/uninitialized",
+    "readiness.k8s.io/",
+    "startup-taint.cluster-autoscaler.kubernetes.io/",
+    "ignore-taint.cluster-autoscaler.kubernetes.io/",
+    "karpenter.sh/unregistered",
+];
+
+/// The key suffix of the startup taints of network plugins and CSI drivers, such as `node.cilium.io/agent-not-ready`.
+const STARTUP_TAINT_SUFFIX: &str = "not-ready";
 
 /// An existing node that new nodes are modeled on, and the peers that it represents.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +57,8 @@ impl Node {
 }
 
 impl ReferenceNode {
-    /// Selects the newest healthy node, breaking ties by name. If none is healthy, selects the closest to healthy.
+    /// Selects the newest healthy node, preferring nodes that have finished starting and breaking ties by name. If none
+    /// is healthy, selects the closest to healthy.
     pub(crate) fn select(
         names: &Names,
         nodes: &IdVec<NodeId, Node>,
@@ -59,7 +67,7 @@ impl ReferenceNode {
         let mut peers: Vec<NodeId> = among.filter(|node| nodes[*node].has_node_object).collect();
         peers.sort_by_key(|node| {
             let node = &nodes[*node];
-            let flaws = (!node.is_initialized, !node.is_ready, node.is_drifted, node.is_deleting);
+            let flaws = (!node.is_initialized, !node.is_ready, node.is_drifted, node.is_deleting, node.is_starting);
             (flaws, Reverse(node.created), names.text(node.name))
         });
         let node = *peers.first()?;
@@ -84,6 +92,7 @@ impl ReferenceNode {
         reference
             .labels
             .iter()
+            .filter(|(key, _)| !is_job_label(names.text(*key)))
             .map(|(key, value)| (*key, if is_node_name(*key, *value) { name } else { *value }))
             .collect()
     }
@@ -126,6 +135,17 @@ impl ReferenceNode {
     }
 }
 
+/// Returns whether a taint with this key is removed when the node has started.
+pub(crate) fn is_startup_taint(key: &str) -> bool {
+    STARTUP_TAINT_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) || key.ends_with(STARTUP_TAINT_SUFFIX)
+}
+
+/// Returns whether a node has this label only while it runs a job. NVIDIA's DRA driver labels the nodes of each
+/// ComputeDomain.
+pub(crate) fn is_job_label(key: &str) -> bool {
+    key == "resource.nvidia.com/computeDomain"
+}
+
 /// Returns whether a label key specifies a zone. Cloud providers and CSI drivers each use their own key.
 pub(crate) fn is_zonal(key: &str) -> bool {
     machine::attribute_id(key).starts_with("zone")
@@ -144,6 +164,6 @@ impl Taint {
         EPHEMERAL_TAINTS.contains(&key)
             || REMOVING.contains(&key)
             || EPHEMERAL_TAINT_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
-            || key.ends_with(EPHEMERAL_TAINT_SUFFIX)
+            || is_startup_taint(key)
     }
 }

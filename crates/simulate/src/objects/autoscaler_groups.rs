@@ -11,7 +11,8 @@ pub struct AutoscalerGroup {
     /// The cloud provider's identifier, which usually differs from the value of the nodes' group label.
     pub name: String,
     pub min_size: usize,
-    pub max_size: usize,
+    /// The maximum size, if known.
+    pub max_size: Option<usize>,
     /// The current size, if known.
     pub target_size: Option<usize>,
 }
@@ -24,14 +25,14 @@ impl AutoscalerGroup {
         Some(Self {
             name: name.to_owned(),
             min_size: min.parse().ok()?,
-            max_size: max.parse().ok()?,
+            max_size: Some(max.parse().ok()?),
             target_size: None,
         })
     }
 
     /// Formats the group as [`Self::from_flag`] reads it.
     pub fn to_flag(&self) -> String {
-        format!("--nodes={}:{}:{}", self.min_size, self.max_size, self.name)
+        format!("--nodes={}:{}:{}", self.min_size, self.max_size.unwrap_or(self.min_size), self.name)
     }
 
     /// Parses the `status` key of the status ConfigMap. It is YAML from version 1.30 (`clusterstate/api/types.go`), and
@@ -66,7 +67,7 @@ impl AutoscalerGroup {
         }
         let number = |text: Option<&str>| text?.parse::<usize>().ok();
         let groups = entries.into_iter().filter_map(|[name, min, max, target]| {
-            let (min_size, max_size) = (number(min)?, number(max).unwrap_or_default());
+            let (min_size, max_size) = (number(min)?, number(max));
             Some(Self { name: name?.to_owned(), min_size, max_size, target_size: number(target) })
         });
         groups.collect()
@@ -76,7 +77,8 @@ impl AutoscalerGroup {
     pub fn to_status(groups: &[Self]) -> String {
         let entries = groups.iter().map(|Self { name, min_size, max_size, target_size }| {
             let target = target_size.map(|size| format!("    cloudProviderTarget: {size}\n")).unwrap_or_default();
-            format!("- name: {name}\n  health:\n{target}    minSize: {min_size}\n    maxSize: {max_size}\n")
+            let max = max_size.map(|size| format!("    maxSize: {size}\n")).unwrap_or_default();
+            format!("- name: {name}\n  health:\n{target}    minSize: {min_size}\n{max}")
         });
         std::iter::once("nodeGroups:\n".to_owned()).chain(entries).collect()
     }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 use super::level::{self, Level};
+use super::pending_warnings::Unplaced;
 use super::{Grant, Simulator};
 use crate::cluster::claims::MAX_RESERVATIONS;
 use crate::cluster::daemons::Daemon;
@@ -14,7 +15,7 @@ use crate::cluster::{Cluster, Pod};
 use crate::fresh::{LimitUsage, NewNode, NewNodeError, host_name};
 use crate::ids::{NodeId, PodId};
 use crate::names::Name;
-use crate::reason::{Reason, ReasonDetail};
+use crate::reason::{Because, Reason, ReasonDetail};
 
 /// The destination of a pending pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +48,13 @@ pub(crate) struct Scheduler<'a> {
     max_remaining: Vec<i64>,
     /// Indexed by template.
     pub(super) launched: Vec<LimitUsage>,
+    /// The number of new nodes that count toward each of `Offers::max_sizes`.
+    pub(super) launched_by_max_size: Vec<usize>,
+    /// Cluster Autoscaler adds no node for a pod with a lower priority.
+    pub(super) expendable_below: i32,
+    /// The results of [`Self::undecidable`], by key and by whether the pod is expendable.
+    pub(super) undecided: HashMap<(PlacementKey, bool), Option<Because>>,
+    pub(super) unplaced: Unplaced,
     /// For each key, the number of leading new nodes that permanently reject such pods.
     refused: HashMap<NewNodeKey<'a>, usize>,
     /// For each set of pod claims, whether each new node is known to lack the devices.
@@ -84,6 +92,10 @@ impl<'a> Scheduler<'a> {
             new_nodes: Vec::new(),
             max_remaining: Vec::new(),
             launched: vec![LimitUsage::default(); cluster.offers.templates.len()],
+            launched_by_max_size: vec![0; cluster.offers.max_sizes.len()],
+            expendable_below: cluster.autoscaler.settings(false).drainability.expendable_below,
+            undecided: HashMap::new(),
+            unplaced: Unplaced::default(),
             refused: HashMap::new(),
             lacks_devices: HashMap::new(),
             levels: HashMap::new(),
@@ -213,7 +225,8 @@ impl<'a> Scheduler<'a> {
             let may_fit = requests.iter().all(|(resource, amount)| *amount <= remaining[resource.0 as usize])
                 && has_devices(node_index, node)
                 && (allows_node_groups || !cluster.offers.templates[node.template as usize].is_node_group)
-                && anti_affinity_counts.iter().all(|counts| counts.get(node.name) == 0);
+                && anti_affinity_counts.iter().all(|counts| counts.get(node.name) == 0)
+                && simulator.label_obstacle(node.template, pod, level).is_none();
             match may_fit.then(|| simulator.with_pod(node, pod, level)) {
                 Some(Ok(node)) => return Some((node_index, node)),
                 Some(Err(NewNodeError::Topology)) if !is_rejection_permanent => {}
@@ -227,11 +240,17 @@ impl<'a> Scheduler<'a> {
         let cluster = self.simulator.cluster;
         let templates =
             (0..).zip(&cluster.offers.templates).filter(|(_, template)| allows_node_groups || !template.is_node_group);
-        let node = templates.into_iter().find_map(|(template, _)| {
-            self.with_next_node(template, |this, node| this.with_pod(node, pod, level)).ok()
+        let node = templates.into_iter().find_map(|(index, template)| {
+            if self.is_ignored_by(template, pod) || self.simulator.label_obstacle(index, pod, level).is_some() {
+                return None;
+            }
+            self.with_next_node(index, |this, node| this.with_pod(node, pod, level)).ok()
         })?;
         self.count_daemons(node.template, node.name, 1);
         self.launched[node.template as usize].add(cluster, &node);
+        if let Some(index) = cluster.offers.templates[node.template as usize].max_size {
+            self.launched_by_max_size[index] += 1;
+        }
         self.reserve_for_daemons(&node);
         Some((self.new_nodes.len(), node))
     }
@@ -242,6 +261,9 @@ impl<'a> Scheduler<'a> {
         template: u32,
         action: impl FnOnce(&Simulator<'a>, &NewNode) -> Result<T, NewNodeError>,
     ) -> Result<T, NewNodeError> {
+        if self.is_at_max_size(&self.simulator.cluster.offers.templates[template as usize]) {
+            return Err(NewNodeError::PoolLimits);
+        }
         let name = host_name(self.new_nodes.len() as u32);
         let node =
             NewNode::within_limits(self.simulator.cluster, template, &[], &self.launched[template as usize], name)?;
@@ -253,7 +275,7 @@ impl<'a> Scheduler<'a> {
 
     /// Counts a new node's DaemonSet and static pods in the hostname topology groups. A pod that runs on only some of the
     /// possible instance types is not counted for affinity.
-    fn count_daemons(&mut self, template: u32, name: Name, delta: i32) {
+    pub(super) fn count_daemons(&mut self, template: u32, name: Name, delta: i32) {
         let (topology, counts) = (&self.simulator.cluster.topology, &mut self.simulator.counts);
         if topology.groups.is_empty() {
             return;

@@ -28,7 +28,8 @@ pub(super) fn describe(cluster: &Cluster, input: &PredictorInput, predicted: &Pr
             (resource, allocatable[resource.0 as usize] - predicted.overhead.requests[resource.0 as usize])
         })
     });
-    let taints = predicted.node_spec.taints.iter();
+    let (taints, varying) = (predicted.node_spec.taints.iter(), &predicted.varying_labels);
+    let labels = predicted.node_spec.labels.iter().filter(|(key, _)| varying.iter().all(|label| label.key != *key));
     NodeTemplate {
         from: match &predicted.reference {
             Some(model) => cluster.node_name(model.node).to_owned(),
@@ -36,7 +37,8 @@ pub(super) fn describe(cluster: &Cluster, input: &PredictorInput, predicted: &Pr
         },
         node_pool,
         instance_type: predicted.instance_type.map(text),
-        labels: predicted.node_spec.labels.iter().map(|(key, value)| (text(*key), text(*value))).collect(),
+        labels: labels.map(|(key, value)| (text(*key), text(*value))).collect(),
+        unpredictable_labels: varying.iter().map(|label| text(label.key)).collect(),
         taints: taints
             .map(|one| TemplateTaint { key: text(one.key), value: text(one.value), effect: text(one.effect) })
             .collect(),

@@ -9,11 +9,14 @@ use crate::cluster::daemons::PodSource;
 use crate::fresh::output::{AllocatedDevice, Unpredictable};
 use crate::reason::Reason;
 use crate::unread::Unread;
+use crate::warning::Warning;
 
 /// Predictions of what new nodes will look like.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TemplateReport {
+    /// Everything that makes the result less certain.
+    pub warnings: Vec<Warning>,
     /// One template for each requested pool or node. If none was requested, one for each pool, sorted by name.
     pub templates: Vec<NodeTemplate>,
     /// Pods and devices whose behavior on new nodes cannot be predicted.
@@ -36,6 +39,9 @@ pub struct NodeTemplate {
     pub instance_type: Option<String>,
     /// Labels of the new node.
     pub labels: BTreeMap<String, String>,
+    /// Keys of the labels that differ between the pool's nodes or belong to a running job. `labels` omits them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unpredictable_labels: Vec<String>,
     /// Taints of the new node.
     pub taints: Vec<TemplateTaint>,
     /// DaemonSet pods and static pods of the new node.

@@ -1,4 +1,5 @@
 mod devices;
+mod new_nodes;
 
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@ use serde_json::json;
 use super::*;
 
 fn group(name: &str, min_size: usize, max_size: usize, target_size: usize) -> AutoscalerGroup {
-    AutoscalerGroup { name: name.to_owned(), min_size, max_size, target_size: Some(target_size) }
+    AutoscalerGroup { name: name.to_owned(), min_size, max_size: Some(max_size), target_size: Some(target_size) }
 }
 
 #[test]
