@@ -1,17 +1,26 @@
 //! Text output of `belay fit`. The verdict comes first, and similar pods with the same result are grouped.
 
+mod headline;
+
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
-use belay_simulate::fit::{Because, FitReport, FreshNodes, PodFit};
+use belay_simulate::fit::{Because, FitReport, FreshNodes, PodFit, Verdict, WorkloadRequests};
 
-use crate::page::{HumanReadable, Page, Row, Tone};
+use crate::page::{HumanReadable, Page, Row};
 use crate::words::{
     self, MAX_ROWS, abbreviated_list, counted, first_and_count, grouped, without_name, write_omitted_count,
 };
 
 /// The maximum number of pod groups whose reasons are shown. Each group takes several lines.
 const MAX_GROUPS: usize = 8;
+
+/// The verdicts of pods without a node, each with the start of its headings.
+const UNPLACED: [(Verdict, &str); 3] = [
+    (Verdict::Rejected, "The API server would reject"),
+    (Verdict::DoesNotFit, "Cannot schedule"),
+    (Verdict::Unknown, "Cannot check"),
+];
 
 /// The pool of each new node, keyed by the node's name in `on`.
 type Pools<'a> = HashMap<&'a str, &'a str>;
@@ -23,15 +32,21 @@ impl HumanReadable for FitReport {
             .iter()
             .flat_map(|fresh| fresh.nodes.iter().map(|node| (&*node.name, &*fresh.node_pool)))
             .collect();
-        verdict(page, self, &pools);
+        headline::write(page, self, &pools);
+        words::warnings(page, &self.warnings);
         let (placed, unplaced): (Vec<&PodFit>, Vec<&PodFit>) = self.pods.iter().partition(|pod| pod.fits);
         let is_single_pod = self.pods.len() == 1;
-        reasons(page, "Cannot schedule", &unplaced, is_single_pod, |pod| &pod.because);
+        for (verdict, title) in UNPLACED {
+            let pods: Vec<&PodFit> = unplaced.iter().copied().filter(|pod| pod.verdict == verdict).collect();
+            reasons(page, title, &pods, is_single_pod, |pod| &pod.because);
+        }
+        preemptions(page, &placed);
         fresh_nodes(page, &self.fresh_nodes);
         if !is_single_pod {
             placements(page, &placed, &pools);
         }
         reasons(page, "Existing nodes reject", &placed, is_single_pod, |pod| &pod.pending_because);
+        workloads(page, &self.workloads);
         words::unpredictable(page, &self.unpredictable);
         words::unread(page, &self.unread);
     }
@@ -41,44 +56,11 @@ fn pool_of<'a>(pod: &PodFit, pools: &Pools<'a>) -> Option<&'a str> {
     pools.get(pod.on.as_deref()?).copied()
 }
 
-fn verdict(page: &mut Page, report: &FitReport, pools: &Pools<'_>) {
-    let (total, placed) = (report.pods.len(), report.pods.iter().filter(|pod| pod.fits).count());
-    let on_new_nodes = report.pods.iter().filter(|pod| pool_of(pod, pools).is_some()).count();
-    let new_nodes = counted(report.fresh_nodes.iter().map(|new_nodes| new_nodes.count).sum(), "new node");
-    let tone = match (placed < total, on_new_nodes) {
-        (true, _) => Tone::Bad,
-        (false, 0) => Tone::Good,
-        (false, _) => Tone::Waiting,
-    };
-    match report.pods.as_slice() {
-        [] => page.heading("No pods to schedule", ""),
-        [pod] => {
-            let place = match (pool_of(pod, pools), &pod.on) {
-                (Some(pool), _) => format!(" on a new node in pool {pool}"),
-                (None, Some(node)) => format!(" on {node}"),
-                (None, None) => String::new(),
-            };
-            let verdict = match (pod.fits, pod.bound) {
-                (false, _) => "does not fit",
-                (true, false) => "fits",
-                (true, true) => "is already",
-            };
-            page.verdict(&pod.pod, verdict, tone, &place);
-            if !pod.devices.is_empty() {
-                page.line(2, &words::devices(&pod.devices));
-            }
-        }
-        _ if placed == 0 => page.verdict(&format!("None of {total} pods"), "fits", tone, ""),
-        _ => {
-            let how_many =
-                if placed == total { format!("All {total} pods") } else { format!("{placed} of {total} pods") };
-            let location = match (placed - on_new_nodes, on_new_nodes) {
-                (_, 0) => " on existing nodes".to_owned(),
-                (0, _) => format!(" on {new_nodes}"),
-                (existing, _) => format!(": {existing} on existing nodes, {on_new_nodes} on {new_nodes}"),
-            };
-            page.verdict(&how_many, if placed == 1 { "fits" } else { "fit" }, tone, &location);
-        }
+/// Returns `NAMESPACE/NAME`, with the pod's real name if it is known.
+fn label(pod: &PodFit) -> String {
+    match (pod.pod.split_once('/'), &pod.name) {
+        (Some((namespace, _)), Some(name)) => format!("{namespace}/{name}"),
+        _ => pod.pod.clone(),
     }
 }
 
@@ -93,7 +75,7 @@ fn reasons(page: &mut Page, title: &str, pods: &[&PodFit], is_single_pod: bool, 
     for (_, group) in groups.iter().take(MAX_GROUPS) {
         let Some(first) = group.first() else { continue };
         page.gap();
-        let subject = if is_single_pod { "the pod".to_owned() } else { first_and_count(&first.pod, group.len()) };
+        let subject = if is_single_pod { "the pod".to_owned() } else { first_and_count(&label(first), group.len()) };
         page.heading(&format!("{title} {subject}"), "");
         let rows = reasons_of(first).iter().map(|cause| {
             let nodes = match (&cause.node_pool, cause.nodes, &cause.example) {
@@ -114,6 +96,45 @@ fn reasons(page: &mut Page, title: &str, pods: &[&PodFit], is_single_pod: bool, 
         page.gap();
         page.heading(&format!("{title} {}", counted(omitted, "more pod")), " (see -o json)");
     }
+}
+
+/// Writes the pods that are preempted, with one row for each preempting workload.
+fn preemptions(page: &mut Page, pods: &[&PodFit]) {
+    let groups = grouped(pods.iter().copied().filter(|pod| !pod.preempts.is_empty()), |pod| workload(&pod.pod));
+    if groups.is_empty() {
+        return;
+    }
+    page.gap();
+    page.heading("Preemptions", "");
+    let rows = groups.iter().take(MAX_ROWS).filter_map(|(_, group)| {
+        let victims = group.iter().flat_map(|pod| &pod.preempts).map(String::as_str).collect();
+        Some(Row::new([first_and_count(&label(group.first()?), group.len())]).note(abbreviated_list(victims)))
+    });
+    page.table(&["PODS"], "PREEMPTED PODS", &rows.collect::<Vec<_>>());
+    write_omitted_count(page, groups.iter().skip(MAX_ROWS).map(|(_, group)| group.len()).sum(), "pod");
+}
+
+/// Writes what the pods of each manifest were taken to request.
+fn workloads(page: &mut Page, all: &[WorkloadRequests]) {
+    if all.is_empty() {
+        return;
+    }
+    page.gap();
+    page.heading("Workloads", "");
+    let rows =
+        all.iter().take(MAX_ROWS).map(|WorkloadRequests { kind, namespace, name, role, pods, requests, claims }| {
+            let role = role.as_ref().map(|role| format!(" ({role})")).unwrap_or_default();
+            let amounts = requests.iter().map(|(resource, amount)| format!("{resource} {amount}"));
+            let claims = claims.iter().map(|claim| match &claim.request {
+                Some(request) => format!("claim {} ({request})", claim.name),
+                None => format!("claim {}", claim.name),
+            });
+            let all: Vec<String> = amounts.chain(claims).collect();
+            let note = if all.is_empty() { "none".to_owned() } else { all.join(", ") };
+            Row::new([format!("{kind} {namespace}/{name}{role}"), pods.to_string()]).note(note)
+        });
+    page.table(&["WORKLOAD", "PODS"], "REQUESTS OF EACH POD", &rows.collect::<Vec<_>>());
+    write_omitted_count(page, all.len().saturating_sub(MAX_ROWS), "workload");
 }
 
 fn fresh_nodes(page: &mut Page, pools: &[FreshNodes]) {
@@ -143,7 +164,7 @@ fn placements(page: &mut Page, pods: &[&PodFit], pools: &Pools<'_>) {
     if pods.len() <= MAX_ROWS {
         let rows = pods.iter().map(|pod| {
             let node = format!("{}{}", pod.on.as_deref().unwrap_or("-"), if pod.bound { " (bound)" } else { "" });
-            Row::new([&pod.pod, &node]).note(words::devices(&pod.devices))
+            Row::new([label(pod), node]).note(words::devices(&pod.devices))
         });
         let has_devices = pods.iter().any(|pod| !pod.devices.is_empty());
         page.table(&["POD", "NODE"], if has_devices { "DEVICES" } else { "" }, &rows.collect::<Vec<_>>());
@@ -158,7 +179,7 @@ fn placements(page: &mut Page, pods: &[&PodFit], pools: &Pools<'_>) {
             Some(pool) => format!("{} in {pool}", counted(nodes, "new node")),
             None => first_and_count(first.on.as_deref()?, nodes),
         };
-        Some(Row::new([first_and_count(&first.pod, group.len()), location]))
+        Some(Row::new([first_and_count(&label(first), group.len()), location]))
     });
     page.table(&["PODS", "NODES"], "", &rows.collect::<Vec<_>>());
     write_omitted_count(page, groups.iter().skip(MAX_ROWS).map(|(_, group)| group.len()).sum(), "pod");

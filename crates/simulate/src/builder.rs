@@ -28,8 +28,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 pub(crate) use finish::Purpose;
-pub use fit_targets::{FitQuery, QueriedWorkload};
+pub use fit_targets::{FitQuery, QueriedWorkload, WorkloadClaim, WorkloadRequests};
+pub(crate) use fit_targets::{Target, Targets};
 pub(crate) use projection::{Changes, Launch, Projection};
+pub(crate) use requests::is_extended;
 
 use crate::cluster::expression::{Labels, labels};
 use crate::cluster::shape::{Requests, Shape};
@@ -37,7 +39,9 @@ use crate::cluster::{Resource, WELL_KNOWN_RESOURCES};
 use crate::fresh::{DeviceObjects, InstanceType};
 use crate::karpenter_metrics::KarpenterMetrics;
 use crate::names::{Name, Names};
-use crate::objects::{DaemonSet, Event, Kind, Node, NodeClaim, NodePool, Object, Pod, PodDisruptionBudget, Resources};
+use crate::objects::{
+    DaemonSet, Event, Kind, Node, NodeClaim, NodePool, Object, Pod, PodCondition, PodDisruptionBudget, Resources,
+};
 use admission::Admission;
 use pod::PodEntry;
 use volumes::Storage;
@@ -54,13 +58,15 @@ pub struct Builder {
     daemon_sets: BTreeMap<(String, String), DaemonSet>,
     namespaces: HashMap<Name, Labels>,
     /// New or changed DaemonSets that `fit` evaluates, by namespace and name.
-    target_daemon_sets: Vec<(Name, Name)>,
+    target_daemon_sets: HashMap<(Name, Name), fit_targets::TargetDaemonSet>,
     storage: Storage,
     admission: Admission,
     devices: DeviceObjects,
     nominations: Vec<Event>,
     pods: Vec<PodEntry>,
     pod_indexes: HashMap<(Name, Name), usize>,
+    /// The `PodScheduled` conditions that are false, by namespace and name.
+    unscheduled: HashMap<(Name, Name), PodCondition>,
     shapes: Vec<Arc<Shape>>,
     shape_indexes: HashMap<Arc<Shape>, u32>,
     types: Vec<InstanceType>,
@@ -102,9 +108,13 @@ impl Builder {
             Object::CsiNode(node) => drop(self.storage.csi_nodes.insert(name, *node)),
             Object::CsiDriver(driver) => drop(self.storage.csi_drivers.insert(name, *driver)),
             Object::VolumeAttachment(attachment) => self.storage.attachments.push(*attachment),
+            Object::CsiStorageCapacity(capacity) => drop(self.storage.capacities.insert(full_name, *capacity)),
             Object::Event(event) => self.nominations.push(*event),
             Object::LimitRange(range) => {
                 drop(self.admission.limit_ranges.entry(namespaced_key.0).or_default().insert(name, *range));
+            }
+            Object::ResourceQuota(quota) => {
+                drop(self.admission.quotas.entry(namespaced_key.0).or_default().insert(name, *quota));
             }
             Object::RuntimeClass(class) => drop(self.admission.runtime_classes.insert(name, *class)),
             Object::PriorityClass(class) => drop(self.admission.priority_classes.insert(name, *class)),
@@ -119,10 +129,9 @@ impl Builder {
     /// Adds an object that does not exist in the cluster yet, without marking its kind as read.
     ///
     /// Call this after adding the existing objects.
-    pub fn add_new_object(&mut self, mut object: Object) {
-        if let Object::PersistentVolumeClaim(claim) = &mut object {
-            self.storage.admit(claim);
-        }
+    pub fn add_new_object(&mut self, object: Object) {
+        let object = self.admit_object(object);
+        self.storage.record_new(&object);
         let previous_read_kinds = self.read_kinds.clone();
         self.add_object(object);
         self.read_kinds = previous_read_kinds;
@@ -164,6 +173,10 @@ impl Builder {
         self.autoscaler_pods.observe(pod);
         let entry = self.entry(pod);
         let key = (self.names.intern(&pod.metadata.namespace), self.names.intern(&pod.metadata.name));
+        match pod.status.conditions.iter().find(|condition| condition.is_unscheduled()) {
+            Some(condition) => drop(self.unscheduled.insert(key, condition.clone())),
+            None => drop(self.unscheduled.remove(&key)),
+        }
         match (self.pod_indexes.get(&key), entry) {
             (Some(index), Some(entry)) => self.pods[*index] = entry,
             (Some(index), None) => self.pods[*index].is_gone = true,

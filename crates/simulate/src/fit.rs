@@ -1,9 +1,12 @@
 //! Simulates scheduling pods on existing and new nodes, and explains why the other nodes reject them.
 
+mod admission;
 mod describe;
+mod missing_kinds;
 mod report;
 #[cfg(test)]
 mod tests;
+mod warnings;
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -11,36 +14,62 @@ use std::rc::Rc;
 
 use jiff::Timestamp;
 
-pub use report::{FitReport, FreshNode, FreshNodes, PodFit};
+pub use report::{FitReport, FreshNode, FreshNodes, PodFit, Verdict};
 
-pub use crate::builder::{FitQuery, QueriedWorkload};
+pub use crate::builder::{FitQuery, QueriedWorkload, WorkloadClaim, WorkloadRequests};
 pub use crate::not_found::NotFound;
 pub use crate::reason::Because;
 
 use crate::builder::{Builder, Purpose};
 use crate::cluster::{Cluster, FitTarget, Options};
 use crate::ids::{PodId, PoolId};
-use crate::simulation::{Placement, PlacementKey, PoolRefusal, Scheduler};
+use crate::reason::ReasonDetail;
+use crate::simulation::{Placement, PlacementKey, PoolRefusal, Preemption, Scheduler};
 
-/// The scheduling result for one pod.
+/// The result for one pod.
 #[derive(Clone, Debug, Default)]
 struct PodResult {
+    verdict: Verdict,
     placement: Option<Placement>,
+    /// The pods that are preempted for the pod.
+    victims: Vec<PodId>,
     /// Why the existing nodes reject the pod, or why it cannot be scheduled at all.
     node_refusals: Rc<[Because]>,
     pool_refusals: Rc<[(PoolId, PoolRefusal)]>,
+    /// What the input lacks to decide that the pod does not fit.
+    undecidable: Option<Because>,
+}
+
+impl PodResult {
+    fn on_node(placement: Placement) -> Self {
+        Self { verdict: Verdict::Fits, placement: Some(placement), ..Self::default() }
+    }
+
+    /// A nominated pod whose victims are gone fits like any other pod.
+    fn preempting(Preemption { node, victims }: Preemption) -> Self {
+        let verdict = if victims.is_empty() { Verdict::Fits } else { Verdict::Preempts };
+        Self { verdict, victims, ..Self::on_node(Placement::Node(node)) }
+    }
+
+    /// Creates the result for a pod that no node can accept.
+    fn refused(verdict: Verdict, ReasonDetail { reason, message }: ReasonDetail) -> Self {
+        let because = Because { reason, nodes: None, example: None, node_pool: None, message };
+        Self { verdict, node_refusals: [because].into(), ..Self::default() }
+    }
 }
 
 /// Simulates where the queried pods would be scheduled at time `now`.
 pub fn fit(mut builder: Builder, now: Timestamp, options: Options, query: FitQuery) -> Result<FitReport, NotFound> {
-    builder.add_fit_targets(query)?;
+    let mut targets = builder.add_fit_targets(query)?;
     let (cluster, _) = builder.finish_for(Purpose::Fit, now, options);
     let queue = scheduling_queue(&cluster);
+    let mut results = admission::exclude_pods(&cluster, &queue, &mut targets);
     let mut run = FitRun { cluster: &cluster, scheduler: Scheduler::new(&cluster), cached_results: HashMap::new() };
+    run.scheduler.reserve_nominated();
     // DaemonSet pods are placed first, regardless of priority, to reserve their capacity.
-    let (mut waiting, others): (Vec<PodId>, Vec<PodId>) = queue.iter().partition(|pod| cluster.pods[**pod].is_daemon());
+    let admitted = queue.iter().copied().filter(|pod| !results.contains_key(pod));
+    let (mut waiting, others): (Vec<PodId>, Vec<PodId>) = admitted.partition(|pod| cluster.pods[*pod].is_daemon());
     waiting.extend(others);
-    let mut results = HashMap::new();
     loop {
         let before = waiting.len();
         waiting.retain(|pod| {
@@ -56,7 +85,7 @@ pub fn fit(mut builder: Builder, now: Timestamp, options: Options, query: FitQue
             break;
         }
     }
-    Ok(describe::describe(&cluster, &run.scheduler, &queue, &results))
+    Ok(describe::describe(&cluster, &run.scheduler, &queue, &results, targets))
 }
 
 /// Returns the pods in kube-scheduler's queue order: highest priority, then oldest, then by name. Pods that do not
@@ -80,55 +109,94 @@ fn scheduling_queue(cluster: &Cluster) -> Vec<PodId> {
     queue
 }
 
+/// A pod's placement key, its priority, and whether it can preempt. Pods with the same key are equivalent.
+type ResultKey = (PlacementKey, i32, bool);
+
 struct FitRun<'a> {
     cluster: &'a Cluster,
     scheduler: Scheduler<'a>,
-    /// The last result for each group of equivalent pods that no existing node accepted. Nodes only fill up, so they
-    /// also reject the next equivalent pod, unless it depends on other pods.
-    cached_results: HashMap<PlacementKey, PodResult>,
+    /// The last result for each group of equivalent pods that no existing node accepted. Until a pod is preempted, nodes
+    /// only fill up, so they also reject the next equivalent pod, unless it depends on other pods.
+    cached_results: HashMap<ResultKey, PodResult>,
 }
 
 impl FitRun<'_> {
     fn schedule_pod(&mut self, pod_id: PodId) -> PodResult {
-        let (pod, scheduler) = (&self.cluster.pods[pod_id], &mut self.scheduler);
+        let pod = &self.cluster.pods[pod_id];
         if let Some(node) = pod.node {
-            return PodResult { placement: Some(Placement::Node(node)), ..PodResult::default() };
+            return PodResult::on_node(Placement::Node(node));
         }
-        if let Some(blocker) = scheduler.blocker(pod_id) {
-            let because = Because {
-                reason: blocker.reason,
-                nodes: None,
-                example: None,
-                node_pool: None,
-                message: blocker.message,
-            };
-            return PodResult { node_refusals: [because].into(), ..PodResult::default() };
+        if let Some(preemption) = self.scheduler.nominated(pod_id) {
+            return PodResult::preempting(preemption);
         }
-        if pod.is_daemon() {
-            let placement = scheduler.place_on_node(pod_id);
-            let is_reported = placement.is_none() && pod.fit_target == FitTarget::Yes;
-            let node_refusals = if is_reported { scheduler.node_refusals(pod_id).into() } else { Rc::default() };
-            return PodResult { placement, node_refusals, ..PodResult::default() };
+        if let Some(blocker) = self.scheduler.blocker(pod_id) {
+            let result = PodResult::refused(Verdict::DoesNotFit, blocker);
+            // No further input would let a gated pod be scheduled.
+            return if pod.gate.is_some() { result } else { self.check_decidable(pod_id, result) };
         }
-        let (cached, may_fit_later) = (self.cached_results.get(&pod.placement_key()), scheduler.may_fit_later(pod_id));
-        if let Some(previous) = cached.filter(|known| known.placement.is_none() && !may_fit_later) {
+        if pod.is_daemon() { self.schedule_daemon_pod(pod_id) } else { self.schedule_other_pod(pod_id) }
+    }
+
+    fn schedule_daemon_pod(&mut self, pod: PodId) -> PodResult {
+        if let Some(placement) = self.scheduler.place_on_node(pod) {
+            return PodResult::on_node(placement);
+        }
+        // A pod that is not reported must not free capacity, because the report could not explain it.
+        if self.cluster.pods[pod].fit_target != FitTarget::Yes {
+            return PodResult::default();
+        }
+        if let Some(result) = self.preempt(pod) {
+            return result;
+        }
+        let node_refusals = self.scheduler.node_refusals(pod).into();
+        self.check_decidable(pod, PodResult { node_refusals, ..PodResult::default() })
+    }
+
+    fn schedule_other_pod(&mut self, pod_id: PodId) -> PodResult {
+        let pod = &self.cluster.pods[pod_id];
+        let key = (pod.placement_key(), pod.priority, pod.may_preempt);
+        let (cached, may_fit_later) = (self.cached_results.get(&key).cloned(), self.scheduler.may_fit_later(pod_id));
+        if let Some(previous) = cached.as_ref().filter(|known| known.placement.is_none() && !may_fit_later) {
             return previous.clone();
         }
-        if let Some(on_existing_node) = scheduler.place_on_node(pod_id) {
-            return PodResult { placement: Some(on_existing_node), ..PodResult::default() };
+        if let Some(placement) = self.scheduler.place_on_node(pod_id) {
+            return PodResult::on_node(placement);
         }
-        let node_refusals = match cached {
-            Some(previous_result) => Rc::clone(&previous_result.node_refusals),
-            None => scheduler.node_refusals(pod_id).into(),
+        if (cached.is_none() || may_fit_later)
+            && let Some(result) = self.preempt(pod_id)
+        {
+            return result;
+        }
+        let node_refusals = match &cached {
+            Some(previous) => Rc::clone(&previous.node_refusals),
+            None => self.scheduler.node_refusals(pod_id).into(),
         };
-        let on_new_node = scheduler.place_on_new_node(pod_id);
-        let pool_refusals = match cached {
-            _ if on_new_node.is_some() => Rc::default(),
-            Some(unplaced) if unplaced.placement.is_none() => Rc::clone(&unplaced.pool_refusals),
-            _ => scheduler.pool_refusals(pod_id).into(),
+        let result = match (self.scheduler.place_on_new_node(pod_id), cached) {
+            (Some(placement), _) => {
+                let (verdict, placement) = (Verdict::NeedsNewNode, Some(placement));
+                PodResult { verdict, placement, node_refusals, ..PodResult::default() }
+            }
+            (None, Some(previous)) if previous.placement.is_none() => previous,
+            (None, _) => {
+                let pool_refusals = self.scheduler.pool_refusals(pod_id).into();
+                self.check_decidable(pod_id, PodResult { node_refusals, pool_refusals, ..PodResult::default() })
+            }
         };
-        let result = PodResult { placement: on_new_node, node_refusals, pool_refusals };
-        self.cached_results.insert(pod.placement_key(), result.clone());
+        self.cached_results.insert(key, result.clone());
         result
+    }
+
+    fn preempt(&mut self, pod: PodId) -> Option<PodResult> {
+        let preemption = self.scheduler.preempt(pod)?;
+        self.cached_results.clear();
+        Some(PodResult::preempting(preemption))
+    }
+
+    /// Changes the verdict of an unplaced pod to `Unknown` if the input lacks what is needed to decide.
+    fn check_decidable(&mut self, pod: PodId, result: PodResult) -> PodResult {
+        match self.scheduler.undecidable(pod).or_else(|| missing_kinds::for_devices(self.cluster, pod, &result)) {
+            Some(because) => PodResult { verdict: Verdict::Unknown, undecidable: Some(because), ..result },
+            None => result,
+        }
     }
 }

@@ -14,6 +14,7 @@ mod object;
 mod pod;
 mod pod_affinity;
 mod policy;
+mod quota;
 mod storage;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -40,7 +41,7 @@ pub use node::{Node, NodeInfo, NodeSpec, NodeStatus, Resources, Taint};
 pub use object::{Kind, Object};
 pub use pod::{
     Claim, ClaimStatus, Container, ContainerResources, ContainerStatus, EmptyDir, EphemeralVolume, ExtendedClaimStatus,
-    Gate, HostPath, POD_CONDITIONS, Pod, PodSpec, PodStatus, Port, PvcVolumeSource, Toleration, Volume,
+    Gate, HostPath, POD_CONDITIONS, Pod, PodCondition, PodSpec, PodStatus, Port, PvcVolumeSource, Toleration, Volume,
 };
 pub use pod_affinity::{
     Affinity, Expression, LabelSelector, NodeAffinity, NodeSelector, NodeTerm, PodAffinity, PodTerm, PreferredNodeTerm,
@@ -50,11 +51,12 @@ pub use policy::{
     DaemonSet, DaemonSetSpec, DaemonSetTemplate, Event, IntOrText, InvolvedObject, Namespace, PodDisruptionBudget,
     PodDisruptionBudgetSpec, PodDisruptionBudgetStatus,
 };
+pub use quota::{ResourceQuota, ResourceQuotaSpec, ResourceQuotaStatus, ScopeRequirement, ScopeSelector};
 pub use storage::{
-    ClaimRef, CsiDriver, CsiDriverSpec, CsiNode, CsiNodeAllocatable, CsiNodeDriver, CsiNodeSpec, CsiVolume,
-    OpaqueVolumeSource, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec,
-    PersistentVolumeClaimStatus, PersistentVolumeSpec, StorageClass, TopologyExpression, TopologyTerm,
-    VolumeAttachment, VolumeAttachmentSource, VolumeAttachmentSpec, VolumeNodeAffinity,
+    ClaimRef, CsiDriver, CsiDriverSpec, CsiNode, CsiNodeAllocatable, CsiNodeDriver, CsiNodeSpec, CsiStorageCapacity,
+    CsiVolume, OpaqueVolumeSource, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec,
+    PersistentVolumeClaimStatus, PersistentVolumeSpec, PersistentVolumeStatus, StorageClass, TopologyExpression,
+    TopologyTerm, VolumeAttachment, VolumeAttachmentSource, VolumeAttachmentSpec, VolumeNodeAffinity,
 };
 
 use crate::quantity::Quantity;
@@ -67,6 +69,11 @@ fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(deserial
 /// Returns whether the field can be omitted when serializing.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+/// Returns whether a `preemptionPolicy` has the default's effect.
+fn allows_preemption(policy: &str) -> bool {
+    policy != "Never"
 }
 
 impl Serialize for Quantity {

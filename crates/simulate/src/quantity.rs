@@ -149,6 +149,11 @@ pub(crate) fn format_exact(resource: &str, milli: i64) -> String {
     }
 }
 
+/// Like [`format_exact`], for a [`Quantity`].
+pub(crate) fn format_amount(resource: &str, amount: Quantity) -> String {
+    format_exact(resource, amount.milli())
+}
+
 fn is_in_bytes(resource: &str) -> bool {
     ["memory", "storage", "hugepages"].iter().any(|word| resource.contains(word))
 }

@@ -8,6 +8,7 @@ mod autoscaler;
 mod claims;
 mod configuration;
 mod fields;
+mod quota;
 #[cfg(test)]
 mod tests;
 

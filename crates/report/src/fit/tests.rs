@@ -1,6 +1,8 @@
-use belay_simulate::Reason;
-use belay_simulate::fit::{Because, FitReport, FreshNode, FreshNodes, PodFit};
+use belay_simulate::fit::{
+    Because, FitReport, FreshNode, FreshNodes, PodFit, Verdict, WorkloadClaim, WorkloadRequests,
+};
 use belay_simulate::template::AllocatedDevice;
+use belay_simulate::{Reason, Warning, WarningReason};
 
 use crate::page::{HumanReadable as _, Page};
 
@@ -12,7 +14,8 @@ fn because(message: &str) -> Vec<Because> {
 fn placed(pod: &str, on: &str) -> PodFit {
     let devices = vec![AllocatedDevice { claim: "gpu".into(), device: "gpu-1".into(), ..AllocatedDevice::default() }];
     let pending_because = if on.contains("new") { because("claim gpu: no device is free") } else { Vec::new() };
-    PodFit { pod: pod.into(), fits: true, on: Some(on.into()), devices, pending_because, ..PodFit::default() }
+    let verdict = if on.contains("new") { Verdict::NeedsNewNode } else { Verdict::Fits };
+    PodFit { pod: pod.into(), verdict, fits: true, on: Some(on.into()), devices, pending_because, ..PodFit::default() }
 }
 
 fn unplaced(pod: &str, message: &str) -> PodFit {
@@ -26,8 +29,12 @@ fn text(pods: Vec<PodFit>) -> String {
     let (zones, instance_types) = (vec!["eu-west-1a".into()], vec!["g5.xlarge".into()]);
     let fresh = FreshNodes { node_pool: "gpu".into(), count: nodes.len(), zones, instance_types, nodes };
     let fresh_nodes = Some(fresh).into_iter().filter(|fresh| fresh.count > 0).collect();
+    render(&FitReport { pods, fresh_nodes, ..FitReport::default() })
+}
+
+fn render(report: &FitReport) -> String {
     let mut page = Page::new(Some(80), false);
-    FitReport { pods, fresh_nodes, ..FitReport::default() }.write(&mut page);
+    report.write(&mut page);
     page.text().to_owned()
 }
 
@@ -36,7 +43,18 @@ fn first_line_is_the_verdict() {
     let (on_existing, on_new, unschedulable) =
         (placed("ml/a", "node-a"), placed("ml/b", "gpu (new 1)"), unplaced("ml/c", "no"));
     let bound = PodFit { bound: true, ..on_existing.clone() };
-    let table: [(&[&PodFit], &str); 9] = [
+    let [rejected, unknown] =
+        [Verdict::Rejected, Verdict::Unknown].map(|verdict| PodFit { verdict, ..unschedulable.clone() });
+    let preempting = PodFit { verdict: Verdict::Preempts, preempts: vec!["ml/low".into()], ..on_existing.clone() };
+    let stateful = PodFit { name: Some("db-0".into()), ..on_existing.clone() };
+    let table: [(&[&PodFit], &str); 16] = [
+        (&[&stateful], "ml/db-0 fits on node-a"),
+        (&[&rejected], "ml/c would be rejected by the API server"),
+        (&[&unknown], "ml/c cannot be checked"),
+        (&[&preempting], "ml/a fits on node-a by preempting 1 pod"),
+        (&[&unknown, &unknown], "None of 2 pods is known to fit; 2 cannot be checked"),
+        (&[&on_existing, &rejected], "1 of 2 pods fits on existing nodes; 1 would be rejected by the API server"),
+        (&[&on_existing, &preempting], "All 2 pods fit on existing nodes; 1 by preempting other pods"),
         (&[], "No pods to schedule"),
         (&[&on_existing], "ml/a fits on node-a"),
         (&[&bound], "ml/a is already on node-a"),
@@ -103,4 +121,52 @@ fn groups_beyond_the_limit_are_counted() {
     let text = text((0..10_000).map(pod).collect());
     assert!(text.lines().count() < 70, "{text}");
     assert!(text.contains("Cannot schedule 4992 more pods") && text.contains("and 4980 more pods"), "{text}");
+}
+
+#[test]
+fn headline_is_qualified_and_warnings_follow_it() {
+    let uncounted = "; some kinds in the manifests were not counted";
+    let table = [
+        (0, WarningReason::KindNotCounted, "No pods were counted", uncounted),
+        (1, WarningReason::KindNotCounted, "ml/a fits on node-a", uncounted),
+        (2, WarningReason::KindNotCounted, "2 counted pods fit on existing nodes", uncounted),
+        (1, WarningReason::OtherScheduler, "ml/a fits on node-a", "; this is uncertain, see the warnings"),
+        (1, WarningReason::AssumedSetting, "ml/a fits on node-a", ""),
+    ];
+    for (count, reason, verdict, caveat) in table {
+        let pods = vec![PodFit { devices: Vec::new(), ..placed("ml/a", "node-a") }; count];
+        let text = render(&FitReport { pods, warnings: vec![Warning::new(reason, "Why.")], ..FitReport::default() });
+        assert!(text.starts_with(&format!("{verdict}{caveat}\n\nWarnings\n  - Why.\n")), "{text}");
+    }
+}
+
+#[test]
+fn rejections_preemptions_and_workloads_have_sections() {
+    let pod = |number: usize| match number {
+        ..100 => PodFit { verdict: Verdict::Rejected, ..unplaced(&format!("ml/web-{number}"), "over quota") },
+        _ => PodFit {
+            verdict: Verdict::Preempts,
+            preempts: vec![format!("ml/low-{number}")],
+            ..placed(&format!("ml/train-{number}"), "node-a")
+        },
+    };
+    let claim = WorkloadClaim { name: "data".into(), request: Some("1Gi".into()), ..WorkloadClaim::default() };
+    let workload = WorkloadRequests {
+        kind: "RayCluster".into(),
+        namespace: "ml".into(),
+        name: "llm".into(),
+        role: Some("head".into()),
+        pods: 200,
+        requests: [("cpu".to_owned(), "2".to_owned())].into(),
+        claims: vec![claim],
+    };
+    let pods = (0..200).map(pod).collect();
+    let text = render(&FitReport { pods, workloads: vec![workload], ..FitReport::default() });
+    for expected in [
+        "The API server would reject ml/web-0 and 99 more",
+        "ml/train-100 and 99 more  ml/low-100, ml/low-101, ml/low-102 and 97 more",
+        "RayCluster ml/llm (head)  200   cpu 2, claim data (1Gi)",
+    ] {
+        assert!(text.contains(expected) && text.lines().count() < 20, "{expected}: {text}");
+    }
 }

@@ -1,88 +1,110 @@
-//! Simulates the defaulting and admission plugins that the API server applies to a new pod.
+//! Simulates the defaulting, validation and admission plugins that the API server applies to a new pod.
+
+mod claims;
+mod classes;
+mod existing_usage;
+mod limit_ranges;
+mod quota;
+mod usage;
+mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::objects::{Container, Kind, LimitRange, PodSpec, PriorityClass, Resources, RuntimeClass};
+pub(crate) use quota::{Creation, Quotas};
 
-/// Built-in PriorityClasses (`pkg/apis/scheduling/v1/helpers.go`).
-const SYSTEM_PRIORITIES: [(&str, i32); 2] =
-    [("system-node-critical", 2_000_001_000), ("system-cluster-critical", 2_000_000_000)];
+use super::Builder;
+use crate::objects::{
+    Container, Kind, LimitRange, Meta, Object, PodSpec, PriorityClass, ResourceQuota, Resources, RuntimeClass,
+};
+use crate::reason::{Reason, ReasonDetail};
+use usage::Usage;
 
 /// The objects that admission plugins read.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Admission {
     /// By namespace, then by name.
     pub(super) limit_ranges: BTreeMap<String, BTreeMap<String, LimitRange>>,
+    /// By namespace, then by name.
+    pub(super) quotas: BTreeMap<String, BTreeMap<String, ResourceQuota>>,
     pub(super) runtime_classes: BTreeMap<String, RuntimeClass>,
     pub(super) priority_classes: BTreeMap<String, PriorityClass>,
     /// Kinds that could affect at least one admitted pod.
     pub(super) needed: BTreeSet<Kind>,
+    /// Objects that a new pod requires and that may exist, because their kind was not read.
+    pub(super) unverified: BTreeSet<(Kind, String)>,
+    /// Whether a new pod uses each claim that does not exist yet, by kind, namespace and name.
+    new_claims: BTreeMap<(Kind, String, String), bool>,
 }
 
 impl Admission {
-    /// Applies defaults and admission plugins to a pod that is created in `namespace`.
+    /// Applies defaults and mutating admission plugins to a pod that is created in `namespace`.
     pub(super) fn admit(&mut self, namespace: &str, spec: &mut PodSpec) {
         apply_defaults(spec);
         self.apply_limit_ranges(namespace, spec);
         self.add_runtime_class(spec);
         self.add_priority(spec);
     }
+}
 
-    /// Applies LimitRange defaults. For each resource, the first range wins (`plugin/pkg/admission/limitranger`).
-    fn apply_limit_ranges(&mut self, namespace: &str, spec: &mut PodSpec) {
-        let lacks_requests = |container: &mut Container| {
-            ["cpu", "memory"].iter().any(|name| !container.resources.requests.contains_key(*name))
-        };
-        if containers(spec).any(lacks_requests) {
-            self.needed.insert(Kind::LimitRange);
-        }
-        let ranges = self.limit_ranges.get(namespace).into_iter().flat_map(BTreeMap::values);
-        for item in ranges.flat_map(|range| &range.spec.limits).filter(|item| item.type_ == "Container") {
-            // Each field is the fallback for the previous one
-            // (`pkg/apis/core/v1/defaults.go`, `SetDefaults_LimitRangeItem`).
-            for amounts in [&item.default_request, &item.default, &item.max, &item.min] {
-                containers(spec).for_each(|container| insert_missing(&mut container.resources.requests, amounts));
+impl Builder {
+    /// Returns an object from a manifest as the API server would store it. Call this before adding the object.
+    pub(super) fn admit_object(&mut self, mut object: Object) -> Object {
+        let key = (object.metadata().namespace.clone(), object.metadata().name.clone());
+        let is_new_claim = match &mut object {
+            Object::PersistentVolumeClaim(_) => !self.storage.claims.contains_key(&format!("{}/{}", key.0, key.1)),
+            Object::ResourceClaim(_) => !self.devices.claims.contains_key(&key),
+            Object::ResourceQuota(quota) => {
+                let existing = self.admission.quotas.get(&key.0).and_then(|quotas| quotas.get(&key.1));
+                let scopes = (&quota.spec.scopes, &quota.spec.scope_selector);
+                let existing = existing.filter(|old| (&old.spec.scopes, &old.spec.scope_selector) == scopes);
+                quota.status = existing.map(|old| old.status.clone()).unwrap_or_default();
+                false
             }
-        }
-    }
-
-    /// Applies the RuntimeClass's overhead and scheduling constraints (`plugin/pkg/admission/runtimeclass`).
-    fn add_runtime_class(&mut self, spec: &mut PodSpec) {
-        if spec.runtime_class_name.is_empty() {
-            return;
-        }
-        self.needed.insert(Kind::RuntimeClass);
-        let Some(class) = self.runtime_classes.get(&spec.runtime_class_name) else { return };
-        insert_missing(&mut spec.overhead, &class.overhead.pod_fixed);
-        for (key, value) in &class.scheduling.node_selector {
-            spec.node_selector.entry(key.clone()).or_insert_with(|| value.clone());
-        }
-        spec.tolerations.extend(class.scheduling.tolerations.iter().cloned());
-    }
-
-    /// Resolves the pod's priority. If several classes are the default, the lowest wins
-    /// (`plugin/pkg/admission/priority`).
-    fn add_priority(&mut self, spec: &mut PodSpec) {
-        let name = &*spec.priority_class_name;
-        let system_priority = SYSTEM_PRIORITIES.iter().find(|(other, _)| *other == name).map(|(_, value)| *value);
-        if system_priority.is_none() && !name.is_empty() {
-            self.needed.insert(Kind::PriorityClass);
-        }
-        let applies = |class: &&PriorityClass| match name {
-            "" => class.global_default,
-            _ => class.metadata.name == name,
+            _ => false,
         };
-        let class_priority = self.priority_classes.values().filter(applies).map(|class| class.value).min();
-        if spec.priority == 0 {
-            spec.priority = system_priority.or(class_priority).unwrap_or_default();
+        if is_new_claim {
+            self.admission.new_claims.insert((object.kind(), key.0, key.1), false);
         }
+        object
     }
+
+    /// Admits a new pod, and runs the checks that do not depend on other new pods. [`Quotas::create`] runs the rest.
+    pub(super) fn review_pod(&mut self, meta: &Meta, spec: &mut PodSpec) -> Creation {
+        let namespace = &meta.namespace;
+        self.admission.needed.extend([Kind::LimitRange, Kind::ResourceQuota]);
+        let as_written = validation::problem(spec).map(|message| rejection(Reason::InvalidResources, message));
+        let as_written = as_written.or_else(|| self.admission.class_rejection(&self.read_kinds, spec));
+        self.admission.admit(namespace, spec);
+        let rejection = as_written
+            .or_else(|| self.admission.limit_range_rejection(namespace, spec))
+            .or_else(|| self.claim_rejection(meta, spec));
+        Creation { rejection, ..self.creation(meta, spec) }
+    }
+
+    /// Returns the request that created an existing pod from this template.
+    pub(super) fn existing_pod_creation(&mut self, meta: &Meta, spec: &mut PodSpec) -> Creation {
+        self.admission.admit(&meta.namespace, spec);
+        self.creation(meta, spec)
+    }
+
+    fn creation(&self, meta: &Meta, spec: &PodSpec) -> Creation {
+        let mut usages = Vec::new();
+        if self.admission.quotas.contains_key(&meta.namespace) {
+            usages.push(Usage::of_pod(spec));
+            usages.extend(self.claim_usages(meta, spec));
+        }
+        Creation { namespace: meta.namespace.clone(), rejection: None, usages }
+    }
+}
+
+fn rejection(reason: Reason, message: String) -> ReasonDetail {
+    ReasonDetail { reason, message }
 }
 
 /// Applies API defaults for requests and host ports (`pkg/apis/core/v1/defaults.go`, `SetDefaults_Pod`).
 fn apply_defaults(spec: &mut PodSpec) {
     let uses_host_network = spec.host_network;
-    for container in containers(spec) {
+    for container in containers_mut(spec) {
         insert_missing(&mut container.resources.requests, &container.resources.limits);
         for port in container.ports.iter_mut().filter(|port| uses_host_network && port.host_port == 0) {
             port.host_port = port.container_port;
@@ -93,7 +115,11 @@ fn apply_defaults(spec: &mut PodSpec) {
     insert_missing(&mut spec.resources.requests, &limits);
 }
 
-fn containers(spec: &mut PodSpec) -> impl Iterator<Item = &mut Container> {
+fn containers(spec: &PodSpec) -> impl Iterator<Item = &Container> {
+    spec.containers.iter().chain(&spec.init_containers)
+}
+
+fn containers_mut(spec: &mut PodSpec) -> impl Iterator<Item = &mut Container> {
     spec.containers.iter_mut().chain(&mut spec.init_containers)
 }
 

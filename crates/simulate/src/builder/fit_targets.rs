@@ -1,6 +1,12 @@
 //! Selects the pods that `fit` evaluates, and adds the missing DaemonSet pods that are scheduled before them.
 
+mod targets;
+mod workloads;
+
 use std::collections::{HashMap, HashSet};
+
+pub(crate) use targets::{Target, Targets};
+pub use workloads::{WorkloadClaim, WorkloadRequests};
 
 use super::Builder;
 use super::pod::PodEntry;
@@ -12,6 +18,7 @@ use crate::ids::{IdVec, NodeId};
 use crate::names::Name;
 use crate::not_found::NotFound;
 use crate::objects::{self, DaemonSet, Expression, NodeTerm, Pod, PodSpec};
+use targets::{Origins, unverified_warning};
 
 /// The only node field that `matchFields` supports.
 const NODE_NAME: &str = "metadata.name";
@@ -46,13 +53,31 @@ pub struct QueriedWorkload {
     pub unknown_because: Option<String>,
 }
 
+/// A DaemonSet from a manifest.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TargetDaemonSet {
+    /// An index into `Targets::details`.
+    target: u32,
+    scheduler_name: Name,
+    may_preempt: bool,
+    /// The API server rejects all of its pods.
+    is_invalid: bool,
+}
+
 impl Builder {
     /// Marks the existing pods that the query selects, and adds its new pods.
-    pub(crate) fn add_fit_targets(&mut self, query: FitQuery) -> Result<(), NotFound> {
-        let FitQuery { named, pods, daemon_sets, has_manifests } = query;
+    pub(crate) fn add_fit_targets(&mut self, query: FitQuery) -> Result<Targets, NotFound> {
+        let FitQuery { named, pods, daemon_sets, has_manifests, workloads } = query;
+        let metadata = pods.iter().map(|pod| &pod.metadata).chain(daemon_sets.iter().map(|set| &set.metadata));
+        let (quotas, warnings) = self.current_quotas(&metadata.map(|meta| meta.namespace.as_str()).collect());
+        let described = workloads.iter().map(WorkloadRequests::from).collect();
+        let mut targets = Targets { details: Vec::new(), workloads: described, quotas, warnings };
         if named.is_empty() && pods.is_empty() && daemon_sets.is_empty() && !has_manifests {
-            let pending = self.pods.iter_mut().filter(|pod| !pod.node.is_some() && !pod.is_terminating);
-            pending.for_each(|pod| pod.fit_target = FitTarget::Yes);
+            for index in 0..self.pods.len() {
+                if !self.pods[index].node.is_some() && !self.pods[index].is_terminating {
+                    self.select_existing_pod(index, &mut targets);
+                }
+            }
         }
         for (namespace, name) in &named {
             let index = self.pod_index(namespace, name).ok_or_else(|| {
@@ -61,42 +86,93 @@ impl Builder {
                      with -f"
                 ))
             })?;
-            self.pods[index].fit_target = FitTarget::Yes;
+            self.select_existing_pod(index, &mut targets);
         }
-        for pod in pods {
-            self.add_new_target(pod);
-        }
-        for mut set in daemon_sets {
-            let meta = &mut set.metadata;
-            meta.deletion_timestamp = None;
-            let key = (self.names.intern(&meta.namespace), self.names.intern(&meta.name));
-            // The new DaemonSet's pods replace the existing ones.
-            let old = self.pods.iter_mut().filter(|pod| pod.kind == Kind::Daemon && (pod.namespace, pod.owner) == key);
-            for pod in old {
-                pod.is_gone = true;
-                for generated_claim in
-                    pod.claim_names.iter().filter(|claim| claim.for_replacement_pod() != Some(**claim))
-                {
-                    self.devices
-                        .claims
-                        .remove(&(meta.namespace.clone(), self.names.text(generated_claim.claim).to_owned()));
-                }
+        let origins = Origins::new(&workloads);
+        let mut is_described = vec![false; workloads.len()];
+        for mut pod in pods {
+            let mut target = origins.of_pod(&pod.metadata);
+            target.creation = Some(self.review_pod(&pod.metadata, &mut pod.spec));
+            if let Some(index) = target.workload.filter(|index| !is_described[*index]) {
+                self.describe_workload(&mut targets.workloads[index], &pod.metadata, &pod.spec);
+                is_described[index] = true;
             }
-            self.target_daemon_sets.push(key);
-            self.daemon_sets.insert((meta.namespace.clone(), meta.name.clone()), set);
+            self.add_new_pod(pod, targets.push(target));
         }
-        Ok(())
+        for set in daemon_sets {
+            let target = origins.of_daemon_set(&set.metadata);
+            self.add_target_daemon_set(set, target, &mut targets);
+        }
+        self.count_unused_claims(&mut targets.quotas);
+        let unverified = self.admission.unverified.iter();
+        targets.warnings.extend(unverified.map(|(kind, name)| unverified_warning(*kind, name)));
+        Ok(targets)
     }
 
-    fn add_new_target(&mut self, mut pod: Pod) {
+    fn select_existing_pod(&mut self, index: usize, targets: &mut Targets) {
+        let pod = &mut self.pods[index];
+        let name = Some(self.names.text(pod.name).to_owned());
+        let unscheduled = self.unscheduled.get(&(pod.namespace, pod.name)).cloned();
+        pod.fit_target = FitTarget::Yes;
+        pod.target = Some(targets.push(Target { name, unscheduled, ..Target::default() }));
+    }
+
+    /// Adds a pod after admission. `target` is its index in `Targets::details`.
+    fn add_new_pod(&mut self, mut pod: Pod, target: u32) {
         // The manifest may be `kubectl get` output for a running pod.
         let meta = &mut pod.metadata;
         (meta.creation_timestamp, meta.deletion_timestamp) = (None, None);
         pod.status = objects::PodStatus::default();
-        self.admission.admit(&meta.namespace, &mut pod.spec);
         pin_to_node_name(&mut pod.spec);
-        let entry = self.entry(&pod);
-        self.pods.extend(entry.map(|entry| PodEntry { fit_target: FitTarget::Yes, is_pending: true, ..entry }));
+        if let Some(entry) = self.entry(&pod) {
+            self.pods.push(PodEntry { fit_target: FitTarget::Yes, target: Some(target), is_pending: true, ..entry });
+        }
+    }
+
+    fn add_target_daemon_set(&mut self, mut set: DaemonSet, mut target: Target, targets: &mut Targets) {
+        set.metadata.deletion_timestamp = None;
+        let (meta, mut spec) = (&set.metadata, set.spec.template.spec.clone());
+        let creation = self.review_pod(meta, &mut spec);
+        if let Some(index) = target.workload {
+            self.describe_workload(&mut targets.workloads[index], meta, &spec);
+        }
+        let (key, is_invalid) = ((meta.namespace.clone(), meta.name.clone()), creation.is_invalid());
+        let owner = (self.names.intern(&meta.namespace), self.names.intern(&meta.name));
+        if !is_invalid {
+            // The replaced pods free their quota. Without their DaemonSet, assume that they equal the new pods.
+            let old_spec = self.daemon_sets.get(&key).map(|old| old.spec.template.spec.clone());
+            let old = old_spec.map(|mut old_spec| self.existing_pod_creation(meta, &mut old_spec));
+            let count = self.remove_daemon_pods(owner);
+            targets.quotas.release(old.as_ref().unwrap_or(&creation), count);
+        }
+        target.creation = Some(creation);
+        let daemon_set = TargetDaemonSet {
+            target: targets.push(target),
+            scheduler_name: self.names.intern_nonempty(spec.other_scheduler()),
+            may_preempt: spec.may_preempt(),
+            is_invalid,
+        };
+        self.target_daemon_sets.insert(owner, daemon_set);
+        self.daemon_sets.insert(key, set);
+    }
+
+    /// Removes the pods of a DaemonSet and their generated ResourceClaims. Returns the number of pods.
+    fn remove_daemon_pods(&mut self, owner: (Name, Name)) -> usize {
+        let mut count = 0;
+        for pod in self.pods.iter_mut().filter(|pod| pod.kind == Kind::Daemon && (pod.namespace, pod.owner) == owner) {
+            count += usize::from(!pod.is_gone);
+            pod.is_gone = true;
+            for generated in pod.claim_names.iter().filter(|claim| claim.for_replacement_pod() != Some(**claim)) {
+                let [namespace, name] = [owner.0, generated.claim].map(|name| self.names.text(name).to_owned());
+                self.devices.claims.remove(&(namespace, name));
+            }
+        }
+        count
+    }
+
+    /// Returns whether the API server rejects all pods of a DaemonSet, so that they use no capacity on new nodes.
+    pub(super) fn is_invalid_daemon_set(&self, daemon: &Daemon) -> bool {
+        self.target_daemon_sets.get(&(daemon.namespace, daemon.name)).is_some_and(|set| set.is_invalid)
     }
 
     /// Adds a pending pod for each node that should run a DaemonSet pod but does not.
@@ -121,12 +197,13 @@ impl Builder {
             }
         }
         for daemon in daemons.iter().filter(|daemon| !daemon.is_inferred) {
-            let is_target = self.target_daemon_sets.contains(&(daemon.namespace, daemon.name));
+            let target = self.target_daemon_sets.get(&(daemon.namespace, daemon.name)).copied();
             let wanted = daemon.nodes(&self.names, &self.shapes, selection);
-            let lacks_pod =
-                |node: &NodeId| !existing.contains(&(daemon.namespace, daemon.name, Some(nodes[*node].name)));
+            let lacks_pod = |node: &NodeId| {
+                target.is_some() || !existing.contains(&(daemon.namespace, daemon.name, Some(nodes[*node].name)))
+            };
             for (count, node) in (1..).zip(wanted.iter().filter(lacks_pod)) {
-                let (name, target) = if is_target {
+                let (name, fit_target) = if target.is_some() {
                     let name = format!("{}-{count}", self.names.text(daemon.name));
                     (self.names.intern(&name), FitTarget::Yes)
                 } else {
@@ -137,7 +214,10 @@ impl Builder {
                     priority: daemon.priority,
                     claim_names: daemon.claim_names.clone(),
                     only_on: Some(node),
-                    fit_target: target,
+                    fit_target,
+                    target: target.map(|set| set.target),
+                    scheduler_name: target.map_or(Name::NONE, |set| set.scheduler_name),
+                    may_preempt: target.is_none_or(|set| set.may_preempt),
                     ..PodEntry::pending(daemon.namespace, name, daemon.shape, Kind::Daemon)
                 });
             }

@@ -36,8 +36,12 @@ pub(super) struct PodEntry {
     pub(super) drain: DrainFacts,
     pub(super) cost: f64,
     pub(super) priority: i32,
+    pub(super) may_preempt: bool,
+    pub(super) scheduler_name: Name,
+    pub(super) nominated_node: Name,
     pub(super) gate: Name,
     pub(super) fit_target: FitTarget,
+    pub(super) target: Option<u32>,
     pub(super) only_on: Option<NodeId>,
     pub(super) claim_names: Box<[ClaimName]>,
     pub(super) claims: Box<[Name]>,
@@ -67,8 +71,12 @@ impl PodEntry {
             drain: DrainFacts::NONE,
             cost: 0.0,
             priority: 0,
+            may_preempt: true,
+            scheduler_name: Name::NONE,
+            nominated_node: Name::NONE,
             gate: Name::NONE,
             fit_target: FitTarget::No,
+            target: None,
             only_on: None,
             claim_names: Box::default(),
             claims: Box::default(),
@@ -91,19 +99,14 @@ impl PodEntry {
         let is_unschedulable = condition("PodScheduled").is_some_and(|condition| condition.reason == "Unschedulable");
         let is_bound = !spec.node_name.is_empty();
         let needs_no_new_node = matches!(kind, Kind::Daemon | Kind::Static) || !status.nominated_node_name.is_empty();
-        let claims =
-            spec.volumes.iter().filter_map(|volume| match (&volume.persistent_volume_claim, &volume.ephemeral) {
-                (Some(claim), _) => Some(claim.claim_name.clone()),
-                // The name that the ephemeral volume controller gives the PersistentVolumeClaim.
-                (None, Some(_)) => Some(format!("{}-{}", meta.name, volume.name)),
-                (None, None) => None,
-            });
         let mut intern = |text: &str| names.intern_nonempty(text);
         Some(Self {
             namespace: intern(&meta.namespace),
             name: intern(&meta.name),
             uid: intern(&meta.uid),
             node: intern(&spec.node_name),
+            scheduler_name: intern(spec.other_scheduler()),
+            nominated_node: intern(&status.nominated_node_name),
             owner: owner.map_or(Name::NONE, |owner| intern(&owner.name)),
             do_not_disrupt: meta.annotation(belay_core::do_not_disrupt::DO_NOT_DISRUPT).map_or(Name::NONE, &mut intern),
             not_safe_to_evict: meta
@@ -120,14 +123,31 @@ impl PodEntry {
             is_unready: condition("Ready").is_some_and(|condition| condition.status == "False"),
             cost: eviction_cost(meta, spec.priority),
             priority: spec.priority,
+            may_preempt: spec.may_preempt(),
             gate: spec.scheduling_gates.first().map_or(Name::NONE, |gate| names.intern(&gate.name)),
             fit_target: FitTarget::No,
+            target: None,
             only_on: None,
             drain: drain_facts(names, pod),
             claim_names: ClaimName::all(names, pod),
-            claims: claims.map(|name| names.intern(&name)).collect(),
+            claims: volume_claim_names(meta, spec).map(|name| names.intern(&name)).collect(),
             is_gone: false,
         })
+    }
+}
+
+/// Returns the names of a pod's PersistentVolumeClaims.
+pub(super) fn volume_claim_names(meta: &objects::Meta, spec: &objects::PodSpec) -> impl Iterator<Item = String> {
+    spec.volumes.iter().filter_map(move |volume| volume_claim_name(meta, volume))
+}
+
+/// Returns the name of the PersistentVolumeClaim behind a volume of the pod, if it has one.
+pub(super) fn volume_claim_name(meta: &objects::Meta, volume: &objects::Volume) -> Option<String> {
+    match (&volume.persistent_volume_claim, &volume.ephemeral) {
+        (Some(claim), _) => Some(claim.claim_name.clone()),
+        // The name that the ephemeral volume controller gives the PersistentVolumeClaim.
+        (None, Some(_)) => Some(format!("{}-{}", meta.name, volume.name)),
+        (None, None) => None,
     }
 }
 

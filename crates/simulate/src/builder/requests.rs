@@ -2,7 +2,7 @@
 
 use std::borrow::Borrow;
 
-use crate::objects::{Container, Pod, PodSpec, Resources};
+use crate::objects::{Container, ContainerResources, Pod, PodSpec, Resources};
 use crate::quantity::Quantity;
 
 /// Returns a pod's effective requests. During a resize, this is the maximum of the desired, allocated and actual values.
@@ -36,14 +36,51 @@ pub(crate) fn for_spec(spec: &PodSpec) -> Resources {
     with_pod_level(aggregate_containers(spec, |container| Some(container.resources.requests.clone())), spec)
 }
 
-fn with_pod_level(mut requests: Resources, spec: &PodSpec) -> Resources {
-    // Pod-level requests support only these resources.
-    let is_pod_level = |name: &str| matches!(name, "cpu" | "memory") || name.starts_with("hugepages-");
-    for (name, amount) in spec.resources.requests.iter().filter(|(name, _)| is_pod_level(name)) {
-        requests.insert(name.clone(), *amount);
+/// Returns the effective limits of a new pod (`PodLimits`). Overhead is only added to the limits that are set.
+pub(super) fn limits_for_spec(spec: &PodSpec) -> Resources {
+    let mut limits = pod_totals(spec).limits;
+    for (name, limit) in limits.iter_mut().filter(|(_, limit)| **limit != Quantity::ZERO) {
+        *limit += spec.overhead.get(name).copied().unwrap_or_default();
     }
+    limits
+}
+
+/// Returns the requests and limits of a pod without its overhead.
+pub(super) fn pod_totals(spec: &PodSpec) -> ContainerResources {
+    let mut totals = container_totals(spec);
+    override_with(&mut totals.requests, &spec.resources.requests);
+    override_with(&mut totals.limits, &spec.resources.limits);
+    totals
+}
+
+/// Returns the peak requests and limits of a pod's containers.
+pub(super) fn container_totals(spec: &PodSpec) -> ContainerResources {
+    ContainerResources {
+        requests: aggregate_containers(spec, |container| Some(container.resources.requests.clone())),
+        limits: aggregate_containers(spec, |container| Some(container.resources.limits.clone())),
+    }
+}
+
+/// Returns whether `spec.resources` supports the resource.
+pub(super) fn is_pod_level(name: &str) -> bool {
+    matches!(name, "cpu" | "memory") || name.starts_with("hugepages-")
+}
+
+/// Returns whether this is an extended resource (`pkg/apis/core/helper/helpers.go`, `IsExtendedResourceName`).
+pub(crate) fn is_extended(name: &str) -> bool {
+    name.contains('/') && !name.contains("kubernetes.io/")
+}
+
+fn with_pod_level(mut requests: Resources, spec: &PodSpec) -> Resources {
+    override_with(&mut requests, &spec.resources.requests);
     add(&mut requests, &spec.overhead);
     requests
+}
+
+fn override_with(totals: &mut Resources, pod_level: &Resources) {
+    for (name, amount) in pod_level.iter().filter(|(name, _)| is_pod_level(name)) {
+        totals.insert(name.clone(), *amount);
+    }
 }
 
 fn aggregate_containers<R: Borrow<Resources>>(
@@ -72,13 +109,13 @@ fn aggregate_containers<R: Borrow<Resources>>(
     total
 }
 
-fn add(total: &mut Resources, more: &Resources) {
+pub(super) fn add(total: &mut Resources, more: &Resources) {
     for (name, amount) in more {
         *total.entry(name.clone()).or_insert(Quantity::ZERO) += *amount;
     }
 }
 
-fn raise_to(total: &mut Resources, to: &Resources) {
+pub(super) fn raise_to(total: &mut Resources, to: &Resources) {
     for (name, amount) in to {
         let entry = total.entry(name.clone()).or_insert(*amount);
         *entry = (*entry).max(*amount);

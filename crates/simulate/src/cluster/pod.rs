@@ -41,10 +41,18 @@ pub(crate) struct Pod {
     /// The name of the owning DaemonSet, if any.
     pub(crate) owner: Name,
     pub(crate) priority: i32,
+    /// The `preemptionPolicy` is not `Never`.
+    pub(crate) may_preempt: bool,
+    /// [`Name::NONE`] for the default scheduler.
+    pub(crate) scheduler_name: Name,
+    /// `status.nominatedNodeName`, or [`Name::NONE`].
+    pub(crate) nominated_node: Name,
     pub(crate) created: Option<Timestamp>,
     /// The first scheduling gate.
     pub(crate) gate: Name,
     pub(crate) fit_target: FitTarget,
+    /// An index into `Targets::details`, if `fit` reports the pod.
+    pub(crate) target: Option<u32>,
     /// The only node that the pod can run on, for a DaemonSet pod that does not exist yet.
     pub(crate) only_on: Option<NodeId>,
     /// References to ResourceClaims.

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use belay_core::labels::ZONE;
 
-use super::{FitReport, FreshNode, FreshNodes, PodFit, PodResult};
+use super::{FitReport, FreshNode, FreshNodes, PodFit, PodResult, warnings};
+use crate::builder::Targets;
+use crate::cluster::Cluster;
 use crate::cluster::claims::{AllocatedDevices, MAX_RESERVATIONS};
 use crate::cluster::requirement::Requirement;
-use crate::cluster::{Cluster, FitTarget};
 use crate::fresh::output::{self, AllocatedDevice, Unpredictable, allocated};
 use crate::fresh::{NewNode, price};
 use crate::ids::{PodId, PoolId};
@@ -29,14 +30,23 @@ pub(super) fn describe(
     scheduler: &Scheduler<'_>,
     queue: &[PodId],
     results: &HashMap<PodId, PodResult>,
+    targets: Targets,
 ) -> FitReport {
+    let (mut all_warnings, pod_warnings) =
+        (scheduler.warnings(), warnings::warnings(cluster, queue, results, &targets));
+    let Targets { details, mut workloads, warnings: admission_warnings, .. } = targets;
+    all_warnings.extend(admission_warnings.into_iter().chain(pod_warnings));
+    all_warnings.sort_by_key(|warning| warning.reason);
     let mut counts: HashMap<PoolId, usize> = HashMap::new();
     let new_nodes: Vec<NamedNode<'_>> =
         scheduler.new_nodes.iter().map(|node| name_new_node(cluster, node, &mut counts)).collect();
     let grants: HashMap<PodId, &Grant> = scheduler.grants().iter().map(|(pod, grant)| (*pod, grant)).collect();
     let mut unpredictable = unpredictable_daemons(cluster, scheduler, &new_nodes, results);
-    let reported = queue.iter().filter(|pod| cluster.pods[**pod].fit_target == FitTarget::Yes);
-    let pods = reported.filter_map(|pod_id| {
+    let pods = queue.iter().filter_map(|pod_id| {
+        let target = &details[cluster.pods[*pod_id].target? as usize];
+        if let Some(index) = target.workload {
+            workloads[index].pods += 1;
+        }
         let (result, pod) = (results.get(pod_id)?, cluster.pod_name(*pod_id));
         let on = result.placement.map(|placement| match placement {
             Placement::Node(node) => cluster.node_name(node).to_owned(),
@@ -54,6 +64,10 @@ pub(super) fn describe(
             };
             because.push(Because { reason, nodes: None, example: None, node_pool: Some(pool.to_owned()), message });
         }
+        if let Some(undecidable) = &result.undecidable {
+            add_advice(&mut because, undecidable);
+        }
+        let preempts = result.victims.iter().map(|victim| cluster.pod_name(*victim)).collect();
         let bound = cluster.pods[*pod_id].node.is_some();
         let devices = match grants.get(pod_id) {
             Some(grant) => granted_devices(cluster, *pod_id, grant, &new_nodes, results),
@@ -61,14 +75,30 @@ pub(super) fn describe(
             None => Vec::new(),
         };
         let (because, pending_because) = if on.is_some() { (Vec::new(), because) } else { (because, Vec::new()) };
-        Some(PodFit { pod, fits: on.is_some(), on, bound, devices, because, pending_because })
+        let (name, verdict, fits) = (target.name.clone(), result.verdict, on.is_some());
+        Some(PodFit { pod, name, verdict, fits, on, bound, preempts, devices, because, pending_because })
     });
     let pods: Vec<PodFit> = pods.collect();
     FitReport {
         pods,
+        warnings: all_warnings,
+        workloads,
         fresh_nodes: group_by_pool(new_nodes),
         unpredictable: unpredictable.into_iter().collect(),
         unread: unread::unread(cluster, QueryKind::Fit),
+    }
+}
+
+/// Adds what the input lacks to the reason that it makes uncertain, or otherwise as a reason of its own.
+fn add_advice(reasons: &mut Vec<Because>, advice: &Because) {
+    let is_affected = |other: &Because| {
+        other.node_pool == advice.node_pool
+            && (other.node_pool.is_some() || (other.reason, other.nodes) == (advice.reason, advice.nodes))
+    };
+    match reasons.iter_mut().find(|other| is_affected(other)) {
+        Some(other) if other.message.contains(&advice.message) => {}
+        Some(other) => other.message = format!("{}; {}", other.message, advice.message),
+        None => reasons.push(advice.clone()),
     }
 }
 

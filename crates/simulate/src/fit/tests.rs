@@ -1,6 +1,9 @@
+mod admission;
 mod devices;
 mod fresh;
 mod properties;
+mod quotas;
+mod verdicts;
 
 use serde_json::{Value, json};
 
@@ -129,7 +132,11 @@ fn manifest_pod_gets_admission_defaults() {
             bare.clone(),
             true,
         ),
-        (range(json!({"type": "Pod", "max": {"cpu": "5"}})), bare.clone(), true),
+        (
+            range(json!({"type": "Pod", "max": {"cpu": "5"}})),
+            json!({"containers": [{"name": "main"}, {"name": "proxy", "resources": {"limits": {"cpu": "1"}}}]}),
+            true,
+        ),
         (
             range(json!({"type": "Container", "defaultRequest": {"cpu": "1"}})),
             json!({"containers": [{"name": "main", "resources": {"limits": {"cpu": "5"}}}]}),

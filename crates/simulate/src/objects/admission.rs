@@ -1,10 +1,10 @@
-//! Objects that the API server's admission plugins read to set defaults on a new pod.
+//! Objects that the API server's admission plugins read to set defaults on a new pod, or to reject it.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Meta, Resources, Toleration, is_default, or_default};
+use super::{Meta, Resources, Toleration, allows_preemption, is_default, or_default};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitRange {
@@ -37,6 +37,8 @@ pub struct LimitRangeItem {
     /// The last fallback for `defaultRequest`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub min: Resources,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub max_limit_request_ratio: Resources,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,4 +77,7 @@ pub struct PriorityClass {
     /// Whether the class applies to pods without a `priorityClassName`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub global_default: bool,
+    /// Empty means `PreemptLowerPriority`.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "allows_preemption")]
+    pub preemption_policy: String,
 }

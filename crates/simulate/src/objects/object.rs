@@ -4,9 +4,10 @@ use serde::de::DeserializeSeed;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{
-    CsiDriver, CsiNode, DaemonSet, DeviceClass, DeviceTaintRule, Event, LimitRange, Meta, Namespace, Node, NodeClaim,
-    NodePool, PersistentVolume, PersistentVolumeClaim, Pod, PodDisruptionBudget, PriorityClass, ResourceClaim,
-    ResourceClaimTemplate, ResourceSlice, RuntimeClass, StorageClass, VolumeAttachment,
+    CsiDriver, CsiNode, CsiStorageCapacity, DaemonSet, DeviceClass, DeviceTaintRule, Event, LimitRange, Meta,
+    Namespace, Node, NodeClaim, NodePool, PersistentVolume, PersistentVolumeClaim, Pod, PodDisruptionBudget,
+    PriorityClass, ResourceClaim, ResourceClaimTemplate, ResourceQuota, ResourceSlice, RuntimeClass, StorageClass,
+    VolumeAttachment,
 };
 
 macro_rules! objects {
@@ -83,7 +84,9 @@ objects! {
     CsiNode(CsiNode) = "CSINode" of "storage.k8s.io",
     CsiDriver(CsiDriver) = "CSIDriver" of "storage.k8s.io",
     VolumeAttachment(VolumeAttachment) = "VolumeAttachment" of "storage.k8s.io",
+    CsiStorageCapacity(CsiStorageCapacity) = "CSIStorageCapacity" of "storage.k8s.io",
     Event(Event) = "Event" of "",
+    ResourceQuota(ResourceQuota) = "ResourceQuota" of "",
     LimitRange(LimitRange) = "LimitRange" of "",
     RuntimeClass(RuntimeClass) = "RuntimeClass" of "node.k8s.io",
     PriorityClass(PriorityClass) = "PriorityClass" of "scheduling.k8s.io",
@@ -92,4 +95,11 @@ objects! {
     ResourceClaimTemplate(ResourceClaimTemplate) = "ResourceClaimTemplate" of "resource.k8s.io",
     DeviceClass(DeviceClass) = "DeviceClass" of "resource.k8s.io",
     DeviceTaintRule(DeviceTaintRule) = "DeviceTaintRule" of "resource.k8s.io",
+}
+
+impl Kind {
+    /// Returns the kinds that a plan needs. Only `fit` needs the others, so the controller does not watch them.
+    pub fn for_plans() -> impl Iterator<Item = Self> {
+        Self::ALL.iter().copied().filter(|kind| !matches!(kind, Self::CsiStorageCapacity | Self::ResourceQuota))
+    }
 }

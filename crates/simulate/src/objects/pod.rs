@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::autoscaler_flags::FullContainer;
-use super::{Affinity, Condition, Meta, Resources, SpreadConstraint, is_default, or_default};
+use super::{Affinity, Meta, Resources, SpreadConstraint, allows_preemption, is_default, or_default};
 
 /// The pod conditions that are read. Their transition times are not used.
 pub const POD_CONDITIONS: [&str; 3] = ["PodScheduled", "Ready", "PodResizePending"];
@@ -48,6 +48,12 @@ pub struct PodSpec {
     pub priority: i32,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub priority_class_name: String,
+    /// Empty means `PreemptLowerPriority`.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "allows_preemption")]
+    pub preemption_policy: String,
+    /// Empty means `default-scheduler`.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default_scheduler")]
+    pub scheduler_name: String,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub runtime_class_name: String,
     /// If true, container ports are host ports.
@@ -61,6 +67,25 @@ pub struct PodSpec {
     pub resource_claims: Vec<Claim>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub termination_grace_period_seconds: Option<i64>,
+    /// Puts the pod in the `Terminating` scope of ResourceQuotas.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub active_deadline_seconds: Option<i64>,
+}
+
+impl PodSpec {
+    /// Returns the name of the pod's scheduler, or an empty string for kube-scheduler's default profile.
+    pub(crate) fn other_scheduler(&self) -> &str {
+        if is_default_scheduler(&self.scheduler_name) { "" } else { &self.scheduler_name }
+    }
+
+    /// Returns whether the pod can preempt pods of lower priority.
+    pub(crate) fn may_preempt(&self) -> bool {
+        allows_preemption(&self.preemption_policy)
+    }
+}
+
+fn is_default_scheduler(name: &str) -> bool {
+    matches!(name, "" | "default-scheduler")
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -211,8 +236,8 @@ pub struct ExtendedClaimStatus {
 pub struct PodStatus {
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub phase: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
-    pub conditions: Vec<Condition>,
+    #[serde(default, deserialize_with = "conditions", skip_serializing_if = "is_default")]
+    pub conditions: Vec<PodCondition>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub start_time: Option<Timestamp>,
     /// The node on which other pods are being preempted for this pod.
@@ -226,6 +251,39 @@ pub struct PodStatus {
     pub resource_claim_statuses: Vec<ClaimStatus>,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub extended_resource_claim_status: ExtendedClaimStatus,
+}
+
+/// One of a pod's `status.conditions`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PodCondition {
+    #[serde(rename = "type")]
+    pub type_: String,
+    /// `True`, `False` or `Unknown`.
+    pub status: String,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub reason: String,
+    /// The scheduler's explanation. Empty unless this is a false `PodScheduled` condition.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub message: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub last_transition_time: Option<Timestamp>,
+}
+
+impl PodCondition {
+    /// Returns whether the condition reports that the pod is not scheduled.
+    pub(crate) fn is_unscheduled(&self) -> bool {
+        self.type_ == "PodScheduled" && self.status == "False"
+    }
+}
+
+/// Deserializes a pod's conditions, and drops the messages that are not used.
+fn conditions<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<PodCondition>, D::Error> {
+    let mut conditions: Vec<PodCondition> = or_default(deserializer)?;
+    for condition in conditions.iter_mut().filter(|condition| !condition.is_unscheduled()) {
+        condition.message = String::new();
+    }
+    Ok(conditions)
 }
 
 /// The resources allocated to a container. They differ from its requests during an in-place resize.

@@ -6,12 +6,13 @@ use belay_core::{node_group, node_pool};
 use belay_simulate::objects::{Annotations, Kind};
 use serde_json::{Map, Value};
 
-use super::{Rename, autoscaler};
+use super::{Rename, autoscaler, quota};
 
 /// Fields whose values are times, quantities or Kubernetes keywords. A field that is in no list here contains a name.
-const KEYWORD_FIELDS: [&str; 36] = [
+const KEYWORD_FIELDS: &[&str] = &[
     "accessModes",
     "attacher",
+    "capacity",
     "consolidateAfter",
     "consolidationPolicy",
     "creationTimestamp",
@@ -26,6 +27,7 @@ const KEYWORD_FIELDS: [&str; 36] = [
     "lastTimestamp",
     "lastTransitionTime",
     "maxUnavailable",
+    "maximumVolumeSize",
     "medium",
     "minAvailable",
     "nodeAffinityPolicy",
@@ -33,17 +35,21 @@ const KEYWORD_FIELDS: [&str; 36] = [
     "nodes",
     "operator",
     "phase",
+    "preemptionPolicy",
     "protocol",
     "provisioner",
     "reason",
     "reasons",
     "restartPolicy",
     "schedule",
+    "scopeName",
+    "scopes",
     "startTime",
     "status",
     "type",
     "unhealthyPodEvictionPolicy",
     "volumeBindingMode",
+    "volumeMode",
     "whenUnsatisfiable",
     "group",
 ];
@@ -56,7 +62,7 @@ const KEY_FIELDS: [&str; 6] =
 const LABEL_FIELDS: [&str; 4] = ["annotations", "labels", "matchLabels", "nodeSelector"];
 
 /// Fields that map resource names to quantities.
-const QUANTITY_FIELDS: [&str; 11] = [
+const QUANTITY_FIELDS: [&str; 12] = [
     "allocatable",
     "allocatedResources",
     "capacity",
@@ -64,6 +70,7 @@ const QUANTITY_FIELDS: [&str; 11] = [
     "defaultRequest",
     "limits",
     "max",
+    "maxLimitRequestRatio",
     "min",
     "overhead",
     "podFixed",
@@ -185,10 +192,21 @@ pub(super) fn rename(kind: Kind, object: &mut Value, names: &mut dyn Rename) {
         Kind::Pod => static_pod_name(object, names).map(Value::from),
         _ => None,
     };
+    if kind == Kind::Pod {
+        remove_condition_messages(object);
+    }
     let preserved: &[&str] = if kind.group() == Kind::ResourceSlice.group() { &PRESERVED_DEVICE_FIELDS } else { &[] };
     rename_value(object, "", preserved, names);
     if let Some(name) = name {
         object["metadata"]["name"] = name;
+    }
+}
+
+/// Removes the scheduler's message from a pod. It is free text that can contain any name.
+fn remove_condition_messages(pod: &mut Value) {
+    let conditions = pod.pointer_mut("/status/conditions").and_then(Value::as_array_mut).into_iter().flatten();
+    for condition in conditions.filter_map(Value::as_object_mut) {
+        condition.remove("message");
     }
 }
 
@@ -222,6 +240,10 @@ fn rename_value(value: &mut Value, field: &str, preserved: &[&str], names: &mut 
         // A container's `requests` are quantities, but a ResourceClaim's are objects with names.
         Value::Object(map) if QUANTITY_FIELDS.contains(&field) && !map.contains_key("name") => {
             *map = std::mem::take(map).into_iter().map(|(name, amount)| (rename_key(&name, names), amount)).collect();
+        }
+        Value::Object(map) if matches!(field, "hard" | "used") => {
+            let amounts = std::mem::take(map).into_iter();
+            *map = amounts.map(|(name, amount)| (quota::rename_resource(&name, names), amount)).collect();
         }
         Value::Object(map) => rename_entries(map, field, preserved, names),
         _ => {}

@@ -88,3 +88,41 @@ fn groups_limits_and_autoscaler_verdicts_survive() {
     assert!(!text.contains("acme"), "{text}");
     assert_eq!(headline(&text), expected);
 }
+
+#[test]
+fn quotas_and_capacities_keep_their_meaning_and_scheduler_messages_are_removed() {
+    let hard = json!({"requests.cpu": "2", "count/pods": "3", "requests.nvidia.com/gpu": "4",
+        "requests.acme.com/fpga": "5", "count/widgets.acme.com": "6",
+        "acme-ssd.storageclass.storage.k8s.io/requests.storage": "7", "acme.deviceclass.resource.k8s.io/devices": "8"});
+    let scope = json!({"scopeName": "PriorityClass", "operator": "In", "values": ["acme-high"]});
+    let mut pending = pod("web", "acme", "", json!({"schedulerName": "acme", "preemptionPolicy": "Never"}));
+    pending["status"]["conditions"] =
+        json!([{"type": "PodScheduled", "status": "False", "message": "queue acme is full"}]);
+    let metadata = json!({"name": "acme", "namespace": "acme"});
+    let text = anonymised(&json!([
+        pending,
+        {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": metadata, "status": {"used": hard},
+            "spec": {"hard": hard, "scopes": ["NotBestEffort"], "scopeSelector": {"matchExpressions": [scope]}}},
+        {"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata,
+            "spec": {"limits": [{"type": "Pod", "maxLimitRequestRatio": {"memory": "9"}}]}},
+        {"apiVersion": "storage.k8s.io/v1", "kind": "CSIStorageCapacity", "metadata": metadata,
+            "storageClassName": "acme-ssd", "capacity": "11", "maximumVolumeSize": "10"},
+    ]));
+    assert!(!text.contains("acme") && !text.contains("is full"), "{text}");
+    let preserved = [
+        r#""requests.cpu":"2""#,
+        r#""count/pods":"3""#,
+        r#""requests.nvidia.com/gpu":"4""#,
+        r#".storageclass.storage.k8s.io/requests.storage":"7""#,
+        r#".deviceclass.resource.k8s.io/devices":"8""#,
+        r#""memory":"9""#,
+        r#""maximumVolumeSize":"10""#,
+        r#""capacity":"11""#,
+        r#""scopeName":"PriorityClass""#,
+        "NotBestEffort",
+        "Never",
+    ];
+    for expected in preserved {
+        assert!(text.contains(expected), "{expected}: {text}");
+    }
+}

@@ -1,0 +1,102 @@
+//! The ResourceQuota admission plugin (`k8s.io/apiserver/pkg/admission/plugin/resourcequota/controller.go`,
+//! `CheckRequest`).
+
+use std::collections::{BTreeMap, HashSet};
+
+use super::rejection;
+use super::usage::Usage;
+use crate::objects::ResourceQuota;
+use crate::quantity::{Quantity, format_amount};
+use crate::reason::{Reason, ReasonDetail};
+
+/// The request to create a pod and its new claims.
+#[derive(Clone, Debug)]
+pub(crate) struct Creation {
+    pub(super) namespace: String,
+    /// Why the API server rejects the pod or one of its claims, regardless of quotas.
+    pub(super) rejection: Option<ReasonDetail>,
+    /// Empty if the namespace has no quota.
+    pub(super) usages: Vec<Usage>,
+}
+
+impl Creation {
+    /// Returns whether the pod is rejected regardless of quotas.
+    pub(in crate::builder) fn is_invalid(&self) -> bool {
+        self.rejection.is_some()
+    }
+}
+
+/// The ResourceQuotas of the namespaces with new pods. Their `status.used` grows as pods are created.
+#[derive(Debug, Default)]
+pub(crate) struct Quotas {
+    pub(super) by_namespace: BTreeMap<String, Vec<ResourceQuota>>,
+    /// The namespace and subject of each shared claim that is already counted.
+    counted: HashSet<(String, String)>,
+}
+
+impl Quotas {
+    /// Counts a pod and its claims against their quotas. If any of them is rejected, nothing is counted.
+    pub(crate) fn create(&mut self, creation: &Creation) -> Result<(), ReasonDetail> {
+        let Creation { namespace, usages, .. } = creation;
+        if let Some(why) = &creation.rejection {
+            return Err(why.clone());
+        }
+        let key = |usage: &Usage| (namespace.clone(), usage.subject.clone());
+        let new: Vec<&Usage> =
+            usages.iter().filter(|usage| !usage.is_shared || !self.counted.contains(&key(usage))).collect();
+        for (index, usage) in new.iter().enumerate() {
+            let mut quotas = self.by_namespace.get(namespace).into_iter().flatten();
+            if let Some(message) = quotas.find_map(|quota| violation(quota, usage)) {
+                for earlier in &new[..index] {
+                    self.count(namespace, earlier, -1);
+                }
+                return Err(rejection(Reason::ResourceQuota, message));
+            }
+            self.count(namespace, usage, 1);
+        }
+        self.counted.extend(new.into_iter().filter(|usage| usage.is_shared).map(key));
+        Ok(())
+    }
+
+    /// Frees the quota of `pods` existing pods like the one in `creation`.
+    pub(in crate::builder) fn release(&mut self, creation: &Creation, pods: usize) {
+        for usage in creation.usages.iter().filter(|usage| !usage.is_shared) {
+            self.count(&creation.namespace, usage, -(pods as i64));
+        }
+    }
+
+    /// Adds `times` the usage to each quota whose scopes it matches.
+    pub(super) fn count(&mut self, namespace: &str, usage: &Usage, times: i64) {
+        let quotas = self.by_namespace.get_mut(namespace).into_iter().flatten();
+        for quota in quotas.filter(|quota| usage.is_in_scope(&quota.spec)) {
+            for (name, used) in &mut quota.status.used {
+                let change = usage.amounts.get(name).map_or(0, |amount| amount.milli().saturating_mul(times));
+                *used = (*used + Quantity::from_milli(change)).max(Quantity::ZERO);
+            }
+        }
+    }
+}
+
+/// Returns why a quota rejects an object. A resource that the object does not use can be over its quota.
+fn violation(quota: &ResourceQuota, usage: &Usage) -> Option<String> {
+    if !usage.is_in_scope(&quota.spec) {
+        return None;
+    }
+    let (quota_name, hard) = (&quota.metadata.name, &quota.spec.hard);
+    let omitted = usage.unspecified.iter().filter(|(name, _)| hard.contains_key(*name));
+    let omitted: Vec<String> = omitted.map(|(name, container)| format!("{name} for container {container}")).collect();
+    if !omitted.is_empty() {
+        return Some(format!("ResourceQuota {quota_name}: the pod must specify {}", omitted.join(", ")));
+    }
+    let exceeded = hard.iter().filter_map(|(name, limit)| {
+        let needed = usage.amounts.get(name).copied().filter(|needed| *needed > Quantity::ZERO)?;
+        let used = quota.status.used.get(name).copied().unwrap_or_default();
+        (used + needed > *limit).then(|| {
+            let [needed, used, limit] = [needed, used, *limit].map(|amount| format_amount(name, amount));
+            format!("{needed} {name} with {used} of {limit} already used")
+        })
+    });
+    let exceeded = exceeded.collect::<Vec<_>>().join(", and ");
+    (!exceeded.is_empty())
+        .then(|| format!("ResourceQuota {quota_name} is exceeded: {} needs {exceeded}", usage.subject))
+}

@@ -1,0 +1,164 @@
+//! What a new object counts against ResourceQuotas (`pkg/quota/v1/evaluator/core`: `pods.go`,
+//! `persistent_volume_claims.go` and `resource_claims.go`).
+
+use std::collections::BTreeMap;
+
+use super::containers;
+use crate::builder::requests::{self, add, is_extended, raise_to};
+use crate::objects::{
+    DeviceClass, Kind, PersistentVolumeClaim, PodSpec, ResourceClaimSpec, ResourceQuotaSpec, Resources,
+};
+use crate::quantity::Quantity;
+
+const ONE: Quantity = Quantity::from_units(1);
+
+/// The number of devices that `allocationMode: All` counts for (`k8s.io/api/resource/v1`, `AllocationResultsMaxSize`).
+const ALL_DEVICES: i64 = 32;
+
+/// The prefix of the extended resource that every DeviceClass provides.
+const DEVICE_CLASS_PREFIX: &str = "deviceclass.resource.kubernetes.io/";
+
+/// The quota usage of one object.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Usage {
+    /// The object as messages name it, such as `PersistentVolumeClaim data`.
+    pub(super) subject: String,
+    /// Several pods can use the object, and only the first one creates it.
+    pub(super) is_shared: bool,
+    /// By the resource names that `spec.hard` uses.
+    pub(super) amounts: Resources,
+    /// Resources that every container must specify if a quota limits them, each with a container that does not.
+    pub(super) unspecified: Vec<(&'static str, String)>,
+    /// The scopes without a value that the object is in.
+    scopes: Vec<&'static str>,
+    /// The scope that selects this kind by class, and the object's class, which is empty if it has none.
+    class: Option<(&'static str, String)>,
+}
+
+impl Usage {
+    /// Returns the usage of a pod after admission.
+    pub(super) fn of_pod(spec: &PodSpec) -> Self {
+        let totals = requests::pod_totals(spec);
+        let mut amounts = totals.requests.iter().chain(&totals.limits);
+        let is_best_effort = !amounts.any(|(name, amount)| matches!(&**name, "cpu" | "memory") && amount.milli() > 0);
+        let mut scopes = vec![
+            if is_best_effort { "BestEffort" } else { "NotBestEffort" },
+            if spec.active_deadline_seconds.is_some() { "Terminating" } else { "NotTerminating" },
+        ];
+        scopes.extend(has_cross_namespace_affinity(spec).then_some("CrossNamespacePodAffinity"));
+        Self {
+            subject: "the pod".to_owned(),
+            is_shared: false,
+            amounts: pod_amounts(&requests::for_spec(spec), &requests::limits_for_spec(spec)),
+            unspecified: unspecified(spec),
+            scopes,
+            class: Some(("PriorityClass", spec.priority_class_name.clone())),
+        }
+    }
+
+    /// Returns the usage of a PersistentVolumeClaim. `class` is its StorageClass, or is empty.
+    pub(super) fn of_volume_claim(claim: &PersistentVolumeClaim, class: &str) -> Self {
+        let size = claim.spec.resources.requests.get("storage").copied().unwrap_or_default();
+        let mut amounts = Resources::from([("count/persistentvolumeclaims".to_owned(), ONE)]);
+        for (name, amount) in [("persistentvolumeclaims", ONE), ("requests.storage", size)] {
+            amounts.insert(name.to_owned(), amount);
+            if !class.is_empty() {
+                amounts.insert(format!("{class}.storageclass.storage.k8s.io/{name}"), amount);
+            }
+        }
+        Self {
+            subject: format!("{} {}", Kind::PersistentVolumeClaim.name(), claim.metadata.name),
+            is_shared: true,
+            amounts,
+            class: Some(("VolumeAttributesClass", claim.spec.volume_attributes_class_name.clone())),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the usage of a ResourceClaim. Of a request's alternatives, the largest of each DeviceClass counts.
+    pub(super) fn of_device_claim(
+        subject: String,
+        spec: &ResourceClaimSpec,
+        classes: &BTreeMap<String, DeviceClass>,
+    ) -> Self {
+        let devices = |class: &str, mode: &str, count: i64| {
+            let count = Quantity::from_units(if mode == "All" { ALL_DEVICES } else { count.max(1) });
+            let extended = classes.get(class).map(|class| &class.spec.extended_resource_name);
+            let extended = extended.filter(|name| !name.is_empty()).map(|name| format!("requests.{name}"));
+            let names = [
+                format!("{class}.deviceclass.resource.k8s.io/devices"),
+                format!("requests.{DEVICE_CLASS_PREFIX}{class}"),
+            ];
+            names.into_iter().chain(extended).map(|name| (name, count)).collect::<Resources>()
+        };
+        let mut amounts = Resources::from([("count/resourceclaims.resource.k8s.io".to_owned(), ONE)]);
+        for request in &spec.devices.requests {
+            let exact = request.exactly.as_ref();
+            let mut largest =
+                exact.map(|one| devices(&one.device_class_name, &one.allocation_mode, one.count)).unwrap_or_default();
+            for one in &request.first_available {
+                raise_to(&mut largest, &devices(&one.device_class_name, &one.allocation_mode, one.count));
+            }
+            add(&mut amounts, &largest);
+        }
+        Self { subject, amounts, ..Self::default() }
+    }
+
+    /// Returns whether the object matches all scopes of a quota.
+    pub(super) fn is_in_scope(&self, quota: &ResourceQuotaSpec) -> bool {
+        let matches = |scope: &str, operator: &str, values: &[String]| match &self.class {
+            Some((class_scope, class)) if *class_scope == scope => match operator {
+                "In" => values.contains(class),
+                "NotIn" => !values.contains(class),
+                "Exists" => !class.is_empty(),
+                _ => class.is_empty(),
+            },
+            _ => self.scopes.contains(&scope),
+        };
+        let mut selectors = quota.scope_selector.match_expressions.iter();
+        quota.scopes.iter().all(|scope| matches(scope, "Exists", &[]))
+            && selectors.all(|one| matches(&one.scope_name, &one.operator, &one.values))
+    }
+}
+
+/// Converts a pod's requests and limits to the resource names that quotas use.
+pub(super) fn pod_amounts(requests: &Resources, limits: &Resources) -> Resources {
+    let is_compute = |name: &str| matches!(name, "cpu" | "memory" | "ephemeral-storage");
+    let mut amounts = Resources::from(["pods", "count/pods"].map(|name| (name.to_owned(), ONE)));
+    for (name, amount) in requests {
+        let has_short_name = is_compute(name) || name.starts_with("hugepages-");
+        if has_short_name {
+            amounts.insert(name.clone(), *amount);
+        }
+        if has_short_name || is_extended(name) || name.starts_with(DEVICE_CLASS_PREFIX) {
+            amounts.insert(format!("requests.{name}"), *amount);
+        }
+    }
+    let limits = limits.iter().filter(|(name, _)| is_compute(name));
+    amounts.extend(limits.map(|(name, amount)| (format!("limits.{name}"), *amount)));
+    amounts
+}
+
+/// Returns the CPU and memory requests and limits that a container omits. Pod-level resources lift the requirement.
+fn unspecified(spec: &PodSpec) -> Vec<(&'static str, String)> {
+    if !spec.resources.requests.is_empty() || !spec.resources.limits.is_empty() {
+        return Vec::new();
+    }
+    let required = ["cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"];
+    let omissions = required.into_iter().filter_map(|key| {
+        let (field, name) = key.split_once('.').unwrap_or(("requests", key));
+        let container = containers(spec).find(|container| {
+            let amounts = if field == "limits" { &container.resources.limits } else { &container.resources.requests };
+            !amounts.contains_key(name)
+        })?;
+        Some((key, container.name.clone()))
+    });
+    omissions.collect()
+}
+
+fn has_cross_namespace_affinity(spec: &PodSpec) -> bool {
+    let mut terms = [&spec.affinity.pod_affinity, &spec.affinity.pod_anti_affinity].into_iter().flat_map(|affinity| {
+        affinity.required.iter().chain(affinity.preferred.iter().map(|preferred| &preferred.pod_affinity_term))
+    });
+    terms.any(|term| !term.namespaces.is_empty() || term.namespace_selector.is_some())
+}

@@ -1,0 +1,50 @@
+//! ResourceQuotas.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Meta, Resources, is_default, or_default};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResourceQuota {
+    pub metadata: Meta,
+    #[serde(default, deserialize_with = "or_default")]
+    pub spec: ResourceQuotaSpec,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub status: ResourceQuotaStatus,
+}
+
+/// `spec` of a ResourceQuota. It applies to the objects that match all of `scopes` and `scopeSelector`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ResourceQuotaSpec {
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub hard: Resources,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub scopes: Vec<String>,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub scope_selector: ScopeSelector,
+}
+
+/// `scopeSelector` of a ResourceQuota.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ScopeSelector {
+    #[serde(default, deserialize_with = "or_default")]
+    pub match_expressions: Vec<ScopeRequirement>,
+}
+
+/// One of a scope selector's `matchExpressions`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ScopeRequirement {
+    pub scope_name: String,
+    pub operator: String,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub values: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResourceQuotaStatus {
+    #[serde(default, deserialize_with = "or_default")]
+    pub used: Resources,
+}
