@@ -40,7 +40,8 @@ reasons! {
     Resources,
     /// The node has reached its volume attachment limit.
     VolumeLimits,
-    /// One of the pod's volumes is not available on the node, because it is in another zone or local to another node.
+    /// One of the pod's volumes is not available on the node: it is in another zone or local to another node, no
+    /// PersistentVolume is left to bind, or the StorageClass has too little free storage.
     VolumeAffinity,
     /// The node would violate the pod's topology spread constraints.
     TopologySpread,
@@ -57,6 +58,7 @@ reasons! {
     /// Create it, or add it to the input.
     ClaimNotFound,
     /// A PersistentVolumeClaim or PersistentVolume that the pod uses is missing, is unusable, or is not in the input.
+    /// Also reported for a `ReadWriteOncePod` claim that another pod uses.
     VolumeNotFound,
     /// The NodePool's limits do not allow another node.
     PoolLimits,

@@ -105,14 +105,22 @@ fn placement_rows(cluster: &Cluster, query: QueryKind) -> Vec<Row> {
             let terms = shape.affinity.iter().chain(&shape.anti_affinity);
             terms.into_iter().any(|term| term.selector.namespace_selector.is_some())
         });
-    let without_volumes = match query {
-        QueryKind::Plan => "volume topology is unknown, so pods with PersistentVolumeClaims are not moved",
-        _ => "volume topology is unknown, so pods with PersistentVolumeClaims may be reported as unschedulable",
+    let [without_claims, without_volumes, without_classes] = match query {
+        QueryKind::Plan => [
+            "volume topology is unknown, so pods with PersistentVolumeClaims are not moved",
+            "volume topology is unknown, so pods with PersistentVolumeClaims are not moved",
+            "pods with unbound PersistentVolumeClaims are treated as unschedulable",
+        ],
+        QueryKind::Fit | QueryKind::Template => [
+            "pods that use existing PersistentVolumeClaims cannot be checked",
+            "pods whose PersistentVolumeClaims are bound or need an existing volume cannot be checked",
+            "pods whose PersistentVolumeClaims need a new volume cannot be checked",
+        ],
     };
     vec![
-        (Kind::PersistentVolumeClaim, has_volumes, without_volumes),
+        (Kind::PersistentVolumeClaim, has_volumes, without_claims),
         (Kind::PersistentVolume, has_volumes, without_volumes),
-        (Kind::StorageClass, has_volumes, "pods with unbound PersistentVolumeClaims are treated as unschedulable"),
+        (Kind::StorageClass, has_volumes, without_classes),
         (Kind::CsiNode, has_volumes, "volume attachment limits are not checked"),
         (
             Kind::Namespace,

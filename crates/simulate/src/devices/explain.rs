@@ -1,6 +1,7 @@
 //! Formats allocation errors.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::mem::discriminant;
 
 use super::allocate::{AllocationQuery, Cause};
 use super::claim::{Alternative, Claim, Constraint, MAX_RESULTS, Request};
@@ -11,6 +12,9 @@ use super::{AllocationError, Catalog, ClaimSpecId, DeviceId, Inventory, Usage};
 
 /// The maximum number of characters quoted from an expression: enough to identify it on one line.
 const MAX_QUOTED: usize = 120;
+
+/// The maximum number of subrequests in a message, and of notes about the unavailable devices of one request.
+const MAX_CLAUSES: usize = 2;
 
 impl Inventory {
     /// Explains an error that [`Self::allocate`] returned for the same arguments. The caller adds the claim's name.
@@ -73,12 +77,12 @@ impl AllocationQuery<'_> {
 
     fn too_few(&self, claim: &Claim, request: &Request) -> String {
         let is_only_request = claim.alternatives().count() == 1;
-        request
-            .alternatives
-            .iter()
-            .map(|alternative| self.shortage(alternative, is_only_request))
-            .collect::<Vec<_>>()
-            .join("; ")
+        let shown = request.alternatives.iter().take(MAX_CLAUSES);
+        let mut clauses: Vec<String> = shown.map(|alternative| self.shortage(alternative, is_only_request)).collect();
+        if request.alternatives.len() > MAX_CLAUSES {
+            clauses.push(format!("none of the {} subrequests fits", request.alternatives.len()));
+        }
+        clauses.join("; ")
     }
 
     /// Describes how many devices are free, how many the request needs, and why the others are unavailable.
@@ -92,14 +96,12 @@ impl AllocationQuery<'_> {
                 format!("no device matches request {} (DeviceClass {})", alternative.name, alternative.class)
             });
         }
-        let mut obstacle_counts: BTreeMap<String, usize> = BTreeMap::new();
+        let mut obstacles = Vec::new();
         let mut free = 0;
         for device in &matching {
             match self.usage.obstacle(self.inventory, self.catalog, alternative, *device) {
                 Some(Obstacle::Taken) => {}
-                Some(obstacle) => {
-                    *obstacle_counts.entry(self.describe_obstacle(alternative, *device, obstacle)).or_default() += 1;
-                }
+                Some(obstacle) => obstacles.push((obstacle, *device)),
                 None => free += 1,
             }
         }
@@ -111,11 +113,32 @@ impl AllocationQuery<'_> {
         let devices = if matching.len() == 1 { "device" } else { "devices" };
         let are = if free == 1 || matching.len() == 1 { "is" } else { "are" };
         let counts = format!("{prefix}{free} of {} {devices} {are} free, {needed} needed", matching.len());
-        let obstacle_notes = obstacle_counts
-            .iter()
-            .map(|(what, count)| format!("{count} {} {what}", if *count == 1 { "has" } else { "have" }));
-        let notes: Vec<_> = obstacle_notes.chain(exclusion).collect();
+        let mut notes = self.summarize_obstacles(alternative, obstacles);
+        notes.truncate(MAX_CLAUSES - usize::from(exclusion.is_some()));
+        notes.extend(exclusion);
         if notes.is_empty() { counts } else { format!("{counts} ({})", notes.join("; ")) }
+    }
+
+    /// Returns one note for each kind of obstacle, the most common first.
+    fn summarize_obstacles(&self, alternative: &Alternative, mut obstacles: Vec<(Obstacle, DeviceId)>) -> Vec<String> {
+        obstacles.sort_unstable();
+        let mut kinds: Vec<_> =
+            obstacles.chunk_by(|one, other| discriminant(&one.0) == discriminant(&other.0)).collect();
+        kinds.sort_by_key(|same_kind| Reverse(same_kind.len()));
+        let describe =
+            |&(obstacle, device): &(Obstacle, DeviceId)| self.describe_obstacle(alternative, device, obstacle);
+        let notes = kinds.into_iter().map(|same_kind| {
+            let first = describe(&same_kind[0]);
+            let what = if same_kind.iter().all(|other| describe(other) == first) {
+                first
+            } else if matches!(same_kind[0].0, Obstacle::Counter(_)) {
+                "insufficient shared counters left".to_owned()
+            } else {
+                format!("{first} or similar")
+            };
+            format!("{} {} {what}", same_kind.len(), if same_kind.len() == 1 { "has" } else { "have" })
+        });
+        notes.collect()
     }
 
     /// Describes an obstacle as a phrase that completes "the device has".

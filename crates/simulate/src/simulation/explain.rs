@@ -63,7 +63,7 @@ impl Simulator<'_> {
                     && (counts != only_reason_counts || reasons_for(*node).count() == 1)
             })
             .collect();
-        let mut message = self.refusal_message(pod, reason, &rejecting_nodes);
+        let mut message = self.refusal_message(pod, level, reason, &rejecting_nodes);
         if self.uses_karpenter_rules
             && !is_on_new_node
             && (rejecting_nodes.is_empty() || reason == Reason::Resources)

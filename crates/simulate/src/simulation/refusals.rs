@@ -1,13 +1,15 @@
 //! Determines which nodes reject a pod for each reason, and formats the messages.
 
+mod labels;
+mod pods;
+mod resources;
+
 use super::{Level, Simulator};
 use crate::cluster::claims::Unallocated;
-use crate::cluster::topology::GroupKind;
-use crate::cluster::{Resource, Taint, UNSCHEDULABLE};
+use crate::cluster::{Taint, UNSCHEDULABLE};
 use crate::devices::AllocationError;
 use crate::ids::{NodeId, PodId};
 use crate::node_set::NodeSet;
-use crate::quantity::humanize;
 use crate::reason::Reason;
 
 /// The order of kube-scheduler's filter plugins.
@@ -49,11 +51,10 @@ impl Simulator<'_> {
                 tolerated.insert(node);
             }
         }
-        let (mut volumes_reachable, mut attachable) = (all(), all());
+        let mut attachable = all();
         attachable.subtract(&cluster.volumes.overfull);
-        if let Some(volumes) = pod_info.volumes {
+        if pod_info.volumes.is_some() {
             attachable.intersect_with(&NodeSet::from_fn(node_count, |node| self.can_attach(node, pod_info)));
-            volumes_reachable.intersect_with(&cluster.volumes.by_pod[volumes as usize].reachable_from);
         }
         let has_capacity =
             |node: NodeId| !cluster.overcommitted.contains(node) && self.free.fits(node, &shape.requests);
@@ -73,15 +74,11 @@ impl Simulator<'_> {
             ),
             (Reason::Resources, NodeSet::from_fn(node_count, has_capacity)),
             (Reason::VolumeLimits, attachable),
-            (Reason::VolumeAffinity, volumes_reachable),
+            (Reason::VolumeAffinity, self.nodes_with_volumes(pod)),
         ];
         let rules = &cluster.topology.rules[pod_info.shape as usize];
         for group in level.rules.iter().chain(&rules.repelled_by) {
-            let reason = match cluster.topology.groups[*group as usize].kind {
-                GroupKind::Spread { .. } => Reason::TopologySpread,
-                GroupKind::Affinity => Reason::PodAffinity,
-                GroupKind::AntiAffinity { .. } | GroupKind::InverseAntiAffinity => Reason::PodAntiAffinity,
-            };
+            let reason = pods::reason_of(cluster.topology.groups[*group as usize].kind);
             let mut open = all();
             self.retain_by_rule(&mut open, pod_info, level, *group);
             match refusals.iter_mut().find(|(other, _)| *other == reason) {
@@ -123,9 +120,9 @@ impl Simulator<'_> {
 
     /// Chooses the node that best illustrates a reason.
     pub(super) fn example_node(&self, pod: PodId, reason: Reason, nodes: &[NodeId]) -> Option<NodeId> {
-        let shape = self.cluster.shape(&self.cluster.pods[pod]);
         let best_example = match reason {
-            Reason::Resources => self.resource_shortage(shape, nodes).map(|(node, _)| node),
+            Reason::NodeAffinity => labels::closest_node(self.cluster, pod, nodes),
+            Reason::Resources => self.resource_example_node(pod, nodes),
             Reason::Devices => self.device_example_node(pod, nodes),
             _ => None,
         };
@@ -166,93 +163,52 @@ impl Simulator<'_> {
         )
     }
 
-    pub(super) fn refusal_message(&self, pod: PodId, reason: Reason, nodes: &[NodeId]) -> String {
+    /// Explains why `nodes` reject a pod for a reason. The details are those of the [example node](Self::example_node).
+    pub(super) fn refusal_message(&self, pod: PodId, level: &Level, reason: Reason, nodes: &[NodeId]) -> String {
         let cluster = self.cluster;
-        let shape = cluster.shape(&cluster.pods[pod]);
         let Some(node) = self.example_node(pod, reason, nodes) else {
             return "no other node is available for the pod".to_owned();
         };
-        let example = cluster.node_name(node);
-        let node_description =
-            if nodes.len() == 1 { example.to_owned() } else { format!("{} nodes (including {example})", nodes.len()) };
-        match reason {
-            Reason::Resources => self.resource_shortage(shape, nodes).map_or_else(
-                || format!("there are not enough free resources on {node_description}"),
-                |(_, message)| message,
-            ),
-            Reason::Devices => self
-                .explain_no_devices(pod, node)
-                .unwrap_or_else(|| format!("the pod's devices are not available on {node_description}")),
-            Reason::Unschedulable => {
-                format!("{node_description} {} cordoned", if nodes.len() == 1 { "is" } else { "are" })
-            }
+        let (example, count) = (cluster.node_name(node), nodes.len());
+        let all_nodes = if count == 1 { example.to_owned() } else { format!("{count} nodes (including {example})") };
+        let with_count =
+            |message: String| if count == 1 { message } else { format!("{message} ({count} nodes fail this check)") };
+        let message = match reason {
+            Reason::Unschedulable => Some(format!("{all_nodes} {} cordoned", if count == 1 { "is" } else { "are" })),
             Reason::Taints => {
                 let taint = cluster.untolerated(&cluster.nodes[node].taints, pod).unwrap_or_default();
-                format!("the pod does not tolerate taint {taint} on {node_description}")
+                Some(format!("the pod does not tolerate taint {taint} on {all_nodes}"))
             }
-            Reason::NodeAffinity => {
-                let detail = self.node_selector_mismatch(pod, node).map(|detail| format!(": {detail}"));
-                format!(
-                    "the pod's node selector or affinity does not match {node_description}{}",
-                    detail.unwrap_or_default()
-                )
+            Reason::NodeAffinity => Some(with_count(labels::explain(cluster, pod, node))),
+            Reason::HostPorts => self.explain_host_ports(pod, node).map(with_count),
+            Reason::Resources => {
+                self.explain_resources(pod, nodes).or_else(|| Some(with_count(self.explain_overcommitted(node))))
             }
-            Reason::HostPorts => {
-                let ports: Vec<String> = shape.ports.iter().map(|port| port.port.to_string()).collect();
-                format!("host port {} is in use on {node_description}", ports.join(" or "))
+            Reason::VolumeLimits => Some(with_count(self.explain_attachment_limit(pod, node))),
+            Reason::VolumeAffinity => self.volume_refusal(pod, node).map(|refusal| with_count(refusal.message)),
+            Reason::TopologySpread | Reason::PodAffinity | Reason::PodAntiAffinity => {
+                self.explain_rule(pod, level, reason, node).map(with_count)
             }
-            Reason::VolumeLimits => format!("the volume attachment limit is reached on {node_description}"),
-            Reason::VolumeAffinity => format!("a volume of the pod is not available on {node_description}"),
-            Reason::TopologySpread => format!("the pod's topology spread constraints exclude {node_description}"),
-            Reason::PodAffinity => format!("pod affinity is not satisfied on {node_description}"),
-            Reason::PodAntiAffinity => {
-                let key = self.anti_affinity_key(pod, node).map(|key| format!(" (topologyKey {key})"));
-                format!("pod anti-affinity{} excludes {node_description}", key.unwrap_or_default())
-            }
-            other => other.as_str().to_owned(),
-        }
-    }
-
-    /// Describes the first `nodeSelector` entry that the node does not match.
-    fn node_selector_mismatch(&self, pod: PodId, node: NodeId) -> Option<String> {
-        let cluster = self.cluster;
-        let mut selector = cluster.shape(&cluster.pods[pod]).node_selector.iter();
-        let required = selector.find(|entry| !entry.matches(&cluster.names, cluster.nodes[node].label(entry.key)))?;
-        let (key, value) = (cluster.text(required.key), cluster.text(*required.values.first()?));
-        let actual = match cluster.nodes[node].label(required.key) {
-            Some(actual) => format!("{key}={}", cluster.text(actual)),
-            None => "no such label".to_owned(),
+            Reason::Devices => self.explain_no_devices(pod, node),
+            _ => None,
         };
-        Some(format!("nodeSelector requires {key}={value}, but {} has {actual}", cluster.node_name(node)))
+        message.unwrap_or_else(|| format!("the pod fails the {} check on {all_nodes}", reason.as_str()))
     }
 
-    /// Returns the topology key of the first anti-affinity rule that has a conflicting pod in the node's domain.
-    fn anti_affinity_key(&self, pod: PodId, node: NodeId) -> Option<&str> {
-        let topology = &self.cluster.topology;
-        let rules = &topology.rules[self.cluster.pods[pod].shape as usize];
-        let mut groups = rules.anti_affinity.iter().chain(&rules.repelled_by).chain(&rules.preferred_anti_affinity);
-        groups.find_map(|group| {
-            let domains = &topology.domains[topology.groups[*group as usize].domains as usize];
-            (self.counts[*group as usize].get(domains.node_values[node]) > 0).then(|| self.cluster.text(domains.key))
-        })
-    }
-
-    /// Finds a resource that all of `nodes` lack. Returns the node with the most of it, and a message.
-    fn resource_shortage(&self, shape: &crate::cluster::shape::Shape, nodes: &[NodeId]) -> Option<(NodeId, String)> {
-        let left = |node: NodeId, resource: Resource| self.free.get(node, resource);
-        let lacks = |resource: Resource, amount: i64| nodes.iter().all(|node| left(*node, resource) < amount);
-        let (resource, amount) = shape.requests.iter().copied().find(|(resource, amount)| lacks(*resource, *amount))?;
-        let most_free_node =
-            nodes.iter().copied().max_by_key(|node| (left(*node, resource), std::cmp::Reverse(*node)))?;
-        let name = self.cluster.text(self.cluster.resources[resource.0 as usize]);
-        let (requested, left) = (humanize(name, amount), humanize(name, left(most_free_node, resource).max(0)));
-        let node = self.cluster.node_name(most_free_node);
-        if resource == Resource::PODS {
-            let limit = humanize(name, self.cluster.allocatables[most_free_node][resource.0 as usize]);
-            let others = if nodes.len() == 1 { "" } else { ", and the other nodes are also full" };
-            return Some((most_free_node, format!("{node} has reached its limit of {limit} pods{others}")));
+    /// Describes the pod's CSI driver that has the fewest attachments left on a node.
+    fn explain_attachment_limit(&self, pod: PodId, node: NodeId) -> String {
+        let (cluster, name) = (self.cluster, self.cluster.node_name(node));
+        let drivers = self.volumes_of(pod).into_iter().flat_map(|volumes| &volumes.attached);
+        let usages = drivers.filter_map(|&(driver, _)| {
+            let key = (node, driver);
+            let used = [&cluster.volumes.on_nodes, &self.attached].map(|lists| lists.get(&key).map_or(0, Vec::len));
+            Some((cluster.text(driver), (used[0] + used[1]) as i32, *cluster.volumes.limits.get(&key)?))
+        });
+        match usages.min_by_key(|&(driver, used, limit)| (limit.saturating_sub(used), driver)) {
+            Some((driver, used, limit)) if !self.can_attach(node, &cluster.pods[pod]) => {
+                format!("too many volumes: {name} has {used} of at most {limit} attachments of CSI driver {driver}")
+            }
+            _ => format!("{name} accepts no pods, because it exceeds a volume attachment limit"),
         }
-        let others = if nodes.len() == 1 { String::new() } else { format!(" (the most among {} nodes)", nodes.len()) };
-        Some((most_free_node, format!("the pod requests {requested} {name}, but {node} has only {left} free{others}")))
     }
 }
