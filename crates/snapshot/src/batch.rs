@@ -7,10 +7,10 @@ use std::thread;
 use super::decode::decode;
 use super::error::LineError;
 use super::kinds::ReadAs;
+use super::manifest_object::Manifest;
 use super::skipped::Unreadable;
 use super::store::Entry;
 use super::syntax::Syntax;
-use super::workload::Manifest;
 use super::{Configuration, Header};
 
 /// Batch size in bytes. A batch below one eighth of this uses one thread, because starting more would take longer.
@@ -20,7 +20,7 @@ const BATCH_BYTES: usize = 8 << 20;
 #[derive(Debug)]
 pub(super) enum Decoded {
     Object(Entry),
-    Manifest(Manifest),
+    Manifest(Box<Manifest>),
     Configuration(Configuration),
     AutoscalerStatus(String),
     Header(Box<Header>),

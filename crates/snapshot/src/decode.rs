@@ -12,9 +12,9 @@ use super::full_yaml;
 use super::header::Header;
 use super::kinds::{ReadAs, TypeMeta};
 use super::limits::FORMAT;
+use super::manifest_object::Manifest;
 use super::plain;
 use super::syntax::{Syntax, read};
-use super::workload::{Manifest, Workload};
 
 /// Reason of the only Events that are read. Karpenter uses them to report the node that a pod will be scheduled on
 /// (`pkg/controllers/provisioning/scheduling/events.go` in Karpenter 1.15).
@@ -38,7 +38,7 @@ pub(super) enum Parsed {
     /// A cluster object that the planner reads.
     Object(Object),
     /// An object from a manifest.
-    Manifest(Manifest),
+    Manifest(Box<Manifest>),
     /// Belay's own configuration.
     Configuration(Configuration),
     /// Cluster Autoscaler's status.
@@ -83,22 +83,15 @@ pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Malformed>
 pub(super) fn decode(text: &str, syntax: Syntax, read_as: ReadAs) -> Result<Option<Parsed>, (u64, Cause)> {
     let to_cause = |wrong: Malformed| (wrong.line, Cause::Malformed(wrong.message));
     match read_as {
-        ReadAs::Object(kind, upgrade) | ReadAs::Manifest(kind, upgrade) => {
+        ReadAs::Object(kind, upgrade) => {
             let mut object = read(text, syntax, kind).map_err(to_cause)?;
             if let Some(upgrade) = upgrade {
                 upgrade(&mut object);
             }
-            if matches!(read_as, ReadAs::Manifest(..)) {
-                // An object with only a `generateName` is skipped, because nothing can refer to it.
-                return Ok((!object.metadata().name.is_empty()).then_some(Parsed::Manifest(Manifest::Object(object))));
-            }
             let is_relevant = !matches!(&object, Object::Event(event) if event.reason != NOMINATED);
             Ok(is_relevant.then_some(Parsed::Object(object)))
         }
-        ReadAs::Workload(kind) => {
-            let workload = Workload::read(kind, text, syntax).map_err(to_cause)?;
-            Ok(Some(Parsed::Manifest(Manifest::Workload(Box::new(workload)))))
-        }
+        ReadAs::Manifest(kind) => Ok(Some(Parsed::Manifest(Box::new(Manifest::read(kind, text, syntax)?)))),
         ReadAs::ConfigMap => config_map(text, syntax).map_err(to_cause),
         ReadAs::Header => {
             let Format { format } = read(text, syntax, of_type()).map_err(to_cause)?;

@@ -94,6 +94,15 @@ pub enum Cause {
     /// The input has a syntax error or an invalid value.
     #[error("{0}; fix the input, or export it again")]
     Malformed(String),
+    /// A well-formed manifest lacks a field or has an invalid value.
+    #[error("{0}; fix the manifest")]
+    InvalidManifest(String),
+    /// An object of a manifest exceeds the size limit.
+    #[error(
+        "object exceeds the limit of {} MiB for manifests; the API server would also reject it, so reduce its size",
+        limits::MAX_MANIFEST_BYTES >> 20
+    )]
+    ManifestTooLarge,
     /// A file exceeds the size limit.
     #[error(
         "input exceeds the limit of {} GiB per file; export each kind to a separate file, or use `belay snapshot`",

@@ -2,7 +2,7 @@
 
 use belay_simulate::objects::{Kind, Object};
 
-use super::workload::WorkloadKind;
+use super::manifest_object::{ManifestKind, is_podless};
 
 /// The API group and kind of a snapshot's header.
 const HEADER_GROUP: &str = "belay.dev";
@@ -20,10 +20,8 @@ pub(super) struct TypeMeta {
 pub(super) enum ReadAs {
     /// A cluster object for the planner, with a conversion if its API version has different semantics.
     Object(Kind, Option<fn(&mut Object)>),
-    /// Like `Object`, but in a manifest.
-    Manifest(Kind, Option<fn(&mut Object)>),
-    /// A pod or workload in a manifest.
-    Workload(WorkloadKind),
+    /// An object of a manifest.
+    Manifest(ManifestKind),
     /// A ConfigMap, which may contain Belay's configuration or Cluster Autoscaler's status.
     ConfigMap,
     /// A snapshot header.
@@ -59,9 +57,12 @@ impl TypeMeta {
 
     /// Returns how to read an object of this type in a manifest.
     pub(super) fn read_in_manifest_as(&self) -> ReadAs {
-        match (WorkloadKind::from_group_kind(self.group(), &self.kind), self.read_as()) {
-            (Some(kind), _) => ReadAs::Workload(kind),
-            (None, ReadAs::Object(kind, upgrade)) => ReadAs::Manifest(kind, upgrade),
+        match (ManifestKind::find_workload(self.group(), &self.kind), self.read_as()) {
+            (Some(kind), _) => ReadAs::Manifest(kind),
+            (None, ReadAs::Object(kind, upgrade)) => ReadAs::Manifest(ManifestKind::Object(kind, upgrade)),
+            (None, ReadAs::Other) if !self.kind.is_empty() && !is_podless(self.group(), &self.kind) => {
+                ReadAs::Manifest(ManifestKind::Uncounted)
+            }
             (None, ReadAs::ConfigMap | ReadAs::Header) => ReadAs::Other,
             (None, other) => other,
         }

@@ -38,6 +38,9 @@ pub(super) const MAX_SNAPSHOT_WARNINGS: usize = 100;
 /// Maximum nesting depth of lists.
 pub(super) const MAX_LIST_DEPTH: u8 = 4;
 
+/// Maximum size of one object in a manifest, which is parsed completely. The API server accepts 3 MiB of JSON.
+pub(super) const MAX_MANIFEST_BYTES: usize = 8 << 20;
+
 /// Maximum number of pods from manifests: twice the 10,000 that `belay fit` handles within seconds.
 pub(super) const MAX_MANIFEST_PODS: u64 = 20_000;
 

@@ -1,42 +1,38 @@
 //! Reads manifests and computes the pods that applying them would create.
 //!
-//! Manifests are read like cluster dumps, except that objects can lack a namespace or name, and status is ignored.
+//! Manifests are read like cluster dumps, except that objects can lack a namespace or name, status is ignored, and
+//! unknown fields and kinds are reported.
 
+mod dependencies;
+mod expand;
+mod objects;
 mod replicas;
 #[cfg(test)]
 mod tests;
+mod warnings;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 
+use belay_simulate::Warning;
+use belay_simulate::fit::{FitQuery, QueriedWorkload};
 use belay_simulate::objects::{DaemonSet, Kind, Object, Pod};
 use thiserror::Error;
 
-use self::replicas::ReplicaBuilder;
+pub use self::objects::NewObjects;
+
+use self::dependencies::MissingClaim;
+use self::objects::{Key, key, reset_to_created};
 use super::documents::{Collector, read_file};
 use super::error::{Cause, LineError};
+use super::manifest_object::{Content, Manifest};
 use super::text::Text;
-use super::workload::{Manifest, Workload, WorkloadKind};
 use super::{ReadError, Source, limits, stream};
-
-/// The label that the API server sets on a namespace so that selectors can match its name.
-const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
-
-/// The namespaced kinds that manifests can contain, other than workloads.
-const NAMESPACED: [Kind; 7] = [
-    Kind::DaemonSet,
-    Kind::Event,
-    Kind::LimitRange,
-    Kind::PersistentVolumeClaim,
-    Kind::PodDisruptionBudget,
-    Kind::ResourceClaim,
-    Kind::ResourceClaimTemplate,
-];
 
 /// Manifests that were read.
 #[derive(Debug)]
 pub struct Manifests {
     manifests: Vec<Manifest>,
-    /// The sources that contain no workload or DaemonSet.
+    /// The sources in which no object can create pods.
     without_pods: Vec<String>,
 }
 
@@ -45,23 +41,17 @@ pub struct Manifests {
 pub struct Applied {
     /// Pods, before admission.
     pub pods: Vec<Pod>,
-    /// DaemonSets, whose pods depend on the nodes.
-    pub daemon_sets: Vec<DaemonSet>,
-    /// All other objects that the planner reads.
-    pub objects: NewObjects,
-    /// Warnings for the user, such as workloads that create no pods.
+    /// Messages that do not affect the result, such as about workloads that create no pods.
     pub remarks: Vec<String>,
-}
-
-/// Objects from manifests and the PersistentVolumeClaims that controllers would create, by kind, namespace and name.
-#[derive(Debug, Default)]
-pub struct NewObjects(BTreeMap<(Kind, String, String), NewObject>);
-
-#[derive(Debug)]
-struct NewObject {
-    object: Object,
-    /// Whether a controller creates the object, which it does only if none with that name exists.
-    created_by_controller: bool,
+    /// Kinds that were not counted, unknown fields, and other facts that make the result less certain.
+    pub warnings: Vec<Warning>,
+    /// DaemonSets, whose pods depend on the nodes.
+    daemon_sets: Vec<DaemonSet>,
+    workloads: Vec<QueriedWorkload>,
+    /// All other objects that the simulation reads.
+    objects: NewObjects,
+    /// The claims and claim templates that are not known to exist, but that an operator may create.
+    missing_claims: BTreeMap<Key, MissingClaim>,
 }
 
 /// An error for manifests that exceed the simulation's limits.
@@ -82,7 +72,7 @@ pub enum LimitExceeded {
     /// The pods are too large in total.
     #[error(
         "{0} brings the total size of the manifests' pods above the limit of {mebibytes} MiB; reduce the number of \
-         replicas",
+         replicas in the file",
         mebibytes = limits::MAX_MANIFEST_POD_BYTES >> 20
     )]
     Bytes(String),
@@ -114,7 +104,7 @@ impl Manifests {
                 let result = text.and_then(|text| read_text(text, file.in_directory, &mut collector));
                 result.map_err(|error| error.in_file(&file.name()))?;
             }
-            if !collector.manifests.iter().skip(before).any(Manifest::creates_pods) {
+            if !collector.manifests.iter().skip(before).any(may_create_pods) {
                 without_pods.push(source.name());
             }
         }
@@ -137,183 +127,63 @@ impl Manifests {
     /// # Errors
     /// Fails if the pods exceed the limit on their number or total size.
     pub fn apply(self, namespace: &str) -> Result<Applied, LimitExceeded> {
-        let mut applied = Applied::default();
-        let mut workloads: Vec<Workload> = Vec::new();
+        let mut manifests: Vec<Manifest> = Vec::new();
         let mut indexes = HashMap::new();
-        let mut daemon_sets = BTreeMap::new();
-        for manifest in self.manifests {
-            match manifest {
-                Manifest::Workload(mut workload) => {
-                    if workload.namespace.is_empty() {
-                        namespace.clone_into(&mut workload.namespace);
-                    }
-                    let key = (workload.kind, workload.namespace.clone(), workload.name.clone());
-                    let next_index = workloads.len();
-                    let index =
-                        if workload.is_generated { next_index } else { *indexes.entry(key).or_insert(next_index) };
-                    match workloads.get_mut(index) {
-                        Some(earlier) => *earlier = *workload,
-                        None => workloads.push(*workload),
-                    }
-                }
-                Manifest::Object(object) => match as_created(object, namespace) {
-                    Object::DaemonSet(set) => {
-                        daemon_sets.insert((set.metadata.namespace.clone(), set.metadata.name.clone()), *set);
-                    }
-                    object => {
-                        applied.objects.0.insert(key(&object), NewObject { object, created_by_controller: false });
-                    }
-                },
+        for mut manifest in self.manifests {
+            set_namespace(&mut manifest, namespace);
+            let next_index = manifests.len();
+            let index = if manifest.is_generated {
+                next_index
+            } else {
+                *indexes.entry(manifest.id.clone()).or_insert(next_index)
+            };
+            match manifests.get_mut(index) {
+                Some(earlier) => *earlier = manifest,
+                None => manifests.push(manifest),
             }
         }
-        applied.daemon_sets = daemon_sets.into_values().collect();
-        applied.remarks =
-            self.without_pods.iter().map(|name| format!("{name} contains no pods or workloads")).collect();
-        applied.remarks.extend(applied.objects.0.values().filter_map(|new| empty_claim_warning(&new.object)));
-        applied.create_pods(&workloads, &indexes)?;
+        let remarks = self.without_pods.iter().map(|name| format!("{name} contains no pods or workloads")).collect();
+        let mut applied = Applied { remarks, ..Applied::default() };
+        expand::add_manifests(&mut applied, &manifests)?;
         Ok(applied)
     }
 }
 
-impl Manifest {
-    fn creates_pods(&self) -> bool {
-        matches!(self, Self::Workload(_) | Self::Object(Object::DaemonSet(_)))
-    }
+fn may_create_pods(manifest: &Manifest) -> bool {
+    matches!(manifest.content, Content::Workload(_) | Content::Uncounted(_) | Content::Object(Object::DaemonSet(_)))
 }
 
-/// Returns a warning for a ResourceClaim or template without requests, which is valid but rarely intended.
-fn empty_claim_warning(object: &Object) -> Option<String> {
-    let (spec, path) = match object {
-        Object::ResourceClaim(claim) => (&claim.spec, "spec"),
-        Object::ResourceClaimTemplate(template) => (&template.spec.spec, "spec.spec"),
-        _ => return None,
-    };
-    let (kind, meta) = (object.kind().name(), object.metadata());
-    let warning =
-        || format!("{kind} {}/{} requests no devices: {path}.devices.requests is empty", meta.namespace, meta.name);
-    spec.devices.requests.is_empty().then(warning)
-}
-
-fn key(object: &Object) -> (Kind, String, String) {
-    (object.kind(), object.metadata().namespace.clone(), object.metadata().name.clone())
-}
-
-/// Returns the object as the API server would create it, without state left over from an export.
-fn as_created(mut object: Object, namespace: &str) -> Object {
-    let is_namespaced = NAMESPACED.contains(&object.kind());
-    let meta = object.metadata_mut();
-    meta.deletion_timestamp = None;
-    if !is_namespaced {
-        meta.namespace.clear();
-    } else if meta.namespace.is_empty() {
-        namespace.clone_into(&mut meta.namespace);
-    }
-    match &mut object {
-        Object::ResourceClaim(claim) => claim.status = <_>::default(),
-        Object::Namespace(namespace_object) => {
-            namespace_object.metadata.labels.insert(NAMESPACE_NAME.to_owned(), namespace_object.metadata.name.clone());
+fn set_namespace(manifest: &mut Manifest, default: &str) {
+    let id = &mut manifest.id;
+    match &mut manifest.content {
+        Content::Object(object) => {
+            reset_to_created(object, default);
+            id.namespace.clone_from(&object.metadata().namespace);
         }
+        // The scope of an unknown kind is not known, but this prefix is a convention.
+        Content::Uncounted(_) if id.kind.starts_with("Cluster") && id.kind != "Cluster" => {}
+        _ if id.namespace.is_empty() => default.clone_into(&mut id.namespace),
         _ => {}
     }
-    object
 }
 
 impl Applied {
-    /// Creates the pods of `workloads`. `indexes` maps each named workload to its position in `workloads`.
-    fn create_pods(
-        &mut self,
-        workloads: &[Workload],
-        indexes: &HashMap<(WorkloadKind, String, String), usize>,
-    ) -> Result<(), LimitExceeded> {
-        let has_own_name = |workload: &Workload| workload.kind == WorkloadKind::Pod && !workload.is_generated;
-        let named_pods = workloads.iter().filter(|candidate| has_own_name(candidate));
-        let taken_names: HashSet<(&str, &str)> = named_pods.map(|pod| (&*pod.namespace, &*pod.name)).collect();
-        // Workloads with the same name share a counter, so that pod names are unique.
-        let mut counts: HashMap<(&str, &str), u64> = HashMap::new();
-        let (mut pods, mut bytes) = (0, 0);
-        for (index, workload) in workloads.iter().enumerate() {
-            let Workload { kind, namespace, name, replicas, .. } = workload;
-            let display_name = format!("{kind:?} {namespace}/{name}");
-            let template_of_deployment = |name: &String| {
-                let deployment_index = indexes.get(&(WorkloadKind::Deployment, namespace.clone(), name.clone()))?;
-                workloads.get(*deployment_index)?.template.as_ref()
-            };
-            let template =
-                workload.template.as_ref().or_else(|| template_of_deployment(workload.template_source.as_ref()?));
-            let Some(template) = template.filter(|_| *replicas > 0) else {
-                self.remarks.push(format!("{display_name} creates no pods: {}", no_pods_reason(workload)));
-                continue;
-            };
-            let builder = ReplicaBuilder::new(workload, template, index);
-            (pods, bytes) = (pods + replicas, bytes + replicas * builder.size);
-            if pods > limits::MAX_MANIFEST_PODS {
-                return Err(LimitExceeded::Pods { workload: display_name, pods });
-            }
-            if bytes > limits::MAX_MANIFEST_POD_BYTES {
-                return Err(LimitExceeded::Bytes(display_name));
-            }
-            let count = counts.entry((namespace, name)).or_default();
-            let mut next_name = || loop {
-                *count += 1;
-                let numbered = format!("{name}-{count}");
-                if !taken_names.contains(&(namespace.as_str(), numbered.as_str())) {
-                    break numbered;
-                }
-            };
-            for replica_index in 0..*replicas {
-                let pod_name = if has_own_name(workload) { name.clone() } else { next_name() };
-                let (pod, claims) = builder.replica(replica_index, &pod_name);
-                self.pods.push(pod);
-                for object in claims.into_iter().map(Object::from) {
-                    self.objects.0.entry(key(&object)).or_insert(NewObject { object, created_by_controller: true });
-                }
-            }
-        }
-        Ok(())
-    }
-}
-
-fn no_pods_reason(workload: &Workload) -> String {
-    match (&workload.template_source, workload.kind) {
-        (_, WorkloadKind::Job | WorkloadKind::CronJob) if workload.replicas == 0 => {
-            "parallelism or completions is 0".to_owned()
-        }
-        _ if workload.replicas == 0 => "replicas is 0".to_owned(),
-        (Some(name), _) => format!("workloadRef refers to Deployment {name}, which is not in the manifests"),
-        (None, _) => "no containers found; check the indentation of the pod spec".to_owned(),
-    }
-}
-
-impl NewObjects {
-    /// Merges an existing cluster object into its manifest. An object that is bound or allocated is not replaced.
+    /// Takes an object of the cluster into account. Call it for all of them before [`Applied::into_query`].
     pub fn merge_existing(&mut self, existing: &Object) {
-        // Most objects are pods, so avoid allocating a key for them.
-        if self.0.is_empty() || existing.kind() == Kind::Pod {
-            return;
+        self.objects.merge_existing(existing);
+        if !self.missing_claims.is_empty() && existing.kind() != Kind::Pod {
+            self.missing_claims.remove(&key(existing));
         }
-        let key = key(existing);
-        let Some(new) = self.0.get_mut(&key) else { return };
-        let is_in_use = match existing {
-            Object::PersistentVolumeClaim(claim) => !claim.spec.volume_name.is_empty(),
-            Object::PersistentVolume(volume) => volume.spec.claim_ref.is_some(),
-            Object::ResourceClaim(claim) => claim.status.allocation.is_some(),
-            _ => false,
-        };
-        if is_in_use || new.created_by_controller {
-            self.0.remove(&key);
-            return;
-        }
-        // Applying preserves labels that others set, and the identity that other objects refer to.
-        let (meta, old) = (new.object.metadata_mut(), existing.metadata());
-        for (key, value) in &old.labels {
-            meta.labels.entry(key.clone()).or_insert_with(|| value.clone());
-        }
-        meta.uid.clone_from(&old.uid);
-        meta.creation_timestamp = old.creation_timestamp;
     }
 
-    /// Returns the remaining objects, which the caller adds after the cluster's objects.
-    pub fn into_objects(self) -> impl Iterator<Item = Object> {
-        self.0.into_values().map(|new| new.object)
+    /// Returns the query for the manifests' pods, and the objects that the caller must add to the cluster.
+    pub fn into_query(self) -> (FitQuery, NewObjects) {
+        let Self { pods, daemon_sets, mut workloads, objects, missing_claims, .. } = self;
+        for MissingClaim { because, users } in missing_claims.into_values() {
+            for index in users {
+                workloads[index].unknown_because.get_or_insert_with(|| because.clone());
+            }
+        }
+        (FitQuery { pods, daemon_sets, workloads, has_manifests: true, ..FitQuery::default() }, objects)
     }
 }

@@ -37,7 +37,7 @@ impl Unreadable {
             ReadAs::Object(kind, _) => kind.name(),
             ReadAs::ConfigMap => "ConfigMap",
             ReadAs::Header => "snapshot header",
-            ReadAs::Status => return error.into(),
+            ReadAs::Status | ReadAs::Manifest(_) => return error.into(),
             _ => "list item",
         };
         let object = match read(text, syntax, PhantomData::<Named>).map(|named| named.metadata) {

@@ -10,13 +10,13 @@ use crate::error::{Cause, LineError};
 use crate::header::Header;
 use crate::kinds::{ReadAs, TypeMeta};
 use crate::limits;
+use crate::manifest_object::{Manifest, ManifestKind};
 use crate::shape::infer_kind;
 use crate::skipped::{self, Skipped, Unreadable, is_well_formed};
 use crate::store::Store;
 use crate::syntax::Syntax;
 use crate::text::Text;
 use crate::warnings::InputWarning;
-use crate::workload::Manifest;
 
 const UNSPLITTABLE_LIST: &str = "this list is too large to parse unless each item starts on a separate line";
 
@@ -120,12 +120,14 @@ impl Collector {
             _ if type_.kind.is_empty() => {
                 self.infer(text, syntax).map_or(Ok(()), |read_as| self.object(text, syntax, read_as, line))
             }
-            ReadAs::Other if self.reads_manifests => match type_.likely_intended() {
-                Some(intended) => {
-                    Err(LineError::at(line, Cause::Malformed(format!("unknown {type_}; use {intended}"))))
+            read_as @ (ReadAs::Other | ReadAs::Manifest(ManifestKind::Uncounted)) if self.reads_manifests => {
+                match type_.likely_intended() {
+                    Some(intended) => {
+                        Err(LineError::at(line, Cause::Malformed(format!("unknown {type_}; use {intended}"))))
+                    }
+                    None => self.object(text, syntax, read_as, line),
                 }
-                None => self.object(text, syntax, ReadAs::Other, line),
-            },
+            }
             // The list may have items in a form that the splitter did not recognize.
             ReadAs::List => Err(LineError::at(line, Cause::Malformed(UNSPLITTABLE_LIST.to_owned()))),
             read_as => self.object(text, syntax, read_as, line),
@@ -146,7 +148,7 @@ impl Collector {
             Decoded::Manifest(_) if self.manifests.len() >= limits::MAX_MANIFEST_OBJECTS => {
                 return Err(Cause::TooManyManifests.into());
             }
-            Decoded::Manifest(manifest) => self.manifests.push(manifest),
+            Decoded::Manifest(manifest) => self.manifests.push(*manifest),
             Decoded::Configuration(configuration) => {
                 if !self.configurations.contains(&configuration) {
                     self.configurations.push(configuration);

@@ -1,3 +1,7 @@
+mod fields;
+mod kinds;
+mod operators;
+
 use belay_simulate::objects::{PersistentVolumeClaim, ResourceClaim};
 use serde_json::{Value, json};
 
@@ -18,6 +22,11 @@ fn applied(text: &str) -> Result<Applied, String> {
 
 fn names(applied: &Applied) -> Vec<String> {
     applied.pods.iter().map(|pod| format!("{}/{}", pod.metadata.namespace, pod.metadata.name)).collect()
+}
+
+/// Returns each warning as `Reason: message`.
+fn warning_lines(applied: &Applied) -> Vec<String> {
+    applied.warnings.iter().map(|warning| format!("{:?}: {}", warning.reason, warning.message)).collect()
 }
 
 #[test]
@@ -98,6 +107,8 @@ fn claims_are_named_by_ordinal_or_by_pod_if_ephemeral() {
     let applied = applied(SET).unwrap();
     let second = &applied.pods[1];
     assert_eq!(second.metadata.label("statefulset.kubernetes.io/pod-name"), Some("db-6"));
+    let real_names = [("db-1", "db-5"), ("db-2", "db-6")].map(|(pod, real)| (pod.to_owned(), Some(real.to_owned())));
+    assert_eq!(applied.workloads[0].pods, real_names);
     let volumes = json!([{"name": "scratch", "ephemeral": {}}, {"name": "data", "persistentVolumeClaim": {"claimName": "data-db-6"}}]);
     assert_eq!(json!(second.spec.volumes), volumes);
     let claims = applied.objects.into_objects().map(|claim| json!(claim));
@@ -196,7 +207,6 @@ fn manifest_without_pods_gives_warning() {
         ),
         ("batch/v1 Job", format!("parallelism: 0, {TEMPLATE}"), "parallelism or completions is 0"),
         ("apps/v1 Deployment", "containers: [{name: main}]".to_owned(), "no containers found"),
-        ("argoproj.io/v1alpha1 Rollout", "workloadRef: {name: a}".to_owned(), "Deployment a, which is not in"),
         ("v1 Service", String::new(), "web.yaml contains no pods or workloads"),
     ];
     for (version_and_kind, spec, expected) in table {
@@ -220,8 +230,9 @@ fn invalid_or_oversized_manifest_is_rejected() {
     let deployment = |spec: &str| object("apps/v1 Deployment", spec);
     let large = TEMPLATE.replace("web", &"w".repeat(1 << 20));
     let table = [
-        (deployment("replicas: -1"), "cannot read web.yaml, line 5: invalid number"),
-        (deployment("replicas: many"), "cannot read web.yaml, line 5: invalid number"),
+        (deployment("replicas: -1"), "cannot read web.yaml, line 5: spec.replicas of Deployment web: invalid value"),
+        (deployment("replicas: many"), "expected a whole number, 0 or greater; fix the manifest"),
+        (deployment(&format!("paused: {}", "x".repeat(9 << 20))), "exceeds the limit of 8 MiB for manifests"),
         (
             "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec:\n    nodeName: a\n  hostname: b\n".to_owned(),
             "line 6: invalid YAML: expected a key",

@@ -1,0 +1,139 @@
+//! Deserializes a part of a parsed manifest, and reports the path of an invalid value.
+
+use serde::de::value::{MapDeserializer, SeqDeserializer};
+use serde::de::{DeserializeSeed, Error as _, IntoDeserializer, Unexpected, Visitor};
+use serde::{Deserializer, forward_to_deserialize_any};
+use serde_json::{Error, Value};
+use serde_path_to_error::{Segment, Track};
+
+use super::InvalidField;
+use super::path::{Path, Step};
+
+/// Deserializes the value at `path`. It uses the same trait object as the YAML parser, so no type is compiled twice.
+pub(super) fn from_value<'de, S: DeserializeSeed<'de>>(
+    value: &'de Value,
+    path: &Path,
+    seed: S,
+) -> Result<S::Value, InvalidField> {
+    let mut track = Track::new();
+    let result = {
+        let tracked = serde_path_to_error::Deserializer::new(Lenient(value), &mut track);
+        let mut erased = <dyn erased_serde::Deserializer<'de>>::erase(tracked);
+        let erased: &mut dyn erased_serde::Deserializer<'de> = &mut erased;
+        seed.deserialize(erased)
+    };
+    result.map_err(|error| to_invalid_field(path, &track.path(), &error.to_string()))
+}
+
+fn to_invalid_field(start: &Path, rest: &serde_path_to_error::Path, message: &str) -> InvalidField {
+    let mut path = start.clone();
+    path.0.extend(rest.iter().filter_map(|segment| match segment {
+        Segment::Seq { index } => Some(Step::Index(*index)),
+        Segment::Map { key } => Some(Step::Key(key.clone())),
+        Segment::Enum { .. } | Segment::Unknown => None,
+    }));
+    let problem = match message.rsplit_once(", expected ") {
+        Some((found, expected)) => format!("{found}, expected {}", without_rust_terms(expected)),
+        None => message.to_owned(),
+    };
+    InvalidField { path, problem: problem.replace(['\n', '\r'], " ") }
+}
+
+fn without_rust_terms(expected: &str) -> &str {
+    match expected {
+        "u32" | "u64" => "a whole number, 0 or greater",
+        "i32" | "i64" => "a whole number",
+        "a sequence" => "a list",
+        _ if expected.starts_with("struct ") => "a map",
+        _ => expected,
+    }
+}
+
+/// A deserializer that converts between strings and other scalars, as a YAML parser does if it knows the target type.
+#[derive(Clone, Copy)]
+struct Lenient<'a>(&'a Value);
+
+impl<'de> IntoDeserializer<'de, Error> for Lenient<'de> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+macro_rules! integers {
+    ($($method:ident)*) => {
+        $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+            match self.0.as_str().and_then(|text| text.parse::<i64>().ok()) {
+                Some(number) => visitor.visit_i64(number),
+                None => self.deserialize_any(visitor),
+            }
+        })*
+    };
+}
+
+impl<'de> Deserializer<'de> for Lenient<'de> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.0 {
+            Value::Array(items) => visitor.visit_seq(SeqDeserializer::<_, Error>::new(items.iter().map(Lenient))),
+            Value::Object(fields) => {
+                let entries = fields.iter().map(|(key, value)| (key.as_str(), Lenient(value)));
+                visitor.visit_map(MapDeserializer::<_, Error>::new(entries))
+            }
+            scalar => scalar.deserialize_any(visitor),
+        }
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        if self.0.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
+    }
+
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.0 {
+            Value::Number(_) | Value::Bool(_) => visitor.visit_string(self.0.to_string()),
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.deserialize_str(visitor)
+    }
+
+    /// Also accepts the booleans of YAML 1.1, which kubectl uses.
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.0.as_str().map(str::to_ascii_lowercase).as_deref() {
+            Some("true" | "yes" | "on") => visitor.visit_bool(true),
+            Some("false" | "no" | "off") => visitor.visit_bool(false),
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
+    integers! { deserialize_i32 deserialize_i64 deserialize_u32 deserialize_u64 }
+
+    /// Rejects a list, whose items a derived implementation would assign to the struct's fields in order.
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        match self.0 {
+            Value::Array(items) if !items.is_empty() => Err(Error::invalid_type(Unexpected::Seq, &"a map")),
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_unit()
+    }
+
+    forward_to_deserialize_any! {
+        i8 i16 i128 u8 u16 u128 f32 f64 char bytes byte_buf unit unit_struct seq tuple tuple_struct map enum identifier
+    }
+}

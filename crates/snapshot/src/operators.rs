@@ -1,0 +1,160 @@
+//! Reads the pods that common operators create for their custom kinds.
+//!
+//! `table` describes the kinds. The other modules compute the counts and templates that are more than one field. A
+//! suspended object is counted like a suspended Job: the question is whether it fits when it is resumed.
+
+mod batch;
+mod postgres;
+mod prometheus;
+mod ray;
+mod serving;
+mod spark;
+mod table;
+
+use crate::fields::{Field, InvalidField};
+use crate::workload::{PodSet, Template, WorkloadKind};
+
+/// A custom kind whose pods are counted.
+#[derive(Debug)]
+pub(crate) struct OperatorKind {
+    pub(crate) group: &'static str,
+    pub(crate) kind: &'static str,
+    roles: &'static [Role],
+}
+
+/// How to read a [`PodSet`], or one for each item of a list or map.
+#[derive(Debug)]
+struct Role {
+    /// The path of [`Scope::spec`] in the object.
+    spec: &'static str,
+    each: Each,
+    copies: Count,
+    replicas: Count,
+    pod: PodSource,
+    controller: WorkloadKind,
+    name: &'static str,
+    first_ordinal: u64,
+    labels: &'static [(&'static str, &'static str)],
+}
+
+/// The pod sets of a [`Role`]. Paths are relative to [`Scope::spec`].
+#[derive(Debug)]
+enum Each {
+    /// The only pod set of its kind.
+    Only,
+    /// One pod set with this role.
+    Named(&'static str),
+    /// One pod set for each item of a list. Its role is in the item's field `name`.
+    Item { list: &'static str, name: &'static str },
+    /// One pod set for each entry of a map. Its role is the key.
+    Entry(&'static str),
+}
+
+/// A number of pods or controllers. Paths are relative to [`Scope::item`].
+#[derive(Debug)]
+enum Count {
+    One,
+    /// A field and its default.
+    Field(&'static str, u64),
+    /// The field of the `scale` subresource. Its default is an autoscaler's minimum, or 1.
+    Scale(&'static str),
+    Computed(fn(&Scope<'_>) -> Result<u64, InvalidField>),
+}
+
+#[derive(Debug)]
+enum PodSource {
+    /// A pod template at this path in [`Scope::item`].
+    Template(&'static str),
+    Built(fn(&Scope<'_>) -> Result<Template, InvalidField>),
+}
+
+/// The parts of an object that describe one pod set.
+struct Scope<'a> {
+    object: Field<'a>,
+    spec: Field<'a>,
+    /// The list item or map entry, and otherwise the same as `spec`.
+    item: Field<'a>,
+    /// The object's name.
+    name: &'a str,
+    /// Empty for [`Each::Only`].
+    role: String,
+}
+
+impl OperatorKind {
+    pub(crate) fn find(group: &str, kind: &str) -> Option<&'static Self> {
+        table::KINDS.iter().find(|known| known.group == group && known.kind == kind)
+    }
+
+    /// Reads the pod sets of an object of this kind.
+    pub(crate) fn read(&self, object: &Field<'_>, name: &str) -> Result<Vec<PodSet>, InvalidField> {
+        let mut sets = Vec::new();
+        for role in self.roles {
+            let spec = object.get(role.spec);
+            for (role_name, item) in role.each.select(&spec)? {
+                let scope = Scope { object: object.clone(), spec: spec.clone(), item, name, role: role_name };
+                sets.push(role.read(scope)?);
+            }
+        }
+        Ok(sets)
+    }
+}
+
+impl Each {
+    /// Returns the role and the item of each pod set.
+    fn select<'a>(&self, spec: &Field<'a>) -> Result<Vec<(String, Field<'a>)>, InvalidField> {
+        Ok(match self {
+            Self::Only => vec![(String::new(), spec.clone())],
+            Self::Named(role) => vec![((*role).to_owned(), spec.clone())],
+            Self::Item { list, name } => {
+                let mut items = Vec::new();
+                for (index, item) in spec.get(list).items()?.into_iter().enumerate() {
+                    let role: Option<String> = item.get(name).parse()?;
+                    items.push((role.unwrap_or_else(|| index.to_string()), item));
+                }
+                items
+            }
+            Self::Entry(map) => {
+                spec.get(map).entries()?.into_iter().map(|(key, entry)| (key.to_lowercase(), entry)).collect()
+            }
+        })
+    }
+}
+
+impl Role {
+    fn read(&self, scope: Scope<'_>) -> Result<PodSet, InvalidField> {
+        let template = match self.pod {
+            PodSource::Template(path) => Template::read_embedded(&scope.item.get(path), &[])?,
+            PodSource::Built(build) => build(&scope)?,
+        };
+        let (copies, replicas) = (self.copies.read(&scope)?, self.replicas.read(&scope)?);
+        Ok(PodSet {
+            role: Some(scope.role).filter(|role| !role.is_empty()),
+            controller: self.controller,
+            name: self.name,
+            labels: self.labels,
+            copies,
+            replicas,
+            first_ordinal: self.first_ordinal,
+            is_indexed: false,
+            template,
+            template_source: None,
+        })
+    }
+}
+
+impl Count {
+    fn read(&self, scope: &Scope<'_>) -> Result<Option<u64>, InvalidField> {
+        Ok(match *self {
+            Self::One => Some(1),
+            Self::Field(path, default) => Some(scope.item.get(path).count()?.unwrap_or(default)),
+            Self::Scale(path) => scope.item.get(path).count()?,
+            Self::Computed(compute) => Some(compute(scope)?),
+        })
+    }
+}
+
+/// Returns the first of the annotations `keys` that `object` has, as a [`Template::unsupported_setting`].
+fn find_annotation(object: &Field<'_>, keys: &[&str]) -> Option<String> {
+    let annotations = object.key("metadata").key("annotations");
+    keys.iter().find(|key| annotations.key(key).is_set()).map(|key| format!("the annotation {key}"))
+}

@@ -1,0 +1,185 @@
+//! A pod template, with the PersistentVolumeClaims that are created for its pods.
+
+use std::collections::BTreeMap;
+
+use belay_simulate::Quantity;
+use belay_simulate::objects::{
+    Affinity, Annotations, Container, ContainerResources, EphemeralVolume, PersistentVolumeClaim,
+    PersistentVolumeClaimSpec, PodSpec, PvcVolumeSource, Resources, Volume,
+};
+use k8s_openapi::api::core::v1 as api;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use crate::fields::{Field, InvalidField};
+
+/// A pod template.
+#[derive(Debug, Default)]
+pub(crate) struct Template {
+    pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) annotations: Annotations,
+    pub(crate) spec: PodSpec,
+    /// The PersistentVolumeClaims of its `ephemeral` volumes, each with the volume's name.
+    pub(crate) ephemeral: Vec<PersistentVolumeClaim>,
+    /// A StatefulSet's `volumeClaimTemplates`, each with the template's name.
+    pub(crate) claim_templates: Vec<PersistentVolumeClaim>,
+    /// The PersistentVolumeClaims that an operator creates once for all pods.
+    pub(crate) shared_claims: Vec<PersistentVolumeClaim>,
+    /// Whether the pods belong to a PodGroup.
+    pub(crate) has_pod_group: bool,
+    /// A setting that changes the pods or their placement in a way that Belay does not simulate.
+    pub(crate) unsupported_setting: Option<String>,
+}
+
+/// A pod or a pod template as it appears in a manifest.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct RawTemplate {
+    metadata: RawMeta,
+    spec: PodSpec,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct RawMeta {
+    labels: BTreeMap<String, String>,
+    annotations: Annotations,
+}
+
+impl Template {
+    /// Reads the `metadata` and `spec` of a pod or pod template, without checking for unknown fields.
+    pub(crate) fn read(field: &Field<'_>) -> Result<Self, InvalidField> {
+        let RawTemplate { metadata, spec } = field.parse()?.unwrap_or_default();
+        Ok(Self { labels: metadata.labels, annotations: metadata.annotations, ..Self::new(spec, &field.get("spec"))? })
+    }
+
+    /// Reads a pod template and records its unknown fields.
+    pub(crate) fn read_checked(field: &Field<'_>) -> Result<Self, InvalidField> {
+        field.check::<api::PodTemplateSpec>();
+        Self::read(field)
+    }
+
+    /// Reads a pod template of a custom kind, whose operator can add container names and accept `extra_spec_fields`.
+    pub(crate) fn read_embedded(field: &Field<'_>, extra_spec_fields: &[&str]) -> Result<Self, InvalidField> {
+        let mut value = field.value.clone();
+        if let Some(spec) = value.get_mut("spec").and_then(Value::as_object_mut) {
+            spec.retain(|name, _| !extra_spec_fields.contains(&name.as_str()));
+            let lists = spec.iter_mut().filter(|(name, _)| matches!(name.as_str(), "containers" | "initContainers"));
+            let containers = lists.filter_map(|(_, list)| list.as_array_mut()).flatten();
+            for (index, fields) in containers.filter_map(Value::as_object_mut).enumerate() {
+                fields.entry("name").or_insert_with(|| format!("container-{index}").into());
+            }
+        }
+        Self::read_checked(&field.with_value(&value))
+    }
+
+    /// Reads the fields of a pod spec that a custom kind has under the same `names`.
+    pub(crate) fn read_spec_fields(field: &Field<'_>, names: &[&str]) -> Result<Self, InvalidField> {
+        let values = names.iter().map(|name| ((*name).to_owned(), field.get(name).value.clone()));
+        let value = Value::Object(values.filter(|(_, value)| !value.is_null()).collect::<Map<_, _>>());
+        let selected = field.with_value(&value);
+        Self::new(selected.read::<api::PodSpec, PodSpec>()?, &selected)
+    }
+
+    /// Creates a template from `spec`, and from the parts of its `field` that [`PodSpec`] omits.
+    fn new(spec: PodSpec, field: &Field<'_>) -> Result<Self, InvalidField> {
+        let mut ephemeral = Vec::new();
+        for volume in field.key("volumes").items()? {
+            let claim_template = volume.key("ephemeral").key("volumeClaimTemplate");
+            if claim_template.is_set() {
+                let claim_spec = claim_template.key("spec").parse()?.unwrap_or_default();
+                ephemeral.push(claim(volume.key("name").text()?, claim_spec));
+            }
+        }
+        let has_pod_group = field.key("schedulingGroup").key("podGroupName").is_set();
+        Ok(Self { spec, ephemeral, has_pod_group, ..Self::default() })
+    }
+
+    pub(crate) fn has_containers(&self) -> bool {
+        !self.spec.containers.is_empty()
+    }
+
+    /// Applies the fields that are set in `other`. Supports the fields that custom kinds have outside a pod template.
+    pub(crate) fn merge(&mut self, other: Self) {
+        let (spec, new) = (&mut self.spec, other.spec);
+        spec.node_selector.extend(new.node_selector);
+        spec.tolerations.extend(new.tolerations);
+        spec.topology_spread_constraints.extend(new.topology_spread_constraints);
+        spec.init_containers.extend(new.init_containers);
+        spec.volumes.extend(new.volumes);
+        spec.host_network |= new.host_network;
+        if new.affinity != Affinity::default() {
+            spec.affinity = new.affinity;
+        }
+        if !new.priority_class_name.is_empty() {
+            spec.priority_class_name = new.priority_class_name;
+        }
+        if !new.scheduler_name.is_empty() {
+            spec.scheduler_name = new.scheduler_name;
+        }
+        self.ephemeral.extend(other.ephemeral);
+        // Operators add a few containers, so only those need to be searched.
+        let own_count = spec.containers.len();
+        for added in new.containers {
+            match spec.containers.iter().take(own_count).position(|own| own.name == added.name) {
+                Some(index) => {
+                    let own = &mut spec.containers[index];
+                    own.resources.requests.extend(added.resources.requests);
+                    own.resources.limits.extend(added.resources.limits);
+                    own.ports.extend(added.ports);
+                }
+                None => spec.containers.push(added),
+            }
+        }
+    }
+
+    /// Adds the labels and annotations in the `labels` and `annotations` of `field`.
+    pub(crate) fn add_metadata(&mut self, field: &Field<'_>) -> Result<(), InvalidField> {
+        let RawMeta { labels, annotations } = field.parse()?.unwrap_or_default();
+        self.labels.extend(labels);
+        self.annotations.0.extend(annotations.0);
+        Ok(())
+    }
+
+    /// Adds a list of `volumeClaimTemplates`.
+    pub(crate) fn add_claim_templates(&mut self, list: &Field<'_>) -> Result<(), InvalidField> {
+        for item in list.items()? {
+            item.check::<api::PersistentVolumeClaim>();
+            if let Some(name) = item.get("metadata.name").parse()? {
+                self.claim_templates.push(claim(name, item.get("spec").parse()?.unwrap_or_default()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a volume for which each pod gets a new PersistentVolumeClaim.
+    pub(crate) fn add_ephemeral_volume(&mut self, name: String, spec: PersistentVolumeClaimSpec) {
+        self.spec.volumes.push(Volume { name: name.clone(), ephemeral: Some(EphemeralVolume {}), ..Volume::default() });
+        self.ephemeral.push(claim(name, spec));
+    }
+
+    /// Adds a volume that uses the PersistentVolumeClaim with this name.
+    pub(crate) fn add_claim_volume(&mut self, claim_name: String) {
+        self.spec.volumes.push(Volume {
+            name: claim_name.clone(),
+            persistent_volume_claim: Some(PvcVolumeSource { claim_name }),
+            ..Volume::default()
+        });
+    }
+}
+
+pub(crate) fn claim(name: String, spec: PersistentVolumeClaimSpec) -> PersistentVolumeClaim {
+    let mut claim = PersistentVolumeClaim { spec, ..PersistentVolumeClaim::default() };
+    claim.metadata.name = name;
+    claim
+}
+
+pub(crate) fn container(name: &str, resources: ContainerResources) -> Container {
+    Container { name: name.to_owned(), resources, ..Container::default() }
+}
+
+/// Returns an amount of CPU and memory.
+pub(crate) fn resources(millicores: i64, mebibytes: i64) -> Resources {
+    let (cpu, memory) = (Quantity::from_milli(millicores), Quantity::from_units(mebibytes << 20));
+    Resources::from([("cpu".to_owned(), cpu), ("memory".to_owned(), memory)])
+}
