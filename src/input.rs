@@ -8,7 +8,7 @@ use belay_cluster::live::snapshot;
 use belay_core::PodPhase;
 use belay_simulate::fit::{FitQuery, FitReport, fit};
 use belay_simulate::objects::{Object, Pod};
-use belay_simulate::{Builder, Options};
+use belay_simulate::{Builder, Options, Warning};
 use belay_snapshot::{Cluster, InputInfo, karpenter_metrics};
 use jiff::Timestamp;
 use kube::Client;
@@ -68,11 +68,19 @@ pub(crate) async fn fit_pod(
     answer_fit(Input::from_cluster(cluster, &mut |_| {})?, FitQuery { named, ..FitQuery::default() })
 }
 
-/// Answers the query, and lists the kinds that could not be read.
+/// Answers the query, and adds the input's warnings and the kinds that could not be read.
 pub(crate) fn answer_fit(Input { builder, now, options, about }: Input, query: FitQuery) -> anyhow::Result<FitReport> {
     let mut report = fit(builder, now, options, query)?;
     about.add_unread_reasons(&[MISSING_INSTANCE_TYPES], &mut report.unread);
+    add_warnings(&mut report.warnings, about.input_warnings());
     Ok(report)
+}
+
+/// Adds warnings to those of a report, and sorts them with the most serious first.
+pub(crate) fn add_warnings(warnings: &mut Vec<Warning>, mut added: Vec<Warning>) {
+    added.append(warnings);
+    added.sort_by_key(|warning| warning.reason);
+    *warnings = added;
 }
 
 /// Returns whether the pod is waiting to be scheduled.

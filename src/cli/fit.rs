@@ -2,6 +2,7 @@
 //!
 //! It reads the cluster or a dump of it, and changes nothing.
 
+mod pod_arg;
 #[cfg(test)]
 mod tests;
 
@@ -11,16 +12,18 @@ use belay_simulate::fit::{FitQuery, FitReport};
 use belay_simulate::objects::Object;
 use clap::{Args, ValueHint};
 
+use self::pod_arg::PodArg;
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::input::InputArgs;
 use super::output::{OutputArgs, write_err};
 use super::{LogArgs, UsageError};
-use crate::input::{answer_fit, is_pending};
-use belay_snapshot::{Applied, Manifests, Source};
+use crate::input::{add_warnings, answer_fit, is_pending};
+use belay_snapshot::{Manifests, Source};
 
 pub(super) const HELP: &str = "Examples:
   belay fit
   belay fit ml/train-0 ml/train-1
+  belay fit pod/train-0 -n ml
   belay fit -f job.yaml -n ml
   helm template shop ./chart | belay fit -f - -o json
   belay fit --from cluster.json.gz --instance-types instance_types.json
@@ -32,22 +35,31 @@ Exit codes:
 
 #[derive(Debug, Args)]
 pub(super) struct FitArgs {
-    /// Existing pods to check, as NAMESPACE/POD or POD. If no pods or manifests are specified, all pending pods are
-    /// checked.
+    /// Existing pods to check, as NAMESPACE/POD, POD or pod/POD. If no pods or manifests are specified, all pending
+    /// pods are checked.
     #[arg(value_name = "NAMESPACE/POD")]
     pods: Vec<String>,
     /// Manifests to check: a file, a directory, or - for standard input. Can be repeated.
     ///
     /// Pods, Deployments, ReplicaSets, ReplicationControllers, Rollouts, StatefulSets, Jobs and CronJobs add pods to
-    /// those that already run. A DaemonSet replaces the cluster's DaemonSet of the same name. Other objects that the
-    /// simulation reads, such as PersistentVolumeClaims and LimitRanges, are treated as applied. All other kinds are
-    /// ignored. The manifests can create at most 20,000 pods.
+    /// those that already run. So do the custom kinds of KubeRay, JobSet, LeaderWorkerSet, Kubeflow Training Operator,
+    /// Volcano, Spark Operator, Knative Serving, Prometheus Operator and CloudNativePG. If replicas is unset, the minimum
+    /// of a HorizontalPodAutoscaler or KEDA ScaledObject in the manifests is used. A DaemonSet replaces the cluster's
+    /// DaemonSet of the same name. Other objects that the simulation reads, such as PersistentVolumeClaims and
+    /// LimitRanges, are treated as applied.
+    ///
+    /// Belay warns about unknown fields, and about other kinds that may create pods. The manifests can create at most
+    /// 20,000 pods.
     #[arg(short = 'f', long = "filename", value_name = "MANIFEST", value_hint = ValueHint::AnyPath)]
     manifests: Vec<PathBuf>,
     /// Namespace for pods and manifests that specify none. Defaults to the context's namespace. If no pods or manifests
     /// are specified, only the pending pods in this namespace are checked.
     #[arg(short, long)]
     namespace: Option<String>,
+    /// Check the pending pods of all namespaces, even if --namespace is set. Pods that are specified without a namespace
+    /// are looked up in all namespaces.
+    #[arg(short = 'A', long)]
+    all_namespaces: bool,
     #[command(flatten)]
     input: InputArgs,
     #[command(flatten)]
@@ -80,34 +92,40 @@ impl FitArgs {
             None if checks_pending_pods => String::new(),
             None => self.connect.namespace().await,
         };
-        let mut named = pods.into_iter().map(|word| pod_name(word, &namespace)).collect::<Result<Vec<_>, _>>()?;
-        let Applied { pods, daemon_sets, mut objects, remarks } = Manifests::read(&sources)?.apply(&namespace)?;
-        remarks.into_iter().for_each(write_err);
+        let pod_args = pods.into_iter().map(|word| PodArg::parse(word, &namespace, self.all_namespaces));
+        let mut pod_args = pod_args.collect::<Result<Vec<_>, _>>()?;
+        let mut applied = Manifests::read(&sources)?.apply(&namespace)?;
+        applied.remarks.iter().for_each(write_err);
 
-        let checks_one_namespace = checks_pending_pods && self.namespace.is_some();
+        let checks_one_namespace = checks_pending_pods && self.namespace.is_some() && !self.all_namespaces;
+        let mut named = Vec::new();
         let mut on_object = |object: &Object| match object {
             Object::Pod(pod) if checks_one_namespace && pod.metadata.namespace == namespace && is_pending(pod) => {
                 named.push((namespace.clone(), pod.metadata.name.clone()));
             }
-            other => objects.merge_existing(other),
+            Object::Pod(pod) => {
+                for arg in &mut pod_args {
+                    arg.observe(pod);
+                }
+            }
+            other => applied.merge_existing(other),
         };
         let mut input = self.input.read(&self.connect, &self.belay, &mut on_object).await?;
-        super::source::print_warnings(&input.about);
-        objects.into_objects().for_each(|object| input.builder.add_new_object(object));
+        named.extend(pod_args.into_iter().flat_map(PodArg::into_pods));
         if checks_one_namespace && named.is_empty() {
-            write_err(format!("no pending pods in namespace {namespace:?}; omit -n to check all namespaces"));
+            write_err(format!("no pending pods in namespace {namespace:?}; use -A to check all namespaces"));
         }
         // If the namespace has no pending pods, do not fall back to the pending pods of all namespaces.
         let has_manifests = !sources.is_empty() || checks_one_namespace && named.is_empty();
-        answer_fit(input, FitQuery { named, pods, daemon_sets, has_manifests })
-    }
-}
+        let manifest_warnings = std::mem::take(&mut applied.warnings);
+        let (query, objects) = applied.into_query();
+        objects.into_objects().for_each(|object| input.builder.add_new_object(object));
 
-/// Parses `NAMESPACE/POD` or `POD` into a namespace and a name.
-fn pod_name(arg: &str, namespace: &str) -> Result<(String, String), UsageError> {
-    let (namespace, name) = arg.split_once('/').unwrap_or((namespace, arg));
-    if namespace.is_empty() || name.is_empty() || name.contains('/') {
-        return Err(UsageError(format!("{arg:?} is not a valid pod name: use NAMESPACE/POD, or -f for a manifest")));
+        // Incomplete input can be the reason why a pod is not found.
+        let about = input.about.clone();
+        let mut report = answer_fit(input, FitQuery { named, has_manifests, ..query })
+            .inspect_err(|_| super::source::print_warnings(&about))?;
+        add_warnings(&mut report.warnings, manifest_warnings);
+        Ok(report)
     }
-    Ok((namespace.to_owned(), name.to_owned()))
 }

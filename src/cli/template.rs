@@ -9,7 +9,7 @@ use super::LogArgs;
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::input::InputArgs;
 use super::output::OutputArgs;
-use crate::input::{Input, MISSING_INSTANCE_TYPES};
+use crate::input::{Input, MISSING_INSTANCE_TYPES, add_warnings};
 
 pub(super) const HELP: &str = "Examples:
   belay template
@@ -41,8 +41,10 @@ pub(super) struct TemplateArgs {
 
 pub(super) async fn run(args: TemplateArgs) -> anyhow::Result<()> {
     let Input { builder, now, options, about } = args.input.read(&args.connect, &args.belay, &mut |_| {}).await?;
-    super::source::print_warnings(&about);
-    let mut report = templates(builder, now, options, &args.names)?;
+    // Incomplete input can be the reason why a name is not found.
+    let mut report =
+        templates(builder, now, options, &args.names).inspect_err(|_| super::source::print_warnings(&about))?;
+    add_warnings(&mut report.warnings, about.input_warnings());
     about.add_unread_reasons(&[MISSING_INSTANCE_TYPES], &mut report.unread);
     args.output.print(&report)
 }

@@ -1,3 +1,4 @@
+use belay_simulate::WarningReason;
 use clap::Parser;
 
 use super::*;
@@ -9,12 +10,13 @@ struct Program {
     args: FitArgs,
 }
 
-/// Three pending pods, and a node with capacity for two of them.
+/// Three pending pods, a node with capacity for two of them, and a running pod in a namespace called `pod`.
 const CLUSTER: &str = "
 - {apiVersion: v1, kind: Node, metadata: {name: a}, status: {allocatable: {cpu: 2, pods: 9}, conditions: [{type: Ready, status: 'True'}]}}
 - {apiVersion: v1, kind: Pod, metadata: {name: one, namespace: ci}, spec: {containers: [{name: c, resources: {requests: {cpu: 1}}}]}}
 - {apiVersion: v1, kind: Pod, metadata: {name: two, namespace: ci}, spec: {containers: [{name: c, resources: {requests: {cpu: 1}}}]}}
 - {apiVersion: v1, kind: Pod, metadata: {name: web, namespace: shop}, spec: {containers: [{name: c, resources: {requests: {cpu: 1}}}]}}
+- {apiVersion: v1, kind: Pod, metadata: {name: one, namespace: pod}, spec: {nodeName: a, containers: [{name: c}]}}
 ";
 
 const KUBECONFIG: &str = "current-context: here
@@ -52,6 +54,13 @@ async fn arguments_select_pods() {
         ("two -n ci", "ci/two+"),
         ("-n shop", "shop/web+"),
         ("-n empty", ""),
+        ("-A", "ci/one+ ci/two+ shop/web-"),
+        ("--all-namespaces -n shop", "ci/one+ ci/two+ shop/web-"),
+        ("-A two", "ci/two+"),
+        ("pod/web", "shop/web+"),
+        ("pods/two -n ci", "ci/two+"),
+        ("po/ci/two", "ci/two+"),
+        ("pod/one", "pod/one+"),
         ("-f {}/x.yaml", "shop/x+"),
         ("-f {}/x.yaml {}/y.yaml -n ci", "ci/x+ ci/y-"),
         ("-f {}", "shop/x+ shop/y-"),
@@ -66,6 +75,8 @@ async fn errors_have_matching_exit_code() {
     let table = [
         ("ci/nobody", "1: ", "ci/nobody"),
         ("-f {}/z.yaml", "1: ", "z.yaml: No such file"),
+        ("pod/nobody", "1: ", "shop/nobody"),
+        ("pod/", "2: ", "not a valid pod name"),
         ("a/b/c", "2: ", "not a valid pod name"),
         ("{}/x.yaml", "2: ", "-f for a manifest"),
         ("-f - --from -", "2: ", "standard input can be read only once"),
@@ -74,4 +85,28 @@ async fn errors_have_matching_exit_code() {
         let error = run_fit(args).await.unwrap_err();
         assert!(error.starts_with(code) && error.contains(expected), "{error}");
     }
+}
+
+#[tokio::test]
+async fn report_has_warnings_about_input_and_manifests() {
+    const MANIFESTS: &str = "
+apiVersion: v1
+kind: Pod
+metadata: {name: x}
+spec: {containers: [{name: c, resources: {request: {cpu: 9}}}]}
+---
+apiVersion: kafka.strimzi.io/v1beta2
+kind: Kafka
+metadata: {name: events}
+";
+    let dir = TempDir::new();
+    let unreadable_pod = "- {apiVersion: v1, kind: Pod, metadata: {name: bad, namespace: ci}, spec: {containers: 3}}\n";
+    let cluster = dir.write("cluster", &format!("{CLUSTER}{unreadable_pod}"));
+    let manifests = dir.write("all.yaml", MANIFESTS);
+    let args = ["fit", "-n", "shop", "--from", cluster.to_str().unwrap(), "-f", manifests.to_str().unwrap()];
+    let report = Program::parse_from(args).args.compute_report().await.unwrap();
+    let expected = [WarningReason::UnreadableObject, WarningReason::KindNotCounted, WarningReason::UnknownField];
+    let reasons = report.warnings.iter().map(|warning| warning.reason).filter(|reason| expected.contains(reason));
+    assert_eq!(reasons.collect::<Vec<_>>(), expected);
+    assert_eq!(serde_json::json!(report)["pods"][0]["verdict"], "Unknown");
 }
