@@ -26,7 +26,7 @@ impl Simulator<'_> {
             let rivals = users.iter().copied().filter(|other| is_scheduled(*other) || is_scheduled(pod));
             let placed = self.bindings.exclusive_users.get(&(cluster.pods[pod].namespace, *claim)).copied();
             let other = rivals.chain(placed).find(|other| *other != pod)?;
-            let (claim, other) = (cluster.text(*claim), cluster.pod_name(other));
+            let (claim, other) = (cluster.text(*claim), cluster.real_pod_name(other));
             Some(format!("PersistentVolumeClaim {claim} is ReadWriteOncePod, and pod {other} uses it"))
         })
     }

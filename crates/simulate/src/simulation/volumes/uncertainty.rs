@@ -25,8 +25,12 @@ impl Simulator<'_> {
         if let Some(kind) = volumes.missing_kind
             && (volumes.problem.is_some() || self.nodes_with_volumes(pod).iter().next().is_none())
         {
-            let message = format!("the pod's volumes cannot be checked; add the {} objects to the input", kind.name());
-            return Some(because(Reason::VolumeNotFound, message));
+            let message = format!("add the cluster's {} objects to the input", kind.name());
+            let reason = if volumes.problem.is_some() { Reason::VolumeNotFound } else { Reason::VolumeAffinity };
+            return Some(because(reason, message));
+        }
+        if cluster.pods[pod].is_daemon() || self.volume_problem(pod).is_some() {
+            return None;
         }
         // Cluster Autoscaler adds a node only if a CSIStorageCapacity covers it. Karpenter does not read that kind.
         let is_per_node = |capacity: &Capacity| cluster.volumes.location(capacity.location).is_node_local;
@@ -47,7 +51,7 @@ impl Simulator<'_> {
             claim.request.describe(&cluster.names)
         );
         let node_pool = Some(cluster.pool_name(template.pool).to_owned());
-        volumes.problem.is_none().then(|| Because { node_pool, ..because(Reason::VolumeAffinity, message) })
+        Some(Because { node_pool, ..because(Reason::VolumeAffinity, message) })
     }
 
     /// Returns a warning for each StorageClass that may lack the storage for the placed pods.
