@@ -21,3 +21,4 @@ mod removal;
 mod scheduler;
 mod simulation;
 mod spread;
+mod volumes;

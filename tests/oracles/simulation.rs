@@ -61,6 +61,7 @@ fn prefix_search_matches_karpenter_and_scheduler() {
         !reported.contains(reason.as_str())
             && !PENDING_POD_REASONS.contains(reason)
             && !TARGET_REASONS.contains(reason)
+            && !(Reason::InvalidResources..=Reason::UncertainManifest).contains(*reason)
             && !reason.is_unpredictable()
     };
     let silent: Vec<&Reason> = Reason::ALL.iter().filter(silent).collect();

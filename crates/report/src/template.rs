@@ -11,7 +11,7 @@ impl HumanReadable for TemplateReport {
         if self.templates.is_empty() {
             page.heading("No NodePools or node groups found", "");
             page.line(2, "Specify a node name, or set --group-label to the label that identifies your node groups.");
-            write_warnings(page, &self.warnings);
+            words::warnings(page, &self.warnings);
         }
         for (index, node) in self.templates.iter().enumerate() {
             if index > 0 {
@@ -21,17 +21,6 @@ impl HumanReadable for TemplateReport {
         }
         words::unpredictable(page, &self.unpredictable);
         words::unread(page, &self.unread);
-    }
-}
-
-fn write_warnings(page: &mut Page, warnings: &[Warning]) {
-    if warnings.is_empty() {
-        return;
-    }
-    page.gap();
-    page.title("Warnings");
-    for warning in warnings {
-        page.bullet(&warning.message);
     }
 }
 
@@ -51,7 +40,7 @@ fn template(page: &mut Page, node: &NodeTemplate, warnings: &[Warning]) {
     if !node.taints.is_empty() {
         page.line(2, &format!("Taints: {}", taints(&node.taints)));
     }
-    write_warnings(page, warnings);
+    words::warnings(page, warnings);
     pods(page, &node.pods);
     devices(page, &node.devices);
     if !node.differences.is_empty() {

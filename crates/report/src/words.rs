@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
+use belay_simulate::Warning;
 use belay_simulate::plan::Unread;
 use belay_simulate::template::{AllocatedDevice, Unpredictable};
 
@@ -85,6 +86,21 @@ pub fn devices(all: &[AllocatedDevice]) -> String {
         format!("claim {claim}: {names}{}", if is_admin { " (admin access)" } else { "" })
     });
     claims.collect::<Vec<_>>().join("; ")
+}
+
+/// Writes the warnings. Many warnings with one reason do not displace the other reasons.
+pub(crate) fn warnings(page: &mut Page, all: &[Warning]) {
+    if all.is_empty() {
+        return;
+    }
+    page.gap();
+    page.heading("Warnings", "");
+    for (_, group) in grouped(all, |warning| warning.reason) {
+        for warning in group.iter().take(MAX_ROWS) {
+            page.bullet(&warning.message);
+        }
+        write_omitted_count(page, group.len().saturating_sub(MAX_ROWS), "warning");
+    }
 }
 
 /// Writes what cannot be predicted about new nodes.

@@ -5,6 +5,7 @@ mod autoscalers;
 mod budget_causes;
 mod claims;
 mod daemons;
+mod feature_gates;
 mod finish;
 mod fit_targets;
 mod free_resources;
@@ -12,6 +13,7 @@ mod groups;
 mod health;
 mod inferred_groups;
 mod known_types;
+mod missing;
 mod node;
 mod nominations;
 mod pod;
@@ -62,6 +64,9 @@ pub struct Builder {
     storage: Storage,
     admission: Admission,
     devices: DeviceObjects,
+    device_interner: crate::objects::DeviceInterner,
+    /// The feature gates that the cluster's objects use. Set when the first new object is added.
+    used_gates: Option<feature_gates::UsedGates>,
     nominations: Vec<Event>,
     pods: Vec<PodEntry>,
     pod_indexes: HashMap<(Name, Name), usize>,
@@ -118,7 +123,7 @@ impl Builder {
             }
             Object::RuntimeClass(class) => drop(self.admission.runtime_classes.insert(name, *class)),
             Object::PriorityClass(class) => drop(self.admission.priority_classes.insert(name, *class)),
-            Object::ResourceSlice(slice) => drop(self.devices.slices.insert(name, *slice)),
+            Object::ResourceSlice(slice) => drop(self.devices.slices.insert(name, self.device_interner.intern(*slice))),
             Object::ResourceClaim(claim) => drop(self.devices.claims.insert(namespaced_key, *claim)),
             Object::ResourceClaimTemplate(template) => drop(self.devices.templates.insert(namespaced_key, *template)),
             Object::DeviceClass(class) => drop(self.devices.classes.insert(name, *class)),
@@ -132,6 +137,7 @@ impl Builder {
     pub fn add_new_object(&mut self, object: Object) {
         let object = self.admit_object(object);
         self.storage.record_new(&object);
+        self.record_used_gates();
         let previous_read_kinds = self.read_kinds.clone();
         self.add_object(object);
         self.read_kinds = previous_read_kinds;

@@ -24,7 +24,7 @@ mod selection;
 pub(crate) mod shape;
 mod taint;
 pub(crate) mod topology;
-mod volumes;
+pub(crate) mod volumes;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,7 +37,6 @@ pub(crate) use pod::{FitTarget, Pod};
 pub(crate) use pool::{Policy, Pool, PoolKind};
 pub(crate) use selection::Selection;
 pub(crate) use taint::Taint;
-pub(crate) use volumes::{PodVolumes, Volumes};
 
 use crate::ids::{Id, IdVec, NodeId, PodId, PoolId};
 use crate::karpenter_metrics::KarpenterFailures;
@@ -47,6 +46,7 @@ use crate::objects::Kind;
 use offers::Offers;
 use shape::Shape;
 use topology::Topology;
+use volumes::Volumes;
 
 /// An index into `Cluster::resources`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -76,6 +76,8 @@ pub struct Cluster {
     pub(crate) allocatables: IdVec<NodeId, Box<[i64]>>,
     /// In scheduling order, largest first.
     pub(crate) pods: IdVec<PodId, Pod>,
+    /// The names that the controllers of the pods would give them, if known. Indexed by [`Pod::target`].
+    pub(crate) real_names: Vec<Option<String>>,
     pub(crate) shapes: Vec<Arc<Shape>>,
     pub(crate) selection: Selection,
     /// Sorted by name.
@@ -91,8 +93,11 @@ pub struct Cluster {
     pub(crate) cordoned: NodeSet,
     /// The key of the hostname label.
     pub(crate) host: Option<Name>,
+    pub(crate) pod_budgets: pod_budget::BudgetsByNamespace,
     pub(crate) budget_causes: pod_budget::BudgetCauses,
     pub(crate) price_info: prices::PriceInfo,
+    /// What the builder assumed about starting nodes and feature gates. Empty for a plan.
+    pub(crate) assumptions: Vec<crate::warning::Warning>,
     pub(crate) min_sizes: Vec<groups::MinSize>,
     pub(crate) autoscaler: autoscaler::Autoscaler,
     /// The cluster has no pools, so its node groups were formed by instance type or size.
@@ -134,6 +139,13 @@ impl Cluster {
     pub(crate) fn pod_name(&self, pod: PodId) -> String {
         let pod = &self.pods[pod];
         format!("{}/{}", self.text(pod.namespace), self.text(pod.name))
+    }
+
+    /// Like [`Self::pod_name`], but uses the real name of a pod from a manifest, such as a StatefulSet's `db-0`.
+    pub(crate) fn real_pod_name(&self, pod: PodId) -> String {
+        let pod = &self.pods[pod];
+        let real_name = pod.target.and_then(|target| self.real_names.get(target as usize)?.as_deref());
+        format!("{}/{}", self.text(pod.namespace), real_name.unwrap_or(self.text(pod.name)))
     }
 
     /// Returns a taint that the pod does not tolerate. Prefers other effects to `PreferNoSchedule`.

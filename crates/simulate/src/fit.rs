@@ -61,11 +61,11 @@ impl PodResult {
 /// Simulates where the queried pods would be scheduled at time `now`.
 pub fn fit(mut builder: Builder, now: Timestamp, options: Options, query: FitQuery) -> Result<FitReport, NotFound> {
     let mut targets = builder.add_fit_targets(query)?;
-    let (cluster, _) = builder.finish_for(Purpose::Fit, now, options);
+    let (mut cluster, _) = builder.finish_for(Purpose::Fit, now, options);
+    cluster.real_names = targets.details.iter().map(|target| target.name.clone()).collect();
     let queue = scheduling_queue(&cluster);
     let mut results = admission::exclude_pods(&cluster, &queue, &mut targets);
     let mut run = FitRun { cluster: &cluster, scheduler: Scheduler::new(&cluster), cached_results: HashMap::new() };
-    run.scheduler.reserve_nominated();
     // DaemonSet pods are placed first, regardless of priority, to reserve their capacity.
     let admitted = queue.iter().copied().filter(|pod| !results.contains_key(pod));
     let (mut waiting, others): (Vec<PodId>, Vec<PodId>) = admitted.partition(|pod| cluster.pods[*pod].is_daemon());
@@ -125,6 +125,9 @@ impl FitRun<'_> {
         let pod = &self.cluster.pods[pod_id];
         if let Some(node) = pod.node {
             return PodResult::on_node(Placement::Node(node));
+        }
+        if self.scheduler.reserve_nominated(pod_id) {
+            self.cached_results.clear();
         }
         if let Some(preemption) = self.scheduler.nominated(pod_id) {
             return PodResult::preempting(preemption);

@@ -23,6 +23,7 @@ pub use admission::{
     LimitRange, LimitRangeItem, LimitRangeSpec, PriorityClass, RuntimeClass, RuntimeOverhead, RuntimeScheduling,
 };
 pub use autoscaler_groups::AutoscalerGroup;
+pub(crate) use devices::DeviceInterner;
 pub use devices::{
     AllocationResult, CapacityRequestPolicy, CapacityRequestPolicyRange, CapacityRequirements, CelDeviceSelector,
     Counter, CounterSet, Device, DeviceAllocationResult, DeviceAttribute, DeviceCapacity, DeviceClaim, DeviceClass,
@@ -30,7 +31,7 @@ pub use devices::{
     DeviceRequestAllocationResult, DeviceSelector, DeviceSubRequest, DeviceTaint, DeviceTaintRule, DeviceTaintRuleSpec,
     DeviceTaintSelector, DeviceToleration, ExactDeviceRequest, ResourceClaim, ResourceClaimConsumerReference,
     ResourceClaimSpec, ResourceClaimStatus, ResourceClaimTemplate, ResourceClaimTemplateSpec, ResourcePool,
-    ResourceSlice, ResourceSliceSpec,
+    ResourceSlice, ResourceSliceSpec, SharedMap, SharedMapIter, SharedVec,
 };
 pub use karpenter::{
     Budget, Disruption, NodeClaim, NodeClaimSpec, NodeClaimStatus, NodeClassRef, NodePool, NodePoolSpec,

@@ -102,6 +102,22 @@ reasons! {
     MinSize,
     /// The node was not evaluated, because the search timed out, `--node-pool` omits its pool, or the input is unusable.
     NotSearched,
+    /// The pod's requests or limits are invalid, such as a negative request or a request above its limit.
+    InvalidResources,
+    /// The pod's PriorityClass does not exist, or the pod specifies another priority or preemption policy.
+    PriorityClass,
+    /// The pod's RuntimeClass does not exist, or the pod's overhead or node selector conflicts with it.
+    RuntimeClass,
+    /// The pod or one of its new PersistentVolumeClaims violates a LimitRange.
+    LimitRange,
+    /// A claim of the pod requests `adminAccess`, but the namespace lacks the label
+    /// `resource.kubernetes.io/admin-access=true`.
+    AdminAccess,
+    /// The pod or one of its new claims exceeds a ResourceQuota, or a container omits a request or limit that the quota
+    /// requires.
+    ResourceQuota,
+    /// Belay may have misread the pod's manifest, for example because of an unknown field. The verdict is `Unknown`.
+    UncertainManifest,
     /// A ResourceClaim needs a device that is not local to a node, such as a network fabric device. Check again once
     /// the node exists, or share a ResourceClaim that is already allocated.
     NonLocalDevice,

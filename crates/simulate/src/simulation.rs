@@ -14,14 +14,23 @@ mod free;
 mod level;
 mod limits;
 mod new_nodes;
+mod occupants;
 mod overlay;
 mod pending;
+mod pending_labels;
+mod pending_limits;
 mod pending_reasons;
+mod pending_refusals;
+mod pending_unknown;
+mod pending_warnings;
+mod preempt;
 mod refusals;
 mod rules;
 mod scale_down;
+mod volumes;
 
-use std::collections::{HashMap, VecDeque};
+use std::cell::OnceCell;
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::rc::Rc;
 
 use claims::Claims;
@@ -32,6 +41,7 @@ pub(crate) use limits::PlacementLimits;
 pub use limits::{Destinations, Isolation};
 pub(crate) use pending::{Placement, PlacementKey, Scheduler};
 pub(crate) use pending_reasons::PoolRefusal;
+pub(crate) use preempt::Preemption;
 pub(crate) use scale_down::{ScaleDown, Stranded};
 
 use crate::cluster::topology::Counts;
@@ -40,7 +50,7 @@ use crate::fresh::NewNode;
 use crate::ids::{IdVec, NodeId, PodId, PoolId};
 use crate::names::Name;
 use crate::node_set::NodeSet;
-use crate::reason::{Reason, ReasonDetail};
+use crate::reason::ReasonDetail;
 
 /// The destination of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -117,7 +127,13 @@ pub(crate) struct Simulator<'a> {
     attached: HashMap<(NodeId, Name), Vec<Name>>,
     /// Placed pods that use host ports.
     with_ports: HashMap<NodeId, Vec<PodId>>,
+    /// Bound pods that were preempted. Only used if placements are never undone.
+    preempted: HashSet<PodId>,
+    /// Computed lazily, to explain anti-affinity conflicts.
+    group_members: OnceCell<occupants::GroupMembers>,
     claims: Claims,
+    /// The volumes that unbound PersistentVolumeClaims got.
+    bindings: volumes::Bindings,
     /// For each set of pod claims, the nodes known to lack the devices. Only used if placements are never undone.
     lacks_devices: Option<HashMap<u32, NodeSet>>,
     /// A device selector of the most recently tried pod failed to evaluate, so a new node would not help.
@@ -175,7 +191,10 @@ impl<'a> Simulator<'a> {
             attached: HashMap::new(),
             committed_removals: Vec::new(),
             with_ports: HashMap::new(),
+            preempted: HashSet::new(),
+            group_members: OnceCell::new(),
             claims: Claims::new(cluster),
+            bindings: volumes::Bindings::new(&cluster.volumes),
             lacks_devices: None,
             selector_failed: false,
             grants: Vec::new(),
@@ -233,6 +252,7 @@ impl<'a> Simulator<'a> {
         self.committed_removals.extend_from_slice(nodes);
         // Discard the undo logs.
         self.claims.commit();
+        self.bindings.commit();
         self.count_undo_log.clear();
         self.attachment_undo_log.clear();
         self.placed.clear();
@@ -391,10 +411,7 @@ impl<'a> Simulator<'a> {
 
     /// Returns why a pod cannot be scheduled on any node, if one of its ResourceClaims or volumes is unusable.
     fn unresolved_dependency(&self, pod: PodId) -> Option<ReasonDetail> {
-        let volumes = self.cluster.pods[pod].volumes.filter(|_| !self.bounds.assumes_volumes);
-        let problem = volumes.and_then(|index| self.cluster.volumes.by_pod[index as usize].problem.as_ref());
-        let volume_problem =
-            problem.map(|problem| ReasonDetail { reason: Reason::VolumeNotFound, message: problem.to_string() });
+        let volume_problem = if self.bounds.assumes_volumes { None } else { self.volume_problem(pod) };
         self.claims_of(pod).and_then(|claims| Some(claims.not_found()?.1)).or(volume_problem)
     }
 

@@ -45,6 +45,8 @@ pub enum WarningReason {
     SchedulerDisagrees,
     /// A pod is placed by a scheduler whose rules Belay does not model.
     OtherScheduler,
+    /// The free storage of a StorageClass is not in the input, or is less than the new volumes need together.
+    StorageCapacity,
     /// Pods that would move have no CPU or memory requests, so they appear to fit anywhere.
     NoRequests,
     /// Pods that would be evicted have no controller, so nothing recreates them.

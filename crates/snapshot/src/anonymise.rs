@@ -79,7 +79,7 @@ impl Cluster {
         let (mut names, mut claims) = (NameCollector::default(), Claims::default());
         let mut groups = Groups::new(self.info.autoscaler_status.as_deref());
         for (kind, json) in self.objects.lines() {
-            let mut object = parse_json(json)?;
+            let mut object = parse_json(&json)?;
             claims.record(kind, &object);
             groups.record(&object);
             fields::rename(kind, &mut object, &mut names);

@@ -119,6 +119,13 @@ pub enum Cause {
     #[error("objects exceed the total limit of {} MiB; create the input with `belay snapshot`, which keeps only the \
          fields that Belay reads", limits::MAX_STORE_BYTES >> 20)]
     StoreFull,
+    /// The ResourceSlices have too many devices.
+    #[error(
+        "ResourceSlices exceed the limit of {} devices in total; export only the ResourceSlices of the drivers or nodes \
+         that you need, and pass each file once",
+        limits::MAX_DEVICES
+    )]
+    TooManyDevices,
     /// The manifests have too many objects.
     #[error(
         "manifests exceed the limit of {} objects; if this is a cluster dump, pass it to --from",
@@ -158,7 +165,7 @@ impl Cause {
 
     /// Returns whether this error in one file of a directory or an archive also stops reading the other files.
     pub(super) fn rejects_all_input(&self) -> bool {
-        matches!(self, Self::CompressionRatio | Self::StoreFull | Self::UnsupportedFormat(_))
+        matches!(self, Self::CompressionRatio | Self::StoreFull | Self::TooManyDevices | Self::UnsupportedFormat(_))
     }
 
     /// Classifies an error from a reader that may be decompressing, by the error kinds that decompression returns.

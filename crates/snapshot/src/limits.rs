@@ -23,6 +23,9 @@ pub(super) const MAX_UNTYPED_ITEM_BYTES: usize = 256 << 20;
 /// Maximum total size of the stored objects, in snapshot form.
 pub(super) const MAX_STORE_BYTES: usize = 1 << 30;
 
+/// Maximum number of devices in all ResourceSlices. 5,000 nodes with eight GPUs and dynamic MIG have 1,040,000.
+pub(super) const MAX_DEVICES: usize = 2_000_000;
+
 /// Maximum size of the headers between two members of a tar archive. Paths and extended attributes take a few KiB.
 pub(super) const MAX_TAR_HEADER_BYTES: u64 = 1 << 20;
 

@@ -38,6 +38,7 @@ struct Spec {
     min_available: Field,
     max_unavailable: Field,
     limits: Field,
+    hard: Field,
     finalizers: Field,
 }
 
@@ -63,6 +64,7 @@ pub(super) fn infer_kind(text: &str, syntax: Syntax) -> Option<Kind> {
         (Kind::PersistentVolumeClaim, spec.access_modes.and(spec.resources)),
         (Kind::StorageClass, provisioner),
         (Kind::LimitRange, spec.limits),
+        (Kind::ResourceQuota, spec.hard),
         (Kind::Namespace, spec.finalizers),
     ];
     evidence.into_iter().find_map(|(kind, field)| field.map(|_| kind))

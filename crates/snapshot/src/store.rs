@@ -1,11 +1,17 @@
 //! Stores objects as compact JSON while input is read. As structs, 150,000 pods would use several times more memory.
 
+mod compressed;
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::fmt;
 
 use belay_simulate::objects::{Kind, Object};
 use serde::de::DeserializeSeed as _;
 
+use self::compressed::Compressed;
 use super::error::Cause;
 use super::limits;
 
@@ -14,6 +20,7 @@ use super::limits;
 pub(super) struct Store {
     entries: Vec<Entry>,
     bytes: usize,
+    devices: usize,
 }
 
 /// Separator between namespace and name. It sorts before any valid character, so keys sort by namespace, then name.
@@ -30,9 +37,13 @@ pub(super) struct Entry {
     created: Option<i64>,
     /// `resourceVersion`, which is comparable between versions of the same object.
     version: Option<u64>,
-    /// The object as JSON, followed by its namespace and name.
+    /// The object as JSON unless it is compressed, followed by its namespace and name.
     text: Box<str>,
     json_len: usize,
+    /// The JSON of a large ResourceSlice.
+    compressed: Option<Compressed>,
+    /// The number of devices in a ResourceSlice.
+    devices: usize,
 }
 
 impl Entry {
@@ -49,17 +60,22 @@ impl Entry {
         let json = written.and_then(|()| String::from_utf8(json).map_err(|error| error.to_string()));
         let entry = Self::new(object.kind(), json.map_err(Cause::Malformed)?, &metadata.namespace, &metadata.name);
         let created = metadata.creation_timestamp.map(jiff::Timestamp::as_second);
-        Ok(Self { created, version: metadata.resource_version.parse().ok(), ..entry })
+        let devices = if let Object::ResourceSlice(slice) = object { slice.spec.devices.len() } else { 0 };
+        Ok(Self { created, devices, version: metadata.resource_version.parse().ok(), ..entry })
     }
 
     /// Creates an entry from an object's JSON.
     pub(super) fn new(kind: Kind, mut text: String, namespace: &str, name: &str) -> Self {
+        let compressed = if kind == Kind::ResourceSlice { Compressed::new(&text) } else { None };
+        if compressed.is_some() {
+            text.clear();
+        }
         let json_len = text.len();
         text.push_str(namespace);
         text.push(SEPARATOR);
         text.push_str(name);
         // Copy the text, because shrinking the allocation may not free its spare capacity.
-        Self { kind, created: None, version: None, text: Box::from(text.as_str()), json_len }
+        Self { kind, created: None, version: None, text: Box::from(text.as_str()), json_len, compressed, devices: 0 }
     }
 
     pub(super) fn kind(&self) -> Kind {
@@ -70,8 +86,16 @@ impl Entry {
         self.text.get(self.json_len..).unwrap_or_default()
     }
 
-    fn json(&self) -> &str {
-        self.text.get(..self.json_len).unwrap_or_default()
+    fn json(&self) -> Cow<'_, str> {
+        match &self.compressed {
+            Some(compressed) => Cow::Owned(compressed.decompress()),
+            None => Cow::Borrowed(self.text.get(..self.json_len).unwrap_or_default()),
+        }
+    }
+
+    /// Returns the stored size in bytes.
+    fn size(&self) -> usize {
+        self.text.len() + self.compressed.as_ref().map_or(0, Compressed::size)
     }
 
     /// Returns the key that sorts by kind, namespace and name.
@@ -119,12 +143,19 @@ impl Store {
 
     /// Removes all entries after the first `length`.
     pub(super) fn truncate(&mut self, length: usize) {
-        self.bytes -= self.entries.drain(length.min(self.entries.len())..).map(|entry| entry.text.len()).sum::<usize>();
+        for entry in self.entries.drain(length.min(self.entries.len())..) {
+            self.bytes -= entry.size();
+            self.devices -= entry.devices;
+        }
     }
 
     pub(super) fn add(&mut self, entry: Entry) -> Result<(), Cause> {
-        self.bytes += entry.text.len();
+        self.bytes += entry.size();
+        self.devices += entry.devices;
         self.entries.push(entry);
+        if self.devices > limits::MAX_DEVICES {
+            return Err(Cause::TooManyDevices);
+        }
         if self.bytes > limits::MAX_STORE_BYTES { Err(Cause::StoreFull) } else { Ok(()) }
     }
 
@@ -157,13 +188,13 @@ impl Store {
     }
 
     /// Returns the kind and JSON of each object.
-    pub(super) fn lines(&self) -> impl Iterator<Item = (Kind, &str)> {
+    pub(super) fn lines(&self) -> impl Iterator<Item = (Kind, Cow<'_, str>)> {
         self.entries.iter().map(|entry| (entry.kind, entry.json()))
     }
 
     /// Like [`Store::lines`], but frees each entry as it is returned.
     pub(super) fn into_lines(self) -> impl Iterator<Item = (Kind, String)> {
-        self.entries.into_iter().map(|entry| (entry.kind, entry.json().to_owned()))
+        self.entries.into_iter().map(|entry| (entry.kind, entry.json().into_owned()))
     }
 
     /// Deserializes the objects one at a time, and frees each entry as it is returned.
@@ -173,5 +204,6 @@ impl Store {
 }
 
 fn object(entry: &Entry) -> Result<Object, serde_json::Error> {
-    entry.kind.deserialize(&mut serde_json::Deserializer::from_str(entry.json()))
+    let json = entry.json();
+    entry.kind.deserialize(&mut serde_json::Deserializer::from_str(&json))
 }

@@ -58,7 +58,7 @@ impl Cluster {
             write_item("v1", "ConfigMap", &to_json(&json!({"metadata": metadata, "data": {STATUS_KEY: status}}))?)?;
         }
         for (kind, json) in self.objects.lines() {
-            write_item(&api_version(kind), kind.name(), json)?;
+            write_item(&api_version(kind), kind.name(), &json)?;
         }
         writeln!(out, "\n]}}")
     }

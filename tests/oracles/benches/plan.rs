@@ -3,6 +3,8 @@
 
 #![expect(clippy::expect_used, reason = "a benchmark reports a failure by panicking")]
 
+#[path = "devices/peak_memory.rs"]
+mod peak_memory;
 #[allow(dead_code, reason = "the module is shared with the other benchmarks")]
 #[path = "../../../benches/figures/table.rs"]
 mod table;
@@ -14,6 +16,7 @@ use belay_oracles::planned;
 use belay_oracles::snapshots::{Snapshot, grid};
 use belay_simulate::plan::{PlanOptions, Search, plan, savings};
 use belay_simulate::{Cluster, Options};
+use peak_memory::peak_memory;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use table::{Table, Times, millis};
@@ -47,13 +50,6 @@ fn time(cluster: &Cluster, search: Search, repetitions: usize) -> (f64, usize) {
 /// The environment variable with the path of a large cluster file. A child process reads it, so that its memory use is
 /// measured in isolation.
 const FILE: &str = "BELAY_BENCH_CLUSTER";
-
-/// Returns this process's peak resident memory, in MiB.
-fn peak_memory() -> f64 {
-    let status = std::fs::read_to_string("/proc/self/status").expect("the process status is readable");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the status has VmHWM");
-    line.trim().trim_end_matches(" kB").parse::<f64>().expect("a number") / 1024.0
-}
 
 /// The figures of one cluster file.
 #[derive(Serialize, Deserialize)]

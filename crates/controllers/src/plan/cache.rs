@@ -69,7 +69,7 @@ impl Cache {
         changes: watch::Sender<u64>,
     ) -> Self {
         let objects = Objects::new(changes);
-        let kinds = Kind::ALL.iter().map(|&kind| {
+        let kinds = Kind::for_plans().map(|kind| {
             let fields = (kind == Kind::Event).then_some("reason=Nominated");
             let watched_kind = WatchedKind::from(GroupKind::new(kind.group(), kind.name()))
                 .with_list_options("plans", fields, PAGE_SIZE);
@@ -125,7 +125,7 @@ impl Cache {
         let PolledInputs { server_version, karpenter, autoscaler_status } = self.poll_inputs().await?;
         let mut header = Header::new(None);
         (header.server_version, header.unread) = (Some(server_version), self.denied_kinds()?);
-        let read = Kind::ALL.iter().map(|kind| kind.name());
+        let read = Kind::for_plans().map(Kind::name);
         header.read =
             read.filter(|kind| header.unread.iter().all(|unread| unread.kind != *kind)).map(String::from).collect();
         let mut add_unread = |kind: &str, message| header.unread.push(Unread { kind: kind.to_owned(), message });

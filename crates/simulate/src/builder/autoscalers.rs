@@ -7,8 +7,9 @@ use belay_core::annotations::{SAFE_TO_EVICT, SafeToEvict};
 use belay_core::drainability::{self, DAEMON_SET_POD, SAFE_LOCAL_VOLUMES};
 use jiff::{SignedDuration, Timestamp};
 
-use crate::cluster::autoscaler::{DrainFacts, PodBudget};
+use crate::cluster::autoscaler::DrainFacts;
 use crate::cluster::expression::LabelSelector;
+use crate::cluster::pod_budget::PodBudget;
 use crate::cluster::{Options, Preferences};
 use crate::names::{Name, Names};
 use crate::objects::autoscaler_flags::{CLUSTER_AUTOSCALER, KARPENTER, SPOT_TO_SPOT};
@@ -101,7 +102,7 @@ pub(super) fn pod_budgets<'a>(
         by_namespace.entry(names.intern(&budget.metadata.namespace)).or_default().push(PodBudget {
             name: names.intern(&budget.metadata.name),
             selector: LabelSelector::from_object(names, selector),
-            is_exhausted: budget.status.disruptions_allowed <= 0,
+            disruptions_allowed: budget.status.disruptions_allowed,
             lacks_max_unavailable: match &budget.spec.max_unavailable {
                 None | Some(IntOrText::Int(0)) => true,
                 Some(IntOrText::Int(_)) => false,

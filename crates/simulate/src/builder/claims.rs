@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, OnceLock};
 
+use super::missing::missing_message;
 use super::source::NodeSource;
 use crate::cluster::claims::{
     AllocatedClaim, AllocatedDevices, ClaimKind, ClaimName, ClaimState, Devices, PodClaim, PodClaims, Reachable,
@@ -270,18 +271,21 @@ impl<'a> DevicesBuilder<'a> {
                     lookups.newest_by_template.get(&key).filter(|_| may_fall_back).map(|claim| &claim.spec);
                 let spec = lookups.templates.get(&key).copied().or(fallback_spec);
                 Ok((
-                    spec.ok_or_else(|| self.missing_message(Kind::ResourceClaimTemplate, claim_name.template))?,
+                    spec.ok_or_else(|| {
+                        missing_message(
+                            self.read_kinds,
+                            Kind::ResourceClaimTemplate,
+                            self.names.text(claim_name.template),
+                        )
+                    })?,
                     ClaimKind::Own,
                 ))
             }
-            None if claim_name.claim.is_some() => Err(self.missing_message(Kind::ResourceClaim, claim_name.claim)),
+            None if claim_name.claim.is_some() => {
+                Err(missing_message(self.read_kinds, Kind::ResourceClaim, self.names.text(claim_name.claim)))
+            }
             None => Err("neither resourceClaimName nor resourceClaimTemplateName is set".to_owned()),
         }
-    }
-
-    fn missing_message(&self, kind: Kind, name: Name) -> String {
-        let problem = if self.read_kinds.contains(&kind) { "does not exist" } else { "is missing from the input" };
-        format!("{} {} {problem}", kind.name(), self.names.text(name))
     }
 
     fn compute_reach(&mut self, state: &mut ClaimState, claim: &ResourceClaim) {

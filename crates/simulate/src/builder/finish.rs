@@ -14,7 +14,6 @@ use super::nominations::Nominations;
 use super::pod::PodEntry;
 use super::pod_budgets::{Blocking, PodBudgets};
 use super::source::NodeSource;
-use super::volumes::VolumeResolver;
 use super::{Builder, autoscalers, claims, node};
 use crate::cluster::autoscaler::Autoscaler;
 use crate::cluster::claims::mark_class_backed;
@@ -23,9 +22,7 @@ use crate::cluster::offers::Offers;
 use crate::cluster::pod::Kind;
 use crate::cluster::pod_budget::BudgetCauses;
 use crate::cluster::prices::PriceSource;
-use crate::cluster::{
-    Cluster, Node, Options, Pod, PodVolumes, Pool, PoolKind, Resource, Selection, Taint, Volumes, topology,
-};
+use crate::cluster::{Cluster, Node, Options, Pod, Pool, PoolKind, Resource, Selection, Taint, topology};
 use crate::fresh::PredictorInput;
 use crate::fresh::predictor::Predictor;
 use crate::ids::{IdVec, NodeId, PodId, PoolId};
@@ -72,6 +69,7 @@ impl Builder {
         let selection = Selection::new(nodes.iter().map(|node| (node.name, &*node.labels, &*node.taints)));
         if purpose == Purpose::Fit {
             self.add_missing_daemon_pods(&daemons, &nodes, &selection);
+            daemons.retain(|daemon| !self.is_invalid_daemon_set(daemon));
         }
         let unfinished_pod_count = self.pods.iter().filter(|pod| !pod.is_gone).count();
         let (mut pods, budget_causes) = self.all_pods(&nodes, now);
@@ -122,6 +120,8 @@ impl Builder {
             daemons: daemons.into_iter().map(Arc::new).collect(),
             offers: Offers::default(),
             price_info,
+            real_names: Vec::new(),
+            pod_budgets: HashMap::new(),
             budget_causes,
             assumptions,
             min_sizes: Vec::new(),
@@ -137,9 +137,7 @@ impl Builder {
         cluster.compute_free_resources(purpose);
         cluster.close_virtual_nodes(&sources, purpose);
         cluster.add_group_limits(&sources, &self.autoscaler_pods, self.autoscaler_status.as_deref());
-        if purpose == Purpose::Plan {
-            cluster.autoscaler.budgets = autoscalers::pod_budgets(&mut cluster.names, self.budgets.values());
-        }
+        cluster.pod_budgets = autoscalers::pod_budgets(&mut cluster.names, self.budgets.values());
         cluster.merge_target_shapes();
         (cluster, predictor_input)
     }
@@ -372,8 +370,13 @@ impl Builder {
             owner: pod.owner,
             priority: pod.priority,
             created: pod.created,
+            started: pod.started,
             gate: pod.gate,
+            may_preempt: pod.may_preempt,
+            scheduler_name: pod.scheduler_name,
+            nominated_node: pod.nominated_node,
             fit_target: pod.fit_target,
+            target: pod.target,
             only_on: pod.only_on,
             claim_names: pod.claim_names.clone(),
             devices: None,
@@ -381,41 +384,6 @@ impl Builder {
             claims: pod.claims.clone(),
             volumes: None,
         }
-    }
-
-    fn all_volumes(
-        &mut self,
-        selection: &Selection,
-        nodes: &IdVec<NodeId, Node>,
-        pods: &mut IdVec<PodId, Pod>,
-    ) -> Volumes {
-        let resolver = VolumeResolver { storage: &self.storage, read_kinds: &self.read_kinds, selection, nodes };
-        let mut pod_count_by_claim: HashMap<(Name, Name), u32> = HashMap::new();
-        for pod in pods.iter() {
-            pod.claims.iter().for_each(|claim| *pod_count_by_claim.entry((pod.namespace, *claim)).or_default() += 1);
-        }
-        let mut index_by_claims: HashMap<(Name, Box<[Name]>), u32> = HashMap::new();
-        let mut pod_volumes: Vec<PodVolumes> = Vec::new();
-        for pod in pods.iter_mut().filter(|pod| !pod.claims.is_empty()) {
-            if pod.moves_on_drain && pod.node.is_some_and(|node| nodes[node].is_deleting) {
-                // No plan can preserve a volume that is lost or is deleted with the node. Karpenter still reserves
-                // capacity for the pod, so ignore those volumes.
-                let namespace = self.names.text(pod.namespace).to_owned();
-                let outlives_node = |claim: &Name| {
-                    let volume = resolver.resolve(&mut self.names, &namespace, &[*claim], |_| false);
-                    volume.problem.is_none() && !volume.terms.iter().any(Vec::is_empty)
-                };
-                pod.claims = pod.claims.iter().copied().filter(outlives_node).collect();
-            }
-            let key = (pod.namespace, std::mem::take(&mut pod.claims));
-            pod.volumes = Some(*index_by_claims.entry(key).or_insert_with_key(|(namespace, claims)| {
-                let is_shared = |claim| pod_count_by_claim.get(&(*namespace, claim)).is_some_and(|users| *users > 1);
-                let namespace_name = self.names.text(*namespace).to_owned();
-                pod_volumes.push(resolver.resolve(&mut self.names, &namespace_name, claims, is_shared));
-                pod_volumes.len() as u32 - 1
-            }));
-        }
-        resolver.build_volumes(&mut self.names, pod_volumes, pods)
     }
 }
 

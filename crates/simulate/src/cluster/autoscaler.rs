@@ -1,12 +1,11 @@
 //! What is known about Cluster Autoscaler: its settings, the nodes that it manages, and its view of pods.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use belay_core::annotations::SafeToEvict;
 use belay_core::drainability;
 use jiff::{SignedDuration, Timestamp};
 
-use super::expression::LabelSelector;
 use crate::ids::NodeId;
 use crate::names::Name;
 use crate::version::KubernetesVersion;
@@ -26,8 +25,6 @@ pub(crate) struct Autoscaler {
     pub(crate) empty_groups: Vec<String>,
     /// The status ConfigMap, which lists every autoscaled group, is in the input.
     pub(crate) lists_all_groups: bool,
-    /// PodDisruptionBudgets by namespace. Only set for a plan.
-    pub(crate) budgets: HashMap<Name, Vec<PodBudget>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -45,15 +42,6 @@ pub(crate) enum Membership {
     /// The status ConfigMap lists only other groups.
     NotListed,
     Unknown,
-}
-
-#[derive(Debug)]
-pub(crate) struct PodBudget {
-    pub(crate) name: Name,
-    pub(crate) selector: LabelSelector,
-    pub(crate) is_exhausted: bool,
-    /// It has `minAvailable`, or a `maxUnavailable` of zero.
-    pub(crate) lacks_max_unavailable: bool,
 }
 
 /// The properties of a pod that only Cluster Autoscaler reads. See [`drainability::Facts`].

@@ -70,6 +70,18 @@ impl Expression {
         Self::new(names, &expression.key, &expression.operator, &expression.values)
     }
 
+    /// Formats the expression for a message, such as `disk=ssd` or `zone In [a, b]`.
+    pub(crate) fn describe(&self, names: &Names) -> String {
+        let key = names.text(self.key);
+        let mut values: Vec<&str> = self.values.iter().map(|value| names.text(*value)).collect();
+        values.sort_unstable();
+        match (self.operator, values.as_slice()) {
+            (Operator::In, [value]) => format!("{key}={value}"),
+            (operator, []) => format!("{key} {operator:?}"),
+            (operator, _) => format!("{key} {operator:?} [{}]", values.join(", ")),
+        }
+    }
+
     /// Returns whether the expression matches a label's value. `None` means that the label is absent.
     pub(crate) fn matches(&self, names: &Names, value: Option<Name>) -> bool {
         let number = || names.text(value?).parse::<i64>().ok().zip(self.number);

@@ -48,6 +48,7 @@ pub(crate) struct Pod {
     /// `status.nominatedNodeName`, or [`Name::NONE`].
     pub(crate) nominated_node: Name,
     pub(crate) created: Option<Timestamp>,
+    pub(crate) started: Option<Timestamp>,
     /// The first scheduling gate.
     pub(crate) gate: Name,
     pub(crate) fit_target: FitTarget,

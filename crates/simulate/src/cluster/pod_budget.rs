@@ -1,8 +1,20 @@
-//! PodDisruptionBudgets that allow no eviction.
+//! PodDisruptionBudgets, and why some allow no eviction.
 
 use std::collections::HashMap;
 
+use super::expression::LabelSelector;
 use crate::names::Name;
+
+#[derive(Debug)]
+pub(crate) struct PodBudget {
+    pub(crate) name: Name,
+    pub(crate) selector: LabelSelector,
+    pub(crate) disruptions_allowed: i32,
+    /// It has `minAvailable`, or a `maxUnavailable` of zero.
+    pub(crate) lacks_max_unavailable: bool,
+}
+
+pub(crate) type BudgetsByNamespace = HashMap<Name, Vec<PodBudget>>;
 
 /// Why a PodDisruptionBudget allows no eviction.
 #[derive(Clone, Debug)]

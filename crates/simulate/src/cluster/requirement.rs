@@ -107,7 +107,7 @@ impl Requirement {
     }
 
     /// Returns whether the label can be absent.
-    fn allows_missing(&self) -> bool {
+    pub(crate) fn allows_missing(&self) -> bool {
         matches!(self.kind(), Kind::NotIn | Kind::DoesNotExist)
     }
 

@@ -78,7 +78,7 @@ pub(crate) struct Group {
     /// An index into `Topology::domains`.
     pub(crate) domains: u32,
     /// A pod is counted if it matches all of these.
-    selectors: Box<[PodSelector]>,
+    pub(crate) selectors: Box<[PodSelector]>,
 }
 
 /// The values of a topology key on the nodes that are eligible for a rule.

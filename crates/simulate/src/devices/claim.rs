@@ -30,7 +30,7 @@ pub enum ClaimError {
         problem: String,
     },
     /// A request requires a feature gate that is disabled.
-    FeatureOff { request: String, gate: &'static str },
+    FeatureOff { request: String, gate: &'static str, features: Features },
     /// Any other error, with its message.
     Other(String),
 }
@@ -42,8 +42,8 @@ impl fmt::Display for ClaimError {
             Self::InvalidSelector { owner: source, problem } => {
                 write!(f, "cannot compile a selector in {source}: {problem}")
             }
-            Self::FeatureOff { request, gate } => {
-                write!(f, "request {request} requires feature gate {gate}, which is disabled")
+            Self::FeatureOff { request, gate, features } => {
+                write!(f, "request {request} requires {}", features.describe_disabled(gate))
             }
             Self::Other(what) => f.write_str(what),
         }
@@ -159,7 +159,11 @@ impl ClaimCompiler<'_> {
 
     fn require_gate(&mut self, request: &str, gate: &'static str, is_on: bool) {
         if !is_on {
-            self.fault.get_or_insert(ClaimError::FeatureOff { request: request.to_owned(), gate });
+            self.fault.get_or_insert(ClaimError::FeatureOff {
+                request: request.to_owned(),
+                gate,
+                features: self.features,
+            });
         }
     }
 

@@ -1,9 +1,13 @@
 mod admission;
 mod devices;
 mod fresh;
+mod messages;
+mod new_nodes;
+mod preemption;
 mod properties;
 mod quotas;
 mod verdicts;
+mod volumes;
 
 use serde_json::{Value, json};
 

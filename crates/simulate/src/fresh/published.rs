@@ -36,13 +36,18 @@ impl<'a> PublishedDevices<'a> {
             }
         }
         let mut pools_by_node: HashMap<&str, BTreeSet<PoolKey<'a>>> = HashMap::new();
-        let mut devices = HashSet::new();
+        let allocations = objects.claims.values().filter_map(|claim| claim.status.allocation.as_ref());
+        let results = allocations.flat_map(|allocation| &allocation.devices.results);
+        let mut unpublished: HashSet<(PoolKey<'a>, &str)> =
+            results.map(|result| ((&*result.driver, &*result.pool), &*result.device)).collect();
         for (key, slice) in pools.iter().flat_map(|(key, slices)| slices.iter().map(|slice| (*key, *slice))) {
             let nodes = slice.devices.iter().map(|device| &device.node_name).chain([&slice.node_name]);
             for node in nodes.filter(|node| !node.is_empty()) {
                 pools_by_node.entry(node).or_default().insert(key);
             }
-            devices.extend(slice.devices.iter().map(|device| (key, &*device.name)));
+            for device in &slice.devices {
+                unpublished.remove(&(key, &*device.name));
+            }
         }
         let mut hidden: HashMap<&str, Vec<Allocated<'a>>> = HashMap::new();
         for claim in objects.claims.values() {
@@ -52,7 +57,7 @@ impl<'a> PublishedDevices<'a> {
                 let is_pool_on_node = || pools_by_node.get(node).is_some_and(|node_pools| node_pools.contains(&key));
                 // If the pool is incomplete, the device could be in a missing slice.
                 let could_be_hidden = pools.get(&key).is_none_or(|slices| is_pool_on_node() && is_complete(slices));
-                if could_be_hidden && devices.insert((key, &result.device)) {
+                if could_be_hidden && unpublished.remove(&(key, &*result.device)) {
                     hidden.entry(node).or_default().push((claim, result));
                 }
             }
@@ -127,7 +132,7 @@ fn node_local_slice(slice: &ResourceSliceSpec, node: &str) -> Option<ResourceSli
         return (slice.node_name == node).then(|| slice.clone());
     }
     let local_devices = slice.devices.iter().filter(|device| device.node_name == node);
-    let devices: Vec<Device> =
+    let devices: crate::objects::SharedVec<Device> =
         local_devices.map(|device| Device { node_name: String::new(), ..device.clone() }).collect();
     (!devices.is_empty() || !slice.shared_counters.is_empty()).then(|| ResourceSliceSpec {
         driver: slice.driver.clone(),

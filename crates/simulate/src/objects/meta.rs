@@ -80,7 +80,7 @@ pub struct Owner {
 pub struct Annotations(pub BTreeMap<String, String>);
 
 impl Annotations {
-    pub const RETAINED_KEYS: [&str; 19] = [
+    pub const RETAINED_KEYS: [&str; 21] = [
         "karpenter.sh/do-not-disrupt",
         "karpenter.sh/disruption-cost",
         DELETION_COST,
@@ -99,6 +99,8 @@ impl Annotations {
         node_group::OPENSHIFT_MACHINE,
         Self::GROUP_MIN_SIZE[0],
         Self::GROUP_MIN_SIZE[1],
+        Self::GROUP_MAX_SIZE[0],
+        Self::GROUP_MAX_SIZE[1],
         Self::AUTOSCALER_GROUP,
     ];
 
@@ -106,6 +108,12 @@ impl Annotations {
     pub const GROUP_MIN_SIZE: [&str; 2] = [
         "cluster.x-k8s.io/cluster-api-autoscaler-node-group-min-size",
         "machine.openshift.io/cluster-api-autoscaler-node-group-min-size",
+    ];
+
+    /// The maximum size of a MachineDeployment or MachineSet, like [`Self::GROUP_MIN_SIZE`].
+    pub const GROUP_MAX_SIZE: [&str; 2] = [
+        "cluster.x-k8s.io/cluster-api-autoscaler-node-group-max-size",
+        "machine.openshift.io/cluster-api-autoscaler-node-group-max-size",
     ];
 
     /// Assigns a node to a Cluster Autoscaler group in an anonymized snapshot, in which names no longer show the group.

@@ -123,9 +123,7 @@ impl Simulator<'_> {
             NewNodeError::NodeAffinity => {
                 (Reason::NodeAffinity, format!("the pod's node selector or affinity does not match NodePool {pool}"))
             }
-            NewNodeError::VolumeAffinity => {
-                (Reason::VolumeAffinity, "a volume of the pod is not available on a new node".to_owned())
-            }
+            NewNodeError::VolumeAffinity => (Reason::VolumeAffinity, self.new_node_volume_refusal(pod)),
             NewNodeError::Topology => {
                 let message = "a new node would violate a topology spread, pod affinity or pod anti-affinity rule";
                 (Reason::TopologySpread, message.to_owned())

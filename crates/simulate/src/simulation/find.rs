@@ -107,14 +107,7 @@ impl Simulator<'_> {
     }
 
     pub(super) fn has_ports(&self, node: NodeId, shape: &Shape) -> bool {
-        if shape.ports.is_empty() {
-            return true;
-        }
-        let existing_pods = self.cluster.nodes[node].pods.iter().copied();
-        let placed_pods = self.with_ports.get(&node).into_iter().flatten().copied();
-        let used_ports =
-            existing_pods.chain(placed_pods).flat_map(|pod| &self.cluster.shape(&self.cluster.pods[pod]).ports);
-        !used_ports.into_iter().any(|used| shape.ports.iter().any(|port| port.conflicts_with(used)))
+        shape.ports.is_empty() || self.port_users(node, &shape.ports).next().is_none()
     }
 
     /// Returns whether the pod's volumes fit within the node's attachment limits.

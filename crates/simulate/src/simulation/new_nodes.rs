@@ -121,12 +121,12 @@ impl Simulator<'_> {
             return Err(NewNodeError::NodeAffinity);
         }
         let pod_info = &self.cluster.pods[pod];
-        let volumes = pod_info.volumes.map_or(&[][..], |volumes| &self.cluster.volumes.by_pod[volumes as usize].terms);
+        let volumes = self.volume_terms(pod);
         let pod_requirements = PodRequirements {
             shape: self.cluster.shape(pod_info),
             requirements: &level.requirements,
             tolerates_prefer_no_schedule: level.tolerates_prefer_no_schedule,
-            volumes,
+            volumes: &volumes,
         };
         node.with_pod(self.cluster, &pod_requirements, |requirements| {
             self.narrow_by_topology(pod_info, level, requirements).ok()
@@ -140,8 +140,9 @@ impl Simulator<'_> {
         self.placed.push((pod, Place::NewNode));
     }
 
-    /// Counts a pod on a new node in all of its topology groups.
+    /// Counts a pod on a new node in all of its topology groups, and binds its volumes.
     pub(super) fn count_on_new_node(&mut self, node: &NewNode, pod: PodId) {
+        self.bind_volumes_on_new_node(pod, node);
         let topology = &self.cluster.topology;
         let rules = &topology.rules[self.cluster.pods[pod].shape as usize];
         for group_index in rules.counted_in.iter().chain(&rules.repels) {

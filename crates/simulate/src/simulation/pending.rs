@@ -5,12 +5,13 @@ use std::rc::Rc;
 
 use super::level::{self, Level};
 use super::pending_warnings::Unplaced;
+use super::preempt::Preemptions;
 use super::{Grant, Simulator};
 use crate::cluster::claims::MAX_RESERVATIONS;
 use crate::cluster::daemons::Daemon;
-use crate::cluster::expression::Expression;
 use crate::cluster::overhead::Outcome;
 use crate::cluster::topology::{Counts, GroupKind};
+use crate::cluster::volumes::Terms;
 use crate::cluster::{Cluster, Pod};
 use crate::fresh::{LimitUsage, NewNode, NewNodeError, host_name};
 use crate::ids::{NodeId, PodId};
@@ -36,12 +37,16 @@ impl Pod {
 }
 
 /// A pod's requirements for a new node: its shape, level index, volume terms and claims.
-type NewNodeKey<'a> = (u32, usize, Option<&'a [Vec<Box<[Expression]>>]>, Option<u32>);
+type NewNodeKey<'a> = (u32, usize, Option<VolumesKey<'a>>, Option<u32>);
+
+/// The terms of a pod's volumes, and the index of the volumes if further terms depend on other placements.
+type VolumesKey<'a> = (&'a [Terms], Option<u32>);
 
 /// A scheduler for pending pods. Placements are never undone.
 #[derive(Debug)]
 pub(crate) struct Scheduler<'a> {
     pub(super) simulator: Simulator<'a>,
+    pub(super) preemptions: Preemptions,
     /// In launch order.
     pub(crate) new_nodes: Vec<NewNode>,
     /// The maximum free resources of each new node, as a flat array.
@@ -89,6 +94,7 @@ impl<'a> Scheduler<'a> {
         simulator.lacks_devices = Some(HashMap::new());
         Self {
             simulator,
+            preemptions: Preemptions::new(cluster),
             new_nodes: Vec::new(),
             max_remaining: Vec::new(),
             launched: vec![LimitUsage::default(); cluster.offers.templates.len()],
@@ -217,7 +223,10 @@ impl<'a> Scheduler<'a> {
             lacking[index] = lacking[index] || !node.has_devices(cluster, *claiming);
             !lacking[index]
         };
-        let volumes = pod_info.volumes.map(|volumes| &*cluster.volumes.by_pod[volumes as usize].terms);
+        let volumes = pod_info.volumes.map(|index| {
+            let volumes = &cluster.volumes.by_pod[index as usize];
+            (&*volumes.terms, volumes.is_contested.then_some(index))
+        });
         let refused = self.refused.entry((pod_info.shape, level_index, volumes, pod_info.devices)).or_default();
         for (node_index, node) in self.new_nodes.iter().enumerate().skip(*refused) {
             let remaining = &self.max_remaining[node_index * width..][..width];

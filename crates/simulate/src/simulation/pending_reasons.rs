@@ -33,7 +33,7 @@ impl Scheduler<'_> {
             let Some(example) = self.simulator.example_node(pod, reason, &nodes) else { continue };
             let (reason, message) = match reason {
                 Reason::Deleting => (Reason::Unschedulable, format!("{} is being removed", cluster.node_name(example))),
-                _ => (reason, self.simulator.refusal_message(pod, reason, &nodes)),
+                _ => (reason, self.simulator.refusal_message(pod, &levels.required, reason, &nodes)),
             };
             match entries.iter_mut().find(|other: &&mut Because| other.reason == reason) {
                 Some(other) => other.nodes = other.nodes.map(|count| count + nodes.len()),

@@ -4,7 +4,6 @@ use super::Simulator;
 use super::level::Level;
 use super::pending_labels::{LabelObstacle, label_mismatches};
 use crate::cluster::Cluster;
-use crate::cluster::expression::Expression;
 use crate::cluster::offers::Template;
 use crate::cluster::overhead::Uncertainty;
 use crate::fresh::output::abbreviated;
@@ -89,18 +88,6 @@ fn selector_mismatch(cluster: &Cluster, node: &NewNode, level: &Level) -> Option
     (!clauses.is_empty()).then(|| format!("the pod requires {}", clauses.join("; it requires ")))
 }
 
-fn volume_mismatch(cluster: &Cluster, node: &NewNode, volumes: &[Vec<Box<[Expression]>>]) -> String {
-    for terms in volumes {
-        let clauses = terms.iter().map(|term| {
-            label_mismatches(cluster, node, &cluster.offers.requirements(&cluster.names, term)).into_iter().next()
-        });
-        if let Some([(_, clause), ..]) = clauses.collect::<Option<Vec<_>>>().as_deref() {
-            return format!("a volume of the pod requires {clause}");
-        }
-    }
-    "a volume of the pod is not available on a new node".to_owned()
-}
-
 fn label_refusal(cluster: &Cluster, LabelObstacle { key, reason, varying }: LabelObstacle<'_>) -> Refusal {
     let check = match reason {
         Reason::NodeAffinity => "the pod's node selector or affinity",
@@ -146,9 +133,7 @@ impl Simulator<'_> {
             NewNodeError::NodeAffinity => {
                 (Reason::NodeAffinity, selector_mismatch(cluster, node, level).unwrap_or_default())
             }
-            NewNodeError::VolumeAffinity => {
-                (Reason::VolumeAffinity, volume_mismatch(cluster, node, &self.volume_terms(pod)))
-            }
+            NewNodeError::VolumeAffinity => (Reason::VolumeAffinity, self.new_node_volume_refusal(pod)),
             NewNodeError::HostPorts => {
                 (Reason::HostPorts, "a DaemonSet or static pod on a new node uses the same host port".to_owned())
             }

@@ -23,6 +23,9 @@ const EMPTY_GROUP_ADVICE: &str = "add a node of that group from an earlier dump 
 impl Scheduler<'_> {
     /// Returns what the input lacks, if a new node could accept a pod that was not placed.
     pub(crate) fn undecidable(&mut self, pod: PodId) -> Option<Because> {
+        if let Some(because) = self.simulator.undecidable_volumes(pod) {
+            return Some(because);
+        }
         let info = &self.simulator.cluster.pods[pod];
         if info.is_daemon() || self.blocker(pod).is_some() {
             return None;

@@ -25,6 +25,7 @@ impl Scheduler<'_> {
         warnings.extend(self.nodes_without_group());
         warnings.extend(self.unknown_groups());
         warnings.extend(self.assumed_cutoff());
+        warnings.extend(self.simulator.volume_warnings());
         warnings
     }
 

@@ -73,19 +73,19 @@ impl Simulator<'_> {
         }
     }
 
-    fn group(&self, group_index: u32) -> (&Group, &Domains) {
+    pub(super) fn group(&self, group_index: u32) -> (&Group, &Domains) {
         let topology = &self.cluster.topology;
         let group = &topology.groups[group_index as usize];
         (group, &topology.domains[group.domains as usize])
     }
 
-    fn counts_itself(&self, pod: &Pod, group: u32) -> bool {
+    pub(super) fn counts_itself(&self, pod: &Pod, group: u32) -> bool {
         self.cluster.topology.rules[pod.shape as usize].counted_in.contains(&group)
     }
 
     /// Returns the minimum pod count over a spread group's domains. kube-scheduler considers the domains of existing
     /// nodes. Karpenter also considers those that a new node could have.
-    fn min_domain_count(&self, level: &Level, group_index: u32) -> i32 {
+    pub(super) fn min_domain_count(&self, level: &Level, group_index: u32) -> i32 {
         let (group, domains) = self.group(group_index);
         let GroupKind::Spread { min_domains, .. } = group.kind else { return 0 };
         // Karpenter can always launch another node, which is an empty hostname domain.

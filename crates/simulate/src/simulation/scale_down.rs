@@ -93,6 +93,7 @@ impl<'a> ScaleDown<'a> {
             }
         }
         simulator.claims.commit();
+        simulator.bindings.commit();
         simulator.grants.clear();
         simulator.count_undo_log.clear();
         simulator.attachment_undo_log.clear();

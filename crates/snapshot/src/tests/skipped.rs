@@ -114,6 +114,7 @@ fn objects_without_kind_are_recognized_by_their_fields() {
         (Some("PersistentVolumeClaim"), json!({"spec": {"accessModes": [], "resources": {}}})),
         (Some("StorageClass"), json!({"provisioner": "ebs.csi.aws.com"})),
         (Some("LimitRange"), json!({"spec": {"limits": []}})),
+        (Some("ResourceQuota"), json!({"spec": {"hard": {}}})),
         (Some("Namespace"), json!({"spec": {"finalizers": ["kubernetes"]}})),
         (None, json!({"spec": {"selector": {}, "replicas": 1, "template": {"spec": {"containers": []}}}})),
         (None, json!({"spec": "text"})),

@@ -107,6 +107,7 @@ fn strip_unused_fields(pod: &mut Pod) {
     pod.status.conditions.retain(|condition| belay_simulate::objects::POD_CONDITIONS.contains(&&*condition.type_));
     for condition in &mut pod.status.conditions {
         condition.last_transition_time = None;
+        condition.message.clear();
     }
 }
 

@@ -48,6 +48,13 @@ fn workload_pods_share_json_and_unused_json_is_freed() {
 }
 
 #[test]
+fn scheduler_message_is_not_cached() {
+    let conditions = json!([{"type": "PodScheduled", "status": "False", "message": "0/3 nodes are available"}]);
+    let cached = cache().0.entry(pod(1, &json!({"status": {"conditions": conditions}}))).object().unwrap();
+    assert!(!json!(cached).to_string().contains("nodes are available"));
+}
+
+#[test]
 fn only_planner_fields_count_as_change_and_version_is_latest() {
     let ready = |status, at| json!([{"type": "Ready", "status": status, "lastTransitionTime": at}]);
     let table = [

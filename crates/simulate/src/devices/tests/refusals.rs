@@ -25,6 +25,7 @@ fn allocation_error_reports_cause() {
         (two(), vec![constrained(all(), "matchAttribute", "numa")], "gpu.io/node-0/gpu-1 does not satisfy constraint"),
         (two(), vec![count(1), count(2)], "too few remain after accounting for the pod's other requests"),
         (partitioned(1, 2, 0), vec![count(1)], "2 have insufficient cores in shared counter set set-0"),
+        (partitioned(8, 2, 0), vec![count(1)], "1 is needed (16 have insufficient shared counters left)"),
         (partitioned(1, 2, 1), vec![count(2)], "too few remain after accounting for shared counters"),
         (shared(1), vec![share(11)], "1 has insufficient memory capacity"),
         (two(), vec![share(1)], "2 have no capacity named memory"),

@@ -213,6 +213,8 @@ fn extended_resource_uses_device_plugin_before_device_class() {
     assert_eq!(places(&report), ["a", "b", "gpu (new 1)", "gpu (new 2)"]);
     assert_eq!(report.pods.iter().map(|pod| pod.devices.len()).collect::<Vec<_>>(), [1, 0, 1, 1]);
     scene.options.kubernetes_version = "1.35".parse().ok();
+    assert_eq!(places(&scene.fit())[0], "a");
+    scene.options.feature_gates.push(("DRAExtendedResource".to_owned(), false));
     assert_eq!(places(&scene.fit()), ["b", "-", "-", "-"]);
     scene.options.feature_gates.push(("DRAExtendedResource".to_owned(), true));
     assert_eq!(places(&scene.fit())[0], "a");
@@ -262,7 +264,7 @@ fn uninitialized_node_gets_devices_of_its_instance_type() {
 
 #[test]
 fn new_node_has_devices_missing_on_reference_node() {
-    let young = used_up(1).group_node("b", "gpu", &json!({"metadata": {"creationTimestamp": "2026-12-24T11:59:59Z"}}));
+    let young = used_up(1).group_node("b", "gpu", &json!({"metadata": {"creationTimestamp": "2026-12-24T11:00:00Z"}}));
     let report = young.pending("train", 1, "1", &spec(own("one"))).fit();
     assert_eq!(devices(&report.pods[0]), ["one gpu gpu (new 1)/gpu-0"]);
     let unhealthy = json!({"status": {"capacity": {"example.com/gpu": "4"}, "allocatable": {"example.com/gpu": "3"}}});

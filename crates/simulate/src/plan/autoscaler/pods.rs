@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use belay_core::annotations::SAFE_TO_EVICT;
 use belay_core::drainability::{Blocker, Drainability, Facts, SAFE_LOCAL_VOLUMES, Settings, drainability};
 
-use crate::cluster::autoscaler::PodBudget;
+use crate::cluster::pod_budget::PodBudget;
 use crate::cluster::{Cluster, Pod};
 use crate::ids::PodId;
 use crate::names::Name;
@@ -21,7 +21,7 @@ pub(super) struct PodRules<'a> {
 impl<'a> PodRules<'a> {
     pub(super) fn new(cluster: &'a Cluster) -> Self {
         let budgets = cluster.shapes.iter().map(|shape| {
-            let in_namespace = cluster.autoscaler.budgets.get(&shape.namespace).into_iter().flatten();
+            let in_namespace = cluster.pod_budgets.get(&shape.namespace).into_iter().flatten();
             in_namespace.filter(|budget| budget.selector.matches(&cluster.names, &shape.labels)).collect()
         });
         let budgets: Vec<Vec<&PodBudget>> = budgets.collect();
@@ -33,7 +33,7 @@ impl<'a> PodRules<'a> {
     }
 
     pub(super) fn exhausted_budget(&self, pod: &Pod) -> Option<&'a PodBudget> {
-        self.budgets[pod.shape as usize].iter().copied().find(|budget| budget.is_exhausted)
+        self.budgets[pod.shape as usize].iter().copied().find(|budget| budget.disruptions_allowed <= 0)
     }
 
     pub(super) fn drainability(&self, pod: PodId, settings: &Settings) -> Drainability {

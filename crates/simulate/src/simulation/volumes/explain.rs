@@ -1,7 +1,7 @@
 //! Explains why a pod cannot use its volumes.
 
 use super::Binding;
-use crate::cluster::expression::{Expression, Operator};
+use crate::cluster::expression::Expression;
 use crate::cluster::volumes::{BoundClaim, Location, PodVolumes, Provisioner, UnboundClaim, format_size};
 use crate::ids::{NodeId, PodId};
 use crate::names::Name;
@@ -154,7 +154,7 @@ impl Simulator<'_> {
         let Some(node) = node.map(|node| &cluster.nodes[node]) else {
             let by_affinity = terms.iter().take(1).flat_map(|term| term.expressions.iter().chain(&term.fields));
             let all = by_affinity.chain(location.rule.zones.iter().map(|(_, in_zones)| in_zones));
-            let required: Vec<String> = all.map(|expression| self.describe_requirement(expression)).collect();
+            let required: Vec<String> = all.map(|expression| expression.describe(names)).collect();
             return format!("requires {}", required.join(" and "));
         };
         let unmet_by_term: Option<Vec<(&Expression, Option<Name>)>> = (terms.iter())
@@ -176,17 +176,6 @@ impl Simulator<'_> {
             Some(value) => format!("{}={}", cluster.text(expression.key), cluster.text(value)),
             None => "no such label".to_owned(),
         };
-        format!("requires {}, but {node_name} has {actual}", self.describe_requirement(expression))
-    }
-
-    fn describe_requirement(&self, expression: &Expression) -> String {
-        let key = self.cluster.text(expression.key);
-        let mut values: Vec<&str> = expression.values.iter().map(|value| self.cluster.text(*value)).collect();
-        values.sort_unstable();
-        match (expression.operator, values.as_slice()) {
-            (Operator::In, [value]) => format!("{key}={value}"),
-            (operator, []) => format!("{key} {operator:?}"),
-            (operator, _) => format!("{key} {operator:?} [{}]", values.join(", ")),
-        }
+        format!("requires {}, but {node_name} has {actual}", expression.describe(names))
     }
 }
