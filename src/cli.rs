@@ -102,8 +102,9 @@ enum Command {
     Plan(plan::PlanArgs),
     /// Show whether pods would fit on existing or new nodes, and why not.
     ///
-    /// Simulates scheduling, including device allocation but not preemption. It changes nothing. By default it checks
-    /// all pending pods. Pods that you specify by name or in manifests are checked as if no other pods were pending.
+    /// Simulates admission and scheduling, including device allocation and preemption. It changes nothing. By default
+    /// it checks all pending pods. Pods that you specify by name or in manifests are checked as if no other pods were
+    /// pending.
     ///
     /// Requires the same permissions as the plan command.
     #[command(after_help = fit::HELP)]

@@ -135,7 +135,8 @@ fn crates_do_not_depend_on_what_their_layer_forbids() {
         ("crates/core", "jiff", IO),
         ("crates/decide", "belay-core", IO),
         ("crates/simulate", "belay-core", IO),
-        ("crates/snapshot", "belay-simulate", IO),
+        // Manifests are checked against the schemas of k8s-openapi, which has no client.
+        ("crates/snapshot", "belay-simulate", &["tokio", "kube", "hyper", "belay-api", "belay-cluster"]),
         ("crates/report", "belay-simulate", IO),
         ("webhook-certs", "rcgen", IO),
         ("crates/api", "kube", &["belay-cluster", "tokio"]),

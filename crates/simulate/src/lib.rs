@@ -9,7 +9,8 @@
 //! A top-level module imports only from lower layers, and always from the module that defines the item, not from the
 //! re-exports of this file. From the bottom up:
 //!
-//! 1. `ids`, `names`, `quantity`, `reason`, `version`, `schedule`, `karpenter_metrics`, `not_found`, `warning`: value types.
+//! 1. `ids`, `names`, `quantity`, `reason`, `version`, `schedule`, `karpenter_metrics`, `not_found`, `warning`, `wording`:
+//!    value types and formatting.
 //! 2. [`objects`], `node_set`: the Kubernetes objects that are the input, and bit sets of nodes.
 //! 3. [`devices`]: dynamic resource allocation for one pod on one node.
 //! 4. `cluster`: the data model, with nodes, pods, pools and what each pool could launch.
@@ -38,6 +39,7 @@ pub mod template;
 mod unread;
 mod version;
 mod warning;
+mod wording;
 
 #[cfg(test)]
 mod testing;

@@ -26,7 +26,6 @@ mod search;
 mod target;
 #[cfg(test)]
 mod tests;
-mod wording;
 
 use std::collections::BTreeMap;
 

@@ -60,7 +60,7 @@ reasons! {
     /// A PersistentVolumeClaim or PersistentVolume that the pod uses is missing, is unusable, or is not in the input.
     /// Also reported for a `ReadWriteOncePod` claim that another pod uses.
     VolumeNotFound,
-    /// The NodePool's limits do not allow another node.
+    /// A NodePool's limits or a node group's maximum size allow no other node, or Cluster Autoscaler adds none for the pod.
     PoolLimits,
     /// No instance type that the pools can launch is large enough and available, or `--isolation` allows none.
     NoInstanceType,

@@ -88,7 +88,7 @@ fn new_node_rows(cluster: &Cluster) -> Vec<Row> {
             "new nodes are assumed to run only the same DaemonSet pods as their pool's reference node",
         ),
         admitted(Kind::LimitRange, "default resource requests are not applied to new pods"),
-        admitted(Kind::ResourceQuota, "new pods are not checked against ResourceQuotas"),
+        admitted(Kind::ResourceQuota, "new pods are not checked against the cluster's ResourceQuotas"),
         admitted(Kind::RuntimeClass, "RuntimeClass overhead and scheduling constraints are not applied to new pods"),
         admitted(Kind::PriorityClass, "the priority of new pods is unknown"),
     ]

@@ -31,7 +31,7 @@ impl Warning {
 }
 
 /// The reason for a warning, from the most serious to the least serious.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, JsonSchema)]
 pub enum WarningReason {
     /// The input looks incomplete: a must-gather, a few namespaces, a truncated dump, or objects without status.
     PartialInput,
@@ -51,7 +51,7 @@ pub enum WarningReason {
     NoRequests,
     /// Pods that would be evicted have no controller, so nothing recreates them.
     UnmanagedPods,
-    /// A node is NotReady, stuck deleting, or has not initialized for a long time.
+    /// A node is NotReady, stuck deleting, or has not initialized. For `fit`, a starting node is treated as started.
     NodeNotReady,
     /// The plan removes all nodes of a node group, or leaves the cluster with a single worker node.
     LostRedundancy,

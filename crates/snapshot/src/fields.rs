@@ -109,8 +109,23 @@ impl<'a> Field<'a> {
         if self.is_set() { self } else { fallback }
     }
 
+    /// Returns whether an unknown field was found anywhere in the document so far.
+    pub(crate) fn has_unknown_fields(&self) -> bool {
+        !self.unknown_fields.borrow().is_empty()
+    }
+
     pub(crate) fn is_set(&self) -> bool {
         !self.value.is_null()
+    }
+
+    /// Returns this field, or an error if it is a list or map with more than `limit` items.
+    pub(crate) fn at_most(self, limit: usize) -> Result<Self, InvalidField> {
+        let length = match self.value {
+            Value::Array(items) => items.len(),
+            Value::Object(entries) => entries.len(),
+            _ => 0,
+        };
+        if length > limit { Err(self.invalid(&format!("expected at most {limit} items"))) } else { Ok(self) }
     }
 
     /// Returns the items of a list, except `null` items.

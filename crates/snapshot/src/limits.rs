@@ -44,6 +44,12 @@ pub(super) const MAX_LIST_DEPTH: u8 = 4;
 /// Maximum size of one object in a manifest, which is parsed completely. The API server accepts 3 MiB of JSON.
 pub(super) const MAX_MANIFEST_BYTES: usize = 8 << 20;
 
+/// Maximum number of pod templates in one list or map of a custom kind, such as the worker groups of a RayCluster.
+pub(super) const MAX_POD_SETS: usize = 1000;
+
+/// Maximum number of volumes of a Volcano Job. Each of its tasks gets a copy of them.
+pub(super) const MAX_JOB_VOLUMES: usize = 64;
+
 /// Maximum number of pods from manifests: twice the 10,000 that `belay fit` handles within seconds.
 pub(super) const MAX_MANIFEST_PODS: u64 = 20_000;
 

@@ -136,7 +136,7 @@ impl Manifest {
             .and_then(|is_generated| Ok((is_generated, Content::read(kind, &object, &id.name, is_generated)?)));
         let unknown_fields = document.into_unknown_fields();
         let (line, problem) = match result {
-            Ok((_, Content::Workload(_))) if id.name.is_empty() => {
+            Ok((_, Content::Workload(_) | Content::Object(Object::DaemonSet(_)))) if id.name.is_empty() => {
                 (1, format!("{id} has no metadata.name or metadata.generateName"))
             }
             Ok((is_generated, content)) => return Ok(Self { id, is_generated, unknown_fields, content }),

@@ -11,7 +11,10 @@ mod serving;
 mod spark;
 mod table;
 
+use serde_json::Value;
+
 use crate::fields::{Field, InvalidField};
+use crate::limits::MAX_POD_SETS;
 use crate::workload::{PodSet, Template, WorkloadKind};
 
 /// A custom kind whose pods are counted.
@@ -58,6 +61,8 @@ enum Count {
     Field(&'static str, u64),
     /// The field of the `scale` subresource. Its default is an autoscaler's minimum, or 1.
     Scale(&'static str),
+    /// Like `Scale`, but the operator treats 0 as 1.
+    ScaleFromOne(&'static str),
     Computed(fn(&Scope<'_>) -> Result<u64, InvalidField>),
 }
 
@@ -95,7 +100,27 @@ impl OperatorKind {
                 sets.push(role.read(scope)?);
             }
         }
+        // Without a schema, a misnamed or misplaced field only shows as a pod template that no role has read.
+        if count_pod_specs(&object.value["spec"]) > sets.len() && !object.has_unknown_fields() {
+            if sets.is_empty() {
+                return Err(object.invalid("its pod templates are in an unknown field; check the names in its spec"));
+            }
+            for set in &mut sets {
+                set.template
+                    .unsupported_setting
+                    .get_or_insert_with(|| "the pod template in an unknown field".to_owned());
+            }
+        }
         Ok(sets)
+    }
+}
+
+fn count_pod_specs(value: &Value) -> usize {
+    match value {
+        Value::Object(fields) if fields.contains_key("containers") => 1,
+        Value::Object(fields) => fields.values().map(count_pod_specs).sum(),
+        Value::Array(items) => items.iter().map(count_pod_specs).sum(),
+        _ => 0,
     }
 }
 
@@ -107,14 +132,15 @@ impl Each {
             Self::Named(role) => vec![((*role).to_owned(), spec.clone())],
             Self::Item { list, name } => {
                 let mut items = Vec::new();
-                for (index, item) in spec.get(list).items()?.into_iter().enumerate() {
+                for (index, item) in spec.get(list).at_most(MAX_POD_SETS)?.items()?.into_iter().enumerate() {
                     let role: Option<String> = item.get(name).parse()?;
                     items.push((role.unwrap_or_else(|| index.to_string()), item));
                 }
                 items
             }
             Self::Entry(map) => {
-                spec.get(map).entries()?.into_iter().map(|(key, entry)| (key.to_lowercase(), entry)).collect()
+                let entries = spec.get(map).at_most(MAX_POD_SETS)?.entries()?;
+                entries.into_iter().map(|(key, entry)| (key.to_lowercase(), entry)).collect()
             }
         })
     }
@@ -148,6 +174,7 @@ impl Count {
             Self::One => Some(1),
             Self::Field(path, default) => Some(scope.item.get(path).count()?.unwrap_or(default)),
             Self::Scale(path) => scope.item.get(path).count()?,
+            Self::ScaleFromOne(path) => scope.item.get(path).count()?.map(|count| count.max(1)),
             Self::Computed(compute) => Some(compute(scope)?),
         })
     }

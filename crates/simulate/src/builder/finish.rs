@@ -174,6 +174,7 @@ impl Builder {
                 claim: claims_by_provider_id.remove(&node.spec.provider_id),
                 node,
                 has_node_object: true,
+                is_predicted: false,
                 inferred_group: None,
             })
             .collect();
@@ -186,6 +187,7 @@ impl Builder {
             },
             claim: Some(claim),
             has_node_object: false,
+            is_predicted: false,
             inferred_group: None,
         }));
         let knows_claims = self.read_kinds.contains(&objects::Kind::NodeClaim);
@@ -276,6 +278,7 @@ impl Builder {
                 is_managed: source.is_managed(knows_claims),
                 is_initialized,
                 is_starting: purpose == Purpose::Fit && source.is_starting(now),
+                is_predicted: source.is_predicted,
                 is_deleting: source.is_deleting(),
                 is_consolidating: source.is_consolidating(),
                 is_replacement: source.is_replacement(),

@@ -123,6 +123,10 @@ impl Builder {
         let meta = &mut pod.metadata;
         (meta.creation_timestamp, meta.deletion_timestamp) = (None, None);
         pod.status = objects::PodStatus::default();
+        // kube-scheduler does not process a pod that specifies its node, and so preempts no pods for it.
+        if !pod.spec.node_name.is_empty() {
+            "Never".clone_into(&mut pod.spec.preemption_policy);
+        }
         pin_to_node_name(&mut pod.spec);
         if let Some(entry) = self.entry(&pod) {
             self.pods.push(PodEntry { fit_target: FitTarget::Yes, target: Some(target), is_pending: true, ..entry });

@@ -14,6 +14,8 @@ pub(super) struct NodeSource {
     pub(super) claim: Option<NodeClaim>,
     /// The Node object exists.
     pub(super) has_node_object: bool,
+    /// The node is starting, and was changed to what it will be.
+    pub(super) is_predicted: bool,
     /// The node's group if the cluster has no pools.
     pub(super) inferred_group: Option<String>,
 }

@@ -12,11 +12,11 @@ use super::Builder;
 use super::source::NodeSource;
 use crate::cluster::machine::with_slice_counts;
 use crate::cluster::{Options, PoolKind, prices};
-use crate::fresh::output::abbreviated;
 use crate::fresh::published::PublishedDevices;
 use crate::fresh::reference_node::is_startup_taint;
 use crate::objects::{Condition, Meta, Node, ResourceSlice, ResourceSliceSpec};
 use crate::warning::{Warning, WarningReason};
+use crate::wording::abbreviated_list;
 use siblings::Additions;
 
 /// How long Cluster Autoscaler waits for a node to become Ready and to report its GPUs (`MaxNodeStartupTime` in
@@ -75,13 +75,14 @@ impl Builder {
             }
             if *node != before || slices.len() > slice_count {
                 changed.push(node.metadata.name.clone());
+                source.is_predicted = true;
             }
         }
         self.devices.slices.extend(slices.into_iter().map(|slice| (slice.metadata.name.clone(), slice)));
         let message = format!(
             "Nodes that are younger than 15 minutes are treated as started, without startup taints and with the \
              devices of the other nodes of their pool and instance type: {}.",
-            abbreviated(&changed)
+            abbreviated_list(&changed)
         );
         (!changed.is_empty()).then(|| Warning::new(WarningReason::NodeNotReady, message).with_objects(changed))
     }

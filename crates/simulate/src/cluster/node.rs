@@ -28,8 +28,10 @@ pub(crate) struct Node {
     /// Karpenter manages the node.
     pub(crate) is_managed: bool,
     pub(crate) is_initialized: bool,
-    /// The node is younger than 15 minutes, and was given the devices of its siblings. Never set for a plan.
+    /// The node is younger than 15 minutes. Never set for a plan.
     pub(crate) is_starting: bool,
+    /// The node is starting, and lost its startup taints or was given the devices of its siblings.
+    pub(crate) is_predicted: bool,
     /// The node is being removed.
     pub(crate) is_deleting: bool,
     /// The node has Belay's consolidation taint and is not deleted yet.

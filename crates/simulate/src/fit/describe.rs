@@ -67,7 +67,8 @@ pub(super) fn describe(
         if let Some(undecidable) = &result.undecidable {
             add_advice(&mut because, undecidable);
         }
-        let preempts = result.victims.iter().map(|victim| cluster.pod_name(*victim)).collect();
+        let mut preempts: Vec<String> = result.victims.iter().map(|victim| cluster.pod_name(*victim)).collect();
+        preempts.sort_unstable();
         let bound = cluster.pods[*pod_id].node.is_some();
         let devices = match grants.get(pod_id) {
             Some(grant) => granted_devices(cluster, *pod_id, grant, &new_nodes, results),

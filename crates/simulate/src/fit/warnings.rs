@@ -29,17 +29,34 @@ pub(super) fn warnings(
         Some(UnboundPod { id: *id, target: &targets.details[cluster.pods[*id].target? as usize], result })
     });
     let pods: Vec<UnboundPod<'_>> = pods.collect();
-    [disagreements(cluster, &pods), other_schedulers(cluster, &pods), missing_tolerations(cluster, &pods)].concat()
+    let mut warnings =
+        [disagreements(cluster, &pods), other_schedulers(cluster, &pods), missing_tolerations(cluster, &pods)].concat();
+    warnings.extend(already_running(cluster, results, targets));
+    warnings
 }
 
-impl UnboundPod<'_> {
-    /// Returns `NAMESPACE/NAME`, with the real name if it is known.
-    fn name(&self, cluster: &Cluster) -> String {
-        match &self.target.name {
-            Some(name) => format!("{}/{name}", cluster.text(cluster.pods[self.id].namespace)),
-            None => cluster.pod_name(self.id),
-        }
-    }
+/// Warns about workloads that exceed a quota and seem to run already. An update would free the quota of their old pods.
+fn already_running(cluster: &Cluster, results: &HashMap<PodId, PodResult>, targets: &Targets) -> Option<Warning> {
+    let is_over_quota = |result: &PodResult| result.node_refusals.iter().any(|why| why.reason == Reason::ResourceQuota);
+    let rejected = results.iter().filter(|(id, result)| is_over_quota(result) && !cluster.pods[**id].is_daemon());
+    let workloads: BTreeSet<usize> =
+        rejected.filter_map(|(id, _)| targets.details[cluster.pods[*id].target? as usize].workload).collect();
+    workloads.first()?;
+    let bound = cluster.pods.ids().filter(|id| cluster.pods[*id].node.is_some());
+    let running: BTreeSet<String> = bound.map(|id| cluster.pod_name(id)).collect();
+    let has_pods = |name: &String| {
+        let prefix = format!("{name}-");
+        running.range(prefix.clone()..).next().is_some_and(|pod| pod.starts_with(&prefix))
+    };
+    let workloads = workloads.into_iter().map(|index| &targets.workloads[index]);
+    let names: BTreeSet<String> =
+        workloads.map(|workload| format!("{}/{}", workload.namespace, workload.name)).filter(has_pods).collect();
+    let message = format!(
+        "Pods of {} seem to run already. Belay adds the manifest's pods to them, so both count against the \
+         ResourceQuota. An update that replaces the running pods needs less quota.",
+        names.first()?
+    );
+    Some(Warning::new(WarningReason::AssumedSetting, message).with_objects(names))
 }
 
 /// Creates a warning about a group of pods. `message` receives text such as `pod shop/web-1 and 2 more`.
@@ -49,10 +66,10 @@ fn about(
     pods: &[&UnboundPod<'_>],
     message: impl FnOnce(&str) -> String,
 ) -> Warning {
-    let first = pods.first().map(|pod| pod.name(cluster)).unwrap_or_default();
+    let first = pods.first().map(|pod| cluster.real_pod_name(pod.id)).unwrap_or_default();
     let more = if pods.len() > 1 { format!(" and {} more", pods.len() - 1) } else { String::new() };
     let message = message(&format!("pod {first}{more}"));
-    Warning::new(reason, message).with_objects(pods.iter().map(|pod| pod.name(cluster)))
+    Warning::new(reason, message).with_objects(pods.iter().map(|pod| cluster.real_pod_name(pod.id)))
 }
 
 /// Returns a sentence that quotes a `PodScheduled` message, with a leading space.
@@ -65,12 +82,14 @@ fn disagreements(cluster: &Cluster, pods: &[UnboundPod<'_>]) -> Vec<Warning> {
     let mut by_message: BTreeMap<&str, Vec<&UnboundPod<'_>>> = BTreeMap::new();
     for pod in pods {
         let model = &cluster.pods[pod.id];
-        // A nominated pod remains Unschedulable while it waits for the pods that it preempts.
+        // A pod remains Unschedulable while it waits for the pods that it preempts, or for its node to start.
         if let Some(Placement::Node(node)) = pod.result.placement
             && let Some(condition) = &pod.target.unscheduled
             && condition.reason == "Unschedulable"
             && !model.scheduler_name.is_some()
             && model.nominated_node != cluster.nodes[node].name
+            && cluster.nodes[node].is_initialized
+            && !cluster.nodes[node].is_predicted
         {
             by_message.entry(condition.message.as_str()).or_default().push(pod);
         }

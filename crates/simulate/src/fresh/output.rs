@@ -55,16 +55,6 @@ pub(crate) fn new_node_name(pool: &str, number: usize) -> String {
     format!("{pool} (new {number})")
 }
 
-/// Formats a list for a message, such as `a, b, c and 2 more`.
-pub(crate) fn abbreviated(items: &[impl AsRef<str>]) -> String {
-    const MAX_SHOWN: usize = 3;
-    let shown: Vec<&str> = items.iter().take(MAX_SHOWN).map(AsRef::as_ref).collect();
-    match items.len() - shown.len() {
-        0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
-    }
-}
-
 /// Lists a claim's allocated devices. They belong to `new_node` if it is set, and otherwise to existing nodes.
 pub(crate) fn allocated(
     cluster: &Cluster,

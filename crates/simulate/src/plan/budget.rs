@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use super::execute_pools::{has_execute_budget, is_execute_budget};
-use super::wording::abbreviated_list;
 use super::{Candidate, PlanContext, PlanOptions};
 use crate::cluster::groups::MinSize;
 use crate::cluster::health::utc;
@@ -16,6 +15,7 @@ use crate::ids::{NodeId, PoolId};
 use crate::names::Name;
 use crate::node_set::NodeSet;
 use crate::objects::{Budget, IntOrText};
+use crate::wording::abbreviated_list;
 
 /// Karpenter's default for a NodePool without budgets (`pkg/apis/v1/nodepool.go`).
 const DEFAULT: &str = "10%";

@@ -9,12 +9,12 @@ use belay_core::annotations::SAFE_TO_EVICT;
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
 
-use super::wording::abbreviated_list;
 use super::{PlanOptions, Search};
 use crate::cluster::{Cluster, Node, Pod, Policy, Pool, PoolKind};
 use crate::ids::{NodeId, PodId, PoolId};
 use crate::names::Name;
 use crate::reason::Reason;
+use crate::wording::abbreviated_list;
 
 /// A node that is eligible for removal.
 #[derive(Clone, Debug)]

@@ -7,12 +7,12 @@ mod lanes;
 pub(super) use caveats::{partial_input, unmatched_options};
 
 use super::candidates::ExclusionReason;
-use super::wording::{MAX_SHOWN, abbreviated_list, counted};
 use super::{Command, LaneReport, PlanContext};
 use crate::ids::NodeId;
 use crate::karpenter_metrics::KarpenterFailures;
 use crate::objects::Kind;
 use crate::simulation::Simulator;
+use crate::wording::{MAX_SHOWN, abbreviated_list, counted};
 
 /// The prefix of the sentence that reports how far a timed-out search got.
 pub const TIME_WAS_UP: &str = "The search timed out";

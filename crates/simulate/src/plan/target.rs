@@ -19,13 +19,13 @@ use jiff::Timestamp;
 
 pub use report::{Blocker, Change, NewNodeReport, NodeVerdict, Savings, Step, Target, Verdict};
 
-use super::wording::decimal;
 use super::{PlanOptions, autoscaler, prices};
 use crate::builder::{Builder, Projection};
 use crate::cluster::groups::MinSize;
 use crate::cluster::{Cluster, Node, Options, PoolKind};
 use crate::ids::NodeId;
 use crate::reason::Reason;
+use crate::wording::decimal;
 use launch::Steps;
 use round::Effort;
 

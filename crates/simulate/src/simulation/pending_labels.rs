@@ -9,11 +9,11 @@ use crate::cluster::provider_labels::is_instance_type_label;
 use crate::cluster::requirement::{Requirement, Requirements};
 use crate::cluster::topology::GroupKind;
 use crate::fresh::NewNode;
-use crate::fresh::output::abbreviated;
 use crate::fresh::reference_node::is_zonal;
 use crate::ids::PodId;
 use crate::names::Name;
 use crate::reason::Reason;
+use crate::wording::abbreviated_list;
 
 /// A label because of which a pod is not placed on a template's new nodes.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +27,7 @@ pub(super) struct LabelObstacle<'a> {
 
 impl GroupKind {
     /// Returns the reason for a node that violates a rule of this kind.
-    pub(super) fn new_node_reason(self) -> Reason {
+    pub(super) fn reason(self) -> Reason {
         match self {
             Self::Spread { .. } => Reason::TopologySpread,
             Self::Affinity => Reason::PodAffinity,
@@ -52,7 +52,7 @@ impl<'a> Simulator<'a> {
                 varying.is_some() || !is_defined(cluster, template, key)
             };
             if is_obstacle {
-                return Some(LabelObstacle { key, reason: group.kind.new_node_reason(), varying });
+                return Some(LabelObstacle { key, reason: group.kind.reason(), varying });
             }
         }
         template.varying_labels.iter().find_map(|label| {
@@ -133,7 +133,7 @@ fn describe(key: &str, operators: &[(&'static str, Vec<String>)]) -> String {
         ("Exists", _) => (operators.len() == 1).then(|| format!("label {key}")),
         (_, []) => None,
         ("In", [value]) => Some(format!("{key}={value}")),
-        _ => Some(format!("{key} {operator} ({})", abbreviated(values))),
+        _ => Some(format!("{key} {operator} ({})", abbreviated_list(values))),
     });
     let parts: Vec<String> = parts.collect();
     if parts.is_empty() { format!("no label {key}") } else { parts.join(" and ") }

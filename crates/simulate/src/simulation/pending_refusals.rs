@@ -6,12 +6,12 @@ use super::pending_labels::{LabelObstacle, label_mismatches};
 use crate::cluster::Cluster;
 use crate::cluster::offers::Template;
 use crate::cluster::overhead::Uncertainty;
-use crate::fresh::output::abbreviated;
 use crate::fresh::{NewNode, NewNodeError};
 use crate::ids::PodId;
 use crate::names::Name;
 use crate::quantity::humanize;
 use crate::reason::{Reason, ReasonDetail};
+use crate::wording::abbreviated_list;
 
 /// The reason why a pod is not placed on a new node.
 #[derive(Clone, Debug)]
@@ -69,12 +69,12 @@ pub(super) fn shortage(cluster: &Cluster, node: &NewNode, pod: PodId, level: &Le
     let free: Vec<String> = short.iter().map(|(name, _, left)| format(name, *left)).collect();
     let is_unreported = !cluster.offers.templates[node.template as usize].is_node_group
         && short.iter().any(|(name, _, left)| *left == 0 && (name.contains('/') || name.starts_with("hugepages-")));
-    let note = "; Karpenter counts only the resources that the instance type or a NodeClaim reports";
+    let hint = "; Karpenter counts only the resources that the instance type or a NodeClaim reports";
     Some(format!(
         "the pod requests {}, but a new node would have at most {} free{}",
         requested.join(" and "),
         free.join(" and "),
-        if is_unreported { note } else { "" }
+        if is_unreported { hint } else { "" }
     ))
 }
 
@@ -102,7 +102,8 @@ fn label_refusal(cluster: &Cluster, LabelObstacle { key, reason, varying }: Labe
     let mut values: Vec<&str> = label.values.iter().map(|value| cluster.text(*value)).collect();
     values.sort_unstable();
     let unset = if label.is_optional { ", or unset" } else { "" };
-    let message = format!("{start}, which differs between the nodes of the group ({}{unset})", abbreviated(&values));
+    let message =
+        format!("{start}, which differs between the nodes of the group ({}{unset})", abbreviated_list(&values));
     Refusal::Label(key, ReasonDetail { reason, message })
 }
 
@@ -161,7 +162,7 @@ impl Simulator<'_> {
         requirements.add_all(&cluster.names, &level.requirements);
         let index = self.narrow_by_topology(&cluster.pods[pod], level, &requirements).err()?;
         let group = &cluster.topology.groups[index as usize];
-        Some((group.kind.new_node_reason(), cluster.topology.domains[group.domains as usize].key))
+        Some((group.kind.reason(), cluster.topology.domains[group.domains as usize].key))
     }
 
     fn explain_topology(&self, node: &NewNode, pod: PodId, level: &Level) -> (Reason, String) {

@@ -11,12 +11,12 @@ use crate::cluster::expression::{Expression, Operator};
 use crate::cluster::offers::Template;
 use crate::cluster::requirement::{Requirement, Requirements};
 use crate::cluster::{Cluster, PoolKind, Resource};
-use crate::fresh::output::abbreviated;
 use crate::fresh::{LimitUsage, NewNode, host_name};
 use crate::ids::{PodId, PoolId};
 use crate::names::Name;
 use crate::objects::Kind;
 use crate::reason::{Because, Reason};
+use crate::wording::abbreviated_list;
 
 const EMPTY_GROUP_ADVICE: &str = "add a node of that group from an earlier dump or snapshot with --from";
 
@@ -176,7 +176,7 @@ fn types_advice(cluster: &Cluster, pool: PoolId, refusal: &str) -> String {
     format!(
         "the input has only {} of the instance types that the NodePool allows, and with those {refusal}; pass \
          --instance-types FILE",
-        abbreviated(&known)
+        abbreviated_list(&known)
     )
 }
 
@@ -220,7 +220,7 @@ fn empty_group(cluster: &Cluster, level: &Level) -> Option<(Reason, String)> {
         let message = format!(
             "Cluster Autoscaler can also add nodes to a group that is scaled to zero ({}), and the input does not \
              describe them; {EMPTY_GROUP_ADVICE}",
-            abbreviated(&autoscaler.empty_groups)
+            abbreviated_list(&autoscaler.empty_groups)
         );
         (Reason::NoInstanceType, message)
     })

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::pending::Scheduler;
 use crate::cluster::PoolKind;
-use crate::fresh::output::abbreviated;
 use crate::warning::{Warning, WarningReason};
+use crate::wording::abbreviated_list;
 
 /// The kinds of pods that were not placed, although a new node could have helped.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,7 +42,7 @@ impl Scheduler<'_> {
             "The input does not show the maximum size of node group{} {}, so Belay assumes none. Cluster Autoscaler \
              reports it in the ConfigMap kube-system/cluster-autoscaler-status.",
             if groups.len() == 1 { "" } else { "s" },
-            abbreviated(&groups)
+            abbreviated_list(&groups)
         );
         (!groups.is_empty()).then(|| Warning::new(WarningReason::GroupLimitUnknown, message).with_objects(groups))
     }
@@ -55,7 +55,7 @@ impl Scheduler<'_> {
         let message = format!(
             "No known label shows the node group of {}, so no new nodes like these were considered. If an autoscaler \
              adds such nodes, pass --group-label with the label that identifies their group.",
-            abbreviated(&nodes)
+            abbreviated_list(&nodes)
         );
         (self.unplaced.has_any_pod && !nodes.is_empty())
             .then(|| Warning::new(WarningReason::GroupLimitUnknown, message).with_objects(nodes))

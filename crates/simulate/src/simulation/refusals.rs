@@ -78,7 +78,7 @@ impl Simulator<'_> {
         ];
         let rules = &cluster.topology.rules[pod_info.shape as usize];
         for group in level.rules.iter().chain(&rules.repelled_by) {
-            let reason = pods::reason_of(cluster.topology.groups[*group as usize].kind);
+            let reason = cluster.topology.groups[*group as usize].kind.reason();
             let mut open = all();
             self.retain_by_rule(&mut open, pod_info, level, *group);
             match refusals.iter_mut().find(|(other, _)| *other == reason) {

@@ -117,6 +117,11 @@ impl Collector {
         let text = utf8(text, line)?;
         let type_ = self.type_of(text, syntax, line)?;
         match self.read_as(&type_) {
+            // A version without a group can belong to another file in the directory, such as Helm's Chart.yaml.
+            _ if self.reads_manifests && type_.kind.is_empty() && type_.api_version.contains('/') => {
+                let problem = format!("object with apiVersion {:?} has no kind", type_.api_version);
+                Err(LineError::at(line, Cause::InvalidManifest(problem)))
+            }
             _ if type_.kind.is_empty() => {
                 self.infer(text, syntax).map_or(Ok(()), |read_as| self.object(text, syntax, read_as, line))
             }

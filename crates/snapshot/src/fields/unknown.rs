@@ -10,6 +10,9 @@ use super::schema::Schema;
 /// Maximum number of unknown fields that are recorded for one object.
 const MAX_UNKNOWN_FIELDS: usize = 20;
 
+/// Maximum number of characters of an unknown name that are compared and reported.
+const MAX_NAME_CHARS: usize = 100;
+
 /// Maximum number of levels between a misplaced field and its position. A CronJob's pod spec is 4 levels below `spec`.
 const MAX_LEVELS: usize = 4;
 
@@ -101,9 +104,10 @@ impl Search<'_> {
 
     fn record(&mut self, name: &str, parent: Schema) {
         let mut path = self.path.clone();
-        path.0.push(Step::Key(name.to_owned()));
+        let name: String = name.chars().take(MAX_NAME_CHARS).collect();
+        path.0.push(Step::Key(name.clone()));
         if should_record(self.found, &path) {
-            let suggestion = self.suggest(name, parent);
+            let suggestion = self.suggest(&name, parent);
             self.found.push(UnknownField { path, suggestion });
         }
     }

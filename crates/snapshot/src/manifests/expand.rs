@@ -56,9 +56,7 @@ pub(super) fn add_manifests(applied: &mut Applied, manifests: &[Manifest]) -> Re
     for manifest in manifests {
         match &manifest.content {
             Content::Workload(sets) => expansion.add_workload(manifest, sets)?,
-            Content::Object(Object::DaemonSet(set)) if !manifest.is_generated => {
-                expansion.add_daemon_set(manifest, set)
-            }
+            Content::Object(Object::DaemonSet(set)) => expansion.add_daemon_set(manifest, set),
             _ => {}
         }
     }
@@ -94,10 +92,15 @@ impl<'a> Expansion<'a> {
     }
 
     fn add_daemon_set(&mut self, manifest: &'a Manifest, set: &DaemonSet) {
-        self.applied.daemon_sets.push(set.clone());
+        let (mut id, mut set) = (manifest.id.clone(), set.clone());
+        if manifest.is_generated {
+            id.name = format!("{}-{}", id.name, self.applied.daemon_sets.len() + 1);
+            set.metadata.name.clone_from(&id.name);
+        }
         let template = Template { spec: set.spec.template.spec.clone(), ..Template::default() };
+        self.applied.daemon_sets.push(set);
         let unknown_because = warnings::misread_because(manifest);
-        self.describe(&manifest.id, &template, QueriedWorkload { unknown_because, ..QueriedWorkload::default() });
+        self.describe(&id, &template, QueriedWorkload { unknown_because, ..QueriedWorkload::default() });
     }
 
     fn add_workload(&mut self, manifest: &'a Manifest, sets: &'a [PodSet]) -> Result<(), LimitExceeded> {

@@ -239,6 +239,12 @@ fn invalid_or_oversized_manifest_is_rejected() {
         ),
         (object("apps/v1 deployment", TEMPLATE), "use kind \"Deployment\" in apiVersion \"apps/v1\""),
         (object("extensions/v1beta1 Deployment", TEMPLATE), "unknown kind \"Deployment\" in apiVersion \"extensions"),
+        (deployment(TEMPLATE).replace("kind:", "Kind:"), "object with apiVersion \"apps/v1\" has no kind"),
+        (object("apps/v1 DaemonSet", TEMPLATE).replace("name: web", ""), "DaemonSet has no metadata.name"),
+        (
+            object("ray.io/v1 RayCluster", &format!("workerGroupSpecs: [{}]", ["{}"; 1001].join(", "))),
+            "spec.workerGroupSpecs of RayCluster web: expected at most 1000 items",
+        ),
         (deployment("").replace("name: web", ""), "Deployment has no metadata.name or metadata.generateName"),
         (
             deployment(&format!("replicas: 20001, {TEMPLATE}")),

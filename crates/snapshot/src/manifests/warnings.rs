@@ -93,7 +93,7 @@ pub(super) fn misread_because(manifest: &Manifest) -> Option<String> {
 /// Returns why the pods of a template have no verdict, if they use a feature that Belay does not simulate.
 pub(super) fn unsupported_because(id: &ManifestId, template: &Template) -> Option<String> {
     if let Some(setting) = &template.unsupported_setting {
-        return Some(format!("Belay does not simulate {setting} of {id}; remove it to check the pods without it"));
+        return Some(format!("Belay does not simulate {setting} of {id}; correct or remove it to check the pods"));
     }
     let has_claim_template =
         template.spec.resource_claims.iter().any(|claim| !claim.resource_claim_template_name.is_empty());

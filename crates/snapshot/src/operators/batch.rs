@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1 as api;
 
 use super::{Scope, find_annotation};
 use crate::fields::InvalidField;
+use crate::limits::MAX_JOB_VOLUMES;
 use crate::workload::{Template, claim, concurrent_pods_of_job};
 
 /// Gives each Job of a JobSet a dedicated topology domain.
@@ -41,7 +42,7 @@ pub(super) fn volcano_task(scope: &Scope<'_>) -> Result<Template, InvalidField> 
     if spec.priority_class_name.is_empty() {
         spec.priority_class_name = scope.spec.get("priorityClassName").text()?;
     }
-    for (index, volume) in scope.spec.get("volumes").items()?.iter().enumerate() {
+    for (index, volume) in scope.spec.get("volumes").at_most(MAX_JOB_VOLUMES)?.items()?.iter().enumerate() {
         let new_claim = volume.get("volumeClaim");
         if let Some(name) = volume.get("volumeClaimName").parse()? {
             template.add_claim_volume(name);

@@ -33,7 +33,7 @@ pub(super) fn head(scope: &Scope<'_>) -> Result<Template, InvalidField> {
 /// Returns the replicas of a worker group (`GetWorkerGroupDesiredReplicas` in `utils/util.go`).
 pub(super) fn worker_replicas(scope: &Scope<'_>) -> Result<u64, InvalidField> {
     let group = &scope.item;
-    if group.get("suspend").is_true()? {
+    if head_count(scope)? == 0 || group.get("suspend").is_true()? {
         return Ok(0);
     }
     let (min, max) = (group.get("minReplicas").count()?, group.get("maxReplicas").count()?);

@@ -180,7 +180,7 @@ const VOLCANO_TASKS: Role = Role {
 const SPARK_DRIVER: Role = Role {
     each: Each::Named("driver"),
     pod: PodSource::Built(spark::pod),
-    labels: &[("spark-role", "{role}"), ("sparkoperator.k8s.io/app-name", "{name}")],
+    labels: &[("spark-app-name", "{name}"), ("spark-role", "{role}"), ("sparkoperator.k8s.io/app-name", "{name}")],
     ..ONE_POD
 };
 
@@ -199,14 +199,17 @@ const KNATIVE_REVISION: Role = Role {
     ..ONE_POD
 };
 
+const MANAGED_BY_PROMETHEUS_OPERATOR: (&str, &str) = ("app.kubernetes.io/managed-by", "prometheus-operator");
+
 const PROMETHEUS: Role = Role {
-    copies: Count::Scale("shards"),
+    copies: Count::ScaleFromOne("shards"),
     replicas: Count::Field("replicas", 1),
     pod: PodSource::Built(prometheus::server),
     controller: WorkloadKind::StatefulSet,
     name: "prometheus-{name}{shard}",
     labels: &[
         ("app.kubernetes.io/instance", "{name}"),
+        MANAGED_BY_PROMETHEUS_OPERATOR,
         ("app.kubernetes.io/name", "prometheus"),
         ("operator.prometheus.io/name", "{name}"),
         ("operator.prometheus.io/shard", "{copy}"),
@@ -220,6 +223,7 @@ const PROMETHEUS_AGENT: Role = Role {
     name: "prom-agent-{name}{shard}",
     labels: &[
         ("app.kubernetes.io/instance", "{name}"),
+        MANAGED_BY_PROMETHEUS_OPERATOR,
         ("app.kubernetes.io/name", "prometheus-agent"),
         ("operator.prometheus.io/name", "{name}"),
         ("operator.prometheus.io/shard", "{copy}"),
@@ -235,6 +239,7 @@ const ALERTMANAGER: Role = Role {
     labels: &[
         ("alertmanager", "{name}"),
         ("app.kubernetes.io/instance", "{name}"),
+        MANAGED_BY_PROMETHEUS_OPERATOR,
         ("app.kubernetes.io/name", "alertmanager"),
     ],
     ..ONE_POD
@@ -245,6 +250,7 @@ const THANOS_RULER: Role = Role {
     name: "thanos-ruler-{name}",
     labels: &[
         ("app.kubernetes.io/instance", "{name}"),
+        MANAGED_BY_PROMETHEUS_OPERATOR,
         ("app.kubernetes.io/name", "thanos-ruler"),
         ("thanos-ruler", "{name}"),
     ],

@@ -102,6 +102,7 @@ fn starting_node_gets_extended_resources_and_labels_of_siblings() {
         let report = scene.clone().change("new", &overrides).fit();
         assert_eq!(outcomes(&report) == ["new"], is_used, "{overrides}");
         assert!(!is_used || has_warning(&report, WarningReason::NodeNotReady), "{overrides}");
+        assert!(!has_warning(&report, WarningReason::SchedulerDisagrees), "{overrides}");
     }
     let all_young = scene.change("old", &created("11:50")).change("train-1", &spec(json!({"nodeSelector": null})));
     assert_eq!(outcomes(&all_young.fit()), ["new"]);

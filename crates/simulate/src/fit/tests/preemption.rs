@@ -134,6 +134,15 @@ fn preemption_resolves_only_conflicts_with_pods_on_the_same_node() {
 }
 
 #[test]
+fn manifest_pod_with_a_node_name_preempts_no_pods() {
+    let scene = running(&["a"], &[("job-1", "a", "4", -1)]);
+    for (node, expected) in [("", "a job-1"), ("a", "-")] {
+        let pod = json!({"nodeName": node, "containers": [{"name": "main", "resources": {"requests": {"cpu": "1"}}}]});
+        assert_eq!(outcomes(&scene.fit_query(manifest_query(vec![manifest("web-1", &pod)]))), [expected]);
+    }
+}
+
+#[test]
 fn preemption_frees_no_devices() {
     for (gpus, expected) in [(1, "-"), (2, "a job-1")] {
         let scene = Scene::with_classes().group_node("a", "", &json!({})).gpus("a", gpus);

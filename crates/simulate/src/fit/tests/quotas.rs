@@ -149,3 +149,22 @@ fn replaced_daemon_pods_free_their_quota_and_existing_pods_are_not_counted_again
     assert_eq!(outcomes(&scene.fit_query(query)), ["Fits", "Fits", "Rejected"]);
     assert_eq!(outcomes(&scene.pending("web", 1, "3", &json!({})).fit()), ["Fits"]);
 }
+
+#[test]
+fn rejection_of_a_workload_that_already_runs_gets_a_warning() {
+    for (running, expected) in [("web-abc", true), ("website-abc", false)] {
+        let full = quota(&json!({"hard": {"pods": 1}}), &json!({"pods": 1}));
+        let scene = fixed(&["a"]).pod(running, "a", "1", &json!({})).with(full);
+        let workloads = vec![crate::fit::QueriedWorkload {
+            kind: "Deployment".to_owned(),
+            namespace: "shop".to_owned(),
+            name: "web".to_owned(),
+            pods: vec![("web-1".to_owned(), None)],
+            ..Default::default()
+        }];
+        let query = replicas(1, &main_container(&json!({})));
+        let report = scene.fit_query(crate::fit::FitQuery { workloads, ..query });
+        assert_eq!(report.pods[0].verdict, Verdict::Rejected);
+        assert_eq!(report.warnings.iter().any(|warning| warning.objects == ["shop/web"]), expected, "{running}");
+    }
+}

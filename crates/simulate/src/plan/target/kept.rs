@@ -9,10 +9,10 @@ use crate::fresh::price::{NoReplacement, replace, replace_with_gate};
 use crate::ids::NodeId;
 use crate::plan::budget::{BudgetQuery, EMPTY, Horizon, UNDERUTILIZED};
 use crate::plan::command::Refusal;
-use crate::plan::wording::decimal;
 use crate::plan::{Command, PlanContext, PlanOptions, describe};
 use crate::reason::Reason;
 use crate::simulation::{Fit, Simulator};
+use crate::wording::decimal;
 
 /// Why a node remains.
 #[derive(Clone, Debug)]

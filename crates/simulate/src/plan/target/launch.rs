@@ -15,8 +15,8 @@ use crate::fresh::output::new_node_name;
 use crate::fresh::price::Replacement;
 use crate::ids::NodeId;
 use crate::plan::report::Move;
-use crate::plan::wording::decimal;
 use crate::simulation::Place;
+use crate::wording::decimal;
 
 /// The maximum number of instance types that a new node lists.
 const MAX_TYPES: usize = 20;

@@ -10,9 +10,9 @@ use crate::cluster::health::utc;
 use crate::ids::NodeId;
 use crate::plan::PlanOptions;
 use crate::plan::budget::{Budgets, EMPTY, UNDERUTILIZED};
-use crate::plan::wording::counted;
 use crate::reason::Reason;
 use crate::warning::{Warning, WarningReason};
+use crate::wording::counted;
 
 /// The condition that delays a node's removal the longest.
 pub(super) struct Wait {

@@ -11,8 +11,8 @@ use crate::objects::Kind;
 use crate::plan::PlanOptions;
 use crate::plan::budget::{BudgetQuery, Horizon, UNDERUTILIZED, next_start_if_inactive};
 use crate::plan::diagnosis::{partial_input, unmatched_options};
-use crate::plan::wording::{abbreviated_list, counted};
 use crate::warning::{Warning, WarningReason};
+use crate::wording::{abbreviated_list, counted};
 
 /// Returns why no node can be evaluated, if the input makes every node look empty or full.
 pub(super) fn unusable_input(cluster: &Cluster) -> Option<&'static str> {

@@ -6,15 +6,6 @@ use crate::ids::{NodeId, PodId};
 use crate::reason::Reason;
 use crate::simulation::{Level, Simulator};
 
-/// Returns the reason that is reported if a rule of this kind rejects a node.
-pub(super) fn reason_of(kind: GroupKind) -> Reason {
-    match kind {
-        GroupKind::Spread { .. } => Reason::TopologySpread,
-        GroupKind::Affinity => Reason::PodAffinity,
-        GroupKind::AntiAffinity { .. } | GroupKind::InverseAntiAffinity => Reason::PodAntiAffinity,
-    }
-}
-
 impl Simulator<'_> {
     /// Returns a message such as `host port 80/TCP is in use by shop/web-1 on n1`.
     pub(super) fn explain_host_ports(&self, pod: PodId, node: NodeId) -> Option<String> {
@@ -37,7 +28,7 @@ impl Simulator<'_> {
             !open.contains(node)
         };
         let groups = level.rules.iter().chain(&cluster.topology.rules[pod_info.shape as usize].repelled_by).copied();
-        let group = groups.filter(|group| reason_of(self.group(*group).0.kind) == reason).find(rejects)?;
+        let group = groups.filter(|group| self.group(*group).0.kind.reason() == reason).find(rejects)?;
         let (definition, domains) = self.group(group);
         let (rule, node_name) = (self.describe_rule(group), cluster.node_name(node));
         if !domains.labeled.contains(node) {

@@ -58,6 +58,14 @@ fn kind_that_may_create_pods_is_reported_as_not_counted() {
 }
 
 #[test]
+fn each_daemon_set_with_generated_name_is_counted() {
+    let text = object("apps/v1 DaemonSet", TEMPLATE).replace("name: web", "generateName: web-");
+    let daemon_sets = applied(&text.repeat(2)).unwrap().daemon_sets;
+    let names: Vec<_> = daemon_sets.iter().map(|set| set.metadata.name.as_str()).collect();
+    assert_eq!(names, ["web-1", "web-2"]);
+}
+
+#[test]
 fn list_items_of_unknown_kind_share_one_warning() {
     let item = |name: &str| json!({"apiVersion": "example.com/v1", "kind": "Cache", "metadata": {"name": name}});
     let list = json!({"apiVersion": "v1", "kind": "List", "items": [item("a"), item("b")]});

@@ -34,6 +34,11 @@ fn each_kind_has_pods_for_each_role() {
         ("ray.io/v1 RayJob", ray_job.as_str(), "head=1 tpu=8 min=3 max=2 submitter=1"),
         ("ray.io/v1 RayJob", "clusterSelector: {ray.io/cluster: shared}", "submitter=1"),
         ("ray.io/v1 RayJob", "submissionMode: HTTPMode, rayClusterSpec: {headGroupSpec: {template: POD}}", "head=1"),
+        (
+            "ray.io/v1 RayJob",
+            "clusterSelector: {a: b}, rayClusterSpec: {workerGroupSpecs: [{replicas: 2, template: POD}]}",
+            "submitter=1",
+        ),
         ("ray.io/v1 RayService", ray_service.as_str(), "head=1 tpu=8 min=3 max=2"),
         (
             "jobset.x-k8s.io/v1alpha2 JobSet",
@@ -71,6 +76,7 @@ fn each_kind_has_pods_for_each_role() {
             "=3",
         ),
         (PROMETHEUS, "replicas: 2, shards: 3", "=6"),
+        (PROMETHEUS, "replicas: 2, shards: 0", "=2"),
         ("monitoring.coreos.com/v1alpha1 PrometheusAgent", "", "=1"),
         ("monitoring.coreos.com/v1 Alertmanager", "replicas: 3", "=3"),
         ("monitoring.coreos.com/v1 ThanosRuler", "replicas: 2", "=2"),
@@ -172,6 +178,7 @@ fn setting_that_is_not_simulated_makes_pods_unknown() {
     let table = [
         ("jobset.x-k8s.io/v1alpha2 JobSet", job_set.as_str(), "exclusive-topology"),
         (SPARK, "sparkConf: {spark.kubernetes.driver.podTemplateFile: a.yaml}", "podTemplateFile"),
+        ("ray.io/v1 RayCluster", "headGroupSpec: {template: POD}, workerGroups: [{template: POD}]", "unknown field"),
     ];
     for (version_and_kind, spec, expected) in table {
         let workloads = apply(version_and_kind, spec).workloads;
