@@ -239,8 +239,10 @@ fn nodes_and_victims_match_kube_scheduler() {
             Ok(())
         })
         .await?;
-        let while_nominated = predict(ns, &[]).await?;
-        ensure!(while_nominated == predicted, "before {predicted:#?}, while nominated {while_nominated:#?}");
+        let (while_nominated, mut expected) = (predict(ns, &[]).await?, predicted.clone());
+        // Spread constraints do not count terminating pods, so this preemptor no longer waits for its victim.
+        expected.get_mut("spread").context("no situation named spread")?.1.clear();
+        ensure!(while_nominated == expected, "expected {expected:#?}, while nominated {while_nominated:#?}");
 
         let follower =
             |one: &Situation| one.pod("follower", 1, if one.has_urgent_follower { "p12" } else { "never" }, &json!({}));

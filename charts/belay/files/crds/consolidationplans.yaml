@@ -922,6 +922,11 @@ spec:
                       enum:
                       - PartialInput
                       - UnreadableObject
+                      - KindNotCounted
+                      - UnknownField
+                      - SchedulerDisagrees
+                      - OtherScheduler
+                      - StorageCapacity
                       - NoRequests
                       - UnmanagedPods
                       - NodeNotReady

@@ -44,7 +44,7 @@ fn diagnosis_reports_blocker_and_affected_nodes() {
             "budgets of pool a allow only one removal at a time: 1 of 3 nodes allowed at a time (10%). This affects",
         ),
         (interleaved_pools().pool("b", &budget(&json!({"nodes": "0"}))), "budgets of pool b allow no removals now"),
-        (interleaved_pools(), "pod shop/x-2 blocks removal of node b1: the pod's node selector"),
+        (interleaved_pools(), "pod shop/x-2 blocks removal of node b1: nodeSelector kubernetes.io/hostname=b1"),
         (three_nodes().change("n1", &priced("")), "No price is known for n1,"),
         (three_nodes().without(&["Namespace"]), "The input only contains pods from shop."),
         (three_nodes().without(&["PodDisruptionBudget"]), "The input contains no PodDisruptionBudgets"),
