@@ -21,4 +21,5 @@ mod removal;
 mod scheduler;
 mod simulation;
 mod spread;
+mod steps;
 mod volumes;

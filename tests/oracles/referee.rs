@@ -262,7 +262,7 @@ fn overlooks_zones(snapshot: &Snapshot) -> bool {
 }
 
 /// Returns `namespace/name`.
-fn path(object: &Value) -> String {
+pub(crate) fn path(object: &Value) -> String {
     format!("{}/{}", object["metadata"]["namespace"].as_str().unwrap_or_default(), name(object))
 }
 

@@ -3,10 +3,14 @@
 use std::collections::BTreeMap;
 
 use belay_test_programs as programs;
+use belay_testing::chance::SeededRng;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use belay_oracles::upstream::Upstream;
+
+/// How many initial orders [`Scheduler::place_in_any_order`] tries.
+const ORDERS: usize = 20;
 
 /// A pod to run the filters for, and the node to place it on afterwards.
 #[derive(Clone, Debug, Serialize)]
@@ -59,5 +63,54 @@ impl Scheduler {
     pub(crate) fn place(&mut self, objects: &[Value], without: &[String], steps: &[Step]) -> Vec<Verdict> {
         let Answer { steps } = self.0.ask(&Question { objects, without, steps });
         steps
+    }
+
+    /// Searches for an order in which the filters accept every step. Returns a rejected step if it finds none.
+    pub(crate) fn place_in_any_order(
+        &mut self,
+        objects: &[Value],
+        without: &[String],
+        mut steps: Vec<Step>,
+    ) -> Result<(), String> {
+        let (mut chance, mut result) = (SeededRng::from_seed(1), Ok(()));
+        for _ in 0..ORDERS {
+            result = self.place_greedily(objects, without, &mut steps);
+            if result.is_ok() {
+                break;
+            }
+            // If a pod has several spread constraints, an early placement can block all later ones.
+            for index in 1..steps.len() {
+                steps.swap(index, chance.below(index + 1));
+            }
+        }
+        result
+    }
+
+    /// Places the pods that the filters accept, and retries the others until none of them is accepted.
+    fn place_greedily(&mut self, objects: &[Value], without: &[String], steps: &mut Vec<Step>) -> Result<(), String> {
+        let mut placed = 0;
+        while placed < steps.len() {
+            let verdicts = self.place(objects, without, steps);
+            let is_rejected = |index: &usize| verdicts[*index].rejecting_plugin(&steps[*index]).is_some();
+            let Some(first_rejected) = (placed..steps.len()).find(is_rejected) else { break };
+            // The oracle also places a rejected pod, so the later verdicts are invalid. Check those pods without
+            // placing them.
+            let mut waiting = steps.split_off(first_rejected);
+            let unplaced = waiting.iter().map(|step| Step { pod: step.pod.clone(), to: None });
+            let probe: Vec<Step> = steps.iter().cloned().chain(unplaced).collect();
+            let verdicts = self.place(objects, without, &probe).split_off(first_rejected);
+            let accepted =
+                waiting.iter().zip(&verdicts).position(|(step, verdict)| verdict.rejecting_plugin(step).is_none());
+            let Some(accepted) = accepted else {
+                let plugin = verdicts[0].rejecting_plugin(&waiting[0]).map_or("no plugin", String::as_str);
+                let why = format!("{plugin} rejects {:?}", waiting[0]);
+                steps.extend(waiting);
+                return Err(why);
+            };
+            waiting.rotate_left(accepted);
+            steps.extend(waiting);
+            placed = first_rejected + 1;
+        }
+        Ok(())
     }
 }

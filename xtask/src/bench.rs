@@ -17,15 +17,17 @@ const MARKS: [&str; 2] = ["<!-- figures: cargo xtask bench --write -->\n", "<!--
 #[derive(Args)]
 pub(crate) struct BenchArgs {
     /// Run only these benchmarks.
-    #[arg(value_parser = ["load", "waits", "costs", "baseline", "ready", "memory", "planner", "plan", "devices", "advise"])]
+    #[arg(value_parser = [
+        "load", "waits", "costs", "baseline", "ready", "memory", "planner", "plan", "savings", "devices", "advise",
+    ])]
     parts: Vec<String>,
     /// Update the table in docs/benchmarks.md. Use an otherwise idle machine.
     #[arg(long, conflicts_with = "parts")]
     write: bool,
 }
 
-/// The benchmarks that use upstream code or a real control plane. Each has a separate binary.
-const STANDALONE: [&str; 3] = ["plan", "devices", "advise"];
+/// The benchmarks that use upstream code, generated clusters or a real control plane. Each has a separate binary.
+const STANDALONE: [&str; 4] = ["plan", "savings", "devices", "advise"];
 
 /// Builds and runs the benchmarks.
 pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {

@@ -4,6 +4,7 @@ use belay_simulate::objects::Kind;
 use belay_simulate::{Builder, Cluster, Options, Preferences};
 use belay_snapshot::instance_types::InstanceType;
 use serde::de::DeserializeSeed as _;
+use serde_json::Value;
 
 use crate::snapshots::Snapshot;
 
@@ -28,19 +29,28 @@ pub fn cluster(snapshot: &Snapshot) -> Cluster {
 pub fn populated_builder(snapshot: &Snapshot) -> Builder {
     let mut builder = builder(snapshot);
     for object in &snapshot.objects {
-        if let Some(kind) = Kind::ALL.iter().find(|kind| object["kind"] == kind.name()) {
-            builder.add_object(kind.deserialize(object).expect("a valid object"));
-        }
+        add_object(&mut builder, object);
     }
     builder
 }
 
+/// Adds an object, if the planner reads its kind.
+pub(crate) fn add_object(builder: &mut Builder, object: &Value) {
+    if let Some(kind) = Kind::ALL.iter().find(|kind| object["kind"] == kind.name()) {
+        builder.add_object(kind.deserialize(object).expect("a valid object"));
+    }
+}
+
 /// Builds the cluster model with the snapshot's time and Karpenter settings.
 pub fn finish(builder: Builder, snapshot: &Snapshot) -> Cluster {
-    let options = Options {
+    builder.finish(snapshot.now.parse().expect("a time"), options(snapshot))
+}
+
+/// Returns the snapshot's Karpenter settings.
+pub fn options(snapshot: &Snapshot) -> Options {
+    Options {
         preferences: if snapshot.preferences == "Ignore" { Preferences::Ignore } else { Preferences::Respect },
         spot_to_spot: snapshot.spot_to_spot,
         ..Options::default()
-    };
-    builder.finish(snapshot.now.parse().expect("a time"), options)
+    }
 }

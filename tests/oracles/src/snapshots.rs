@@ -7,6 +7,7 @@
 
 mod disruption;
 mod draw;
+mod fragmented;
 mod nodes;
 mod objects;
 mod plain;
@@ -21,6 +22,7 @@ use belay_testing::chance::SeededRng;
 use serde::Serialize;
 use serde_json::Value;
 
+pub use fragmented::{Family, Fragmented, fragmented};
 pub use objects::{ZONE, name};
 pub use plain::grid;
 

@@ -64,11 +64,16 @@ impl Machine {
         })
     }
 
-    /// Returns the allocatable resources, as the kwok provider computes them.
+    /// Returns the allocatable millicores and MiB, as the kwok provider computes them.
+    pub(crate) fn allocatable_amounts(&self) -> (usize, usize) {
+        (self.cpu * 1_000 - 100, self.memory * 1_024 - 10)
+    }
+
     fn allocatable(&self) -> Value {
+        let (cpu, memory) = self.allocatable_amounts();
         let mut allocatable = self.capacity();
-        allocatable["cpu"] = format!("{}m", self.cpu * 1_000 - 100).into();
-        allocatable["memory"] = format!("{}Mi", self.memory * 1_024 - 10).into();
+        allocatable["cpu"] = format!("{cpu}m").into();
+        allocatable["memory"] = format!("{memory}Mi").into();
         allocatable
     }
 }

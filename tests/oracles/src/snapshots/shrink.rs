@@ -69,6 +69,11 @@ impl Snapshot {
         without
     }
 
+    /// Removes a node with its NodeClaim and its pods.
+    pub fn remove_node(&mut self, node: &str) {
+        self.objects.retain(|object| !belongs_to(object, node));
+    }
+
     /// Returns whether the cluster would be invalid without an object, such as a node's NodePool or a pod's volume.
     fn needs(&self, object: &Value) -> bool {
         let refers_to_object = |text: &Value| *text == object["metadata"]["name"];

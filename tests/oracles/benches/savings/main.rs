@@ -1,0 +1,142 @@
+//! Compares the cost of Belay's target with that of Karpenter's search and with the lower bound, on fragmented
+//! clusters. Run it with `cargo xtask bench savings`.
+
+#![expect(clippy::expect_used, reason = "a benchmark reports a failure by panicking")]
+
+#[path = "../devices/peak_memory.rs"]
+mod peak_memory;
+#[allow(dead_code, reason = "the module is shared with the other benchmarks")]
+#[path = "../../../../benches/figures/table.rs"]
+mod table;
+
+use std::time::Instant;
+
+use belay_oracles::snapshots::{Family, Fragmented, Snapshot, fragmented};
+use belay_simulate::Options;
+use belay_simulate::plan::{PlanOptions, Search, savings};
+use peak_memory::peak_memory;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use table::{Table, millis};
+
+const FAMILIES: [(Family, &str); 4] = [
+    (Family::OnePool, "one NodePool"),
+    (Family::TaintedPools, "tainted NodePools with 10% budgets"),
+    (Family::Spread, "zone spread and anti-affinity"),
+    (Family::GpuGroups, "GPU node groups"),
+];
+const NODES: [usize; 3] = [20, 60, 200];
+const SEEDS: [u64; 3] = [1, 2, 3];
+
+/// The families that are also measured with 5,000 nodes. Limited to keep the benchmark short.
+const LARGE_FAMILIES: [Family; 2] = [Family::TaintedPools, Family::Spread];
+
+/// The environment variable with an index into [`FAMILIES`]. A child process plans 5,000 nodes of that family, so that
+/// its memory use is measured in isolation.
+const LARGE_FAMILY: &str = "BELAY_BENCH_FAMILY";
+
+/// The result of one search. Costs are in dollars per hour.
+#[derive(Serialize, Deserialize)]
+struct Run {
+    nodes: usize,
+    pods: usize,
+    cost_before: f64,
+    cost_after: f64,
+    bound: Option<f64>,
+    moves: usize,
+    millis: f64,
+    /// The peak memory of the process so far.
+    peak_mib: f64,
+}
+
+fn run(family: Family, nodes: usize, seed: u64, search: Search) -> Run {
+    let Fragmented { builder, pods } = fragmented(family, nodes, seed);
+    let now = Snapshot::empty().now.parse().expect("a time");
+    let (options, started) = (PlanOptions { search, ..PlanOptions::default() }, Instant::now());
+    let target = savings(builder, now, &Options::default(), &options, &mut || true).target;
+    let elapsed = started.elapsed();
+    let dollars = |decimal: &str| decimal.parse::<f64>().expect("a decimal number");
+    Run {
+        nodes,
+        pods,
+        cost_before: dollars(&target.cost_per_hour.now),
+        cost_after: dollars(&target.cost_per_hour.after),
+        bound: target.lower_bound_per_hour.as_deref().map(dollars),
+        moves: target.pod_moves,
+        millis: millis(elapsed),
+        peak_mib: peak_memory(),
+    }
+}
+
+fn run_in_child_process(family_index: usize) -> Run {
+    let mut command = std::process::Command::new(std::env::current_exe().expect("the path of this binary"));
+    command.env(LARGE_FAMILY, family_index.to_string()).stderr(std::process::Stdio::inherit());
+    let output = command.output().expect("the child process starts");
+    serde_json::from_slice(&output.stdout).expect("the child process prints its figures")
+}
+
+/// The results of both searches on one cluster.
+struct Case {
+    belay: Run,
+    karpenter: Run,
+}
+
+/// Returns the mean of a cost as a multiple of the lower bound. Returns `None` if a case has no bound.
+fn mean_ratio(cases: &[Case], cost: fn(&Case) -> f64) -> Option<f64> {
+    let sum: Option<f64> = cases.iter().map(|case| Some(cost(case) / case.belay.bound?)).sum();
+    Some(sum? / cases.len() as f64)
+}
+
+fn add_cost_row(table: &mut Table, family: &str, cases: &[Case]) {
+    let label = format!("final cost, {family}");
+    let before = mean_ratio(cases, |case| case.belay.cost_before);
+    let karpenter = mean_ratio(cases, |case| case.karpenter.cost_after);
+    match (before, karpenter, mean_ratio(cases, |case| case.belay.cost_after)) {
+        (Some(before), Some(karpenter), Some(belay)) => table.note(
+            &format!("{label}; before: {before:.3}; Karpenter's search: {karpenter:.3}"),
+            format!("{belay:.3} times the lower bound"),
+        ),
+        _ => table.note(&label, "not measured: a plan has no lower bound".to_owned()),
+    }
+}
+
+fn main() {
+    if let Ok(index) = std::env::var(LARGE_FAMILY) {
+        let (family, _) = FAMILIES[index.parse::<usize>().expect("an index")];
+        println!("{}", json!(run(family, 5_000, 1, Search::Full)));
+        return;
+    }
+    let (mut table, mut all) = (Table::default(), Vec::<Case>::new());
+    for (family, label) in FAMILIES {
+        let mut cases = Vec::new();
+        for nodes in NODES {
+            cases.extend(SEEDS.map(|seed| Case {
+                belay: run(family, nodes, seed, Search::Full),
+                karpenter: run(family, nodes, seed, Search::Prefixes),
+            }));
+        }
+        add_cost_row(&mut table, label, &cases);
+        all.extend(cases);
+    }
+    let worse = all.iter().filter(|case| case.belay.cost_after > case.karpenter.cost_after).count();
+    let label = format!("of {} clusters, those that cost more than after Karpenter's search", all.len());
+    table.at_most(&label, worse as f64, 0.0, "clusters");
+    let total = |count: fn(&Case) -> usize| all.iter().map(count).sum::<usize>() as f64;
+    let pods = total(|case| case.belay.pods);
+    let label =
+        format!("pod moves in all clusters; Karpenter's search: {:.2}", total(|case| case.karpenter.moves) / pods);
+    table.at_most(&label, total(|case| case.belay.moves) / pods, 1.0, "per pod");
+
+    let small = all.iter().filter(|case| case.belay.nodes == 200).map(|case| case.belay.millis).fold(0.0, f64::max);
+    table.at_most("target of 200 fragmented nodes, slowest cluster, on one core", small, 1_000.0, "ms");
+    let medium = FAMILIES.iter().map(|(family, _)| run(*family, 500, 1, Search::Full).millis).fold(0.0, f64::max);
+    table.at_most("target of 500 fragmented nodes, slowest cluster, on one core", medium, 3_000.0, "ms");
+    for (index, (_, label)) in FAMILIES.iter().enumerate().filter(|(_, (family, _))| LARGE_FAMILIES.contains(family)) {
+        let large = run_in_child_process(index);
+        let label =
+            format!("target of {} fragmented nodes with {} pods, {label}, on one core", large.nodes, large.pods);
+        table.at_most(&label, large.millis, 30_000.0, "ms");
+        table.at_most("… peak memory", large.peak_mib, 500.0, "MiB");
+    }
+    print!("{table}");
+}
