@@ -226,6 +226,14 @@ consolidation:
   isolation: None
   # Where pods can move. `Cluster`: to any node that fits them. `NodePool`: only to nodes in their current pool.
   destinations: Cluster
+  # How Belay searches for nodes to remove. `Full`: it optimizes the whole cluster for the target, and tries more sets
+  # of nodes than Karpenter for a command. `Prefixes`: it tries only the sets that Karpenter tries, also in `Execute`
+  # mode.
+  search: Full
+  # Minimum savings of a step of the target: an amount per hour, such as `0.05`, or a percentage of the price of the
+  # nodes that the step removes, such as `5%`. Steps that save less are dropped. It has no effect on commands, on
+  # `Execute` mode, or with `search: Prefixes`.
+  minSavings: 0
   # Time limit for one plan. The search for the next command runs first, and the search for the target gets the rest,
   # but at least half.
   deadline: 1m

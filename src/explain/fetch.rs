@@ -264,7 +264,11 @@ pub(super) async fn cluster(
     if config.consolidation.mode != belay_api::config::ConsolidationMode::Off {
         let kind = kube::core::GroupVersionKind::gvk("belay.dev", "v1alpha1", "ConsolidationPlan");
         match list_paged(&Api::all_with(client.clone(), &kube::core::ApiResource::from_gvk(&kind))).await {
-            Ok(plans) => plans.iter().filter_map(project::cost::plan).for_each(|nodes| cluster.put_plan(&nodes.0, now)),
+            Ok(plans) => {
+                for nodes in plans.iter().filter_map(|plan| project::cost::plan(plan, config.consolidation.mode)) {
+                    cluster.put_plan(&nodes.0, now);
+                }
+            }
             Err(error) => unread.push(format!("ConsolidationPlans: {}", describe(&error))),
         }
     }

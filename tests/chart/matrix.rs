@@ -293,6 +293,8 @@ fn everything_but_monitoring() -> Value {
             "coverage": "NodePoolAZ",
             "isolation": "NodePoolAZStrict",
             "destinations": "NodePool",
+            "search": "Prefixes",
+            "minSavings": "5%",
             "deadline": "90s",
             "groupLabel": "example.com/pool",
             "preferences": "Ignore",

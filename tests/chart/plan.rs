@@ -35,6 +35,14 @@ fn explicit_karpenter_settings_are_rendered_even_if_they_are_karpenters_defaults
 }
 
 #[test]
+fn search_settings_are_rendered_only_if_they_differ_from_the_defaults() {
+    assert_eq!(render(&json!({"search": "Full", "minSavings": 0})).config()["consolidation"], Value::Null);
+    for values in [json!({"search": "Prefixes"}), json!({"minSavings": 0.05}), json!({"minSavings": "5%"})] {
+        assert_eq!(render(&values).config()["consolidation"], values);
+    }
+}
+
+#[test]
 fn invalid_values_are_rejected_with_their_key() {
     for (values, key) in [
         (json!({"mode": true}), "mode"),
@@ -42,6 +50,9 @@ fn invalid_values_are_rejected_with_their_key() {
         (json!({"deadline": "0s"}), "deadline"),
         (json!({"groupLabel": "pool=a"}), "groupLabel"),
         (json!({"spotToSpot": "yes"}), "spotToSpot"),
+        (json!({"search": "Greedy"}), "search"),
+        (json!({"minSavings": -1}), "minSavings"),
+        (json!({"minSavings": "101%"}), "minSavings"),
         (json!({"mode": "Advise", "instanceTypes": "kube-system/types"}), "instanceTypes"),
     ] {
         let error = chart::template(&json!({ "consolidation": values }), &[]).expect_err("the values are rejected");

@@ -75,7 +75,7 @@ writesPerSecond: {{ int .Values.writesPerSecond }}
 
 {{/* Renders only non-default keys, so that an older binary can read the file after `kubectl rollout undo`. */}}
 {{- define "belay.config.consolidation" -}}
-{{- $default := dict "coverage" "Cluster" "isolation" "None" "destinations" "Cluster" "deadline" "1m" "zoneBudgets" list "groupLabel" "" "preferences" "Auto" "spotToSpot" "Auto" -}}
+{{- $default := dict "coverage" "Cluster" "isolation" "None" "destinations" "Cluster" "search" "Full" "minSavings" 0 "deadline" "1m" "zoneBudgets" list "groupLabel" "" "preferences" "Auto" "spotToSpot" "Auto" -}}
 {{- /* If the mode is Off, these keys are treated as defaults regardless of their values. */ -}}
 {{- $ofController := dict "mode" "Off" "executeNodePools" list "instanceTypes" "" "interval" "1m" -}}
 {{- $values := .Values.consolidation -}}

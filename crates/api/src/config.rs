@@ -28,6 +28,7 @@ pub use busy::{BusyHints, RuleSelector};
 pub use certs::{Certs, CertsMode};
 pub use consolidation::{
     Consolidation, ConsolidationMode, CoverageConfig, DestinationsConfig, IsolationConfig, PreferencesConfig,
+    SearchConfig,
 };
 pub use costs::DeletionCost;
 pub use handover::{DefaultPolicyConfig, ScaleConfig};

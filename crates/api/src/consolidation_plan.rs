@@ -127,13 +127,13 @@ pub struct OmittedCounts {
     /// Number of steps omitted from the end of `status.target.steps`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub steps: usize,
-    /// Number of entries omitted from `moves` of the first step. Set only if no other step is listed.
+    /// Number of entries omitted from `moves`, summed over the listed steps.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub step_moves: usize,
-    /// Number of entries omitted from `nodes` of the first step. Set only if no other step is listed.
+    /// Number of entries omitted from `nodes`, summed over the listed steps.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub step_nodes: usize,
-    /// Number of entries omitted from `newNodes` of the first step. Set only if no other step is listed.
+    /// Number of entries omitted from `newNodes`, summed over the listed steps.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub step_new_nodes: usize,
     /// Number of node verdicts omitted from `status.nodes`.

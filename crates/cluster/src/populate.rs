@@ -228,9 +228,15 @@ pub fn watch_cost_inputs(watches: &Watches, resources: &Resources, costs: &Delet
 }
 
 /// Watches the ConsolidationPlan that deletion costs follow. Every process does, so that all compute the same ranks.
-pub fn watch_consolidation_plan(watches: &Watches, resources: &Resources, costs: &DeletionCostCache) -> Health {
+pub fn watch_consolidation_plan(
+    watches: &Watches,
+    resources: &Resources,
+    costs: &DeletionCostCache,
+    mode: ConsolidationMode,
+) -> Health {
     let kind = GroupKind::new("belay.dev", "ConsolidationPlan");
-    discovery::follow(watches, resources.clone(), kind, project::cost::plan, CostSink(Some(costs.clone())))
+    let planned_nodes = move |plan: &DynamicObject| project::cost::plan(plan, mode);
+    discovery::follow(watches, resources.clone(), kind, planned_nodes, CostSink(Some(costs.clone())))
 }
 
 /// Watches the inputs of busy rules: the full pods that each rule selects, their owners, and linked pods.

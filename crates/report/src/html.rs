@@ -38,6 +38,7 @@ struct Page<'a> {
     /// The Content Security Policy allows the style sheet with this digest, and nothing else.
     style_digest: String,
     headline: Headline,
+    distance_to_bound: Option<String>,
     facts: Vec<(String, &'static str)>,
     listed_steps: Vec<steps::Row>,
     /// The summary of the steps that are not listed.
@@ -65,6 +66,7 @@ pub fn page(savings: &Savings, plan: &Plan, nodes: &[NodePicture]) -> askama::Re
         style: &style,
         style_digest: sha256(&style),
         headline: Headline::new(savings),
+        distance_to_bound: overview::distance_to_bound(&savings.target),
         facts: summary::facts(savings, nodes),
         listed_steps: listed.iter().map(steps::Row::new).collect(),
         more_steps: (!omitted.is_empty()).then(|| overview::more_steps(omitted)),

@@ -3,11 +3,14 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
-use belay_simulate::plan::{Blocker, NodeVerdict, Savings, Step, Verdict};
+use belay_simulate::plan::{Blocker, NodeVerdict, Savings, Step, Target, Verdict};
 use belay_simulate::{PriceSource, Reason, WarningReason};
 
 use crate::money::{HOURS_PER_MONTH, monthly, parse};
 use crate::words::{counted, first_and_count, grouped, number};
+
+/// A larger distance to the lower bound, in percent, shows more about the bound than about the plan.
+const MAX_DISTANCE_PERCENT: f64 = 25.0;
 
 /// The total, which is the first thing that the user reads.
 pub(crate) struct Headline {
@@ -58,6 +61,21 @@ impl Headline {
     }
 }
 
+/// Compares the cost after the last step with the lower bound. Returns `None` if there is no bound.
+pub(crate) fn distance_to_bound(target: &Target) -> Option<String> {
+    let bound = target.lower_bound_per_hour.as_deref().map(parse).filter(|bound| *bound > 0.0)?;
+    // The tolerance prevents a rounding error from turning exactly 3% into 4%.
+    let percent = ((parse(&target.cost_per_hour.after) / bound - 1.0) * 100.0 - 1e-9).ceil().max(1.0);
+    if percent > MAX_DISTANCE_PERCENT {
+        let bound = monthly(bound);
+        return Some(format!(
+            "No cluster of the known instance types can run these pods for less than {bound} a month."
+        ));
+    }
+    let subject = if target.steps.is_empty() { "The current cost" } else { "That" };
+    Some(format!("{subject} is within {percent:.0}% of the cheapest possible cluster."))
+}
+
 /// Formats the change in cost, such as ` (-35%)`.
 fn reduction(now: f64, after: f64) -> String {
     if after >= now {
@@ -78,12 +96,15 @@ pub(crate) fn more_steps(steps: &[Step]) -> String {
     format!("and {}: {nodes}, {} a month", counted(steps.len(), "more step"), saved(steps))
 }
 
-/// Returns the instance type of the node that a step launches, or the number of nodes if there are several.
+/// Returns the instance type of the nodes that a step launches, or their number if the types differ.
 pub(crate) fn launched(step: &Step) -> String {
-    match &*step.new_nodes {
-        [] => "-".to_owned(),
-        [node] => node.instance_types.first().unwrap_or(&node.name).clone(),
-        nodes => counted(nodes.len(), "node"),
+    let mut types = step.new_nodes.iter().map(|node| node.instance_types.first().unwrap_or(&node.name));
+    let Some(first) = types.next() else { return "-".to_owned() };
+    let is_uniform = types.all(|other| other == first);
+    match step.new_nodes.len() {
+        1 => first.clone(),
+        count if is_uniform => format!("{count} x {first}"),
+        count => counted(count, "node"),
     }
 }
 
@@ -112,7 +133,12 @@ impl<'a> Finding<'a> {
 
     pub(crate) fn from_blocker(blocker: &'a Blocker) -> Self {
         let (nodes, cost) = (blocker.nodes.iter().map(String::as_str).collect(), parse(&blocker.cost_per_hour));
-        Self::new(Some(blocker.reason.as_str()), cost, nodes, &blocker.message, Some(&blocker.fix))
+        let mut finding = Self::new(Some(blocker.reason.as_str()), cost, nodes, &blocker.message, Some(&blocker.fix));
+        if let Some(savings) = &blocker.savings_per_hour {
+            let text = finding.fix.as_mut().unwrap_or(&mut finding.message);
+            *text = format!("{text} Further savings: about {} a month.", monthly(parse(savings)));
+        }
+        finding
     }
 
     /// Describes nodes that an autoscaler keeps for the same reason. The first node is the example.

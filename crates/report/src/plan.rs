@@ -13,7 +13,7 @@ pub use wide::write_wide;
 use belay_simulate::Warning;
 use belay_simulate::plan::Savings;
 
-use crate::overview::{Finding, Headline};
+use crate::overview::{Finding, Headline, distance_to_bound};
 use crate::page::Page;
 
 /// The heading of the blockers.
@@ -25,6 +25,9 @@ fn write_headline(page: &mut Page, savings: &Savings) {
         page.problem(doubt);
     }
     page.title(&total);
+    if let Some(distance) = distance_to_bound(&savings.target) {
+        page.paragraph(0, &distance);
+    }
 }
 
 fn write_section_title(page: &mut Page, title: &str) {

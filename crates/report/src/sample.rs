@@ -74,12 +74,19 @@ impl Sample {
         ];
         let cost_per_hour = Change { now: "1.7280".to_owned(), after: "0.9600".to_owned() };
         Savings {
-            target: Target { nodes: Change { now: 9, after: 5 }, cost_per_hour, pod_moves: 7, steps },
+            target: Target {
+                nodes: Change { now: 9, after: 5 },
+                cost_per_hour,
+                lower_bound_per_hour: Some("0.9350".to_owned()),
+                pod_moves: 7,
+                steps,
+            },
             warnings: vec![Warning::new(WarningReason::NoRequests, self.text("Pod shop/mailer-1 requests no CPU."))],
             blockers: vec![Blocker {
                 reason: Reason::DoNotDisrupt,
                 nodes: self.texts(&["node-h"]),
                 cost_per_hour: "0.1920".to_owned(),
+                savings_per_hour: Some("0.0960".to_owned()),
                 message: self.text("Pod shop/db-0 has the annotation karpenter.sh/do-not-disrupt"),
                 fix: self.text("Remove the annotation if the pod can be evicted."),
             }],

@@ -3,13 +3,15 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use belay_simulate::plan::{PlanOptions, Search};
+use belay_simulate::plan::{MinSavings, PlanOptions};
 use clap::{Args, ColorChoice, ValueEnum, ValueHint};
 
 use crate::cli::LogArgs;
 use crate::cli::connect::{BelayNamespace, ConnectArgs};
 use crate::cli::input::InputArgs;
-use belay_api::config::{Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, parse_duration};
+use belay_api::config::{
+    Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, SearchConfig, parse_duration,
+};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct PlanArgs {
@@ -66,9 +68,14 @@ pub(super) struct SearchArgs {
     /// Consider only the nodes of this pool for removal. Can be repeated.
     #[arg(long = "node-pool", value_name = "NAME", help_heading = "Search")]
     node_pools: Vec<String>,
-    /// Which sets of nodes to try.
-    #[arg(long, default_value = "Full", help_heading = "Search")]
-    search: SearchArg,
+    /// How to search for nodes to remove. Defaults to consolidation.search, or to Full.
+    #[arg(long, help_heading = "Search")]
+    search: Option<SearchConfig>,
+    /// Drop steps that save less than this amount per hour, such as 0.05, or than this percentage of the price of the
+    /// nodes that they remove, such as 5%. Has no effect with --search Prefixes. Defaults to consolidation.minSavings,
+    /// or to 0.
+    #[arg(long, value_name = "AMOUNT", allow_negative_numbers = true, help_heading = "Search")]
+    min_savings: Option<MinSavings>,
 }
 
 fn deadline(text: &str) -> Result<Duration, String> {
@@ -76,15 +83,6 @@ fn deadline(text: &str) -> Result<Duration, String> {
         Duration::ZERO => Err("must be greater than 0s".to_owned()),
         duration => Ok(duration),
     }
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-#[value(rename_all = "PascalCase")]
-enum SearchArg {
-    /// Try the sets that Karpenter tries, and then continue with other sets.
-    Full,
-    /// Try only the sets that Karpenter tries.
-    Prefixes,
 }
 
 impl SearchArgs {
@@ -95,10 +93,8 @@ impl SearchArgs {
             coverage: self.coverage.map_or(configured.coverage, Into::into),
             isolation: self.isolation.map_or(configured.isolation, Into::into),
             destinations: self.destinations.map_or(configured.destinations, Into::into),
-            search: match self.search {
-                SearchArg::Full => Search::Full,
-                SearchArg::Prefixes => Search::Prefixes,
-            },
+            search: self.search.map_or(configured.search, Into::into),
+            min_savings: self.min_savings.unwrap_or(configured.min_savings),
             node_pools: self.node_pools.clone(),
             ..configured
         }

@@ -1,5 +1,7 @@
 use std::path::Path;
 
+use belay_api::config::Consolidation;
+use belay_simulate::plan::{MinSavings, Search};
 use clap::Parser;
 
 use super::*;
@@ -55,4 +57,28 @@ async fn input_without_nodes_gets_no_total() {
     report("src/cli/plan/tests/no-nodes.yaml", "text").await.write(&mut page);
     assert!(page.text().starts_with("No plan: the input has no nodes."), "{}", page.text());
     assert!(!page.text().contains("0 nodes"), "{}", page.text());
+}
+
+#[test]
+fn search_flags_override_the_configuration() {
+    let text = "consolidation: {search: Prefixes, minSavings: 5%}";
+    let configured = Consolidation::parse(Path::new("values.yaml"), text).unwrap();
+    let table = [
+        ("plan", Search::Prefixes, MinSavings::Percent(5.0)),
+        ("plan --search Full", Search::Full, MinSavings::Percent(5.0)),
+        ("plan --min-savings 0", Search::Prefixes, MinSavings::PerHour(0.0)),
+        ("plan --min-savings 10%", Search::Prefixes, MinSavings::Percent(10.0)),
+    ];
+    for (line, search, min_savings) in table {
+        let options = Command::parse_from(line.split(' ')).args.search.options(&configured);
+        assert_eq!((options.search, options.min_savings), (search, min_savings), "{line}");
+    }
+}
+
+#[test]
+fn invalid_min_savings_is_rejected() {
+    for value in ["-1", "101%", "NaN", "some"] {
+        let error = Command::try_parse_from(["plan", "--min-savings", value]).err().unwrap();
+        assert_eq!(error.kind(), clap::error::ErrorKind::ValueValidation, "{value}");
+    }
 }

@@ -35,7 +35,7 @@ fn scale_down_empties_planned_node_even_if_fuller() {
         values["deletionCost"] = json!({"enabled": true, "settlePeriod": "1s"});
         let belay = ns.cluster().install_belay(values).await?;
         ns.eventually("the pods on the node that the plan removes have the lowest costs", SOON, async || {
-            ensure!(published(ns).await?["command"]["nodes"] == json!([expensive]));
+            ensure!(published(ns).await?["target"]["steps"][0]["nodes"] == json!([expensive]));
             let (expensive_node_costs, cheap_node_costs) = (costs(ns, &expensive).await?, costs(ns, &cheap).await?);
             ensure!(
                 expensive_node_costs.len() == 8

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use belay_core::names::is_label_key;
-use belay_simulate::plan::{Coverage, Destinations, Isolation, PlanOptions, ZoneBudget};
+use belay_simulate::plan::{Coverage, Destinations, Isolation, MinSavings, PlanOptions, Search, ZoneBudget};
 use belay_simulate::{Options, Preferences};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Error as _};
@@ -15,7 +15,7 @@ use serde::de::{DeserializeOwned, Error as _};
 use super::{Config, ConfigError, duration};
 
 /// The `consolidation` section.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Consolidation {
     pub mode: ConsolidationMode,
@@ -32,6 +32,11 @@ pub struct Consolidation {
     pub isolation: IsolationConfig,
     /// Which existing nodes pods can move to.
     pub destinations: DestinationsConfig,
+    /// How the planner searches for nodes to remove.
+    pub search: SearchConfig,
+    /// Steps of the target that save less are dropped.
+    #[serde(deserialize_with = "min_savings")]
+    pub min_savings: MinSavings,
     /// Time limit for computing one plan.
     #[serde(deserialize_with = "duration")]
     pub deadline: Duration,
@@ -85,6 +90,8 @@ impl Default for Consolidation {
             coverage: CoverageConfig::default(),
             isolation: IsolationConfig::default(),
             destinations: DestinationsConfig::default(),
+            search: SearchConfig::default(),
+            min_savings: MinSavings::default(),
             // Matches Karpenter's timeout for multi-node consolidation.
             deadline: Duration::from_mins(1),
             zone_budgets: Vec::new(),
@@ -195,6 +202,26 @@ impl From<DestinationsConfig> for Destinations {
     }
 }
 
+/// How the planner searches for nodes to remove.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
+#[value(rename_all = "PascalCase")]
+pub enum SearchConfig {
+    /// Optimize the whole cluster for the target, and try more sets of nodes than Karpenter for a command.
+    #[default]
+    Full,
+    /// Try only the sets that Karpenter tries.
+    Prefixes,
+}
+
+impl From<SearchConfig> for Search {
+    fn from(search: SearchConfig) -> Self {
+        match search {
+            SearchConfig::Full => Self::Full,
+            SearchConfig::Prefixes => Self::Prefixes,
+        }
+    }
+}
+
 /// How the simulation treats the scheduling preferences of pods.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[value(rename_all = "PascalCase")]
@@ -231,6 +258,16 @@ pub struct ZoneBudgetConfig {
 fn number_or_text<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     let value = serde_json::Value::deserialize(deserializer)?;
     Ok(value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+}
+
+fn min_savings<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<MinSavings, D::Error> {
+    let text = number_or_text(deserializer)?;
+    text.parse().map_err(|_| {
+        D::Error::custom(format!(
+            "consolidation.minSavings: invalid value {text:?}; use an amount per hour, such as 0.05, or a percentage \
+             from 0% to 100%, such as 5%"
+        ))
+    })
 }
 
 /// Parses a Karpenter setting. `Auto` means that it is read from Karpenter's pod.
@@ -297,6 +334,8 @@ impl Consolidation {
             coverage: self.coverage.into(),
             isolation: self.isolation.into(),
             destinations: self.destinations.into(),
+            search: self.search.into(),
+            min_savings: self.min_savings,
             zone_budgets: self.zone_budgets.iter().map(budget).collect(),
             execute_node_pools: match self.mode {
                 ConsolidationMode::Execute => self.execute_node_pools.clone(),

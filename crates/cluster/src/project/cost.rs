@@ -32,7 +32,7 @@ use crate::project;
 use crate::watch::subset::{
     DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSpec, ReplicaSetSubset, ReplicationControllerSubset,
 };
-use belay_api::config::RuleSelector;
+use belay_api::config::{ConsolidationMode, RuleSelector};
 
 /// The pods that get no deletion cost from ranking.
 #[derive(Clone, Debug, Default)]
@@ -151,7 +151,7 @@ pub fn node(node: &NodeSubset, now: Timestamp) -> NodeFacts {
         topology: Arc::new(labels.map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect()),
         leaving: meta.deletion_timestamp.is_some(),
         drifted: false,
-        planned: false,
+        planned: None,
         keep,
         paused: false,
     }
@@ -241,15 +241,31 @@ pub fn claim(claim: &DynamicObject) -> Claim {
     }
 }
 
-/// The nodes that a ConsolidationPlan's command removes.
+/// The nodes that a ConsolidationPlan removes, in order, each with the number of its command or step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PlannedNodes(pub Vec<Arc<str>>);
+pub struct PlannedNodes(pub Vec<(Arc<str>, u32)>);
+
+/// The number of the target's first step. It is above that of any command, and does not change with the commands.
+const FIRST_TARGET_STEP: u32 = 1 << 16;
 
 /// Projects a ConsolidationPlan. Returns `None` unless it has the name under which Belay publishes its plan.
-pub fn plan(plan: &DynamicObject) -> Option<PlannedNodes> {
-    let nodes = plan.data["status"]["command"]["nodes"].as_array().into_iter().flatten();
-    let is_belays_plan = plan.metadata.name.as_deref() == Some(belay_api::consolidation_plan::NAME);
-    is_belays_plan.then(|| PlannedNodes(nodes.filter_map(|node| Some(node.as_str()?.into())).collect()))
+///
+/// `Execute` mode runs the commands, so their nodes precede those of the target. Otherwise the best command is used
+/// only if an older version published the plan without a target.
+pub fn plan(plan: &DynamicObject, mode: ConsolidationMode) -> Option<PlannedNodes> {
+    if plan.metadata.name.as_deref() != Some(belay_api::consolidation_plan::NAME) {
+        return None;
+    }
+    let (status, executes) = (&plan.data["status"], mode == ConsolidationMode::Execute);
+    let command = status.get("command").filter(|_| executes || status["target"].is_null());
+    let further = status["further"].as_array().filter(|_| executes).into_iter().flatten();
+    let commands = command.into_iter().chain(further).zip(0_u32..);
+    let steps = status["target"]["steps"].as_array().into_iter().flatten().zip(FIRST_TARGET_STEP..);
+    let nodes = commands.chain(steps).flat_map(|(removal, step)| {
+        let names = removal["nodes"].as_array().into_iter().flatten().filter_map(serde_json::Value::as_str);
+        names.map(move |name| (Arc::<str>::from(name), step))
+    });
+    Some(PlannedNodes(nodes.collect()))
 }
 
 /// A Karpenter NodePool.

@@ -10,13 +10,14 @@ use belay_api::consolidation_plan::Published;
 const MAX_MESSAGE_BYTES: usize = 2048;
 
 /// The flags of `belay plan` and their Helm values. If one flag starts with another, the longer one comes first.
-const HELM_VALUES: [(&str, &str); 8] = [
+const HELM_VALUES: [(&str, &str); 9] = [
     ("--instance-types FILE", "consolidation.instanceTypes"),
     ("--instance-types", "consolidation.instanceTypes"),
     ("--prices FILE", "consolidation.instanceTypes"),
     ("--prices", "consolidation.instanceTypes"),
     ("--group-label", "consolidation.groupLabel"),
     ("--deadline", "consolidation.deadline"),
+    ("--min-savings", "consolidation.minSavings"),
     ("--preferences", "consolidation.preferences"),
     ("--feature-gates SpotToSpotConsolidation", "consolidation.spotToSpot"),
 ];

@@ -10,8 +10,12 @@ use belay_api::consolidation_plan::{OmittedCounts, Published};
 /// Maximum size of a plan in bytes. It keeps the object below 256 KiB, including metadata and execution status.
 pub(super) const MAX_PLAN_BYTES: usize = 200 << 10;
 
-/// The nodes of commands can take this many times the space of another list, because deletion costs follow them.
-const COMMAND_NODES_SHARE: usize = 4;
+/// The nodes of commands and of steps can take this many times the space of another list, because deletion costs follow
+/// them.
+const NODES_SHARE: usize = 4;
+
+/// The maximum number of steps that are shortened instead of omitted.
+const MAX_REQUIRED_STEPS: usize = 32;
 
 /// A list that can be truncated, in the plan itself or in each command, lane, step or blocker.
 #[derive(Clone, Copy)]
@@ -25,9 +29,9 @@ enum List {
     Nodes,
     Diagnosis,
     KeptBy,
-    /// Steps are omitted whole. The first step is always kept.
+    /// Steps are omitted whole, except for the [`required_steps`].
     Steps,
-    /// The lists in a step are truncated only if no other step is left.
+    /// The lists in a step are truncated only if no step can be omitted.
     StepMoves,
     StepNodes,
     StepNewNodes,
@@ -40,13 +44,20 @@ enum List {
 /// Halves the largest list while the plan is too large, and sets `left_out` if anything was omitted.
 pub(super) fn truncate(published: &mut Published) {
     let (full, mut is_truncated) = (Lengths::new(published), false);
+    let required_steps = required_steps(&published.savings.target.steps);
     while size(published) > MAX_PLAN_BYTES {
-        let lists = List::ALL.into_iter().map(|list| (list.bytes(published), list));
+        let lists = List::ALL.into_iter().map(|list| (list.bytes(published, required_steps), list));
         let Some((1.., list)) = lists.max_by_key(|(bytes, _)| *bytes) else { break };
-        list.halve(published);
+        list.halve(published, required_steps);
         is_truncated = true;
     }
     published.left_out = is_truncated.then(|| full.omitted_in(&Lengths::new(published)));
+}
+
+/// Returns the number of steps that are never omitted: those up to the first step that moves a pod. The steps before it
+/// remove empty nodes, so they give deletion costs nothing to follow.
+fn required_steps(steps: &[Step]) -> usize {
+    steps.iter().take(MAX_REQUIRED_STEPS).position(|step| !step.moves.is_empty()).map_or(1, |index| index + 1)
 }
 
 impl List {
@@ -72,11 +83,13 @@ impl List {
 
     /// Returns the size of the list's entries, excluding nested lists that are truncated separately. It is 0 only if
     /// the list cannot be truncated.
-    fn bytes(self, Published { plan, savings, kept_by, .. }: &Published) -> usize {
+    fn bytes(self, Published { plan, savings, kept_by, .. }: &Published, required_steps: usize) -> usize {
         let nested_size =
             |command: &CommandReport| sizes(&command.moves) + sizes(&command.nodes) + sizes(types(command));
         let steps = &savings.target.steps[..];
-        let in_only_step = |bytes: fn(&Step) -> usize| if let [step] = steps { bytes(step) } else { 0 };
+        let can_omit_steps = steps.len() > required_steps;
+        let in_steps =
+            |bytes: fn(&Step) -> usize| -> usize { if can_omit_steps { 0 } else { steps.iter().map(bytes).sum() } };
         match self {
             Self::Excluded => sizes(&plan.excluded),
             Self::Obstacles => plan.lanes.iter().map(|lane| sizes(&lane.obstacles)).sum(),
@@ -84,14 +97,14 @@ impl List {
             Self::InstanceTypes => commands(plan).map(|command| sizes(types(command))).sum(),
             Self::Further => plan.further.iter().map(|command| size(command) - nested_size(command)).sum(),
             Self::Lanes => plan.lanes.iter().map(|lane| size(lane) - sizes(&lane.obstacles)).sum(),
-            Self::Nodes => commands(plan).map(|one| sizes(&one.nodes)).sum::<usize>().div_ceil(COMMAND_NODES_SHARE),
+            Self::Nodes => commands(plan).map(|one| sizes(&one.nodes)).sum::<usize>().div_ceil(NODES_SHARE),
             Self::Diagnosis => sizes(&plan.diagnosis),
             Self::KeptBy => sizes(kept_by),
-            Self::Steps if steps.len() > 1 => sizes(steps),
+            Self::Steps if can_omit_steps => sizes(steps),
             Self::Steps => 0,
-            Self::StepMoves => in_only_step(|step| sizes(&step.moves)),
-            Self::StepNodes => in_only_step(|step| sizes(&step.nodes)),
-            Self::StepNewNodes => in_only_step(|step| sizes(&step.new_nodes)),
+            Self::StepMoves => in_steps(|step| sizes(&step.moves)),
+            Self::StepNodes => in_steps(|step| sizes(&step.nodes)).div_ceil(NODES_SHARE),
+            Self::StepNewNodes => in_steps(|step| sizes(&step.new_nodes)),
             Self::Verdicts => sizes(&savings.nodes),
             Self::Blockers => savings.blockers.iter().map(|blocker| size(blocker) - sizes(&blocker.nodes)).sum(),
             Self::BlockerNodes => savings.blockers.iter().map(|blocker| sizes(&blocker.nodes)).sum(),
@@ -99,7 +112,7 @@ impl List {
         }
     }
 
-    fn halve(self, Published { plan, savings, kept_by, .. }: &mut Published) {
+    fn halve(self, Published { plan, savings, kept_by, .. }: &mut Published, required_steps: usize) {
         let Plan { command, further, lanes, excluded, diagnosis, .. } = plan;
         let Savings { target, warnings, blockers, nodes, .. } = savings;
         match self {
@@ -123,7 +136,7 @@ impl List {
             }
             Self::Diagnosis => halve([diagnosis]),
             Self::KeptBy => halve([kept_by]),
-            Self::Steps => halve([&mut target.steps]),
+            Self::Steps => target.steps.truncate((target.steps.len() / 2).max(required_steps)),
             Self::StepMoves => halve(target.steps.iter_mut().map(|step| &mut step.moves)),
             Self::StepNodes => halve(target.steps.iter_mut().map(|step| &mut step.nodes)),
             Self::StepNewNodes => halve(target.steps.iter_mut().map(|step| &mut step.new_nodes)),

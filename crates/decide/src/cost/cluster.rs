@@ -189,8 +189,11 @@ impl Cluster {
             NodeFacts {
                 leaving: observed.leaving || claims.iter().any(|claim| claim.leaving),
                 drifted: observed.drifted || claims.iter().any(|claim| claim.drifted),
-                planned: observed.planned
-                    || self.planned.get(name).is_some_and(|planned_node| planned_node.is_effective),
+                planned: self
+                    .planned
+                    .get(name)
+                    .and_then(|planned_node| planned_node.effective_step)
+                    .or(observed.planned),
                 keep: observed
                     .keep
                     .or(is_consolidation_off.then_some(KeepReason::ConsolidationOff))

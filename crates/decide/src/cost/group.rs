@@ -154,7 +154,7 @@ pub(super) fn group(
     }
     // Scale-downs ignore PodDisruptionBudgets, so a scale-down can unblock a drain that is waiting for one.
     if group != Group::Normal {
-        return Ok(if facts.planned { group.min(Group::Planned) } else { group });
+        return Ok(if facts.planned.is_some() { group.min(Group::Planned) } else { group });
     }
     if freed.is_some_and(|freed| is_recently_freed(freed, options, now)) {
         return Err(Protection::JustFreed);
@@ -165,5 +165,5 @@ pub(super) fn group(
         return Err(Protection::Budget { pod: pod.clone() });
     }
     // A planned node is not certain to be removed, so all of the protections above apply to it.
-    Ok(if facts.planned { Group::Planned } else { group })
+    Ok(if facts.planned.is_some() { Group::Planned } else { group })
 }

@@ -1,8 +1,8 @@
 //! Selects and orders the ranked nodes, and avoids unnecessary changes to either.
 //!
 //! At most [`Options::max_nodes`](super::Options) nodes are ranked, and each takes one *slot*. Nodes are ordered by
-//! group, pod count and name. A scale-down changes the pod counts that the order depends on, so two kinds of hysteresis
-//! keep the order stable:
+//! group, step of the plan, pod count and name. A scale-down changes the pod counts that the order depends on, so two
+//! kinds of hysteresis keep the order stable:
 //!
 //! - **A ranked node stays ranked** until it is empty or no longer eligible. A free slot is filled immediately only by
 //!   a node that is clearly emptier than the fullest ranked node, or that is being removed anyway. Other nodes wait
@@ -27,6 +27,8 @@ pub(super) struct Candidate {
     /// The index of the node's name among all sorted names, which avoids thousands of string comparisons.
     pub(super) name: u32,
     pub(super) group: Group,
+    /// The step of the plan that removes the node. 0 unless the group is [`Group::Planned`].
+    pub(super) step: u32,
     /// The number of pods that would have to be rescheduled.
     pub(super) pods: u32,
     /// Whether the node was created recently.
@@ -40,21 +42,28 @@ fn tolerance(pods: u32) -> u32 {
     1 + pods / 8
 }
 
+/// The group and the step, which take precedence over pod counts.
+type Urgency = (Group, u32);
+
 /// The exact sort key, without tolerance.
-type Key = (Group, bool, u32, u32);
+type Key = (Urgency, bool, u32, u32);
 
 impl Candidate {
+    fn urgency(&self) -> Urgency {
+        (self.group, self.step)
+    }
+
     fn key(&self) -> Key {
-        (self.group, self.young, if self.young { 0 } else { self.pods }, self.name)
+        (self.urgency(), self.young, if self.young { 0 } else { self.pods }, self.name)
     }
 
-    /// Returns the group and the pod count minus its tolerance. Both bounds are monotonic in the pod count.
-    fn lower_bound(&self) -> (Group, u32) {
-        (self.group, if self.young { 0 } else { self.pods.saturating_sub(tolerance(self.pods)) })
+    /// Returns the urgency and the pod count minus its tolerance. Both bounds are monotonic in the pod count.
+    fn lower_bound(&self) -> (Urgency, u32) {
+        (self.urgency(), if self.young { 0 } else { self.pods.saturating_sub(tolerance(self.pods)) })
     }
 
-    fn upper_bound(&self) -> (Group, u32) {
-        (self.group, if self.young { u32::MAX } else { self.pods.saturating_add(tolerance(self.pods)) })
+    fn upper_bound(&self) -> (Urgency, u32) {
+        (self.urgency(), if self.young { u32::MAX } else { self.pods.saturating_add(tolerance(self.pods)) })
     }
 
     /// Returns whether this node should be emptied before `other`, even allowing for the tolerances.
@@ -131,7 +140,7 @@ pub(super) fn arrange(chosen: &[Candidate]) -> Vec<Candidate> {
     for node in moving {
         let smaller = settled.partition_point(|key| *key < node.key());
         let comes_first = |next: &Candidate, passed: usize| {
-            next.group < node.group || next.group == node.group && (node.young || passed < smaller)
+            next.urgency() < node.urgency() || next.urgency() == node.urgency() && (node.young || passed < smaller)
         };
         while let Some(next) = kept.next_if(|next| comes_first(next, passed)) {
             passed += usize::from(!next.young);

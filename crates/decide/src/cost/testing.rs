@@ -27,7 +27,7 @@ pub(super) fn node(name: &str, zone: &str) -> NodeFacts {
         ])),
         leaving: false,
         drifted: false,
-        planned: false,
+        planned: None,
         keep: None,
         paused: false,
     }

@@ -50,7 +50,6 @@ impl Options {
 
 /// The state of a node that affects its rank.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent and can be combined")]
 pub struct NodeFacts {
     /// The node's name, cordon and taints.
     pub node: NodeView,
@@ -65,8 +64,8 @@ pub struct NodeFacts {
     pub leaving: bool,
     /// Whether the node's NodeClaim has the `Drifted` condition.
     pub drifted: bool,
-    /// Whether the consolidation plan consistently selects the node for removal.
-    pub planned: bool,
+    /// The step that removes the node, if the consolidation plan consistently selects it. Lower steps rank first.
+    pub planned: Option<u32>,
     /// Why the node should not be emptied, if there is a reason.
     pub keep: Option<KeepReason>,
     /// Whether Belay is paused because another controller writes deletion costs on this node.

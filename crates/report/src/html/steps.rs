@@ -7,7 +7,7 @@ use super::stage::{ChangedNode, Move, NodeStates};
 use super::text::{abbreviated_list, counted, number};
 use crate::overview::{launched, saved};
 
-/// The number of removed nodes, and of destination nodes, that are initially visible. The rest are collapsed.
+/// The number of nodes in a [`Group`] that are initially visible. The rest are collapsed.
 const DRAWN: usize = 12;
 
 /// A list with more pod moves than this is initially collapsed.
@@ -15,6 +15,12 @@ pub(super) const LISTED: usize = 12;
 
 /// No further step is drawn after this many nodes, so that a browser can open the page of a large cluster.
 const MAX_DRAWN: usize = 2000;
+
+/// The maximum number of collapsed nodes in a [`Group`]. One step can remove thousands of nodes.
+const MAX_FOLDED: usize = 500;
+
+/// The maximum number of pod moves listed for one step.
+const MAX_MOVES: usize = 5000;
 
 /// The maximum number of nodes listed in a row of the table of steps.
 const MAX_LISTED_NAMES: usize = 2;
@@ -48,15 +54,20 @@ pub(super) struct Step<'a> {
     /// Whether the step is unfolded when the page opens.
     pub(super) is_open: bool,
     pub(super) removed: Group<'a>,
-    pub(super) added: Vec<Node<'a>>,
+    pub(super) added: Group<'a>,
     pub(super) destinations: Group<'a>,
+    pub(super) moves_title: String,
     pub(super) moves: Vec<Move<'a>>,
+    /// The summary of the moves that are not listed.
+    pub(super) omitted_moves: Option<String>,
 }
 
 /// Nodes of which only the first [`DRAWN`] are shown when the page opens.
 pub(super) struct Group<'a> {
     pub(super) shown: Vec<Node<'a>>,
     pub(super) folded: Vec<Node<'a>>,
+    /// The summary of the nodes that are not drawn.
+    pub(super) omitted: Option<String>,
 }
 
 /// A node before and after a step.
@@ -86,7 +97,9 @@ pub(super) fn steps<'a>(steps: &'a [plan::Step], node_states: &mut NodeStates<'a
             removed: change.removed.iter().map(removed).collect(),
             added: change.launched.iter().map(added).collect(),
             destinations: change.destinations.iter().map(destination).collect(),
-            moves: change.moves,
+            moves_title: counted(change.moves.len(), "pod that moves", "pods that move"),
+            omitted_moves: omitted(change.moves.len().saturating_sub(MAX_MOVES)),
+            moves: change.moves.into_iter().take(MAX_MOVES).collect(),
         });
         drawn += change.removed.len() + change.destinations.len();
     }
@@ -103,8 +116,14 @@ impl<'a> Step<'a> {
 impl<'a> FromIterator<Node<'a>> for Group<'a> {
     fn from_iter<I: IntoIterator<Item = Node<'a>>>(nodes: I) -> Self {
         let mut nodes = nodes.into_iter().fuse();
-        Self { shown: nodes.by_ref().take(DRAWN).collect(), folded: nodes.collect() }
+        let shown = nodes.by_ref().take(DRAWN).collect();
+        let folded = nodes.by_ref().take(MAX_FOLDED).collect();
+        Self { shown, folded, omitted: omitted(nodes.count()) }
     }
+}
+
+fn omitted(count: usize) -> Option<String> {
+    (count > 0).then(|| format!("and {} more (see -o wide)", number(count)))
 }
 
 fn title(index: usize, step: &plan::Step) -> String {

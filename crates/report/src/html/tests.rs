@@ -111,6 +111,21 @@ fn later_step_removes_a_new_node_and_moves_its_pod_again() {
 }
 
 #[test]
+fn very_large_step_is_abbreviated() {
+    let sample = Sample("");
+    let mut savings = sample.savings();
+    let step = &mut savings.target.steps[1];
+    step.moves = vec![step.moves[1].clone(); 6000];
+    step.new_nodes = vec![step.new_nodes[0].clone(); 600];
+    let page = page(&savings, &sample.plan(), &sample.nodes()).unwrap();
+    for expected in
+        ["600 x m5.large", "500 more new nodes", "and 88 more (", "6,000 pods that move", "and 1,000 more ("]
+    {
+        assert!(page.contains(expected), "{expected:?} is missing");
+    }
+}
+
+#[test]
 fn amounts_are_human_readable() {
     let table = [(0, "0"), (5, "0.005"), (500, "0.5"), (3920, "3.92"), (64000, "64")];
     for (milli, expected) in table {

@@ -46,6 +46,37 @@ fn headline_states_the_total_and_how_certain_it_is() {
 }
 
 #[test]
+fn distance_to_the_bound_is_rounded_up() {
+    let table = [
+        ("1.0000", Some("1.0000"), Some("That is within 1% of")),
+        ("1.0300", Some("1.0000"), Some("That is within 3% of")),
+        ("1.0301", Some("1.0000"), Some("That is within 4% of")),
+        ("1.2500", Some("1.0000"), Some("That is within 25% of")),
+        ("1.2501", Some("1.0000"), Some("for less than $730 a month.")),
+        ("0.0000", Some("0.0000"), None),
+        ("1.0000", None, None),
+    ];
+    for (after, bound, expected) in table {
+        let mut target = Target { lower_bound_per_hour: bound.map(str::to_owned), ..Sample("").savings().target };
+        after.clone_into(&mut target.cost_per_hour.after);
+        let text = distance_to_bound(&target);
+        assert_eq!(text.is_some(), expected.is_some(), "{after} and {bound:?}");
+        assert!(text.unwrap_or_default().contains(expected.unwrap_or_default()), "{after} and {bound:?}");
+    }
+    let unchanged = Target { steps: Vec::new(), ..Sample("").savings().target };
+    assert!(distance_to_bound(&unchanged).unwrap().starts_with("The current cost is within 3%"));
+}
+
+#[test]
+fn blocker_shows_its_savings_if_known() {
+    let blocker = Sample("").savings().blockers.remove(0);
+    let savings = "Further savings: about $70 a month.";
+    assert!(Finding::from_blocker(&blocker).fix.unwrap().ends_with(savings));
+    assert!(Finding::from_blocker(&Blocker { fix: String::new(), ..blocker.clone() }).message.ends_with(savings));
+    assert!(!Finding::from_blocker(&Blocker { savings_per_hour: None, ..blocker }).fix.unwrap().contains('$'));
+}
+
+#[test]
 fn outlook_counts_the_removable_nodes_that_the_autoscaler_keeps() {
     let nodes = Sample("").savings().nodes;
     let unmanaged = [NodeVerdict { autoscaler: None, ..nodes[0].clone() }, nodes[1].clone()];

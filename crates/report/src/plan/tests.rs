@@ -38,6 +38,7 @@ fn large(name: &str) -> Savings {
 fn default_output_starts_with_the_total() {
     let expected = "\
 9 nodes, $1,261 a month. 5 would do: $701 a month (-44%), in 3 steps.
+That is within 3% of the cheapest possible cluster.
 
 Warnings
   - Pod shop/mailer-1 requests no CPU.
@@ -58,7 +59,7 @@ Cluster Autoscaler will not remove 2 of the 4 removable nodes
 What blocks further savings
   - $140 a month, 1 node (DoNotDisrupt): node-h
     Pod shop/db-0 has the annotation karpenter.sh/do-not-disrupt.
-    Fix: Remove the annotation if the pod can be evicted.
+    Fix: Remove the annotation if the pod can be evicted. Further savings: about $70 a month.
 
 Other nodes: 4 kept for Resources.
 Prices from the price file. A month is 730 hours.
@@ -84,6 +85,20 @@ fn default_output_fits_on_one_screen_and_counts_what_it_omits() {
 }
 
 #[test]
+fn step_with_hundreds_of_nodes_takes_one_line() {
+    let mut savings = Sample("").savings();
+    let step = &mut savings.target.steps[1];
+    step.nodes = (0..500).map(|index| format!("node-{index}")).collect();
+    step.new_nodes = vec![step.new_nodes[0].clone(); 120];
+    let text = screen(&savings);
+    assert!(text.contains("120 x m5.large  node-0, node-1, "), "{text}");
+    assert_eq!(text.lines().count(), screen(&Sample("").savings()).lines().count(), "{text}");
+    assert!(text.lines().all(|line| line.len() <= TEXT_WIDTH), "{text}");
+    savings.target.steps[1].new_nodes[7].instance_types.reverse();
+    assert!(screen(&savings).contains("120 nodes  node-0, node-1, "));
+}
+
+#[test]
 fn wide_output_omits_nothing() {
     let text = wide(&large("node-e"));
     assert_eq!(["Step ", "Fix: Remove", "  - A file"].map(|start| text.matches(start).count()), [30, 15, 20]);
@@ -91,6 +106,7 @@ fn wide_output_omits_nothing() {
     let mut rest = &*text;
     for expected in [
         "9 nodes, $1,261 a month.",
+        "within 3% of the cheapest possible cluster",
         "Executing",
         "Launch batch (new 1): m5.large, m5a.large",
         "Step 3: remove 1 node, saving $70 a month\n  Remove batch (new 1)\n    ml/train-1 -> node-i",

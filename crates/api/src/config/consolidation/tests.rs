@@ -32,6 +32,24 @@ fn every_key_is_copied_to_options() {
 }
 
 #[test]
+fn search_and_min_savings_are_copied_to_options() {
+    let table = [
+        ("{}", Search::Full, MinSavings::PerHour(0.0)),
+        ("{search: Prefixes, minSavings: 0}", Search::Prefixes, MinSavings::PerHour(0.0)),
+        ("{search: Full, minSavings: 2}", Search::Full, MinSavings::PerHour(2.0)),
+        ("{minSavings: 0.05}", Search::Full, MinSavings::PerHour(0.05)),
+        ("{minSavings: '0.05'}", Search::Full, MinSavings::PerHour(0.05)),
+        ("{minSavings: 5%}", Search::Full, MinSavings::Percent(5.0)),
+    ];
+    for (section, search, min_savings) in table {
+        let values = Consolidation::parse(Path::new("values.yaml"), &format!("consolidation: {section}")).unwrap();
+        for options in [parse(section).unwrap().options(), values.options()] {
+            assert_eq!((options.search, options.min_savings), (search, min_savings), "{section}");
+        }
+    }
+}
+
+#[test]
 fn karpenters_pod_decides_only_unset_values_outside_execute_mode() {
     let table = [
         ("{}", (false, false)),
@@ -73,6 +91,11 @@ fn invalid_value_error_includes_key() {
         ("{zoneBudgets: [{nodePool: a, nodes: some}]}", "consolidation.zoneBudgets"),
         ("{zoneBudgets: [{nodePool: a, nodes: '+1'}]}", "consolidation.zoneBudgets"),
         ("{zoneBudgets: [{nodePool: a}]}", "nodes"),
+        ("{search: Greedy}", "Prefixes"),
+        ("{minSavings: -1}", "consolidation.minSavings"),
+        ("{minSavings: 101%}", "consolidation.minSavings"),
+        ("{minSavings: some}", "consolidation.minSavings"),
+        ("{minSavings: [1]}", "consolidation.minSavings"),
     ] {
         let error = parse(section).unwrap_err();
         assert!(error.contains(expected), "{section}: {error}");

@@ -19,7 +19,7 @@ fn node(number: usize) -> NodeFacts {
         topology: Arc::default(),
         leaving: false,
         drifted: false,
-        planned: false,
+        planned: None,
         keep: None,
         paused: false,
     }

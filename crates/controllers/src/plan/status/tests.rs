@@ -1,6 +1,6 @@
 use belay_simulate::plan::{
-    Blocker, Change, CommandReport, Excluded, LaneReport, LaneResult, Move, NodeVerdict, Obstacle, Prices, Step,
-    Target, Unread, Verdict,
+    Blocker, Change, CommandReport, Excluded, LaneReport, LaneResult, Move, NewNodeReport, NodeVerdict, Obstacle,
+    Prices, Step, Target, Unread, Verdict,
 };
 use belay_simulate::{Reason, Warning};
 use serde_json::json;
@@ -70,6 +70,7 @@ fn savings(steps: usize, nodes: usize) -> Savings {
         reason: Reason::Resources,
         nodes: names,
         cost_per_hour: "0.2500".into(),
+        savings_per_hour: Some("0.1000".into()),
         message: "€".repeat(100),
         fix: "Pass --prices FILE.".into(),
     };
@@ -77,6 +78,7 @@ fn savings(steps: usize, nodes: usize) -> Savings {
         target: Target {
             nodes: Change { now: steps * nodes + 1, after: 1 },
             cost_per_hour: Change { now: "20.0000".into(), after: "10.0000".into() },
+            lower_bound_per_hour: Some("9.0000".into()),
             pod_moves: steps * nodes * 10,
             steps: vec![step; steps],
         },
@@ -130,6 +132,36 @@ fn large_target_keeps_totals_and_first_steps_and_counts_omitted_entries() {
         let blocker_nodes: usize = blockers.iter().map(|blocker| blocker.nodes.len()).sum();
         assert_eq!(blocker_nodes + omitted.blocker_nodes, blockers.len() * nodes);
         assert_eq!((omitted.nodes, warnings.len()), (0, 1));
+    }
+}
+
+#[test]
+fn huge_step_is_shortened_but_not_omitted() {
+    let new_node = |number: usize| NewNodeReport {
+        name: format!("general (new {number})"),
+        node_pool: "general".into(),
+        instance_types: vec!["m7i.4xlarge".into()],
+        zones: vec!["eu-west-1a".into()],
+        capacity_types: vec!["on-demand".into()],
+    };
+    for empty_steps in [0, 2] {
+        let mut full = savings(1, 5000);
+        let mut huge = full.target.steps.remove(0);
+        let empty =
+            Step { nodes: vec![node(0)], new_nodes: Vec::new(), moves: Vec::new(), savings_per_hour: "1".into() };
+        huge.moves = vec![huge.moves[0].clone(); 150_000];
+        huge.new_nodes = (0..1000).map(new_node).collect();
+        full.target.steps = vec![empty.clone(); empty_steps];
+        full.target.steps.extend([huge, empty]);
+        let large = super::published(plan(500), full, Vec::new());
+        assert!(size(&large) <= MAX_PLAN_BYTES, "{} bytes", size(&large));
+        let (omitted, target) = (large.left_out.unwrap(), large.savings.target);
+        assert_eq!((target.steps.len(), omitted.steps), (empty_steps + 1, 1));
+        let step = &target.steps[empty_steps];
+        assert_eq!(step.nodes.len() + omitted.step_nodes, 5000);
+        assert_eq!(step.new_nodes.len() + omitted.step_new_nodes, 1000);
+        assert_eq!(step.moves.len() + omitted.step_moves, 150_000);
+        assert!(step.nodes.len() >= 500, "deletion costs can rank 500 nodes, but {} are listed", step.nodes.len());
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use super::{FreedTimes, Names, Occupancies, RankedNode, Ranking, Verdict};
-use crate::cost::group::{Occupancy, group};
+use crate::cost::group::{Group, Occupancy, group};
 use crate::cost::nodes::{ByNode, Nodes};
 use crate::cost::number::assign_ranks;
 use crate::cost::order::{self, Candidate};
@@ -123,7 +123,8 @@ impl<'a> RankingBuilder<'a> {
         let current = occupancy.current_rank().or_else(remembered_rank);
         let freed = self.history.freed.and_then(|freed| freed.get(name)).copied();
         let young = self.now.duration_since(facts.created) < self.options.settle;
-        if current.is_some() || young || freed.is_some() || occupancy.is_blocked() {
+        // A verdict does not include the step, so the verdict of a planned node cannot be reused.
+        if current.is_some() || young || freed.is_some() || occupancy.is_blocked() || facts.planned.is_some() {
             self.volatile.push(index);
         }
         match group(facts, occupancy, current.is_some(), freed, self.options, self.now) {
@@ -132,7 +133,8 @@ impl<'a> RankingBuilder<'a> {
                 let (pods, (rank, votes)) = (occupancy.pods, current.unzip());
                 self.verdicts.push(Verdict::Waiting { group, pods });
                 self.votes.extend(votes.map(|votes| (self.eligible.len(), votes)));
-                self.eligible.push(Candidate { name: index, group, pods, young, rank });
+                let step = facts.planned.filter(|_| group == Group::Planned).unwrap_or_default();
+                self.eligible.push(Candidate { name: index, group, step, pods, young, rank });
             }
         }
     }
@@ -141,7 +143,7 @@ impl<'a> RankingBuilder<'a> {
     fn reuse(&mut self, verdicts: &[Verdict]) {
         for (name, verdict) in (self.verdicts.len() as u32..).zip(verdicts) {
             if let Verdict::Waiting { group, pods } = *verdict {
-                self.eligible.push(Candidate { name, group, pods, young: false, rank: None });
+                self.eligible.push(Candidate { name, group, step: 0, pods, young: false, rank: None });
             }
         }
         self.verdicts.extend_from_slice(verdicts);

@@ -252,3 +252,27 @@ fn consolidate_after_never_disables_consolidation() {
         assert_eq!(pool(&object(raw)), Pool { name: "default".into(), never_consolidates }, "{merge}");
     }
 }
+
+#[test]
+fn planned_nodes_follow_the_target_and_in_execute_mode_the_commands_first() {
+    use ConsolidationMode::{Advise, Execute};
+    let (first, second) = (FIRST_TARGET_STEP, FIRST_TARGET_STEP + 1);
+    let target = json!({"steps": [{"nodes": ["c", "d"]}, {"nodes": ["a"]}]});
+    let table = [
+        (Advise, target.clone(), vec![("c", first), ("d", first), ("a", second)]),
+        (Execute, target, vec![("a", 0), ("b", 1), ("c", first), ("d", first), ("a", second)]),
+        (Advise, json!({"steps": []}), vec![]),
+        (Advise, Value::Null, vec![("a", 0)]),
+        (Execute, Value::Null, vec![("a", 0), ("b", 1)]),
+    ];
+    for (mode, target, expected) in table {
+        let status = json!({"command": {"nodes": ["a"]}, "further": [{"nodes": ["b"]}], "target": target});
+        let mut object: DynamicObject =
+            serde_json::from_value(json!({"metadata": {"name": "cluster"}, "status": status})).unwrap();
+        let PlannedNodes(nodes) = crate::project::cost::plan(&object, mode).unwrap();
+        let nodes: Vec<(&str, u32)> = nodes.iter().map(|(name, step)| (&**name, *step)).collect();
+        assert_eq!(nodes, expected, "{mode:?} {status}");
+        object.metadata.name = Some("other".to_owned());
+        assert_eq!(crate::project::cost::plan(&object, mode), None);
+    }
+}

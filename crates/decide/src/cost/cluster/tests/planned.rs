@@ -15,10 +15,12 @@ fn three_nodes() -> (Api, Cluster) {
     (api, cluster)
 }
 
-/// Publishes one plan per minute, cycling through `planned_nodes`. Returns the number of writes.
+/// Publishes one plan per minute, cycling through `planned_nodes`. Each node has its own step. Returns the number
+/// of writes.
 fn publish_plans(api: &mut Api, cluster: &mut Cluster, minutes: usize, planned_nodes: &[&[&str]]) -> usize {
     let writes_per_minute = planned_nodes.iter().cycle().take(minutes).map(|nodes| {
-        cluster.put_plan(&nodes.iter().map(|node| (*node).into()).collect::<Vec<_>>(), api.now);
+        let steps: Vec<(Arc<str>, u32)> = nodes.iter().map(|node| Arc::<str>::from(*node)).zip(0..).collect();
+        cluster.put_plan(&steps, api.now);
         api.now += SignedDuration::from_mins(1);
         cluster.reconcile(api.now);
         let writes = cluster.pending_writes().len();
@@ -45,6 +47,42 @@ fn consistently_planned_node_ranks_first_until_dropped() {
     assert_eq!(publish_plans(&mut api, &mut cluster, 5, &[&[]]), 0);
     assert_eq!(publish_plans(&mut api, &mut cluster, 6, &[&[]]), 20);
     assert_eq!(order(&cluster), ["spare", "half", "full"]);
+}
+
+#[test]
+fn planned_nodes_rank_in_step_order_and_cause_no_writes_at_rest() {
+    let (mut api, mut cluster) = three_nodes();
+    for steps in [["full", "half", "spare"], ["half", "spare", "full"]] {
+        publish_plans(&mut api, &mut cluster, 11, &[&steps]);
+        assert_eq!(order(&cluster), steps);
+        assert_eq!(publish_plans(&mut api, &mut cluster, 30, &[&steps]), 0);
+        let mut restarted = api.cluster();
+        assert_eq!(publish_plans(&mut api, &mut restarted, 20, &[&steps]), 0);
+    }
+}
+
+#[test]
+fn first_entry_of_a_node_decides_its_step() {
+    let (mut api, mut cluster) = three_nodes();
+    publish_plans(&mut api, &mut cluster, 11, &[&["full", "half", "full"]]);
+    assert_eq!(order(&cluster), ["full", "half", "spare"]);
+}
+
+#[test]
+fn flapping_step_order_causes_no_writes() {
+    let (mut api, mut cluster) = three_nodes();
+    let flapping: [&[&str]; 2] = [&["full", "half"], &["half", "full"]];
+    publish_plans(&mut api, &mut cluster, 12, &flapping);
+    assert_eq!(order(&cluster)[2], "spare", "both nodes are in every plan");
+    assert_eq!(publish_plans(&mut api, &mut cluster, 60, &flapping), 0);
+}
+
+#[test]
+fn renumbered_steps_cause_no_writes() {
+    let (mut api, mut cluster) = three_nodes();
+    publish_plans(&mut api, &mut cluster, 11, &[&["removed", "full", "half"]]);
+    assert_eq!(publish_plans(&mut api, &mut cluster, 20, &[&["full", "half"]]), 0);
+    assert_eq!(order(&cluster), ["full", "half", "spare"]);
 }
 
 #[test]
