@@ -134,7 +134,7 @@ fn crates_do_not_depend_on_what_their_layer_forbids() {
     for (directory, required, forbidden) in [
         ("crates/core", "jiff", IO),
         ("crates/decide", "belay-core", IO),
-        ("crates/simulate", "belay-core", IO),
+        ("crates/simulate", "belay-packing", IO),
         // Manifests are checked against the schemas of k8s-openapi, which has no client.
         ("crates/snapshot", "belay-simulate", &["tokio", "kube", "hyper", "belay-api", "belay-cluster"]),
         ("crates/report", "belay-simulate", IO),

@@ -81,7 +81,7 @@ impl Case {
             topology.clear();
         }
         let facts = NodeFacts {
-            planned: false,
+            planned: None,
             node: NodeView { name: name.clone().into(), ..NodeView::default() },
             created: self.now - age,
             pool: None,

@@ -15,6 +15,7 @@ mod diagnosis;
 mod execute;
 mod execute_pools;
 mod lanes;
+mod min_savings;
 mod moment;
 mod node_claim;
 mod options;
@@ -36,6 +37,7 @@ pub use execute::{
     validate,
 };
 pub use execute_pools::{RefusedPool, refused_pools};
+pub use min_savings::MinSavings;
 pub use moment::next_change_time;
 pub use node_claim::NodeClaimNeeds;
 pub use options::{Coverage, PlanOptions, Search, ZoneBudget};

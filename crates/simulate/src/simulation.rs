@@ -25,6 +25,7 @@ mod pending_unknown;
 mod pending_warnings;
 mod preempt;
 mod refusals;
+mod replay;
 mod rules;
 mod scale_down;
 mod volumes;
@@ -36,12 +37,13 @@ use std::rc::Rc;
 use claims::Claims;
 pub(crate) use claims::Grant;
 use free::FreeResources;
-use level::Level;
+pub(crate) use level::{Level, levels, required as required_level};
 pub(crate) use limits::PlacementLimits;
 pub use limits::{Destinations, Isolation};
 pub(crate) use pending::{Placement, PlacementKey, Scheduler};
 pub(crate) use pending_reasons::PoolRefusal;
 pub(crate) use preempt::Preemption;
+pub(crate) use replay::Replay;
 pub(crate) use scale_down::{ScaleDown, Stranded};
 
 use crate::cluster::topology::Counts;
@@ -250,7 +252,11 @@ impl<'a> Simulator<'a> {
         }
         self.placeable = None;
         self.committed_removals.extend_from_slice(nodes);
-        // Discard the undo logs.
+        self.discard_undo_logs();
+    }
+
+    /// Makes the placements so far permanent.
+    fn discard_undo_logs(&mut self) {
         self.claims.commit();
         self.bindings.commit();
         self.count_undo_log.clear();

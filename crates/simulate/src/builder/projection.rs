@@ -55,7 +55,7 @@ pub(crate) struct Changes {
 }
 
 /// A cluster's objects after the changes so far.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Projection {
     builder: Builder,
     /// Nodes that received pods with devices. The allocations are not recorded, so their free devices are unknown.
@@ -75,6 +75,20 @@ impl Projection {
 
     /// Applies the changes to `cluster`, which must be the most recent model, and returns the next model.
     pub(crate) fn apply(&mut self, cluster: Cluster, changes: &Changes) -> Cluster {
+        self.record(&cluster, changes);
+        let (now, options) = (cluster.now, cluster.options.clone());
+        drop(cluster);
+        self.clone().into_model(now, options)
+    }
+
+    /// Like [`Self::apply`], but leaves the projection unchanged.
+    pub(crate) fn preview(&self, cluster: &Cluster, changes: &Changes) -> Cluster {
+        let mut copy = self.clone();
+        copy.record(cluster, changes);
+        copy.into_model(cluster.now, cluster.options.clone())
+    }
+
+    fn record(&mut self, cluster: &Cluster, changes: &Changes) {
         let builder = &mut self.builder;
         // The changes refer to names, resources and DaemonSet shapes that were interned while the model was built.
         builder.names.clone_from(&cluster.names);
@@ -84,7 +98,7 @@ impl Projection {
             builder.shapes.push(Arc::clone(shape));
         }
         for launch in &changes.launched {
-            builder.launch(&cluster, launch);
+            builder.launch(cluster, launch);
         }
         for (pod, to) in &changes.moved {
             let (pod, to) = (&cluster.pods[*pod], builder.names.intern(to));
@@ -94,10 +108,11 @@ impl Projection {
             }
             self.with_unknown_devices.extend(pod.devices.map(|_| to));
         }
-        builder.remove_nodes(&cluster, &changes.removed);
-        let (now, options) = (cluster.now, cluster.options.clone());
-        drop(cluster);
-        let mut next = builder.clone().finish(now, options);
+        builder.remove_nodes(cluster, &changes.removed);
+    }
+
+    fn into_model(self, now: Timestamp, options: Options) -> Cluster {
+        let mut next = self.builder.finish(now, options);
         for (id, node) in next.nodes.iter_enumerated() {
             if self.with_unknown_devices.contains(&node.name) {
                 next.devices.unknown.insert(id);

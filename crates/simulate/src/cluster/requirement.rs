@@ -10,7 +10,7 @@ use crate::cluster::expression::{Expression, Operator};
 use crate::names::{Name, Names};
 
 /// The allowed values of a label.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Requirement {
     /// `values` lists the excluded values instead of the allowed ones.
     is_complement: bool,
@@ -183,7 +183,7 @@ fn within(names: &Names, value: Name, from: Option<i64>, to: Option<i64>) -> boo
 }
 
 /// The requirements on all labels of a new node. An unlisted label can have any value or be absent.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Requirements(Vec<(Name, Requirement)>);
 
 impl Requirements {

@@ -14,7 +14,7 @@ const MAX_INSTANCE_TYPES: usize = 600;
 
 /// The number of cheaper instance types required for single-node spot-to-spot consolidation. It prevents repeated
 /// replacement of the same node.
-const MIN_SPOT_TYPES: usize = 15;
+pub(crate) const MIN_SPOT_TYPES: usize = 15;
 
 /// Prices that differ by less than this are treated as equal, because floating-point sums are inexact.
 const PRICE_EPSILON: f64 = 1e-9;

@@ -43,6 +43,8 @@ pub(crate) struct Limit {
     /// The number of nodes that the budget allows, including those that are already disrupted.
     allowed: u32,
     pub(crate) left: u32,
+    /// If `allowed` is a percentage, that percentage and the number of nodes.
+    share: Option<(u32, u32)>,
     /// The nodes that use the budget.
     disrupted: Vec<NodeId>,
     /// The budget that sets the limit, if it has a schedule.
@@ -58,6 +60,19 @@ pub(crate) struct Limit {
 impl Limit {
     pub(crate) fn min_size<'a>(&self, cluster: &'a Cluster) -> Option<&'a MinSize> {
         self.min_size.as_ref().map(|(index, _)| &cluster.min_sizes[*index])
+    }
+
+    /// Returns the limit of each step until this many nodes are removed. It assumes that each step removes as many nodes
+    /// as it can and adds none, so the real limits are never lower.
+    pub(crate) fn per_step(&self, nodes: u32) -> Vec<u32> {
+        let (mut limits, mut removed) = (Vec::new(), 0);
+        while removed < nodes && limits.last() != Some(&0) {
+            let of_remaining = |(percent, total): (u32, u32)| percentage(percent, total.saturating_sub(removed));
+            let limit = self.share.map_or(self.allowed, of_remaining).saturating_sub(self.disrupted.len() as u32);
+            limits.push(limit);
+            removed = removed.saturating_add(limit);
+        }
+        limits
     }
 
     /// Explains how the limit was computed, and names the nodes that use it.
@@ -302,17 +317,32 @@ fn nodes_of(budget: &Budget) -> String {
     }
 }
 
+fn percentage(percent: u32, total: u32) -> u32 {
+    (u64::from(percent) * u64::from(total)).div_ceil(100) as u32
+}
+
 /// Resolves a budget's `nodes` to a limit. A percentage is rounded up. An invalid value allows 0.
 fn limit(pool: PoolId, nodes: &str, count: &Count, zone_suffix: &str) -> Limit {
     let (percent, total) = (nodes.strip_suffix('%').and_then(|share| share.parse::<u32>().ok()), count.nodes);
     let (allowed, explanation) = match (percent, nodes.parse::<u32>()) {
         (Some(share), _) => {
-            let allowed = (u64::from(share) * u64::from(total)).div_ceil(100) as u32;
+            let allowed = percentage(share, total);
             (allowed, format!("{allowed} of {total} nodes{zone_suffix} allowed at a time ({nodes})"))
         }
         (None, Ok(allowed)) => (allowed, format!("{allowed} of {total} nodes{zone_suffix} allowed at a time")),
         (None, Err(_)) => (0, format!("no nodes allowed because {nodes:?} is not a number or a percentage")),
     };
     let (left, disrupted) = (allowed.saturating_sub(count.disrupted.len() as u32), count.disrupted.clone());
-    Limit { pool, zone: None, allowed, left, disrupted, schedule: None, opens_at: None, min_size: None, explanation }
+    Limit {
+        pool,
+        zone: None,
+        allowed,
+        left,
+        share: percent.zip(Some(total)),
+        disrupted,
+        schedule: None,
+        opens_at: None,
+        min_size: None,
+        explanation,
+    }
 }

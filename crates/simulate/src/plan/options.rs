@@ -1,9 +1,10 @@
 //! Planner options.
 
+use super::MinSavings;
 use crate::simulation::{Destinations, Isolation, PlacementLimits};
 
 /// Planner options. The defaults match the configuration file's defaults.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct PlanOptions {
     /// Which lanes are searched.
     pub coverage: Coverage,
@@ -13,6 +14,8 @@ pub struct PlanOptions {
     pub destinations: Destinations,
     /// How thoroughly each lane is searched.
     pub search: Search,
+    /// What a step of the target must save. It does not apply to commands or to [`Search::Prefixes`].
+    pub min_savings: MinSavings,
     /// Only nodes in these pools are candidates. Empty means all pools.
     pub node_pools: Vec<String>,
     /// Per-zone limits in addition to the NodePool disruption budgets.

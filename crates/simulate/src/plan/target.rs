@@ -1,13 +1,17 @@
 //! Finds the cheapest cluster that the search can reach, and gives a verdict for each node.
 //!
-//! The search runs in rounds. Each round chooses steps on one model of the cluster. The steps are then applied to the
-//! cluster's objects, and the next round uses a new model, in which moved pods and new nodes are like any others.
+//! The search runs in rounds. Each round chooses steps on one model of the cluster, either with the optimizer or from
+//! commands with at most one new node. The steps are then applied to the cluster's objects, and the next round uses a
+//! new model, in which moved pods and new nodes are like any others.
 
+mod bound;
 mod karpenter;
 mod kept;
 mod launch;
+mod optimize;
 mod report;
 mod round;
+mod run;
 #[cfg(test)]
 mod tests;
 mod waits;
@@ -20,14 +24,13 @@ use jiff::Timestamp;
 pub use report::{Blocker, Change, NewNodeReport, NodeVerdict, Savings, Step, Target, Verdict};
 
 use super::{PlanOptions, autoscaler, prices};
-use crate::builder::{Builder, Projection};
+use crate::builder::Builder;
 use crate::cluster::groups::MinSize;
 use crate::cluster::{Cluster, Node, Options, PoolKind};
 use crate::ids::NodeId;
 use crate::reason::Reason;
 use crate::wording::decimal;
-use launch::Steps;
-use round::Effort;
+use run::{Outcome, Start};
 
 /// Computes the target. Calls `has_time` before each simulation, and stops searching when it returns false.
 pub fn savings(
@@ -41,9 +44,22 @@ pub fn savings(
     let plan_options = &PlanOptions { avoids_empty_nodes: false, begin_with: None, ..plan_options.clone() };
     let current = builder.clone().finish(now, options.clone());
     let unusable = warnings::unusable_input(&current);
-    let (steps, kept, is_finished) = match unusable {
-        Some(why) => (Vec::new(), kept::all(&current, why), true),
-        None => search(builder, now, options, plan_options, has_time),
+    let mut is_finished = true;
+    let mut has_time = || {
+        is_finished = is_finished && has_time();
+        is_finished
+    };
+    let (steps, kept, bound) = match unusable {
+        Some(why) => (Vec::new(), kept::all(&current, why), None),
+        None => {
+            let start = Start { builder: &builder, current: &current, now, options };
+            let Outcome { steps, cluster } = start.search(plan_options, &mut has_time);
+            let kept = kept::explain(&cluster, plan_options, !steps.is_empty(), &mut has_time);
+            drop(cluster);
+            let mut cluster = builder.finish(now, options.clone());
+            prepare(&mut cluster);
+            (steps, kept, Some(bound::lower_bound(&cluster, plan_options)))
+        }
     };
     let removed_names: BTreeSet<&str> = steps.iter().flat_map(|step| &step.nodes).map(String::as_str).collect();
     let removed: Vec<NodeId> =
@@ -56,7 +72,7 @@ pub fn savings(
     }
     let new_nodes = || steps.iter().flat_map(|step| &step.new_nodes);
     let launched: Vec<&str> = new_nodes().filter_map(|new| new.instance_types.first()).map(String::as_str).collect();
-    let target = totals(&current, &steps);
+    let target = totals(&current, &steps, bound);
     let mut warnings = warnings::all(&current, plan_options, &steps, &target.nodes, is_finished);
     warnings.extend(waits::warnings(&current, &waits));
     warnings.extend(autoscaler::warnings(&current, &removed));
@@ -92,32 +108,10 @@ pub fn savings(
     Savings { target: Target { steps, ..target }, warnings, blockers: kept.blockers, nodes, prices }
 }
 
-/// Returns the steps, the reasons why the other nodes remain, and whether the search finished in time.
-fn search(
-    builder: Builder,
-    now: Timestamp,
-    options: &Options,
-    plan_options: &PlanOptions,
-    has_time: &mut dyn FnMut() -> bool,
-) -> (Vec<Step>, kept::Remaining, bool) {
-    let (mut projection, mut cluster) = Projection::new(builder, now, options.clone());
-    let (mut steps, mut effort, mut is_finished) = (Steps::default(), Effort::Sets, true);
-    loop {
-        skip_waits(&mut cluster);
-        keep_last_worker(&mut cluster);
-        let mut has_time = || {
-            is_finished = is_finished && has_time();
-            is_finished
-        };
-        let round = round::next(&cluster, plan_options, &mut effort, &mut has_time);
-        if round.is_empty() {
-            let steps = steps.finish();
-            let kept = kept::explain(&cluster, plan_options, !steps.is_empty(), is_finished);
-            return (steps, kept, is_finished);
-        }
-        let changes = steps.add(&cluster, &round);
-        cluster = projection.apply(cluster, &changes);
-    }
+/// Adapts a model to the rules of the target.
+fn prepare(cluster: &mut Cluster) {
+    skip_waits(cluster);
+    keep_last_worker(cluster);
 }
 
 /// Ends the conditions of nodes and pods that pass with time. The budgets' own are skipped by `Horizon::Eventually`.
@@ -146,19 +140,20 @@ fn is_worker(node: &Node) -> bool {
 }
 
 /// Returns the target without its steps.
-fn totals(cluster: &Cluster, steps: &[Step]) -> Target {
+fn totals(cluster: &Cluster, steps: &[Step], bound: Option<f64>) -> Target {
     let workers = || cluster.nodes.iter().filter(|node| is_worker(node));
     let count = |length: fn(&Step) -> usize| steps.iter().map(length).sum::<usize>();
     let cost: f64 = workers().filter_map(|node| node.price).sum();
     // The rounded savings are used, so that the published figures add up.
     let saved: f64 = steps.iter().filter_map(|step| step.savings_per_hour.parse::<f64>().ok()).sum();
-    let now = workers().count();
+    let (now, cost_after) = (workers().count(), (cost - saved).max(0.0));
     Target {
         nodes: Change {
             now,
             after: (now + count(|step| step.new_nodes.len())).saturating_sub(count(|step| step.nodes.len())),
         },
-        cost_per_hour: Change { now: decimal(cost), after: decimal((cost - saved).max(0.0)) },
+        cost_per_hour: Change { now: decimal(cost), after: decimal(cost_after) },
+        lower_bound_per_hour: bound.map(|bound| decimal(bound.clamp(0.0, cost_after))),
         pod_moves: count(|step| step.moves.len()),
         steps: Vec::new(),
     }

@@ -19,6 +19,11 @@ impl Simulator<'_> {
 
     /// Returns the first node that accepts a pod.
     pub(super) fn find_node(&mut self, pod: PodId, level: &Level) -> Option<NodeId> {
+        self.find_node_among(pod, level, None)
+    }
+
+    /// Like [`Self::find_node`], but only tries the node `only`, if it is set.
+    pub(super) fn find_node_among(&mut self, pod: PodId, level: &Level, only: Option<NodeId>) -> Option<NodeId> {
         let pod_info = &self.cluster.pods[pod];
         let mut open = std::mem::take(&mut self.open);
         open.copy_from(&level.open);
@@ -40,7 +45,7 @@ impl Simulator<'_> {
         if let Some(volumes) = volumes {
             open.intersect_with(&volumes.reachable_from);
         }
-        if let Some(node) = pod_info.only_on {
+        for node in pod_info.only_on.into_iter().chain(only) {
             open.retain_only(node);
         }
         let (shape, claims) = (self.cluster.shape(pod_info), self.claims_of(pod));

@@ -83,7 +83,7 @@ impl<'a> Constraints<'a> {
 }
 
 /// Returns the level that kube-scheduler enforces: any required term, and no preferences.
-pub(super) fn required(cluster: &Cluster, shape_index: u32) -> Level {
+pub(crate) fn required(cluster: &Cluster, shape_index: u32) -> Level {
     let (shape, rules) = (&*cluster.shapes[shape_index as usize], &cluster.topology.rules[shape_index as usize]);
     let constraints = Constraints {
         required: &[],

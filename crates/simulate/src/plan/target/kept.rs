@@ -2,17 +2,22 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use super::optimize::estimate;
 use super::report::Blocker;
 use super::round::Nodes;
 use crate::cluster::Cluster;
 use crate::fresh::price::{NoReplacement, replace, replace_with_gate};
 use crate::ids::NodeId;
 use crate::plan::budget::{BudgetQuery, EMPTY, Horizon, UNDERUTILIZED};
+use crate::plan::candidates::Candidate;
 use crate::plan::command::Refusal;
-use crate::plan::{Command, PlanContext, PlanOptions, describe};
+use crate::plan::{Command, MinSavings, PlanContext, PlanOptions, describe};
 use crate::reason::Reason;
 use crate::simulation::{Fit, Simulator};
 use crate::wording::decimal;
+
+/// The number of blockers whose savings are estimated.
+const MAX_ESTIMATES: usize = 10;
 
 /// Why a node remains.
 #[derive(Clone, Debug)]
@@ -43,7 +48,13 @@ pub(super) fn all(cluster: &Cluster, why: &str) -> Remaining {
 }
 
 /// Explains the nodes of the final cluster. After a timeout, nothing more is simulated.
-pub(super) fn explain(cluster: &Cluster, options: &PlanOptions, has_steps: bool, is_finished: bool) -> Remaining {
+pub(super) fn explain(
+    cluster: &Cluster,
+    options: &PlanOptions,
+    has_steps: bool,
+    has_time: &mut dyn FnMut() -> bool,
+) -> Remaining {
+    let is_finished = has_time();
     let nodes = Nodes::of(cluster, options);
     let mut simulator = Simulator::new(cluster);
     simulator.set_limits(options.placement_limits());
@@ -66,7 +77,15 @@ pub(super) fn explain(cluster: &Cluster, options: &PlanOptions, has_steps: bool,
                 // The pod may only arrive on the node in a step.
                 let prefix = if has_steps { "after the last step, " } else { "" };
                 let obstacle = obstacle.map(|why| Kept { message: format!("{prefix}{}", why.message), ..why });
-                let worthless = || Kept::new(Reason::NotCheaper, "removing the node would save nothing");
+                let worthless = || match options.min_savings {
+                    minimum if minimum == MinSavings::default() => {
+                        Kept::new(Reason::NotCheaper, "removing the node would save nothing")
+                    }
+                    minimum => Kept::new(
+                        Reason::NotCheaper,
+                        &format!("removing the node would save less than the minimum savings of {minimum}"),
+                    ),
+                };
                 match (obstacle, exhausted_limit(&context, index)) {
                     // Lowering the minimum size would not be enough.
                     (Some(_), Some(limit)) if limit.reason == Reason::MinSize => Kept { fix: None, ..limit },
@@ -79,7 +98,7 @@ pub(super) fn explain(cluster: &Cluster, options: &PlanOptions, has_steps: bool,
         }
     }
     kept.sort_by_key(|(id, _)| cluster.node_name(*id));
-    let blockers = blockers(cluster, &kept);
+    let blockers = blockers(cluster, options, &kept, has_time);
     Remaining { nodes: kept.into_iter().map(|(id, why)| (cluster.node_name(id).to_owned(), why)).collect(), blockers }
 }
 
@@ -139,7 +158,12 @@ pub(super) fn obstacle(context: &PlanContext<'_>, simulator: &mut Simulator<'_>,
 }
 
 /// Groups the nodes by fix, most expensive group first.
-fn blockers(cluster: &Cluster, kept: &[(NodeId, Kept)]) -> Vec<Blocker> {
+fn blockers(
+    cluster: &Cluster,
+    options: &PlanOptions,
+    kept: &[(NodeId, Kept)],
+    has_time: &mut dyn FnMut() -> bool,
+) -> Vec<Blocker> {
     let mut groups: BTreeMap<(Reason, &str), (&Kept, Vec<NodeId>)> = BTreeMap::new();
     for (id, why) in kept {
         if let Some(fix) = &why.fix {
@@ -149,10 +173,22 @@ fn blockers(cluster: &Cluster, kept: &[(NodeId, Kept)]) -> Vec<Blocker> {
     let cost = |nodes: &[NodeId]| nodes.iter().filter_map(|node| cluster.nodes[*node].price).sum::<f64>();
     let mut groups: Vec<_> = groups.into_iter().collect();
     groups.sort_by(|(_, (_, one)), (_, (_, other))| cost(other).total_cmp(&cost(one)));
+    let mut estimates = 0..MAX_ESTIMATES;
+    let mut savings = |nodes: &[NodeId]| {
+        estimates.next().filter(|_| has_time())?;
+        let candidates = nodes.iter().filter(|node| cluster.nodes[**node].pool.is_some());
+        let (empty, in_use): (Vec<Candidate>, Vec<Candidate>) = candidates
+            .map(|node| Candidate::new(cluster, *node))
+            .partition(|one| !cluster.nodes[one.node].pods.iter().any(|pod| cluster.pods[*pod].is_movable));
+        let savings =
+            empty.iter().filter_map(|one| one.price).sum::<f64>() + estimate(cluster, options, &in_use, has_time);
+        (savings > 0.0).then(|| decimal(savings))
+    };
     let blocker = |((reason, fix), (first, nodes)): ((Reason, &str), (&Kept, Vec<NodeId>))| Blocker {
         reason,
         nodes: nodes.iter().map(|node| cluster.node_name(*node).to_owned()).collect(),
         cost_per_hour: decimal(cost(&nodes)),
+        savings_per_hour: savings(&nodes),
         message: first.message.clone(),
         fix: fix.to_owned(),
     };

@@ -6,16 +6,13 @@ use std::sync::Arc;
 use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
 
 use super::report::{NewNodeReport, Step};
-use super::round::Removal;
+use super::round::{NewNode, Removal, To};
 use crate::builder::{Changes, Launch};
 use crate::cluster::Cluster;
 use crate::cluster::offers::Offer;
 use crate::cluster::requirement::Requirement;
 use crate::fresh::output::new_node_name;
-use crate::fresh::price::Replacement;
-use crate::ids::NodeId;
 use crate::plan::report::Move;
-use crate::simulation::Place;
 use crate::wording::decimal;
 
 /// The maximum number of instance types that a new node lists.
@@ -34,19 +31,28 @@ pub(super) struct Steps {
 impl Steps {
     /// Adds the steps of a round, and returns their changes to the cluster.
     pub(super) fn add(&mut self, cluster: &Cluster, round: &[Vec<Removal>]) -> Changes {
-        let mut changes = Changes::default();
+        let (mut changes, mut names) = (Changes::default(), Vec::new());
         for removals in round {
             let (mut nodes, mut new_nodes, mut moves, mut savings) = (Vec::new(), Vec::new(), Vec::new(), 0.0);
             for removal in removals {
-                let replacement = removal.replacement.as_ref();
-                let launch =
-                    replacement.and_then(|(node, overheads)| self.launch(cluster, &removal.nodes, node, overheads));
+                let first_new = names.len();
+                for new_node in &removal.new_nodes {
+                    let launch = self.launch(cluster, new_node);
+                    names.push(launch.as_ref().map(|(launch, _)| launch.name.clone()).unwrap_or_default());
+                    if let Some((launch, report)) = launch {
+                        savings -= launch.price;
+                        changes.launched.push(launch);
+                        new_nodes.push(report);
+                    }
+                }
                 for (pod, place) in &removal.moves {
-                    let to = match place {
-                        Place::Node(node) => cluster.node_name(*node).to_owned(),
-                        Place::NewNode => launch.as_ref().map(|(launch, _)| launch.name.clone()).unwrap_or_default(),
+                    let to = match *place {
+                        To::Node(node) => cluster.node_name(node).to_owned(),
+                        To::NewNode(number) => names[number].clone(),
                     };
-                    self.filled_later.extend((*place != Place::NewNode).then(|| to.clone()));
+                    if !matches!(*place, To::NewNode(number) if number >= first_new) {
+                        self.filled_later.insert(to.clone());
+                    }
                     let from = cluster.pods[*pod].node.map_or("", |node| cluster.node_name(node)).to_owned();
                     moves.push(Move { pod: cluster.pod_name(*pod), from, to: to.clone() });
                     changes.moved.push((*pod, to));
@@ -54,17 +60,19 @@ impl Steps {
                 savings += removal.nodes.iter().filter_map(|node| cluster.nodes[*node].price).sum::<f64>();
                 nodes.extend(removal.nodes.iter().map(|node| cluster.node_name(*node).to_owned()));
                 changes.removed.extend(&removal.nodes);
-                if let Some((launch, report)) = launch {
-                    savings -= launch.price;
-                    changes.launched.push(launch);
-                    new_nodes.push(report);
-                }
             }
             nodes.sort_unstable();
             moves.sort_by(|one: &Move, other| (&one.from, &one.pod).cmp(&(&other.from, &other.pod)));
             self.list.push(Step { nodes, new_nodes, moves, savings_per_hour: decimal(savings) });
         }
         changes
+    }
+
+    /// Returns the changes that launch these nodes after the steps so far, or `None` if one of them has no offer.
+    pub(super) fn preview(&self, cluster: &Cluster, nodes: &[NewNode]) -> Option<Changes> {
+        let mut steps = Self { launched: self.launched.clone(), ..Self::default() };
+        let launched = nodes.iter().map(|node| Some(steps.launch(cluster, node)?.0)).collect::<Option<_>>()?;
+        Some(Changes { launched, ..Changes::default() })
     }
 
     pub(super) fn finish(mut self) -> Vec<Step> {
@@ -78,13 +86,8 @@ impl Steps {
 
     /// Chooses the cheapest offer of the cheapest type, preferably in the zone of a removed node. Later steps are
     /// simulated with that zone, so the report lists no other.
-    fn launch(
-        &mut self,
-        cluster: &Cluster,
-        removed: &[NodeId],
-        replacement: &Replacement,
-        overheads: &[(u32, u32)],
-    ) -> Option<(Launch, NewNodeReport)> {
+    fn launch(&mut self, cluster: &Cluster, node: &NewNode) -> Option<(Launch, NewNodeReport)> {
+        let NewNode { replacement, overheads, replaces: removed } = node;
         let (names, type_id) = (&cluster.names, *replacement.types.first()?);
         let template = &cluster.offers.templates[replacement.template as usize];
         let instance_type = &cluster.offers.types[type_id as usize];
@@ -104,6 +107,13 @@ impl Steps {
         let mut labels: BTreeMap<String, String> =
             listed.filter_map(|(key, values)| Some((cluster.text(key).to_owned(), values.any_value(names)?))).collect();
         labels.insert(INSTANCE_TYPE.to_owned(), cluster.text(instance_type.name).to_owned());
+        // The kubelet and CSI drivers add other keys for the same values, which volumes select.
+        let similar = &cluster.nodes[*removed.first()?];
+        for (alias, key) in cluster.offers.normalized.iter().filter(|(alias, _)| similar.label(**alias).is_some()) {
+            if let Some(value) = labels.get(cluster.text(*key)).cloned() {
+                labels.insert(cluster.text(*alias).to_owned(), value);
+            }
+        }
         let mut placement = replacement.requirements.clone();
         for key in [ZONE, CAPACITY_TYPE] {
             if let Some((key, value)) = names.find(key).zip(labels.get(key).and_then(|value| names.find(value))) {

@@ -34,6 +34,10 @@ pub struct Target {
     pub nodes: Change<usize>,
     /// Hourly cost of the worker nodes, as a decimal number.
     pub cost_per_hour: Change<String>,
+    /// Hourly cost that no cluster of the known instance types is below, as a decimal number. It ignores disruption
+    /// budgets, placement rules and that pods cannot be divided. Omitted if the input cannot be planned.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lower_bound_per_hour: Option<String>,
     /// Number of pod evictions in all steps.
     pub pod_moves: usize,
     /// Steps in execution order. Each is valid after the earlier ones, and fits within the disruption budgets.
@@ -90,6 +94,10 @@ pub struct Blocker {
     pub nodes: Vec<String>,
     /// Hourly cost of those nodes, as a decimal number.
     pub cost_per_hour: String,
+    /// Estimated further hourly savings if those nodes could be removed, as a decimal number. Only computed for the ten
+    /// most expensive blockers, and omitted if no savings were found.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub savings_per_hour: Option<String>,
     /// Human-readable root cause.
     pub message: String,
     /// Change that removes the blocker.

@@ -8,7 +8,7 @@ use crate::ids::{NodeId, PodId};
 use crate::node_set::NodeSet;
 use crate::plan::budget::{BudgetQuery, Budgets, EMPTY, Horizon, RemainingBudget, UNDERUTILIZED};
 use crate::plan::candidates::{self, Candidate, Candidates, ExclusionReason};
-use crate::plan::{Command, PlanContext, PlanOptions, Search, choose, lanes, search};
+use crate::plan::{Command, MinSavings, PlanContext, PlanOptions, Search, choose, lanes, search};
 use crate::reason::Reason;
 use crate::simulation::{Place, Simulator};
 
@@ -19,9 +19,6 @@ const LARGE: usize = 50;
 /// In a large cluster, sets are searched only while a search saves at least this share of the candidates' cost.
 const MIN_SHARE_FOR_SETS: f64 = 0.02;
 
-/// Smaller savings are printed as 0.
-const MIN_SAVINGS: f64 = 0.000_05;
-
 /// What the remaining rounds try.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Effort {
@@ -29,13 +26,29 @@ pub(super) enum Effort {
     SingleNodes,
 }
 
-/// Nodes whose pods fit on the other nodes and at most one new node.
+/// Nodes whose pods fit on the other nodes and on new nodes.
 #[derive(Debug)]
 pub(super) struct Removal {
     pub(super) nodes: Vec<NodeId>,
-    pub(super) moves: Vec<(PodId, Place)>,
-    /// The new node, with each of its possible instance types and their DaemonSet overheads.
-    pub(super) replacement: Option<(Replacement, Vec<(u32, u32)>)>,
+    pub(super) moves: Vec<(PodId, To)>,
+    pub(super) new_nodes: Vec<NewNode>,
+}
+
+/// The destination of a pod.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum To {
+    Node(NodeId),
+    /// The new nodes of a round are numbered consecutively.
+    NewNode(usize),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct NewNode {
+    pub(super) replacement: Replacement,
+    /// Each possible instance type with its DaemonSet overhead.
+    pub(super) overheads: Vec<(u32, u32)>,
+    /// The nodes whose pods it receives.
+    pub(super) replaces: Vec<NodeId>,
 }
 
 /// The nodes of a cluster, by what the target can do with them.
@@ -65,9 +78,6 @@ impl Nodes {
                 nodes.empty.push(Candidate::new(cluster, id));
             }
         }
-        let is_worker = |candidate: &Candidate| super::is_worker(&cluster.nodes[candidate.node]);
-        nodes.in_use.retain(is_worker);
-        nodes.empty.retain(is_worker);
         // If a minimum size keeps some empty nodes, the cheapest healthy ones remain.
         let key = |candidate: &Candidate| {
             (cluster.nodes[candidate.node].health.is_not_ready, candidate.price.unwrap_or_default())
@@ -77,36 +87,42 @@ impl Nodes {
     }
 }
 
-/// Returns the next steps, each as a list of removals. Empty nodes are removed before any pod is moved.
-pub(super) fn next(
+/// Returns steps that remove empty nodes, each as a list of removals.
+pub(super) fn remove_empty(cluster: &Cluster, options: &PlanOptions, empty: &[Candidate]) -> Vec<Vec<Removal>> {
+    let query = BudgetQuery { cluster, options, reason: EMPTY, horizon: Horizon::Eventually };
+    let context = PlanContext::for_budgets(query, empty);
+    let mut round = Round::new(&context, query);
+    for (index, candidate) in empty.iter().enumerate() {
+        if round.saves_enough(&[index], candidate.price) && round.reserve(&[index]) {
+            round.push(Removal { nodes: vec![candidate.node], moves: Vec::new(), new_nodes: Vec::new() });
+        }
+    }
+    round.steps
+}
+
+/// Returns steps that consist of commands, each of which has at most one new node.
+pub(super) fn commands(
     cluster: &Cluster,
     options: &PlanOptions,
+    candidates: &[Candidate],
     effort: &mut Effort,
     has_time: &mut dyn FnMut() -> bool,
 ) -> Vec<Vec<Removal>> {
-    let nodes = Nodes::of(cluster, options);
-    let query = |reason| BudgetQuery { cluster, options, reason, horizon: Horizon::Eventually };
-    let context = PlanContext::for_budgets(query(EMPTY), &nodes.empty);
-    let mut round = Round::new(&context, query(EMPTY));
-    for (index, candidate) in nodes.empty.iter().enumerate() {
-        if candidate.price.is_some_and(|price| price >= MIN_SAVINGS) && round.reserve(&[index]) {
-            round.push(Removal { nodes: vec![candidate.node], moves: Vec::new(), replacement: None });
-        }
-    }
-    if !round.steps.is_empty() {
-        return round.steps;
-    }
-    let context = PlanContext::for_budgets(query(UNDERUTILIZED), &nodes.in_use);
-    let mut round = Round::new(&context, query(UNDERUTILIZED));
+    let query = BudgetQuery { cluster, options, reason: UNDERUTILIZED, horizon: Horizon::Eventually };
+    let context = PlanContext::for_budgets(query, candidates);
+    let mut round = Round::new(&context, query);
     let mut simulator = Simulator::new(cluster);
     simulator.set_limits(options.placement_limits());
-    let is_large = nodes.in_use.len() > LARGE && options.search == Search::Full;
+    let is_large = candidates.len() > LARGE && options.search == Search::Full;
     if *effort == Effort::Sets || !is_large {
         let saved = round.add_best_sets(&mut simulator, has_time);
-        let cost: f64 = nodes.in_use.iter().filter_map(|candidate| candidate.price).sum();
+        let cost: f64 = candidates.iter().filter_map(|candidate| candidate.price).sum();
         *effort = if saved < cost * MIN_SHARE_FOR_SETS { Effort::SingleNodes } else { Effort::Sets };
     }
-    if is_large {
+    // The best set can save too little although a single node saves enough.
+    if is_large
+        || (round.steps.is_empty() && options.search == Search::Full && options.min_savings != MinSavings::default())
+    {
         round.add_single_nodes(&mut simulator, false, has_time);
         // Replacing single nodes comes last, because later rounds could have merged them.
         if *effort == Effort::SingleNodes {
@@ -130,13 +146,31 @@ struct Round<'a> {
     changed: NodeSet,
     /// The templates with limits from which a node was launched. Limits are only checked for one node.
     limited_templates: Vec<u32>,
+    launched: usize,
 }
 
 impl<'a> Round<'a> {
     fn new(context: &'a PlanContext<'a>, query: BudgetQuery<'a>) -> Self {
         let (none, remaining) = (context.cluster.selection.none(), context.budgets.remaining());
         let (steps, limited_templates) = (Vec::new(), Vec::new());
-        Self { context, query, steps, remaining, next: None, removed: none.clone(), changed: none, limited_templates }
+        Self {
+            context,
+            query,
+            steps,
+            remaining,
+            next: None,
+            removed: none.clone(),
+            changed: none,
+            limited_templates,
+            launched: 0,
+        }
+    }
+
+    fn saves_enough(&self, set: &[usize], savings: Option<f64>) -> bool {
+        let options = self.context.options;
+        // Karpenter has no minimum.
+        let minimum = if options.search == Search::Prefixes { MinSavings::default() } else { options.min_savings };
+        savings.zip(self.context.price(set)).is_some_and(|(savings, price)| minimum.is_met(savings, price))
     }
 
     /// Charges the candidates to the budgets of the last step, or otherwise of a new step. Returns false if the budgets
@@ -165,12 +199,13 @@ impl<'a> Round<'a> {
             self.changed.insert(*node);
         }
         for (_, place) in &removal.moves {
-            if let Place::Node(node) = place {
+            if let To::Node(node) = place {
                 self.changed.insert(*node);
             }
         }
         let templates = &self.context.cluster.offers.templates;
-        let template = removal.replacement.as_ref().map(|(replacement, _)| replacement.template);
+        let template = removal.new_nodes.first().map(|node| node.replacement.template);
+        self.launched += removal.new_nodes.len();
         self.limited_templates.extend(template.filter(|template| templates[*template as usize].has_limits()));
         self.steps.last_mut().into_iter().zip([removal]).for_each(|(step, removal)| step.push(removal));
     }
@@ -178,7 +213,7 @@ impl<'a> Round<'a> {
     /// Adds a command that is valid after the earlier ones, if it saves money and the budgets allow it.
     fn add(&mut self, simulator: &mut Simulator<'_>, command: Command) -> bool {
         let may_exceed_limits = |replacement: &Replacement| self.limited_templates.contains(&replacement.template);
-        if command.savings.is_none_or(|savings| savings < MIN_SAVINGS)
+        if !self.saves_enough(&command.set, command.savings)
             || command.replacement.as_ref().is_some_and(may_exceed_limits)
             || !self.reserve(&command.set)
         {
@@ -186,8 +221,12 @@ impl<'a> Round<'a> {
         }
         let nodes = command.nodes(self.context);
         simulator.commit(&nodes, &command.fit);
-        let replacement = command.replacement.zip(command.fit.new_node.map(|node| node.types));
-        self.push(Removal { nodes, moves: command.fit.moves, replacement });
+        let new_node = command.replacement.zip(command.fit.new_node);
+        let new_node =
+            new_node.map(|(replacement, node)| NewNode { replacement, overheads: node.types, replaces: nodes.clone() });
+        let to = |place| if let Place::Node(node) = place { To::Node(node) } else { To::NewNode(self.launched) };
+        let moves = command.fit.moves.into_iter().map(|(pod, place)| (pod, to(place))).collect();
+        self.push(Removal { nodes, moves, new_nodes: new_node.into_iter().collect() });
         true
     }
 

@@ -1,3 +1,5 @@
+mod exhaustive;
+
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;

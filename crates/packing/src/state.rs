@@ -1,0 +1,392 @@
+//! A solution that is being modified, with an undo log.
+//!
+//! A *bin* is an existing or a new node. The first bins are the existing nodes. A bin is *open* if it is part of the
+//! final cluster. Pods only move from closed bins to open ones, so resources that fit at the end fit after every step.
+
+use std::ops::Range;
+
+use crate::amounts::{Amounts, Units};
+use crate::problem::Problem;
+use crate::zones::ZoneCounts;
+
+/// Smaller savings are printed as 0.
+const MIN_SAVINGS: f64 = 0.000_1;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Bin {
+    pub(crate) site: usize,
+    pub(crate) price: f64,
+    pub(crate) free: Amounts,
+    /// The free resources, plus the requests of all pods that can move.
+    pub(crate) size: Amounts,
+    /// The step that removes an existing node, or that launches a new one.
+    pub(crate) step: Option<usize>,
+    /// For a new node, its offer in the family.
+    offer: usize,
+    /// The pods that move to the bin.
+    pub(crate) arrivals: Vec<usize>,
+    /// The pod counts of the groups in which each node is a domain.
+    counts: Vec<(usize, i32)>,
+    /// The index in `State::open` or `State::removed`.
+    position: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Pod {
+    pub(crate) class: usize,
+    pub(crate) origin: usize,
+    pub(crate) destination: Option<usize>,
+}
+
+/// A new node's family, offer and step.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Launch {
+    pub(crate) family: usize,
+    pub(crate) offer: usize,
+    pub(crate) step: usize,
+}
+
+/// A previous value.
+#[derive(Clone, Copy, Debug)]
+enum Undo {
+    Destination(usize, Option<usize>),
+    Removal(usize, Option<usize>),
+    Launch(usize, Option<Launch>),
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct StepTotals {
+    savings: f64,
+    nodes: i32,
+}
+
+#[derive(Debug)]
+pub(crate) struct State<'a> {
+    pub(crate) problem: &'a Problem,
+    /// Indexed by class.
+    pub(crate) requests: Vec<Amounts>,
+    /// Indexed by family and offer.
+    pub(crate) offer_sizes: Vec<Vec<Amounts>>,
+    pub(crate) bins: Vec<Bin>,
+    pub(crate) pods: Vec<Pod>,
+    /// The index of each existing node's first pod, followed by the number of pods.
+    first_pods: Vec<usize>,
+    pub(crate) open: Vec<usize>,
+    /// The existing nodes that are removed.
+    pub(crate) removed: Vec<usize>,
+    /// Bins that can be reused for new nodes.
+    unused: Vec<usize>,
+    /// The change in hourly cost, including the cost of the moves.
+    pub(crate) cost: f64,
+    steps: Vec<StepTotals>,
+    /// What each budget still allows in each step.
+    budgets: Vec<Vec<u32>>,
+    quotas: Vec<i64>,
+    zones: Vec<ZoneCounts>,
+    scratch: Vec<i32>,
+    log: Vec<Undo>,
+}
+
+impl<'a> State<'a> {
+    pub(crate) fn new(problem: &'a Problem) -> Self {
+        let units = Units::new(problem);
+        let requests: Vec<Amounts> = problem.classes.iter().map(|class| units.requests(&class.requests)).collect();
+        let (mut bins, mut pods, mut first_pods) = (Vec::new(), Vec::new(), vec![0]);
+        for (site, node) in problem.nodes.iter().enumerate() {
+            let free = units.free(&node.free);
+            let size = node.pods.iter().fold(free, |size, class| size + requests[*class]);
+            bins.push(Bin { site, price: node.price, free, size, position: site, ..Bin::default() });
+            pods.extend(node.pods.iter().map(|class| Pod { class: *class, origin: site, destination: None }));
+            first_pods.push(pods.len());
+        }
+        let mut zones = Vec::new();
+        for (index, group) in problem.groups.iter().enumerate() {
+            zones.push(ZoneCounts::new(group, group.topology.map_or(0, |one| problem.topologies[one].domain_count)));
+            for (node, count) in group.counts.iter().filter(|_| group.topology.is_none()) {
+                bins[*node].counts.push((index, *count));
+            }
+        }
+        let step_count = problem.budgets.iter().map(|budget| budget.per_step.len()).max().unwrap_or_default().max(1);
+        let budgets = problem.budgets.iter().map(|budget| {
+            let mut per_step = budget.per_step.clone();
+            per_step.resize(step_count, per_step.last().copied().unwrap_or_default());
+            per_step
+        });
+        let offer_sizes =
+            problem.families.iter().map(|family| family.offers.iter().map(|offer| units.free(&offer.free)).collect());
+        Self {
+            problem,
+            requests,
+            offer_sizes: offer_sizes.collect(),
+            open: (0..bins.len()).collect(),
+            bins,
+            pods,
+            first_pods,
+            removed: Vec::new(),
+            unused: Vec::new(),
+            cost: 0.0,
+            steps: vec![StepTotals::default(); step_count],
+            budgets: budgets.collect(),
+            quotas: problem.quotas.clone(),
+            zones,
+            scratch: Vec::new(),
+            log: Vec::new(),
+        }
+    }
+
+    pub(crate) fn is_new(&self, bin: usize) -> bool {
+        bin >= self.problem.nodes.len()
+    }
+
+    pub(crate) fn is_open(&self, bin: usize) -> bool {
+        self.bins[bin].step.is_some() == self.is_new(bin)
+    }
+
+    pub(crate) fn step_count(&self) -> usize {
+        self.steps.len()
+    }
+
+    /// Returns the pods that run on a node now. A new node has none.
+    pub(crate) fn pods_of(&self, node: usize) -> Range<usize> {
+        self.first_pods.get(node..node + 2).map_or(0..0, |ends| ends[0]..ends[1])
+    }
+
+    /// Returns the step in which a pod of a removed node moves.
+    pub(crate) fn step_of(&self, pod: usize) -> usize {
+        self.bins[self.pods[pod].origin].step.unwrap_or_default()
+    }
+
+    /// Returns the most that another new node can cost in a step.
+    pub(crate) fn max_price(&self, step: usize) -> f64 {
+        self.steps[step].savings - MIN_SAVINGS
+    }
+
+    pub(crate) fn budgets_allow(&self, node: usize, step: usize) -> bool {
+        self.problem.nodes[node].budgets.iter().all(|budget| self.budgets[*budget][step] > 0)
+    }
+
+    pub(crate) fn quotas_allow(&self, changes: &[(usize, i64)]) -> bool {
+        changes.iter().all(|(quota, change)| *change >= 0 || self.quotas[*quota].saturating_add(*change) >= 0)
+    }
+
+    pub(crate) fn site_accepts(&self, site: usize, class: usize) -> bool {
+        self.problem.site_sets[self.problem.classes[class].sites][site / 64] & (1 << (site % 64)) != 0
+    }
+
+    /// Returns whether the groups allow a pod at a site. `bin` is `None` for a node that is not launched yet.
+    pub(crate) fn rules_allow(&mut self, class: usize, step: usize, site: usize, bin: Option<usize>) -> bool {
+        let (problem, class) = (self.problem, &self.problem.classes[class]);
+        class.obeys.iter().all(|index| {
+            let (group, counts_itself) = (&problem.groups[*index], class.counted_in.contains(index));
+            match group.topology {
+                Some(topology) => problem.topologies[topology].domains[site]
+                    .is_some_and(|domain| self.zones[*index].allows(step, domain, counts_itself, &mut self.scratch)),
+                None => {
+                    let count = bin.and_then(|bin| self.bins[bin].counts.iter().find(|(other, _)| other == index));
+                    count.map_or(0, |(_, count)| *count) <= group.rule.max_others(0, counts_itself)
+                }
+            }
+        })
+    }
+
+    pub(crate) fn set_destination(&mut self, pod: usize, destination: Option<usize>) {
+        self.log.push(Undo::Destination(pod, self.pods[pod].destination));
+        self.apply_destination(pod, destination);
+    }
+
+    /// Removes or keeps an existing node. Its pods must have no destination.
+    pub(crate) fn set_removal(&mut self, node: usize, step: Option<usize>) {
+        self.log.push(Undo::Removal(node, self.bins[node].step));
+        self.apply_removal(node, step);
+    }
+
+    pub(crate) fn launch(&mut self, launch: Launch) -> usize {
+        let bin = self.unused.last().copied().unwrap_or_else(|| {
+            self.bins.push(Bin::default());
+            self.bins.len() - 1
+        });
+        self.set_launch(bin, Some(launch));
+        bin
+    }
+
+    pub(crate) fn launch_of(&self, bin: usize) -> Option<Launch> {
+        let Bin { site, offer, step, .. } = self.bins[bin];
+        Some(Launch { family: site.checked_sub(self.problem.nodes.len())?, offer, step: step? })
+    }
+
+    /// Changes a new node, or cancels it if it is empty.
+    pub(crate) fn set_launch(&mut self, bin: usize, launch: Option<Launch>) {
+        self.log.push(Undo::Launch(bin, self.launch_of(bin)));
+        self.apply_launch(bin, launch);
+    }
+
+    /// Returns a position in the undo log.
+    pub(crate) fn checkpoint(&self) -> usize {
+        self.log.len()
+    }
+
+    /// Discards the undo log.
+    pub(crate) fn commit(&mut self) {
+        self.log.clear();
+    }
+
+    pub(crate) fn undo(&mut self, checkpoint: usize) {
+        while self.log.len() > checkpoint {
+            match self.log.pop() {
+                Some(Undo::Destination(pod, destination)) => self.apply_destination(pod, destination),
+                Some(Undo::Removal(node, step)) => self.apply_removal(node, step),
+                Some(Undo::Launch(bin, launch)) => self.apply_launch(bin, launch),
+                None => {}
+            }
+        }
+    }
+
+    /// Lists the bins that changed since a checkpoint.
+    pub(crate) fn changed_bins(&self, checkpoint: usize, bins: &mut Vec<usize>) {
+        bins.clear();
+        for undo in &self.log[checkpoint..] {
+            let bin = match *undo {
+                Undo::Destination(pod, previous) => previous.or(self.pods[pod].destination),
+                Undo::Removal(bin, _) | Undo::Launch(bin, _) => Some(bin),
+            };
+            bins.extend(bin.filter(|bin| bins.last() != Some(bin)));
+        }
+        bins.sort_unstable();
+        bins.dedup();
+    }
+
+    /// Returns whether the steps, quotas and groups that changed since a checkpoint are valid.
+    pub(crate) fn is_valid_since(&mut self, checkpoint: usize) -> bool {
+        let saves =
+            |step: Option<usize>| step.is_none_or(|step| self.steps[step].nodes == 0 || self.max_price(step) > -1e-9);
+        let mut groups: Vec<usize> = Vec::new();
+        let all_steps_save = self.log[checkpoint..].iter().all(|undo| match *undo {
+            Undo::Destination(pod, _) => {
+                let class = &self.problem.classes[self.pods[pod].class];
+                groups.extend(class.counted_in.iter().chain(&class.obeys));
+                true
+            }
+            Undo::Removal(bin, step) => {
+                groups
+                    .extend(self.problem.nodes[bin].pods.iter().flat_map(|one| &self.problem.classes[*one].counted_in));
+                saves(step) && saves(self.bins[bin].step)
+            }
+            Undo::Launch(bin, _) => saves(self.bins[bin].step),
+        });
+        groups.sort_unstable();
+        groups.dedup();
+        // A pool that already exceeds its limit can still lose nodes.
+        let is_within = |(left, initial): (&i64, &i64)| *left >= 0.min(*initial);
+        all_steps_save
+            && self.quotas.iter().zip(&self.problem.quotas).all(is_within)
+            && groups.into_iter().all(|group| self.zones[group].is_valid(&mut self.scratch))
+    }
+
+    fn apply_destination(&mut self, pod: usize, destination: Option<usize>) {
+        let requests = self.requests[self.pods[pod].class];
+        if let Some(previous) = std::mem::replace(&mut self.pods[pod].destination, destination) {
+            let bin = &mut self.bins[previous];
+            bin.free = bin.free + requests;
+            if let Some(index) = bin.arrivals.iter().rposition(|other| *other == pod) {
+                bin.arrivals.swap_remove(index);
+            }
+            self.count_arrival(pod, previous, -1);
+        }
+        if let Some(destination) = destination {
+            let bin = &mut self.bins[destination];
+            bin.free = bin.free - requests;
+            bin.arrivals.push(pod);
+            self.count_arrival(pod, destination, 1);
+        }
+    }
+
+    fn count_arrival(&mut self, pod: usize, bin: usize, delta: i32) {
+        let class = &self.problem.classes[self.pods[pod].class];
+        for group in &class.counted_in {
+            if self.problem.groups[*group].topology.is_none() {
+                let counts = &mut self.bins[bin].counts;
+                match counts.iter().position(|(other, _)| other == group) {
+                    Some(index) if counts[index].1 + delta == 0 => drop(counts.swap_remove(index)),
+                    Some(index) => counts[index].1 += delta,
+                    None => counts.push((*group, delta)),
+                }
+            } else if let Some(domain) = self.domain(*group, bin) {
+                let step = self.step_of(pod);
+                self.zones[*group].add_count(step, domain, delta);
+            }
+        }
+        for group in &class.obeys {
+            if let Some(domain) = self.domain(*group, bin) {
+                let step = self.step_of(pod);
+                self.zones[*group].add_arrival(step, domain, class.counted_in.contains(group), delta);
+            }
+        }
+    }
+
+    fn domain(&self, group: usize, bin: usize) -> Option<usize> {
+        self.problem.topologies[self.problem.groups[group].topology?].domains[self.bins[bin].site]
+    }
+
+    fn apply_removal(&mut self, index: usize, step: Option<usize>) {
+        let (node, previous) = (&self.problem.nodes[index], std::mem::replace(&mut self.bins[index].step, step));
+        for (step, sign) in [(previous, -1), (step, 1)] {
+            let Some(step) = step else { continue };
+            self.charge(step, -node.price, &node.quota_changes, sign);
+            self.cost += f64::from(sign) * self.problem.move_cost * node.pods.len() as f64;
+            for budget in &node.budgets {
+                self.budgets[*budget][step] = self.budgets[*budget][step].saturating_add_signed(-sign);
+            }
+            for group in node.pods.iter().flat_map(|class| &self.problem.classes[*class].counted_in) {
+                if let Some(domain) = self.domain(*group, index) {
+                    self.zones[*group].add_count(step, domain, -sign);
+                }
+            }
+        }
+        match (previous, step) {
+            (None, Some(_)) => transfer(&mut self.bins, index, &mut self.open, &mut self.removed),
+            (Some(_), None) => transfer(&mut self.bins, index, &mut self.removed, &mut self.open),
+            _ => {}
+        }
+    }
+
+    fn apply_launch(&mut self, index: usize, launch: Option<Launch>) {
+        let (problem, previous) = (self.problem, self.launch_of(index));
+        for (launch, sign) in [(previous, -1), (launch, 1)] {
+            let Some(Launch { family, offer, step }) = launch else { continue };
+            let (size, details) = (self.offer_sizes[family][offer], &problem.families[family].offers[offer]);
+            self.charge(step, details.price, &details.quota_changes, sign);
+            let bin = &mut self.bins[index];
+            bin.free = bin.free + size.scaled(sign as f32);
+            (bin.site, bin.offer, bin.size, bin.price) = (problem.nodes.len() + family, offer, size, details.price);
+        }
+        self.bins[index].step = launch.map(|launch| launch.step);
+        match (previous, launch) {
+            (None, Some(_)) => transfer(&mut self.bins, index, &mut self.unused, &mut self.open),
+            (Some(_), None) => transfer(&mut self.bins, index, &mut self.open, &mut self.unused),
+            _ => {}
+        }
+    }
+
+    /// Adds a removal or a launch to the totals, or with a `sign` of -1 subtracts it.
+    fn charge(&mut self, step: usize, cost: f64, quota_changes: &[(usize, i64)], sign: i32) {
+        self.cost += f64::from(sign) * cost;
+        self.steps[step].savings -= f64::from(sign) * cost;
+        self.steps[step].nodes += sign;
+        for (quota, change) in quota_changes {
+            self.quotas[*quota] = self.quotas[*quota].saturating_add(i64::from(sign) * change);
+        }
+    }
+}
+
+/// Moves a bin between two lists. A bin that was just created is in no list yet.
+fn transfer(bins: &mut [Bin], bin: usize, from: &mut Vec<usize>, to: &mut Vec<usize>) {
+    let position = bins[bin].position;
+    if from.get(position) == Some(&bin) {
+        from.swap_remove(position);
+        if let Some(moved) = from.get(position) {
+            bins[*moved].position = position;
+        }
+    }
+    bins[bin].position = to.len();
+    to.push(bin);
+}
