@@ -95,6 +95,12 @@ spec:
                     reason:
                       description: Machine-readable reason, such as `PodDisruptionBudget`.
                       type: string
+                    savingsPerHour:
+                      description: |-
+                        Estimated further hourly savings if those nodes could be removed, as a decimal number. Only computed for the ten
+                        most expensive blockers, and omitted if no savings were found.
+                      nullable: true
+                      type: string
                   required:
                   - costPerHour
                   - fix
@@ -571,23 +577,17 @@ spec:
                     minimum: 0.0
                     type: integer
                   stepMoves:
-                    description: >-
-                      Number of entries omitted from `moves` of the first step. Set only if no other
-                      step is listed.
+                    description: Number of entries omitted from `moves`, summed over the listed steps.
                     format: int64
                     minimum: 0.0
                     type: integer
                   stepNewNodes:
-                    description: >-
-                      Number of entries omitted from `newNodes` of the first step. Set only if no
-                      other step is listed.
+                    description: Number of entries omitted from `newNodes`, summed over the listed steps.
                     format: int64
                     minimum: 0.0
                     type: integer
                   stepNodes:
-                    description: >-
-                      Number of entries omitted from `nodes` of the first step. Set only if no other
-                      step is listed.
+                    description: Number of entries omitted from `nodes`, summed over the listed steps.
                     format: int64
                     minimum: 0.0
                     type: integer
@@ -761,6 +761,12 @@ spec:
                     - after
                     - now
                     type: object
+                  lowerBoundPerHour:
+                    description: |-
+                      Hourly cost that no cluster of the known instance types is below, as a decimal number. It ignores disruption
+                      budgets, placement rules and that pods cannot be divided. Omitted if the input cannot be planned.
+                    nullable: true
+                    type: string
                   nodes:
                     description: Number of worker nodes. Nodes with the verdict `Ignored` are not counted.
                     properties:
