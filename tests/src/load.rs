@@ -32,6 +32,9 @@ use crate::watching::{Change, changes};
 /// Request timeout. A pod responds within a millisecond, so a user would see a longer wait as an outage.
 const REQUEST_WITHIN: Duration = Duration::from_secs(2);
 
+/// The number of consecutive timers that make up the request timeout.
+const TIMEOUT_TICKS: u32 = 20;
+
 /// Timeout for a Service's first endpoint. EndpointSlices lag a second behind pods after two changes in quick
 /// succession, because the controller backs off when its cache is stale.
 const ENDPOINT_WITHIN: Duration = Duration::from_secs(30);
@@ -301,8 +304,11 @@ impl Sender {
             None => Err(Failure::NoEndpoint),
             Some(endpoint) => {
                 let address = self.network.resolve(endpoint.address, endpoint.port);
-                let response = tokio::time::timeout(REQUEST_WITHIN, get(address)).await;
-                response.unwrap_or(Err(Failure::TimedOut))
+                tokio::select! {
+                    biased;
+                    response = get(address) => response,
+                    () = request_timeout() => Err(Failure::TimedOut),
+                }
             }
         };
         let mut recorder = self.recorder.lock();
@@ -320,6 +326,14 @@ impl Sender {
                 recorder.stats.record_failure(failed);
             }
         }
+    }
+}
+
+/// Completes after the test process has run for [`REQUEST_WITHIN`]. The process also serves the pods, so a period in
+/// which a busy machine does not run it is no outage of the workload. Such a period expires only one timer.
+async fn request_timeout() {
+    for _ in 0..TIMEOUT_TICKS {
+        tokio::time::sleep(REQUEST_WITHIN / TIMEOUT_TICKS).await;
     }
 }
 

@@ -247,6 +247,16 @@ impl Running {
         self.process.signal(Signal::KILL);
     }
 
+    /// Sends SIGSTOP.
+    pub fn suspend(&self) {
+        self.process.signal(Signal::STOP);
+    }
+
+    /// Sends SIGCONT.
+    pub fn resume(&self) {
+        self.process.signal(Signal::CONT);
+    }
+
     /// Sends SIGINT, like Ctrl-C.
     pub fn interrupt(&self) {
         self.process.signal(Signal::INT);

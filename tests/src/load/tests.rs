@@ -41,3 +41,18 @@ fn every_failure_is_counted_under_its_reason() {
          status), between 0.0 s and 5.0 s; longest time without an answer 0.00 s"
     );
 }
+
+#[test]
+fn request_timeout_excludes_time_in_which_the_process_did_not_run() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    runtime.block_on(async {
+        let started = Instant::now();
+        request_timeout().await;
+        assert_eq!(started.elapsed(), REQUEST_WITHIN);
+
+        let mut timeout = std::pin::pin!(request_timeout());
+        assert!(futures::FutureExt::now_or_never(&mut timeout).is_none());
+        tokio::time::advance(2 * REQUEST_WITHIN).await;
+        assert!(futures::FutureExt::now_or_never(&mut timeout).is_none());
+    });
+}

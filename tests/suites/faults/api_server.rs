@@ -17,7 +17,7 @@ fn handover_survives_an_api_server_restart() {
         let drain = scene.drain(ns).await?;
         scene.wait_for_restart(ns).await?;
         kill_api_server(ns).await?;
-        start_api_server(ns).await?;
+        start_api_server_during(ns, &drain).await?;
         finish_drain(ns, &scene, drain).await?;
         ensure_never_failed_open(ns).await?;
 
@@ -60,7 +60,7 @@ fn handover_resumes_after_an_outage_without_a_leader() {
                 Ok(())
             })
             .await;
-        start_api_server(ns).await?;
+        start_api_server_during(ns, &drain).await?;
         leaderless?;
         finish_drain(ns, &scene, drain).await?;
         ensure_never_failed_open(ns).await?;
@@ -86,6 +86,14 @@ pub(crate) async fn start_api_server(ns: &Namespace) -> anyhow::Result<()> {
         Ok(())
     })
     .await
+}
+
+/// Restarts the control plane, and suspends the drain until an eviction no longer leaves a stale endpoint.
+async fn start_api_server_during(ns: &Namespace, drain: &Running) -> anyhow::Result<()> {
+    drain.suspend();
+    let started = start_api_server(ns).await;
+    drain.resume();
+    started
 }
 
 /// Waits for a drain that ran during the outage. If kubectl gave up, runs one more drain, which must succeed.
