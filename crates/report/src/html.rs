@@ -66,7 +66,7 @@ pub fn page(savings: &Savings, plan: &Plan, nodes: &[NodePicture]) -> askama::Re
         style: &style,
         style_digest: sha256(&style),
         headline: Headline::new(savings),
-        distance_to_bound: overview::distance_to_bound(&savings.target),
+        distance_to_bound: overview::distance_to_bound(savings),
         facts: summary::facts(savings, nodes),
         listed_steps: listed.iter().map(steps::Row::new).collect(),
         more_steps: (!omitted.is_empty()).then(|| overview::more_steps(omitted)),

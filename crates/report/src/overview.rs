@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
-use belay_simulate::plan::{Blocker, NodeVerdict, Savings, Step, Target, Verdict};
+use belay_simulate::plan::{Blocker, NodeVerdict, Savings, Step, Verdict};
 use belay_simulate::{PriceSource, Reason, WarningReason};
 
 use crate::money::{HOURS_PER_MONTH, monthly, parse};
@@ -62,18 +62,24 @@ impl Headline {
 }
 
 /// Compares the cost after the last step with the lower bound. Returns `None` if there is no bound.
-pub(crate) fn distance_to_bound(target: &Target) -> Option<String> {
+pub(crate) fn distance_to_bound(Savings { target, blockers, nodes, .. }: &Savings) -> Option<String> {
+    // The bound includes the price of the nodes that are not candidates.
+    let condition = if nodes.iter().any(|node| node.reason == Some(Reason::NotSearched)) {
+        " that keeps the unsearched nodes"
+    } else if blockers.is_empty() {
+        ""
+    } else {
+        " that keeps the blocked nodes"
+    };
     let bound = target.lower_bound_per_hour.as_deref().map(parse).filter(|bound| *bound > 0.0)?;
     // The tolerance prevents a rounding error from turning exactly 3% into 4%.
     let percent = ((parse(&target.cost_per_hour.after) / bound - 1.0) * 100.0 - 1e-9).ceil().max(1.0);
     if percent > MAX_DISTANCE_PERCENT {
         let bound = monthly(bound);
-        return Some(format!(
-            "No cluster of the known instance types can run these pods for less than {bound} a month."
-        ));
+        return Some(format!("No cluster{condition} costs less than {bound} a month."));
     }
     let subject = if target.steps.is_empty() { "The current cost" } else { "That" };
-    Some(format!("{subject} is within {percent:.0}% of the cheapest possible cluster."))
+    Some(format!("{subject} is within {percent:.0}% of the cheapest possible cluster{condition}."))
 }
 
 /// Formats the change in cost, such as ` (-35%)`.

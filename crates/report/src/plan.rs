@@ -25,7 +25,7 @@ fn write_headline(page: &mut Page, savings: &Savings) {
         page.problem(doubt);
     }
     page.title(&total);
-    if let Some(distance) = distance_to_bound(&savings.target) {
+    if let Some(distance) = distance_to_bound(savings) {
         page.paragraph(0, &distance);
     }
 }

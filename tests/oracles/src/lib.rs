@@ -4,6 +4,7 @@
 #![allow(clippy::missing_panics_doc, clippy::return_self_not_must_use, reason = "only tests call this code")]
 
 pub mod allocators;
+pub mod fragmented;
 pub mod karpenter;
 pub mod planned;
 pub mod snapshots;

@@ -7,9 +7,8 @@
 
 mod disruption;
 mod draw;
-mod fragmented;
 mod nodes;
-mod objects;
+pub(crate) mod objects;
 mod plain;
 mod pools;
 mod scheduling;
@@ -22,7 +21,6 @@ use belay_testing::chance::SeededRng;
 use serde::Serialize;
 use serde_json::Value;
 
-pub use fragmented::{Family, Fragmented, fragmented};
 pub use objects::{ZONE, name};
 pub use plain::grid;
 

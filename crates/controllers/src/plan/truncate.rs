@@ -10,7 +10,7 @@ use belay_api::consolidation_plan::{OmittedCounts, Published};
 /// Maximum size of a plan in bytes. It keeps the object below 256 KiB, including metadata and execution status.
 pub(super) const MAX_PLAN_BYTES: usize = 200 << 10;
 
-/// The nodes of commands and of steps can take this many times the space of another list, because deletion costs follow
+/// Steps and the nodes of commands can take this many times the space of another list, because deletion costs follow
 /// them.
 const NODES_SHARE: usize = 4;
 
@@ -100,7 +100,7 @@ impl List {
             Self::Nodes => commands(plan).map(|one| sizes(&one.nodes)).sum::<usize>().div_ceil(NODES_SHARE),
             Self::Diagnosis => sizes(&plan.diagnosis),
             Self::KeptBy => sizes(kept_by),
-            Self::Steps if can_omit_steps => sizes(steps),
+            Self::Steps if can_omit_steps => sizes(steps).div_ceil(NODES_SHARE),
             Self::Steps => 0,
             Self::StepMoves => in_steps(|step| sizes(&step.moves)),
             Self::StepNodes => in_steps(|step| sizes(&step.nodes)).div_ceil(NODES_SHARE),

@@ -52,19 +52,29 @@ fn distance_to_the_bound_is_rounded_up() {
         ("1.0300", Some("1.0000"), Some("That is within 3% of")),
         ("1.0301", Some("1.0000"), Some("That is within 4% of")),
         ("1.2500", Some("1.0000"), Some("That is within 25% of")),
-        ("1.2501", Some("1.0000"), Some("for less than $730 a month.")),
+        ("1.2501", Some("1.0000"), Some("costs less than $730 a month.")),
         ("0.0000", Some("0.0000"), None),
         ("1.0000", None, None),
     ];
     for (after, bound, expected) in table {
-        let mut target = Target { lower_bound_per_hour: bound.map(str::to_owned), ..Sample("").savings().target };
-        after.clone_into(&mut target.cost_per_hour.after);
-        let text = distance_to_bound(&target);
+        let mut savings = Sample("").savings();
+        savings.target.lower_bound_per_hour = bound.map(str::to_owned);
+        after.clone_into(&mut savings.target.cost_per_hour.after);
+        let text = distance_to_bound(&savings);
         assert_eq!(text.is_some(), expected.is_some(), "{after} and {bound:?}");
         assert!(text.unwrap_or_default().contains(expected.unwrap_or_default()), "{after} and {bound:?}");
     }
-    let unchanged = Target { steps: Vec::new(), ..Sample("").savings().target };
-    assert!(distance_to_bound(&unchanged).unwrap().starts_with("The current cost is within 3%"));
+}
+
+#[test]
+fn distance_to_the_bound_states_which_nodes_the_bound_keeps() {
+    let mut savings = Sample("").savings();
+    assert!(distance_to_bound(&savings).unwrap().ends_with("cluster that keeps the blocked nodes."));
+    savings.target.steps.clear();
+    savings.blockers.clear();
+    assert_eq!(distance_to_bound(&savings).unwrap(), "The current cost is within 3% of the cheapest possible cluster.");
+    savings.nodes[0].reason = Some(Reason::NotSearched);
+    assert!(distance_to_bound(&savings).unwrap().ends_with("cluster that keeps the unsearched nodes."));
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn large(name: &str) -> Savings {
 fn default_output_starts_with_the_total() {
     let expected = "\
 9 nodes, $1,261 a month. 5 would do: $701 a month (-44%), in 3 steps.
-That is within 3% of the cheapest possible cluster.
+That is within 3% of the cheapest possible cluster that keeps the blocked nodes.
 
 Warnings
   - Pod shop/mailer-1 requests no CPU.

@@ -35,6 +35,11 @@ pub struct PlanOptions {
 }
 
 impl PlanOptions {
+    /// Returns the minimum savings that apply to the search. Karpenter's search has none.
+    pub(super) fn effective_min_savings(&self) -> MinSavings {
+        if self.search == Search::Prefixes { MinSavings::default() } else { self.min_savings }
+    }
+
     /// Returns the options that restrict where the simulator places pods.
     pub(super) fn placement_limits(&self) -> PlacementLimits {
         PlacementLimits {

@@ -44,17 +44,18 @@ pub fn savings(
     let plan_options = &PlanOptions { avoids_empty_nodes: false, begin_with: None, ..plan_options.clone() };
     let current = builder.clone().finish(now, options.clone());
     let unusable = warnings::unusable_input(&current);
-    let mut is_finished = true;
+    let (mut is_finished, mut is_before_deadline) = (true, true);
     let mut has_time = || {
-        is_finished = is_finished && has_time();
-        is_finished
+        is_before_deadline = is_before_deadline && has_time();
+        is_before_deadline
     };
     let (steps, kept, bound) = match unusable {
         Some(why) => (Vec::new(), kept::all(&current, why), None),
         None => {
             let start = Start { builder: &builder, current: &current, now, options };
             let Outcome { steps, cluster } = start.search(plan_options, &mut has_time);
-            let kept = kept::explain(&cluster, plan_options, !steps.is_empty(), &mut has_time);
+            is_finished = has_time();
+            let kept = kept::explain(&cluster, plan_options, !steps.is_empty(), is_finished, &mut has_time);
             drop(cluster);
             let mut cluster = builder.finish(now, options.clone());
             prepare(&mut cluster);

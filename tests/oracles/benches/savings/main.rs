@@ -11,7 +11,8 @@ mod table;
 
 use std::time::Instant;
 
-use belay_oracles::snapshots::{Family, Fragmented, Snapshot, fragmented};
+use belay_oracles::fragmented::{Family, Fragmented, fragmented};
+use belay_oracles::snapshots::Snapshot;
 use belay_simulate::Options;
 use belay_simulate::plan::{PlanOptions, Search, savings};
 use peak_memory::peak_memory;

@@ -47,14 +47,14 @@ pub(super) fn all(cluster: &Cluster, why: &str) -> Remaining {
     Remaining { nodes: cluster.nodes.ids().map(kept).collect(), blockers: Vec::new() }
 }
 
-/// Explains the nodes of the final cluster. After a timeout, nothing more is simulated.
+/// Explains the nodes of the final cluster. Simulates nothing unless the search `is_finished`.
 pub(super) fn explain(
     cluster: &Cluster,
     options: &PlanOptions,
     has_steps: bool,
+    is_finished: bool,
     has_time: &mut dyn FnMut() -> bool,
 ) -> Remaining {
-    let is_finished = has_time();
     let nodes = Nodes::of(cluster, options);
     let mut simulator = Simulator::new(cluster);
     simulator.set_limits(options.placement_limits());
@@ -77,7 +77,7 @@ pub(super) fn explain(
                 // The pod may only arrive on the node in a step.
                 let prefix = if has_steps { "after the last step, " } else { "" };
                 let obstacle = obstacle.map(|why| Kept { message: format!("{prefix}{}", why.message), ..why });
-                let worthless = || match options.min_savings {
+                let worthless = || match options.effective_min_savings() {
                     minimum if minimum == MinSavings::default() => {
                         Kept::new(Reason::NotCheaper, "removing the node would save nothing")
                     }
@@ -182,7 +182,8 @@ fn blockers(
             .partition(|one| !cluster.nodes[one.node].pods.iter().any(|pod| cluster.pods[*pod].is_movable));
         let savings =
             empty.iter().filter_map(|one| one.price).sum::<f64>() + estimate(cluster, options, &in_use, has_time);
-        (savings > 0.0).then(|| decimal(savings))
+        // An estimate that the deadline interrupted is too low.
+        (options.effective_min_savings().is_met(savings, cost(nodes)) && has_time()).then(|| decimal(savings))
     };
     let blocker = |((reason, fix), (first, nodes)): ((Reason, &str), (&Kept, Vec<NodeId>))| Blocker {
         reason,

@@ -34,8 +34,9 @@ pub struct Target {
     pub nodes: Change<usize>,
     /// Hourly cost of the worker nodes, as a decimal number.
     pub cost_per_hour: Change<String>,
-    /// Hourly cost that no cluster of the known instance types is below, as a decimal number. It ignores disruption
-    /// budgets, placement rules and that pods cannot be divided. Omitted if the input cannot be planned.
+    /// Hourly cost that no cluster of the known instance types is below, as a decimal number. It includes the nodes
+    /// that are blocked or not selected. It ignores disruption budgets, placement rules and that pods cannot be divided.
+    /// Omitted if the input cannot be planned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lower_bound_per_hour: Option<String>,
     /// Number of pod evictions in all steps.

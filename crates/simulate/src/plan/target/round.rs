@@ -93,11 +93,15 @@ pub(super) fn remove_empty(cluster: &Cluster, options: &PlanOptions, empty: &[Ca
     let context = PlanContext::for_budgets(query, empty);
     let mut round = Round::new(&context, query);
     for (index, candidate) in empty.iter().enumerate() {
-        if round.saves_enough(&[index], candidate.price) && round.reserve(&[index]) {
+        if candidate.price.is_some_and(|price| MinSavings::default().is_met(price, price)) && round.reserve(&[index]) {
             round.push(Removal { nodes: vec![candidate.node], moves: Vec::new(), new_nodes: Vec::new() });
         }
     }
-    round.steps
+    let saves_enough = |step: &Vec<Removal>| {
+        let price = step.iter().flat_map(|one| &one.nodes).filter_map(|node| cluster.nodes[*node].price).sum();
+        options.effective_min_savings().is_met(price, price)
+    };
+    round.steps.into_iter().take_while(saves_enough).collect()
 }
 
 /// Returns steps that consist of commands, each of which has at most one new node.
@@ -120,9 +124,7 @@ pub(super) fn commands(
         *effort = if saved < cost * MIN_SHARE_FOR_SETS { Effort::SingleNodes } else { Effort::Sets };
     }
     // The best set can save too little although a single node saves enough.
-    if is_large
-        || (round.steps.is_empty() && options.search == Search::Full && options.min_savings != MinSavings::default())
-    {
+    if is_large || (round.steps.is_empty() && options.effective_min_savings() != MinSavings::default()) {
         round.add_single_nodes(&mut simulator, false, has_time);
         // Replacing single nodes comes last, because later rounds could have merged them.
         if *effort == Effort::SingleNodes {
@@ -167,9 +169,7 @@ impl<'a> Round<'a> {
     }
 
     fn saves_enough(&self, set: &[usize], savings: Option<f64>) -> bool {
-        let options = self.context.options;
-        // Karpenter has no minimum.
-        let minimum = if options.search == Search::Prefixes { MinSavings::default() } else { options.min_savings };
+        let minimum = self.context.options.effective_min_savings();
         savings.zip(self.context.price(set)).is_some_and(|(savings, price)| minimum.is_met(savings, price))
     }
 

@@ -221,6 +221,61 @@ fn timeout_keeps_the_steps_so_far_and_says_so() {
     assert!((2..6).contains(&savings.target.nodes.after), "{:#?}", savings.target);
 }
 
+#[test]
+fn timeout_after_the_search_only_omits_the_estimates_of_blockers() {
+    let annotated = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
+    let scene = pool(&json!({}), 2, "1").change("web-1", &annotated).change("n2", &annotated);
+    let run_until = |limit: usize| {
+        let mut calls = 0;
+        let savings = savings(scene.builder(), now(), &scene.options, &PlanOptions::default(), &mut || {
+            calls += 1;
+            calls <= limit
+        });
+        (savings, calls)
+    };
+    let estimates = |savings: &Savings| -> Vec<Option<String>> {
+        savings.blockers.iter().map(|blocker| blocker.savings_per_hour.clone()).collect()
+    };
+    let (complete, calls) = run_until(usize::MAX);
+    assert_eq!(estimates(&complete), [Some("0.1000".to_owned()), Some("0.1000".to_owned())]);
+    let (interrupted, _) = run_until(calls - 1);
+    assert_eq!(estimates(&interrupted), [Some("0.1000".to_owned()), None]);
+    assert!(interrupted.warnings.iter().all(|warning| warning.reason != WarningReason::SearchTimedOut));
+}
+
+#[test]
+fn steps_that_save_less_than_the_minimum_are_dropped() {
+    let unlimited = json!({"budgets": [{"nodes": "100%"}]});
+    let empty = ["a", "b", "c"].iter().fold(pool(&unlimited, 1, "1"), |scene, name| scene.node(name, "a", &json!({})));
+    let in_use = pool(&unlimited, 2, "1");
+    let replaceable = pool(&unlimited, 1, "1").offer("m4", 4, 0.1, &["a"]).offer("m2", 2, 0.09, &["a"]);
+    let cases = [
+        (&empty, "0.3", Search::Full, "0.1000"),
+        (&empty, "0.31", Search::Full, "0.4000"),
+        (&in_use, "0.1", Search::Full, "0.1000"),
+        (&in_use, "0.11", Search::Full, "0.2000"),
+        (&in_use, "0.11", Search::Prefixes, "0.1000"),
+        (&replaceable, "10%", Search::Full, "0.0900"),
+        (&replaceable, "11%", Search::Full, "0.1000"),
+    ];
+    for (scene, minimum, search, cost) in cases {
+        let options = PlanOptions { min_savings: minimum.parse().unwrap(), search, ..PlanOptions::default() };
+        assert_eq!(run_with(scene, &options).target.cost_per_hour.after, cost, "{minimum} with {search:?}");
+    }
+}
+
+#[test]
+fn step_launches_no_node_after_the_pool_has_exceeded_its_limits() {
+    // Two nodes of 4 cores are best replaced by two of 3 cores. Only the first launch fits before a removal.
+    for (limit, most_launches) in [("8", 1), ("11", 2)] {
+        let scene = pool(&json!({"budgets": [{"nodes": "100%"}]}), 2, "2500m")
+            .change("a", &json!({"spec": {"limits": {"cpu": limit}}}));
+        let target = run(&scene.offer("m4", 4, 0.1, &["a"]).offer("m3", 3, 0.07, &["a"])).target;
+        assert_eq!(target.cost_per_hour.after, "0.1400", "limit {limit}");
+        assert!(target.steps.iter().all(|step| step.new_nodes.len() <= most_launches), "{target:#?}");
+    }
+}
+
 proptest! {
     #![proptest_config(runner(40))]
 

@@ -130,6 +130,16 @@ impl Validator<'_> {
         for (quota, change) in nodes().flat_map(|node| &node.quota_changes).chain(used()) {
             quotas[*quota] = quotas[*quota].saturating_add(*change);
         }
+        // The new nodes are launched first, and Karpenter launches none once a NodePool has exceeded its limits.
+        let mut before_launch = self.quotas.clone();
+        for (index, offer) in offers().enumerate() {
+            for (quota, change) in &offer.quota_changes {
+                if index > 0 && before_launch[*quota] < 0 {
+                    return None;
+                }
+                before_launch[*quota] = before_launch[*quota].saturating_add(*change);
+            }
+        }
         let price: f64 = nodes().map(|node| node.price).sum();
         let savings = price - offers().map(|offer| offer.price).sum::<f64>();
         (self.min_savings.is_met(savings, price) && used().all(|(quota, _)| quotas[*quota] >= 0)).then_some(quotas)

@@ -5,11 +5,11 @@ use belay_simulate::Builder;
 use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};
 
-use super::Snapshot;
-use super::objects::{self, HOSTNAME, Machine, NODE_POOL, ZONE, ZONES};
 use crate::planned;
+use crate::snapshots::Snapshot;
+use crate::snapshots::objects::{self, HOSTNAME, Machine, NODE_POOL, ZONE, ZONES};
 
-const LIST_PRICES: &str = include_str!("../../../../crates/simulate/src/cluster/prices/aws.txt");
+const LIST_PRICES: &str = include_str!("../../../crates/simulate/src/cluster/prices/aws.txt");
 
 /// Instance families with their GiB per core, and instance sizes with their cores.
 const SERIES: [(&str, usize); 3] = [("c6a", 2), ("m6a", 4), ("r6a", 8)];
