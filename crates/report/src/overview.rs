@@ -12,6 +12,19 @@ use crate::words::{counted, first_and_count, grouped, number};
 /// A larger distance to the lower bound, in percent, shows more about the bound than about the plan.
 const MAX_DISTANCE_PERCENT: f64 = 25.0;
 
+/// The reasons for which a node is not a candidate.
+const BLOCKED: [Reason; 9] = [
+    Reason::ConsolidateAfter,
+    Reason::DoNotDisrupt,
+    Reason::NoNodePool,
+    Reason::Nominated,
+    Reason::PodDisruptionBudget,
+    Reason::Policy,
+    Reason::StaticPool,
+    Reason::Uninitialized,
+    Reason::UnknownInstanceType,
+];
+
 /// The total, which is the first thing that the user reads.
 pub(crate) struct Headline {
     /// Why the total cannot be trusted. It is shown first.
@@ -62,14 +75,16 @@ impl Headline {
 }
 
 /// Compares the cost after the last step with the lower bound. Returns `None` if there is no bound.
-pub(crate) fn distance_to_bound(Savings { target, blockers, nodes, .. }: &Savings) -> Option<String> {
+pub(crate) fn distance_to_bound(Savings { target, warnings, nodes, .. }: &Savings) -> Option<String> {
     // The bound includes the price of the nodes that are not candidates.
-    let condition = if nodes.iter().any(|node| node.reason == Some(Reason::NotSearched)) {
-        " that keeps the unsearched nodes"
-    } else if blockers.is_empty() {
-        ""
-    } else {
+    let is_timed_out = warnings.iter().any(|warning| warning.reason == WarningReason::SearchTimedOut);
+    let reasons = || nodes.iter().filter_map(|node| node.reason);
+    let condition = if !is_timed_out && reasons().any(|reason| reason == Reason::NotSearched) {
+        " that keeps the other pools"
+    } else if reasons().any(|reason| BLOCKED.contains(&reason)) {
         " that keeps the blocked nodes"
+    } else {
+        ""
     };
     let bound = target.lower_bound_per_hour.as_deref().map(parse).filter(|bound| *bound > 0.0)?;
     // The tolerance prevents a rounding error from turning exactly 3% into 4%.

@@ -763,8 +763,9 @@ spec:
                     type: object
                   lowerBoundPerHour:
                     description: |-
-                      Hourly cost that no cluster of the known instance types is below, as a decimal number. It ignores disruption
-                      budgets, placement rules and that pods cannot be divided. Omitted if the input cannot be planned.
+                      Hourly cost that no cluster of the known instance types is below, as a decimal number. It includes the nodes
+                      that are blocked or not selected. It ignores disruption budgets, placement rules and that pods cannot be divided.
+                      Omitted if the input cannot be planned.
                     nullable: true
                     type: string
                   nodes:

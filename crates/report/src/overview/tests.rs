@@ -71,10 +71,10 @@ fn distance_to_the_bound_states_which_nodes_the_bound_keeps() {
     let mut savings = Sample("").savings();
     assert!(distance_to_bound(&savings).unwrap().ends_with("cluster that keeps the blocked nodes."));
     savings.target.steps.clear();
-    savings.blockers.clear();
+    savings.nodes.iter_mut().for_each(|node| node.reason = None);
     assert_eq!(distance_to_bound(&savings).unwrap(), "The current cost is within 3% of the cheapest possible cluster.");
     savings.nodes[0].reason = Some(Reason::NotSearched);
-    assert!(distance_to_bound(&savings).unwrap().ends_with("cluster that keeps the unsearched nodes."));
+    assert!(distance_to_bound(&savings).unwrap().ends_with("cluster that keeps the other pools."));
 }
 
 #[test]

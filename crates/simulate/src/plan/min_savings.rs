@@ -25,6 +25,14 @@ impl MinSavings {
         // Sums of prices are inexact.
         savings >= SMALLEST.max(minimum - 1e-9)
     }
+
+    /// Formats the minimum with its unit.
+    pub(super) fn describe(self) -> String {
+        match self {
+            Self::PerHour(amount) => format!("{amount} per hour"),
+            Self::Percent(percent) => format!("{percent}% of the removed nodes' price"),
+        }
+    }
 }
 
 impl Default for MinSavings {

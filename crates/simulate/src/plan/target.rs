@@ -49,6 +49,7 @@ pub fn savings(
         is_before_deadline = is_before_deadline && has_time();
         is_before_deadline
     };
+    let mut after_karpenter = None;
     let (steps, kept, bound) = match unusable {
         Some(why) => (Vec::new(), kept::all(&current, why), None),
         None => {
@@ -57,6 +58,9 @@ pub fn savings(
             is_finished = has_time();
             let kept = kept::explain(&cluster, plan_options, !steps.is_empty(), is_finished, &mut has_time);
             drop(cluster);
+            let own = karpenter::own_options(plan_options);
+            after_karpenter = (start.karpenter_alone(&own, &mut has_time))
+                .map(|outcome| kept::explain(&outcome.cluster, &own, false, true, &mut || false).nodes);
             let mut cluster = builder.finish(now, options.clone());
             prepare(&mut cluster);
             (steps, kept, Some(bound::lower_bound(&cluster, plan_options)))
@@ -69,7 +73,14 @@ pub fn savings(
     let mut autoscalers = BTreeMap::new();
     if unusable.is_none() {
         autoscalers.extend(autoscaler::verdicts(&current, &removed));
-        autoscalers.extend(karpenter::verdicts(&current, plan_options, &removed, &kept.nodes, &waits));
+        autoscalers.extend(karpenter::verdicts(
+            &current,
+            plan_options,
+            &removed,
+            &kept.nodes,
+            after_karpenter.as_ref(),
+            &waits,
+        ));
     }
     let new_nodes = || steps.iter().flat_map(|step| &step.new_nodes);
     let launched: Vec<&str> = new_nodes().filter_map(|new| new.instance_types.first()).map(String::as_str).collect();

@@ -14,13 +14,22 @@ use crate::plan::{PlanContext, PlanOptions, Search, lanes, search};
 use crate::reason::Reason;
 use crate::simulation::Simulator;
 
+/// Returns the options of Karpenter's search, which knows nothing of Belay's settings.
+pub(super) fn own_options(options: &PlanOptions) -> PlanOptions {
+    PlanOptions { search: Search::Prefixes, node_pools: options.node_pools.clone(), ..PlanOptions::default() }
+}
+
 /// Returns the verdicts. A node that the target keeps is kept by Karpenter for the same reason. A node that the target
 /// removes is removed by Karpenter if it is empty, in Karpenter's best prefix, or removable on its own.
+///
+/// Nodes that are each removable can compete for the same free capacity. `remaining` has the nodes that remain when
+/// Karpenter's search is repeated to its end, if that is known.
 pub(super) fn verdicts(
     cluster: &Cluster,
     options: &PlanOptions,
     removed: &[NodeId],
     kept: &HashMap<String, Kept>,
+    remaining: Option<&HashMap<String, Kept>>,
     waits: &BTreeMap<NodeId, Wait>,
 ) -> BTreeMap<NodeId, AutoscalerVerdict> {
     let is_karpenter_node = |id: &NodeId| {
@@ -30,19 +39,22 @@ pub(super) fn verdicts(
             && node.pool.is_some_and(|pool| cluster.pools[pool].kind == PoolKind::NodePool)
     };
     let mut verdicts: BTreeMap<NodeId, AutoscalerVerdict> = BTreeMap::new();
+    let mut removed = removed.to_vec();
     for id in cluster.nodes.ids().filter(is_karpenter_node) {
         let Some(why) = kept.get(cluster.node_name(id)).filter(|why| why.reason != Reason::NotSearched) else {
             continue;
         };
+        if why.is_below_minimum() {
+            removed.push(id);
+            continue;
+        }
         let is_leaving = cluster.nodes[id].is_deleting && !cluster.nodes[id].is_stuck_deleting(cluster.now);
         verdicts.insert(id, if is_leaving { removes(why.message.clone()) } else { keeps(why.clone()) });
     }
     let (empty, in_use): (Vec<Candidate>, Vec<Candidate>) = (removed.iter().filter(|id| is_karpenter_node(id)))
         .map(|id| Candidate::new(cluster, *id))
         .partition(|candidate| !cluster.nodes[candidate.node].pods.iter().any(|pod| cluster.pods[*pod].is_movable));
-    // Karpenter knows nothing of Belay's settings.
-    let own =
-        PlanOptions { search: Search::Prefixes, node_pools: options.node_pools.clone(), ..PlanOptions::default() };
+    let own = own_options(options);
     let query = |reason| BudgetQuery { cluster, options: &own, reason, horizon: Horizon::Eventually };
     let mut simulator = Simulator::new(cluster);
     simulator.set_limits(own.placement_limits());
@@ -57,8 +69,13 @@ pub(super) fn verdicts(
             // While nodes are within `consolidateAfter`, they accept no pods, so a simulation would not show the outcome.
             let is_settling = cluster.nodes[candidate.node].is_settling;
             let needs_simulation = reason == UNDERUTILIZED && !is_settling && !best_prefix.contains(&candidate.node);
-            let obstacle =
-                budget.or_else(|| needs_simulation.then(|| kept::obstacle(&context, &mut simulator, index))?);
+            let at_the_end = remaining.map(|nodes| nodes.get(cluster.node_name(candidate.node)));
+            let obstacle = budget
+                .or_else(|| {
+                    let is_uncertain = needs_simulation && at_the_end.is_none_or(|kept| kept.is_some());
+                    is_uncertain.then(|| kept::obstacle(&context, &mut simulator, index))?
+                })
+                .or_else(|| at_the_end.flatten().map(Kept::after_karpenter));
             let how = if reason == EMPTY { "the node is empty" } else { "the node's pods have a cheaper place" };
             let verdict = match (obstacle, waits.get(&candidate.node)) {
                 (Some(why), _) => keeps(why),

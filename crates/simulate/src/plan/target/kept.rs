@@ -19,6 +19,8 @@ use crate::wording::decimal;
 /// The number of blockers whose savings are estimated.
 const MAX_ESTIMATES: usize = 10;
 
+const LOWER_THE_MINIMUM: &str = "Lower --min-savings or consolidation.minSavings";
+
 /// Why a node remains.
 #[derive(Clone, Debug)]
 pub(super) struct Kept {
@@ -29,6 +31,16 @@ pub(super) struct Kept {
 }
 
 impl Kept {
+    /// Restates why a node remains at the end of Karpenter's own search.
+    pub(super) fn after_karpenter(&self) -> Self {
+        Self { message: format!("after Karpenter has removed other nodes, {}", self.message), ..self.clone() }
+    }
+
+    /// Returns whether only Belay's minimum savings keep the node.
+    pub(super) fn is_below_minimum(&self) -> bool {
+        self.fix.as_deref() == Some(LOWER_THE_MINIMUM)
+    }
+
     fn new(reason: Reason, message: &str) -> Self {
         Self { reason, message: message.to_owned(), fix: None }
     }
@@ -81,10 +93,14 @@ pub(super) fn explain(
                     minimum if minimum == MinSavings::default() => {
                         Kept::new(Reason::NotCheaper, "removing the node would save nothing")
                     }
-                    minimum => Kept::new(
-                        Reason::NotCheaper,
-                        &format!("removing the node would save less than the minimum savings of {minimum}"),
-                    ),
+                    minimum => Kept {
+                        reason: Reason::NotCheaper,
+                        message: format!(
+                            "removing the node would save less than the minimum of {}",
+                            minimum.describe()
+                        ),
+                        fix: Some(LOWER_THE_MINIMUM.to_owned()),
+                    },
                 };
                 match (obstacle, exhausted_limit(&context, index)) {
                     // Lowering the minimum size would not be enough.
@@ -174,24 +190,42 @@ fn blockers(
     let mut groups: Vec<_> = groups.into_iter().collect();
     groups.sort_by(|(_, (_, one)), (_, (_, other))| cost(other).total_cmp(&cost(one)));
     let mut estimates = 0..MAX_ESTIMATES;
-    let mut savings = |nodes: &[NodeId]| {
+    let mut savings = |reason: Reason, nodes: &[NodeId]| {
         estimates.next().filter(|_| has_time())?;
-        let candidates = nodes.iter().filter(|node| cluster.nodes[**node].pool.is_some());
-        let (empty, in_use): (Vec<Candidate>, Vec<Candidate>) = candidates
-            .map(|node| Candidate::new(cluster, *node))
-            .partition(|one| !cluster.nodes[one.node].pods.iter().any(|pod| cluster.pods[*pod].is_movable));
-        let savings =
-            empty.iter().filter_map(|one| one.price).sum::<f64>() + estimate(cluster, options, &in_use, has_time);
+        let savings = savings_after_fix(cluster, options, reason, nodes, has_time);
         // An estimate that the deadline interrupted is too low.
-        (options.effective_min_savings().is_met(savings, cost(nodes)) && has_time()).then(|| decimal(savings))
+        (savings > 0.0 && has_time()).then(|| decimal(savings))
     };
     let blocker = |((reason, fix), (first, nodes)): ((Reason, &str), (&Kept, Vec<NodeId>))| Blocker {
         reason,
         nodes: nodes.iter().map(|node| cluster.node_name(*node).to_owned()).collect(),
         cost_per_hour: decimal(cost(&nodes)),
-        savings_per_hour: savings(&nodes),
+        savings_per_hour: savings(reason, &nodes),
         message: first.message.clone(),
         fix: fix.to_owned(),
     };
     groups.into_iter().map(blocker).collect()
+}
+
+/// Estimates the hourly savings if `reason` no longer kept these nodes.
+fn savings_after_fix(
+    cluster: &Cluster,
+    options: &PlanOptions,
+    reason: Reason,
+    nodes: &[NodeId],
+    has_time: &mut dyn FnMut() -> bool,
+) -> f64 {
+    let candidates = nodes.iter().filter(|node| cluster.nodes[**node].pool.is_some());
+    let (empty, in_use): (Vec<Candidate>, Vec<Candidate>) = candidates
+        .map(|node| Candidate::new(cluster, *node))
+        .partition(|one| !cluster.nodes[one.node].pods.iter().any(|pod| cluster.pods[*pod].is_movable));
+    let is_limit = matches!(reason, Reason::DisruptionBudget | Reason::MinSize);
+    let within_limits = |reason: &'static str, candidates: &[Candidate]| -> Vec<Candidate> {
+        let query = BudgetQuery { cluster, options, reason, horizon: Horizon::Eventually };
+        let context = PlanContext::for_budgets(query, candidates);
+        let allowed = (0..candidates.len()).filter(|index| is_limit || exhausted_limit(&context, *index).is_none());
+        allowed.map(|index| candidates[index].clone()).collect()
+    };
+    let (empty, in_use) = (within_limits(EMPTY, &empty), within_limits(UNDERUTILIZED, &in_use));
+    empty.iter().filter_map(|one| one.price).sum::<f64>() + estimate(cluster, options, &in_use, &empty, has_time)
 }

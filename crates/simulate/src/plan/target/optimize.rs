@@ -12,6 +12,7 @@ use super::launch::Steps;
 use super::round::{Nodes, Removal};
 use crate::builder::Projection;
 use crate::cluster::{Cluster, Policy, PoolKind};
+use crate::ids::Id as _;
 use crate::plan::PlanOptions;
 use crate::plan::candidates::Candidate;
 use translate::Translation;
@@ -56,14 +57,18 @@ pub(super) fn optimize(
     validate::validate(cluster, projection, earlier, options.min_savings, &translation, &steps)
 }
 
-/// Estimates the savings if the candidates could be removed, regardless of budgets.
+/// Estimates the savings if the candidates could be removed, regardless of budgets. The `removed` nodes accept no pods.
 pub(super) fn estimate(
     cluster: &Cluster,
     options: &PlanOptions,
     candidates: &[Candidate],
+    removed: &[Candidate],
     has_time: &mut dyn FnMut() -> bool,
 ) -> f64 {
-    let translation = Translation::new(cluster, options, candidates);
+    let mut translation = Translation::new(cluster, options, candidates);
+    for candidate in removed {
+        translation.problem.nodes[candidate.node.index()].free.fill(0);
+    }
     translation.savings(&belay_packing::solve(&translation.problem, ESTIMATE_EFFORT, has_time))
 }
 

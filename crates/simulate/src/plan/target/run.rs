@@ -8,7 +8,7 @@ use super::report::Step;
 use super::round::{self, Effort, Nodes};
 use super::{is_worker, prepare};
 use crate::builder::{Builder, Projection};
-use crate::cluster::{Cluster, Options};
+use crate::cluster::{Cluster, Options, PoolKind};
 use crate::plan::{MinSavings, PlanOptions, Search};
 
 /// Up to this many nodes, the optimizer runs repeatedly and the result is compared with Karpenter's search. That search
@@ -70,6 +70,12 @@ impl Start<'_> {
             }
         }
         best
+    }
+
+    /// Returns where Karpenter's own search ends, or `None` if the cluster is too large to repeat that search.
+    pub(super) fn karpenter_alone(&self, options: &PlanOptions, has_time: &mut dyn FnMut() -> bool) -> Option<Outcome> {
+        let has_node_pool = self.current.pools.iter().any(|pool| pool.kind == PoolKind::NodePool);
+        (has_node_pool && self.is_small()).then(|| self.run(options, Optimizer::Never, has_time)).filter(|_| has_time())
     }
 
     fn is_small(&self) -> bool {

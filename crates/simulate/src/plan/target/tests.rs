@@ -238,9 +238,32 @@ fn timeout_after_the_search_only_omits_the_estimates_of_blockers() {
     };
     let (complete, calls) = run_until(usize::MAX);
     assert_eq!(estimates(&complete), [Some("0.1000".to_owned()), Some("0.1000".to_owned())]);
-    let (interrupted, _) = run_until(calls - 1);
+    let is_interrupted = |savings: &Savings| estimates(savings) != estimates(&complete);
+    let interrupted = (0..calls).rev().map(|limit| run_until(limit).0).find(is_interrupted).unwrap();
     assert_eq!(estimates(&interrupted), [Some("0.1000".to_owned()), None]);
     assert!(interrupted.warnings.iter().all(|warning| warning.reason != WarningReason::SearchTimedOut));
+}
+
+#[test]
+fn blocker_savings_exclude_nodes_that_remain_blocked_or_receive_pods() {
+    let (never, annotated) = (json!({"budgets": [{"nodes": "0"}]}), json!({"karpenter.sh/do-not-disrupt": "true"}));
+    let savings = |scene: Scene, reason: Reason| {
+        run(&scene).blockers.into_iter().find(|blocker| blocker.reason == reason).unwrap().savings_per_hour
+    };
+    let with_spare = pool(&never, 1, "1").node("spare", "a", &json!({}));
+    assert_eq!(savings(with_spare, Reason::DisruptionBudget).as_deref(), Some("0.1000"));
+    let blocked_twice = pool(&never, 2, "1").change("n1", &json!({"metadata": {"annotations": annotated}}));
+    assert_eq!(savings(blocked_twice, Reason::DoNotDisrupt), None);
+}
+
+#[test]
+fn minimum_savings_are_a_blocker_that_does_not_affect_karpenter() {
+    let options = PlanOptions { min_savings: "50".parse().unwrap(), ..PlanOptions::default() };
+    let savings = run_with(&pool(&json!({}), 2, "1"), &options);
+    assert_contains(&savings.blockers[0].message, "minimum of 50 per hour");
+    assert_eq!(savings.blockers[0].savings_per_hour.as_deref(), Some("0.1000"));
+    let removed = savings.nodes.iter().filter(|node| node.autoscaler.as_ref().is_some_and(|verdict| verdict.removes));
+    assert_eq!(removed.count(), 1, "each node is removable, but not both");
 }
 
 #[test]
