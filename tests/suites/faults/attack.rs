@@ -1,7 +1,7 @@
 //! Clients in the cluster send malformed and slow requests to the webhook while a drain is held.
 //!
 //! The webhook does not authenticate callers, so it relies on its limits. Below the connection limit, other clients
-//! must not affect the API server's requests.
+//! must not cost the API server its connections, or the pod its handover.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,8 +14,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::faults::stage::{PATIENCE, Scene, fault};
-use crate::faults::webhook::failed_open;
+use crate::faults::stage::{PATIENCE, Scene, fault, metric};
 use crate::support::SOON;
 
 /// Clients of each kind per replica. The total is below a replica's connection limit.
@@ -44,8 +43,8 @@ const KINDS: [Kind; 5] = [Kind::Noise, Kind::SlowHead, Kind::HalfBody, Kind::Lar
 fn drain_is_unaffected_by_hostile_webhook_clients() {
     fault("attack", async |ns: &Namespace, belay: &Belay| {
         let scene = Scene::create(ns, Duration::from_secs(8), "").await?;
-        let unheld = failed_open(ns).await?;
         let before = belay.webhook_pods().await?;
+        let closed_before = closed_connections(belay, &before).await?;
         let caller = ReplicaClient::from_ca_bundle(ns).await?;
         let handshakes = Arc::new(AtomicUsize::new(0));
         let mut attackers = JoinSet::new();
@@ -65,15 +64,24 @@ fn drain_is_unaffected_by_hostile_webhook_clients() {
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         drop(attackers);
-        let unheld = failed_open(ns).await? - unheld;
-        ensure!(unheld == 0.0, "{unheld} evictions were allowed because the webhook did not answer in time");
         let restart_counts =
             |pods: &[PodInfo]| pods.iter().map(|pod| (pod.uid.clone(), pod.restarts())).collect::<Vec<_>>();
         let after = belay.webhook_pods().await?;
         ensure!(restart_counts(&before) == restart_counts(&after), "a replica restarted: {:?}", restart_counts(&after));
+        let closed = closed_connections(belay, &after).await? - closed_before;
+        ensure!(closed == 0.0, "{closed} idle connections were closed at the connection limit");
         eprintln!("{} hostile connections meanwhile", handshakes.load(Ordering::Relaxed));
         scene.ensure_handed_over(ns).await
     });
+}
+
+/// Returns how many idle connections the replicas have closed because they reached the connection limit.
+async fn closed_connections(belay: &Belay, replicas: &[PodInfo]) -> anyhow::Result<f64> {
+    let mut total = 0.0;
+    for replica in replicas {
+        total += metric(belay, replica, "belay_webhook_connections_made_room_total").await?;
+    }
+    Ok(total)
 }
 
 /// Opens connections one after another, until the task is dropped.

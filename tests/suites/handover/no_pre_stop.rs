@@ -1,22 +1,36 @@
 //! Handovers of pods without a preStop hook. Such a pod stops immediately, so Belay must give kube-proxy time to sync
 //! the replacement's endpoint first.
+//!
+//! The number of failed requests depends on how quickly the EndpointSlice is updated, so these tests check the delay.
 
 use std::time::Duration;
 
-use anyhow::ensure;
-use belay_e2e::world::Namespace;
+use anyhow::{Context as _, ensure};
+use belay_e2e::world::{Namespace, PodInfo};
+use jiff::{SignedDuration, Timestamp};
 
 use crate::handover::scene::handed_over;
 use crate::handover::stage::handover;
 use crate::handover::surge::PATIENCE;
 use crate::support::{SOON, policy, protected};
 
-/// Requests per second. A delayed sync loses about 10 requests at this rate. A higher rate would also count the time that
-/// a busy machine needs to update the EndpointSlice.
-const RATE: u32 = 20;
+/// How long the replacement must be ready before the old pod is removed.
+const DELAY: SignedDuration = SignedDuration::from_secs(3);
 
-/// Requests that can reach the stopped pod while its removal from the EndpointSlice is in flight.
-const MAX_FAILED: u64 = 2;
+fn ready_since(pod: &PodInfo) -> Option<Timestamp> {
+    let conditions = pod.pod.status.as_ref()?.conditions.as_ref()?;
+    Some(conditions.iter().find(|condition| condition.type_ == "Ready")?.last_transition_time.as_ref()?.0)
+}
+
+/// Returns the time of the first request that deleted or evicted the pod.
+fn removed_at(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<Timestamp> {
+    let writes = ns.cluster().writes_by("")?;
+    let removals = writes.iter().filter(|write| {
+        let is_removal = matches!((&*write.verb, &*write.resource), ("delete", "pods") | ("create", "pods/eviction"));
+        is_removal && write.namespace == ns.name() && write.name == pod.name && write.code < 300
+    });
+    removals.map(|write| write.at).min().with_context(|| format!("the audit log has no removal of pod {}", pod.name))
+}
 
 async fn drain_without_pre_stop(ns: &Namespace, mode: &str) -> anyhow::Result<()> {
     ns.nodes(2).await?;
@@ -25,23 +39,26 @@ async fn drain_without_pre_stop(ns: &Namespace, mode: &str) -> anyhow::Result<()
     ns.apply(&policy("web", &format!("handover: {mode}"))).await?;
     protected(ns, "web").await?;
     let old_pod = web.only_pod().await?;
-    let load = ns.load("web", RATE).await?;
+    let load = ns.load("web", 20).await?;
 
     let exit = ns.drain(&old_pod.node, &["--timeout=120s"]).await?.exit(PATIENCE).await?;
     ensure!(exit.success(), "{exit}");
     handed_over(ns, &old_pod).await?;
-    load.wait_for_successes(u64::from(RATE), SOON).await?;
+    let ready_since = ready_since(&web.only_pod().await?).context("the replacement has no Ready condition")?;
+    let delay = removed_at(ns, &old_pod)?.duration_since(ready_since);
+    ensure!(delay >= DELAY, "the old pod was removed {delay:#} after its replacement became ready");
     let results = load.stop().await;
-    ensure!(results.failed() <= MAX_FAILED, "{results}: {:?}", results.failures);
+    let only_old_pod_failed = results.failures.iter().all(|failure| failure.pod == old_pod.name);
+    ensure!(results.ok > 0 && only_old_pod_failed, "{results}: {:?}", results.failures);
     Ok(())
 }
 
 #[test]
-fn restart_loses_at_most_two_requests() {
+fn restart_delays_the_removal_of_the_old_pod() {
     handover("no-hook-restart", async |ns: &Namespace| drain_without_pre_stop(ns, "Restart").await);
 }
 
 #[test]
-fn scale_loses_at_most_two_requests() {
+fn scale_delays_the_removal_of_the_old_pod() {
     handover("no-hook-scale", async |ns: &Namespace| drain_without_pre_stop(ns, "Scale").await);
 }

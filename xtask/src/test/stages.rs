@@ -184,9 +184,6 @@ pub(super) static STAGES: &[Stage] = &[
     stage("oracles", Tier::Extended, tests("oracles", &[""], 150), Inputs::Files(&[])),
     stage("chart", Tier::Prebuilt, tests("chart", &[""], 150), CHART_INPUTS),
     stage("chart-oracles", Tier::Extended, tests("chart", CHART_ORACLES, 100), CHART_INPUTS),
-    // These tests assert the latency of the webhook and of endpoint updates, so they do not share the cores.
-    suite("hostile-clients", Tier::Extended, &["faults::attack::"], [1, 1, 200]),
-    suite("no-pre-stop", Tier::Extended, &["handover::no_pre_stop::"], [1, 1, 200]),
     // The control plane of 100 nodes uses two cores.
     suite("cost-large", Tier::Extended, &["cost::rest::"], [1, 1, 200]),
     planning("fit", Tier::Extended, &["fit::"], [1, 2, 70]),
