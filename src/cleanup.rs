@@ -1,5 +1,5 @@
-//! `belay cleanup`: removes the annotations and labels that Belay set on pods, reverts surges (the extra replicas that
-//! a Scale handover adds), and undoes unfinished consolidations. It does not modify values that other clients set.
+//! `belay cleanup`: removes the annotations and labels that Belay set on pods, returns detached pods to their
+//! ReplicaSets, reverts surges (the extra replicas that a Scale handover adds), and undoes unfinished consolidations. It does not modify values that other clients set.
 //!
 //! The chart's hooks run it before an uninstall, and after an upgrade that disables a capability. The controller and
 //! webhook must stop writing first ([`stop`]), or they would restore what the cleanup removes.
@@ -27,7 +27,8 @@ use kube::{Api, Client};
 use self::report::Cleaned;
 pub(crate) use self::report::Report;
 pub(crate) use self::stop::Installation;
-use belay_cluster::apply::{ApplyError, patch_pod, with_timeout};
+use belay_cluster::apply::{ApplyError, patch_held_pod, with_timeout};
+use belay_cluster::held_pod::{self, Changes};
 use belay_cluster::project::object_ref;
 use belay_cluster::rate::TokenBucket;
 
@@ -56,10 +57,12 @@ pub(crate) struct Options<'a> {
 
 /// The capabilities that are still enabled. The cleanup keeps the annotations, labels and surges that they maintain.
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct Keep {
     pub(crate) busy_hints: bool,
     pub(crate) deletion_costs: bool,
     pub(crate) handovers: bool,
+    pub(crate) held_pods: bool,
 }
 
 impl Keep {
@@ -243,17 +246,22 @@ async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow
             Err(error) => return Err(read_error(error)),
         };
         for pod in &pods.items {
-            let Some(changes) = cleanup_changes(&pod.metadata, keep) else { continue };
+            let mut changes = if keep.held_pods { Changes::default() } else { held_pod::unmark(&pod.metadata) };
+            changes.keys.extend(cleanup_changes(&pod.metadata, keep).into_iter().flatten());
+            if changes.is_empty() {
+                continue;
+            }
             pass.found += 1;
             let object = object_ref(&pod.metadata);
-            let cleaned = Cleaned::new("Pod", &object, changes.keys().map(Key::name));
+            let owners = changes.owners.as_ref().map(|_| "metadata.ownerReferences");
+            let cleaned = Cleaned::new("Pod", &object, changes.keys.keys().map(Key::name).chain(owners));
             let Some(rate) = rate else {
                 pass.objects.push(cleaned);
                 continue;
             };
             rate.take().await;
-            match with_timeout(cleaned.to_string(), patch_pod(client, &object, &changes)).await {
-                Ok(_) => pass.objects.push(cleaned),
+            match with_timeout(cleaned.to_string(), patch_held_pod(client, &object, &changes)).await {
+                Ok(()) => pass.objects.push(cleaned),
                 // The next pass retries this pod.
                 Err(error) if error.is_benign() || matches!(error, ApplyError::Unreachable { .. }) => {
                     tracing::debug!(%error, "failed to clean up pod; retrying");

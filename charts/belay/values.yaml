@@ -86,7 +86,7 @@ evictionHold:
     # (`trigger: OnDoom`), from `1s` to `10m`. Belay does not wait if the signal has a notice period.
     signalStability: 30s
     # Start `Scale` handovers on tentative signals (`DeletionCandidateOfClusterAutoscaler`), which often disappear
-    # without a node removal. These signals never start a `Restart` handover.
+    # without a node removal. These signals never start a `Restart` or `Detach` handover.
     softSignals: false
     # Additional taints that signal a node removal, as `[{key: …, notice: 45s}]`. Set `notice` if the node is removed
     # without waiting for its pods: it limits how long they are held after Belay sees the taint. An entry for a built-in
@@ -94,13 +94,21 @@ evictionHold:
     taints: []
     # Node condition types that signal a node removal while they are `True`, such as `KernelDeadlock`.
     conditions: []
+  restart:
+    # Allow `handover: Restart`. If both Restart and Scale are disabled, the controller has no permission to modify any
+    # workload.
+    enabled: true
+  detach:
+    # Allow `handover: Detach`, for which the controller can patch and evict your pods. If null, Detach is enabled if
+    # `scale.enabled` is true.
+    enabled: null
   scale:
     # Allow `handover: Scale`. If disabled, the controller has no permission to patch autoscalers or Rollouts, and can
-    # patch your pods only if busy hints or deletion costs are enabled.
+    # patch your pods only if Detach, busy hints or deletion costs are enabled.
     enabled: true
-    # Time since the last eviction request after which a drain is treated as abandoned, for both `Restart` and `Scale`.
-    # Belay then removes surge replicas, and the next request starts a new hold. At least `4m30s`, because Cluster
-    # Autoscaler retries after 3 minutes.
+    # Time since the last eviction request after which a drain is treated as abandoned, for every handover method.
+    # Belay then removes surge replicas and returns detached pods, and the next request starts a new hold. At least
+    # `4m30s`. For Cluster Autoscaler, which retries after 10 minutes, Belay uses at least `13m`.
     abandonAfter: 6m
   defaultPolicy:
     # Apply a default policy to Deployments that no HandoverPolicy selects.
@@ -108,19 +116,24 @@ evictionHold:
     # Namespaces that the default policy applies to. `"*"` matches all namespaces that are not excluded.
     namespaces: []
     # Handover method. `Restart` rolls out a single-replica Deployment. `Scale` temporarily adds replicas, and works for
-    # any replica count if the workload tolerates an extra pod. `Auto` uses `Restart` for one replica and `Scale` for
-    # more.
+    # any replica count if the workload tolerates an extra pod. `Detach` replaces a pod without modifying its
+    # Deployment. `Auto` chooses a method that works for the Deployment.
     handover: Restart
     # When a handover starts. `OnEviction`: when a pod's eviction is requested. `OnDoom`: also when the pod's node has a
     # node removal signal.
     trigger: OnEviction
     # Maximum number of replicas that a `Scale` handover adds while held pods wait for their replacements.
     surgeReplicas: 1
+    # Maximum number of held pods of a Deployment that a `Detach` handover replaces concurrently.
+    maxDetachedPods: 10
     # Seconds to wait for a replacement pod to become available before the eviction is allowed.
     readinessDeadlineSeconds: 600
     # Action if the replacement pod is not available in time. `Release` allows the eviction. `RollBack` also restores
     # the previous pod template.
     onFailure: Release
+    # Action if the replacement pod is rejected, or is unschedulable while other pods are available. `Release` allows
+    # the eviction within about a minute. `Wait` holds the pod until the deadline.
+    onBlocked: Release
 
 # A busy rule with every key. name, podSelector and states are required. namespaces, owner and linkedPods are unset by
 # default. All other values shown are the defaults.

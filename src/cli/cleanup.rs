@@ -43,6 +43,9 @@ pub(super) struct CleanupArgs {
     /// are disabled.
     #[arg(long, conflicts_with = "stop_controller")]
     keep_holds: bool,
+    /// Keep the pods that a handover has detached or labeled. Use this if Detach handovers are enabled.
+    #[arg(long, conflicts_with = "stop_controller")]
+    keep_held_pods: bool,
     /// Keep the taints and the replacement NodeClaim of a running consolidation. Use this if consolidation.mode is
     /// Execute.
     #[arg(long, conflicts_with = "stop_controller")]
@@ -70,7 +73,7 @@ struct KeepArgs {
     /// Keep the deletion costs that node ranking sets. Use this if deletionCost.enabled is true.
     #[arg(long = "keep-deletion-costs", conflicts_with = "stop_controller")]
     deletion_costs: bool,
-    /// Keep surge replicas, EvictionHolds, and the deletion costs of pods that are being handed over. Use this if the
+    /// Keep surge replicas, EvictionHolds, and the changes to pods that are being handed over. Use this if the
     /// eviction hold is enabled.
     #[arg(long = "keep-handovers", conflicts_with = "stop_controller")]
     handovers: bool,
@@ -89,7 +92,7 @@ pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
     let options = Options {
         stop_controller: args.stop_controller,
         as_hook: args.as_hook,
-        keep: Keep { busy_hints, deletion_costs, handovers },
+        keep: Keep { busy_hints, deletion_costs, handovers, held_pods: handovers || args.keep_held_pods },
         keep_holds: args.keep_holds,
         keep_consolidation: args.keep_consolidation,
         dry_run: args.dry_run,

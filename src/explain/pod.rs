@@ -115,6 +115,9 @@ pub(super) struct HoldReport {
     name: String,
     reason: &'static str,
     phase: &'static str,
+    /// The method of a handover.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    method: Option<&'static str>,
     evictor: String,
     requested_at: String,
     deadline: String,
@@ -310,6 +313,7 @@ impl HoldReport {
             name: hold.name.clone(),
             reason: hold.spec.reason.as_str(),
             phase: hold.status.phase.as_str(),
+            method: hold.status.method.map(belay_decide::policy::Mode::as_str),
             evictor: hold.spec.evictor.clone(),
             requested_at: hold.spec.requested_at.to_string(),
             deadline: hold.spec.deadline.to_string(),

@@ -214,7 +214,7 @@ fn find_pod<'a>(fetched: &'a FetchedWorkloads, name: &str) -> Option<&'a PodSubs
 
 /// Returns the result of an eviction at `now`. Ignores busy rules, which `belay explain pod` covers.
 fn eviction(fetched: &FetchedWorkloads, namespace: &str, name: &str, now: Timestamp) -> EvictionReport {
-    let request = hold::Request { namespace, name, uid: None, dry_run: false, evictor: "" };
+    let request = hold::Request { namespace, name, uid: None, dry_run: false, evictor: "", grace_period_seconds: None };
     let moment = Moment { wall: now, uptime: std::time::Duration::ZERO };
     let answer = fetched.index.with_eviction_facts(namespace, name, &fetched.settings.default_policy, true, |facts| {
         hold::decide(&request, &fetched.settings.rules, facts, None, moment).answer

@@ -9,6 +9,8 @@ use belay_cluster::project::autoscaler::Autoscaler;
 use belay_cluster::watch::Sink as _;
 use belay_cluster::watch::subset::{AutoscalerSubset, PodSubset, ReplicaSetSubset};
 use belay_cluster::{populate, project};
+use belay_decide::handover::{detach, method};
+use belay_decide::policy::{Mode, OnBlocked};
 use belay_decide::view::{self, DeploymentView, PodView, ReplicaSetView, Strategy};
 use belay_forecast::{BelayState, Facts, Handover, OPT_IN, PodFacts, Workload, WorkloadKind};
 use belay_objects::Pod;
@@ -194,12 +196,20 @@ fn handover(index: &Index, installation: &Installation, pod: &PodView, now: Time
     let outcome = eviction::predict(&pod.namespace, &pod.name, &installation.evictor, settings, None, Some(index), now);
     outcome.answer.held()?;
     index.with_eviction_facts(&pod.namespace, &pod.name, &settings.default_policy, true, |facts| {
-        let policy = &facts.protection?.settings;
+        let workload = facts.workload?;
+        let protection = method::current(workload, facts.protection?, std::iter::empty(), now);
+        let policy = &protection.settings;
+        let concurrent = match policy.mode {
+            Mode::Detach => detach::concurrency(workload.deployment, policy),
+            Mode::Restart | Mode::Scale => usize::try_from(policy.surge_replicas).unwrap_or(1),
+        };
         Some(Handover {
             mode: policy.mode,
-            surge_replicas: u32::try_from(policy.surge_replicas).unwrap_or(1),
+            surge_replicas: u32::try_from(concurrent).unwrap_or(1),
+            ends_if_blocked: policy.on_blocked == OnBlocked::Release,
+            is_excluded_from_spread: policy.can_mark_pods(),
             limit_seconds: policy.readiness_deadline_seconds,
-            stops_first: facts.workload?.deployment.strategy == Strategy::Recreate,
+            stops_first: workload.deployment.strategy == Strategy::Recreate,
         })
     })
 }

@@ -134,7 +134,14 @@ fn handover_needs_belay_and_an_opt_in() {
         ("not opted in", web(&one, None), vec![belay()], None, None, true),
         ("policy", web(&one, None), vec![belay(), policy], None, Some(Mode::Restart), false),
         ("ignored namespace", web(&one, Some("Auto")), vec![belay(), ignored], None, None, false),
-        ("autoscaler at its maximum", web(&two, Some("Auto")), vec![belay(), at_maximum], None, None, false),
+        (
+            "autoscaler at its maximum",
+            web(&two, Some("Auto")),
+            vec![belay(), at_maximum],
+            None,
+            Some(Mode::Detach),
+            false,
+        ),
         ("Recreate", web(&json!({"strategy": {"type": "Recreate"}}), None), vec![belay()], None, None, false),
     ];
     for (case, workload, others, config, mode, is_suggested) in table {

@@ -35,6 +35,7 @@ use belay_controllers::{
 pub(crate) async fn run(
     options: Options,
     standby_pods: Option<String>,
+    webhook_pods: Option<String>,
     plan_owner: Option<String>,
 ) -> anyhow::Result<()> {
     let mut startup = StartupConfig::load(&options)?;
@@ -83,7 +84,9 @@ pub(crate) async fn run(
         health: health.clone(),
     };
     let exclusions = CostExclusions::new(config.rules(&options.namespace), &selects, shared.index.rules());
-    let handover = handover::Controller::new(shared.clone(), exclusions);
+    let webhook_pods =
+        webhook_pods.map(|selector| handover::WebhookPods { namespace: options.namespace.clone(), selector });
+    let handover = handover::Controller::new(shared.clone(), exclusions, webhook_pods);
     let busy = busy_controller(&options, &shared, selects, &rule_health);
     let plans = plans::start(
         &config.consolidation,

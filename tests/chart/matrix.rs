@@ -270,6 +270,8 @@ fn everything_but_monitoring() -> Value {
                 "handover": "Scale",
                 "trigger": "OnDoom",
                 "surgeReplicas": 2,
+                "maxDetachedPods": 3,
+                "onBlocked": "Wait",
                 "readinessDeadlineSeconds": 120,
                 "onFailure": "RollBack",
             },

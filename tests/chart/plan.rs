@@ -71,7 +71,8 @@ fn each_mode_adds_exact_controller_permissions() {
     let without_steering = |mode| components(&render(&json!({"mode": mode, "steerPods": false})));
     let [off, advise, execute] = ["Off", "Advise", "Execute"].map(without_steering);
     let read = [
-        "persistentvolumes, events, limitranges, apps/daemonsets, policy/poddisruptionbudgets: list watch",
+        "persistentvolumes, limitranges, apps/daemonsets: list watch",
+        "events, policy/poddisruptionbudgets: watch",
         "storage.k8s.io/storageclasses, storage.k8s.io/csinodes, storage.k8s.io/csidrivers: list watch",
         "storage.k8s.io/volumeattachments, node.k8s.io/runtimeclasses, scheduling.k8s.io/priorityclasses: list watch",
         "resource.k8s.io/resourceslices, resource.k8s.io/resourceclaims, resource.k8s.io/deviceclasses: list watch",
@@ -144,14 +145,14 @@ fn steering_entry_always_fails_open_and_needs_no_other_capability() {
 
 #[test]
 fn steering_adds_exact_permissions() {
-    for (holds, pod_reads) in [(false, &["pods: get"][..]), (true, &[])] {
+    for (holds, without_holds) in [(false, &["pods: get", "pods/eviction: create"][..]), (true, &[])] {
         let [off, on] = [false, true].map(|steer_pods| {
             let consolidation = json!({"mode": "Execute", "steerPods": steer_pods});
             components(&Objects::render(&json!({"consolidation": consolidation, "evictionHold": {"enabled": holds}})))
         });
         assert_eq!(&on[0] - &off[0], grant("cluster", &["belay.dev/consolidationplans[cluster]: list watch"]));
-        let writes = grant("cluster", &["pods/eviction: create", "pods/status: patch"]);
-        assert_eq!(&on[1] - &off[1], &writes | &grant("cluster", pod_reads), "holds: {holds}");
+        let writes = grant("cluster", &["pods/status: patch"]);
+        assert_eq!(&on[1] - &off[1], &writes | &grant("cluster", without_holds), "holds: {holds}");
     }
 }
 

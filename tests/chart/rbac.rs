@@ -95,6 +95,8 @@ const HOLD_CONTROLLER_WRITES: &[&str] = &[
     "apps/deployments, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch",
     "apps/replicasets: delete",
     "pods: patch",
+    "pods/eviction: create",
+    "events, policy/poddisruptionbudgets: list",
     "belay.dev/evictionholds: create delete",
     "lifecycle.k8s.io/evictions: list watch",
     "lifecycle.k8s.io/evictions/status: patch",
@@ -160,13 +162,29 @@ fn eviction_hold_grants_exact_permissions() {
 }
 
 #[test]
+fn detach_alone_writes_no_workload() {
+    let with_detach = |enabled: bool| {
+        let (off, detach) = (json!({ "enabled": false }), json!({ "enabled": enabled }));
+        let [_, controller] = components(&Objects::render(
+            &json!({ "evictionHold": { "restart": off, "scale": off, "detach": detach } }),
+        ));
+        controller
+    };
+    let [_, default] = components(&Objects::render(&json!({})));
+    let workloads =
+        "apps/deployments, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch";
+    assert_eq!(&default - &with_detach(true), grant("cluster", &[workloads, "apps/replicasets: delete"]));
+    assert_eq!(&with_detach(true) - &with_detach(false), grant("cluster", &["pods: patch", "pods/eviction: create"]));
+}
+
+#[test]
 fn disabling_scale_removes_pod_and_autoscaler_patches() {
     let [_, with_scale] = components(&Objects::render(&json!({})));
     let [_, without_scale] =
         components(&Objects::render(&json!({ "evictionHold": { "scale": { "enabled": false } } })));
     let scale_permissions =
         "pods, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch";
-    assert_eq!(&with_scale - &without_scale, grant("cluster", &[scale_permissions]));
+    assert_eq!(&with_scale - &without_scale, grant("cluster", &[scale_permissions, "pods/eviction: create"]));
     assert_eq!(
         &without_scale - &with_scale,
         grant(NAMESPACE, &["pods: patch"]),

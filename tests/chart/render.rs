@@ -385,6 +385,7 @@ fn every_value_has_an_effect() {
             }
             // These conflict with other values in `everything`.
             "evictionHold.scale.enabled" => json!({}),
+            "evictionHold.detach.enabled" => json!({ "evictionHold": { "detach": { "enabled": false } } }),
             "consolidation.mode" | "consolidation.executeNodePools" | "consolidation.instanceTypes" => {
                 json!({ "consolidation": { "mode": "Execute", "executeNodePools": ["a"], "instanceTypes": "types" } })
             }

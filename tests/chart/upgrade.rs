@@ -25,7 +25,7 @@ const ALLOWED_CHANGES: &[&str] = &[
 ];
 
 /// The environment variables that the earlier manifest does not set.
-const ADDED_VARIABLES: &[&str] = &["BELAY_VALIDATING_CONFIGURATION", "BELAY_STANDBY_PODS"];
+const ADDED_VARIABLES: &[&str] = &["BELAY_VALIDATING_CONFIGURATION", "BELAY_STANDBY_PODS", "BELAY_WEBHOOK_PODS"];
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade")
@@ -54,6 +54,10 @@ fn template(deployment: &Value) -> Value {
         if let Some(field) = template.pointer_mut(pointer) {
             *field = Value::Null;
         }
+    }
+    // The controller needs this label to tell the new webhook replicas from the earlier ones.
+    if let Some(labels) = template["metadata"]["labels"].as_object_mut() {
+        labels.remove("belay.dev/supports-detach");
     }
     if let Some(variables) = template.pointer_mut("/spec/containers/0/env").and_then(Value::as_array_mut) {
         variables.retain(|variable| !ADDED_VARIABLES.iter().any(|added| variable["name"] == *added));

@@ -58,7 +58,7 @@ fn keys_without_effect_get_one_warning_and_are_not_denied() {
             ("Deployment", TEMPLATE, HANDOVER, "Auto", Some("pod template annotation belay.dev/handover;")),
             ("Deployment", OWN, "belay.dev/hand-over", "Auto", Some("annotation belay.dev/hand-over;")),
             ("Deployment", OWN, "belay.dev/handovers", "Auto", Some("to opt in, set belay.dev/handover")),
-            ("Deployment", OWN, HANDOVER, "true", Some("is not Auto, Restart, Scale or Off")),
+            ("Deployment", OWN, HANDOVER, "true", Some("is not Auto, Restart, Scale, Detach or Off")),
             ("StatefulSet", OWN, HANDOVER, "Auto", Some("only Deployments")),
         ] {
             check(ns, &create, &workload(kind, pointer, key, value), expected).await?;

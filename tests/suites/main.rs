@@ -7,6 +7,7 @@ mod busy;
 mod busy_support;
 mod certificates;
 mod cost;
+mod detach;
 mod e2e;
 mod execute;
 mod faults;

@@ -2,6 +2,7 @@
 //! repository's history.
 
 mod commands;
+mod detach;
 mod restarts;
 
 use std::path::Path;

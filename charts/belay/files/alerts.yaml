@@ -284,6 +284,17 @@
       A hold of Belay in {{ $labels.namespace }} expires in {{ $value | humanizeDuration }}. The eviction is then
       allowed, even if the pod is busy or has no replacement. Run `kubectl get evictionholds -A` to see which pod is
       held and why.
+- alert: BelayDetachedPodOverdue
+  expr: max by (namespace) (belay_detached_pods_overdue{$release}) > 0
+  for: 2m
+  labels:
+    severity: warning
+  annotations:
+    summary: A detached pod has outlived its hold.
+    description: >-
+      Belay in {{ $labels.namespace }} has neither evicted nor returned {{ $value | printf "%.0f" }} detached pods.
+      Rollouts and scale-downs do not remove them. Run `kubectl get pods -A -l belay.dev/detached`, and check the
+      controller's log for rejected writes.
 - alert: BelayHandoverFailed
   expr: |
     sum by (namespace, outcome) (increase(belay_handovers_total{$release,outcome=~"Expired|Failed|Reverted"}[15m])) > 0

@@ -20,7 +20,7 @@ so that Job is not needed. The two Jobs have different names, because Argo CD an
 {{- end -}}
 {{- if and .Values.cleanup.onUpgrade (or (not (and $scales $busy)) (include "belay.executedBefore" .)) -}}
 {{- $args := list -}}
-{{- range $flag, $is := dict "--keep-busy-hints" $busy "--keep-consolidation" (eq (toString .Values.consolidation.mode) "Execute") "--keep-deletion-costs" $cost "--keep-handovers" $scales "--keep-holds" (and $hold (not $scales)) -}}
+{{- range $flag, $is := dict "--keep-busy-hints" $busy "--keep-consolidation" (eq (toString .Values.consolidation.mode) "Execute") "--keep-deletion-costs" $cost "--keep-handovers" $scales "--keep-held-pods" (and (not $scales) (eq (include "belay.detaches" .) "true")) "--keep-holds" (and $hold (not $scales)) -}}
 {{- if $is -}}
 {{- $args = append $args $flag -}}
 {{- end -}}

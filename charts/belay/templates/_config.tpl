@@ -13,6 +13,14 @@ evictionHold:
     softSignals: {{ $hold.doom.softSignals }}
     taints: {{ toJson $hold.doom.taints }}
     conditions: {{ toJson $hold.doom.conditions }}
+  {{- if and $hold.enabled (not (include "belay.restarts" .)) }}
+  restart:
+    enabled: false
+  {{- end }}
+  {{- if ne (include "belay.detaches" .) (include "belay.scales" .) }}
+  detach:
+    enabled: {{ eq (include "belay.detaches" .) "true" }}
+  {{- end }}
   scale:
     {{- if and $hold.enabled (not (include "belay.scales" .)) }}
     enabled: false
@@ -26,6 +34,13 @@ evictionHold:
     surgeReplicas: {{ int $hold.defaultPolicy.surgeReplicas }}
     readinessDeadlineSeconds: {{ int $hold.defaultPolicy.readinessDeadlineSeconds }}
     onFailure: {{ $hold.defaultPolicy.onFailure }}
+    {{- /* Omitted by default, so that version 0.2.0 can read the file during an upgrade. */}}
+    {{- if ne (int $hold.defaultPolicy.maxDetachedPods) 10 }}
+    maxDetachedPods: {{ int $hold.defaultPolicy.maxDetachedPods }}
+    {{- end }}
+    {{- if ne $hold.defaultPolicy.onBlocked "Release" }}
+    onBlocked: {{ $hold.defaultPolicy.onBlocked }}
+    {{- end }}
 {{- if .Values.busyHints.enabled }}
 busyHints:
   enabled: true

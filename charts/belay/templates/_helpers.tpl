@@ -69,6 +69,18 @@
 {{- if or .Values.evictionHold.enabled .Values.busyHints.enabled -}}true{{- end -}}
 {{- end -}}
 
+{{/* "true" if Restart handovers are enabled. */}}
+{{- define "belay.restarts" -}}
+{{- if and .Values.evictionHold.enabled .Values.evictionHold.restart.enabled -}}true{{- end -}}
+{{- end -}}
+
+{{/* "true" if Detach handovers are enabled. By default they follow Scale, which already needs to patch pods. */}}
+{{- define "belay.detaches" -}}
+{{- $hold := .Values.evictionHold -}}
+{{- $enabled := ternary $hold.detach.enabled $hold.scale.enabled (kindIs "bool" $hold.detach.enabled) -}}
+{{- if and $hold.enabled $enabled -}}true{{- end -}}
+{{- end -}}
+
 {{/* "true" if Scale handovers are enabled. */}}
 {{- define "belay.scales" -}}
 {{- if and .Values.evictionHold.enabled .Values.evictionHold.scale.enabled -}}true{{- end -}}

@@ -112,12 +112,14 @@ value and the fix. config.yaml calls this template in every render.
 {{- end -}}
 {{- end -}}
 {{- if lt (include "belay.seconds" $hold.scale.abandonAfter | int) 270 -}}
-{{- fail (printf "evictionHold.scale.abandonAfter (%s) must be at least 4m30s. Cluster Autoscaler retries evictions after 3m, and Belay can record a request up to 1m late, so a shorter value would remove surge replicas between retries" $hold.scale.abandonAfter) -}}
+{{- fail (printf "evictionHold.scale.abandonAfter (%s) must be at least 4m30s. Cluster Autoscaler retries evictions after 3m or more, and Belay can record a request up to 1m late, so a shorter value would remove surge replicas between retries" $hold.scale.abandonAfter) -}}
 {{- end -}}
 
 {{- if $hold.defaultPolicy.enabled -}}
-{{- if and $hold.enabled (eq $hold.defaultPolicy.handover "Scale") (not (include "belay.scales" .)) -}}
-{{- fail "evictionHold.defaultPolicy.handover is Scale, but evictionHold.scale.enabled is false, so the default policy would protect no pods. Change one of the two values" -}}
+{{- $method := $hold.defaultPolicy.handover -}}
+{{- $isEnabled := get (dict "Restart" "belay.restarts" "Scale" "belay.scales" "Detach" "belay.detaches") $method -}}
+{{- if and $hold.enabled $isEnabled (not (include $isEnabled .)) -}}
+{{- fail (printf "evictionHold.defaultPolicy.handover is %s, but evictionHold.%s.enabled is false, so the default policy would protect no pods. Change one of the two values" $method (lower $method)) -}}
 {{- end -}}
 {{- if not $hold.defaultPolicy.namespaces -}}
 {{- fail "evictionHold.defaultPolicy.enabled is true but evictionHold.defaultPolicy.namespaces is empty, so the policy applies to no Deployments. List namespaces, or use \"*\" for all that are not excluded" -}}

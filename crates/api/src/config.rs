@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use belay_decide::hold::Rules;
-use belay_decide::policy::DefaultPolicy;
+use belay_decide::policy::{DefaultPolicy, Mode};
 use serde::{Deserialize, Deserializer};
 use thiserror::Error;
 
@@ -31,7 +31,7 @@ pub use consolidation::{
     SearchConfig,
 };
 pub use costs::DeletionCost;
-pub use handover::{DefaultPolicyConfig, ScaleConfig};
+pub use handover::{DefaultPolicyConfig, MethodConfig, ScaleConfig};
 pub use mistakes::Mistake;
 pub use node_removal::NodeRemovalConfig;
 pub use probe::Probe;
@@ -104,8 +104,12 @@ pub struct EvictionHold {
     pub ignore_restarters: bool,
     /// Node removal signals.
     pub doom: NodeRemovalConfig,
+    /// Settings for Restart handovers, which are enabled by default.
+    pub restart: MethodConfig,
     /// Settings for Scale handovers.
     pub scale: ScaleConfig,
+    /// Settings for Detach handovers, which are enabled by default if Scale handovers are.
+    pub detach: MethodConfig,
     /// The policy for Deployments without a HandoverPolicy.
     pub default_policy: DefaultPolicyConfig,
 }
@@ -119,7 +123,9 @@ impl Default for EvictionHold {
             ignore_evictors: Vec::new(),
             ignore_restarters: true,
             doom: NodeRemovalConfig::default(),
+            restart: MethodConfig::default(),
             scale: ScaleConfig::default(),
+            detach: MethodConfig::default(),
             default_policy: DefaultPolicyConfig::default(),
         }
     }
@@ -269,7 +275,13 @@ impl Config {
 
     /// Returns the policy for Deployments without a HandoverPolicy.
     pub fn default_policy(&self) -> DefaultPolicy {
-        self.eviction_hold.default_policy.policy(&self.eviction_hold.scale)
+        let EvictionHold { restart, scale, detach, default_policy, .. } = &self.eviction_hold;
+        let methods = [
+            (Mode::Restart, restart.enabled.unwrap_or(true)),
+            (Mode::Scale, scale.enabled),
+            (Mode::Detach, detach.enabled.unwrap_or(scale.enabled)),
+        ];
+        default_policy.policy(methods.into_iter().filter(|(_, is_enabled)| !is_enabled).map(|(mode, _)| mode).collect())
     }
 }
 

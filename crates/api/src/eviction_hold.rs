@@ -38,6 +38,7 @@ use serde::{Deserialize, Serialize};
     printcolumn(name = "Deadline", type_ = "string", json_path = "..['status','spec'].deadline"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(name = "Workload", type_ = "string", json_path = ".spec.workload.name", priority = 1),
+    printcolumn(name = "Method", type_ = "string", json_path = ".status.method", priority = 1),
     printcolumn(name = "Evictor", type_ = "string", json_path = ".spec.evictor", priority = 1),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message", priority = 1)
 )]
@@ -61,6 +62,9 @@ pub struct EvictionHoldSpec {
     /// about to be removed. EvictionRequest: a lifecycle.k8s.io EvictionRequest targeted the pod.
     #[serde(default)]
     pub trigger: HoldTrigger,
+    /// Grace period in seconds that the first eviction request specified. Belay evicts a detached pod with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grace_period_seconds: Option<i64>,
     /// Time when the hold started, usually when the eviction was first requested.
     pub requested_at: Time,
     /// Time when the hold expires and the eviction is allowed, even if Belay is still waiting. If status.deadline is
@@ -141,11 +145,19 @@ pub struct EvictionHoldStatus {
     /// How the hold ended. Unset until the hold is released.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcome: Option<HoldOutcome>,
+    /// Method that replaces the held pod: Restart, Scale or Detach. Only set for handovers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub method: Option<String>,
+    /// Why Belay uses that method. Specified: the policy or the annotation specifies it. With Auto, ReplicaCount,
+    /// ManagedWorkload, GracePeriod, WriteRejected, Reverted, or the reason that the usual method is unsupported, such as
+    /// Paused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub method_reason: Option<String>,
     /// Revision of the Deployment immediately before Belay restarted it. Only set for Restart handovers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_revision: Option<i64>,
-    /// Time when Belay started to replace the held pod: when it restarted the Deployment (Restart), or when it added
-    /// surge replicas (Scale).
+    /// Time when Belay started to replace the held pod: when it restarted the Deployment (Restart), added surge
+    /// replicas (Scale) or detached the pod (Detach).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restarted_at: Option<Time>,
     /// Time when Belay detected that another client, such as a GitOps tool, had reverted its change to the workload.
@@ -157,7 +169,7 @@ pub struct EvictionHoldStatus {
     pub last_requested_at: Option<Time>,
     /// The deadline that applies instead of spec.deadline. It is earlier if the node will terminate at a fixed time
     /// without waiting for its pods, such as after a spot interruption notice. It is later if the pod waited for its
-    /// turn in a Scale handover, because its timeout starts when the pod ahead of it is released.
+    /// turn in a Scale or Detach handover, because its timeout starts when the pod ahead of it is released.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Time>,
     /// Time when the hold was released and Belay started to allow the pod's eviction.
@@ -168,7 +180,7 @@ pub struct EvictionHoldStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed_at: Option<Time>,
     /// Conditions of the hold. Each is present only while its status is True. Released: the pod can be evicted.
-    /// WriteRejected: the API server rejects the restart, the scale-up or the replacement pod. NodeRemovalCanceled: the
+    /// WriteRejected: the API server rejects Belay's write or the replacement pod. NodeRemovalCanceled: the
     /// pod's node is no longer being removed, so a later removal can start another handover.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
@@ -191,8 +203,9 @@ pub enum HoldPhase {
 
 /// How the hold ended. Unset until the hold is released. HandedOver: a replacement pod is available, or a rollout is
 /// replacing the pod. NotNeeded: there was nothing left to wait for, for example because protection was disabled.
-/// VictimGone: another client removed the pod or its workload. Expired: the deadline passed. Failed: the rollout
-/// failed. Reverted: another client reverted Belay's change twice. Abandoned: eviction requests stopped before the
+/// VictimGone: another client removed the pod or its workload. Expired: the deadline passed. Failed: waiting could
+/// not help, because the replacement was rejected or unschedulable, or the rollout failed.
+/// Reverted: another client reverted Belay's change twice. Abandoned: eviction requests stopped before the
 /// new pod was available. JobEnded: the pod's job finished. Retired: the idle pod was removed through its owner.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, JsonSchema)]
 pub enum HoldOutcome {
@@ -204,7 +217,7 @@ pub enum HoldOutcome {
     VictimGone,
     /// The deadline passed.
     Expired,
-    /// The rollout failed.
+    /// Waiting could not help.
     Failed,
     /// Another client reverted Belay's change twice.
     Reverted,
@@ -246,6 +259,7 @@ impl EvictionHold {
                     decided::HoldTrigger::NodeRemoval => HoldTrigger::Doom,
                     decided::HoldTrigger::EvictionRequest => HoldTrigger::EvictionRequest,
                 },
+                grace_period_seconds: spec.grace_period_seconds,
                 requested_at: Time(spec.requested_at),
                 deadline: Time(spec.deadline),
             },

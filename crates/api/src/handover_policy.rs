@@ -58,8 +58,10 @@ pub struct HandoverPolicySpec {
     pub selector: Option<LabelSelector>,
     /// How Belay creates the replacement pod. Restart triggers one rollout, like `kubectl rollout restart`; use it for
     /// Deployments with one replica. Scale temporarily adds replicas, through the workload's autoscaler if it has one;
-    /// use it for workloads that can run an extra replica. Auto uses Restart while the workload has one replica, and
-    /// Scale otherwise.
+    /// use it for workloads that can run an extra replica. Detach removes the pod from its ReplicaSet, which then
+    /// creates the replacement; it does not modify the Deployment. Auto uses Restart while the workload has one replica,
+    /// and Scale otherwise. It uses Detach if that method cannot work, or if a GitOps tool or an operator manages the
+    /// Deployment.
     #[serde(default)]
     pub handover: HandoverMode,
     /// When a handover starts. OnEviction starts it when a client requests the pod's eviction. OnDoom also starts it
@@ -71,6 +73,11 @@ pub struct HandoverPolicySpec {
     #[serde(default = "default_surge_replicas")]
     #[schemars(range(min = 1, max = 100))]
     pub surge_replicas: i32,
+    /// Maximum number of held pods of a workload that Belay replaces concurrently with Detach. Defaults to 10. Pods with
+    /// a required topology spread constraint are replaced one at a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 100))]
+    pub max_detached_pods: Option<i32>,
     /// Maximum time in seconds that Belay holds an eviction. After this time the eviction is allowed, even if no
     /// replacement pod is available.
     #[serde(default = "default_readiness_deadline")]
@@ -80,6 +87,9 @@ pub struct HandoverPolicySpec {
     /// reverts Belay's change to the pod template and then allows the eviction.
     #[serde(default)]
     pub on_failure: OnFailure,
+    /// What Belay does if waiting cannot make a replacement pod available. Defaults to Release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_blocked: Option<OnBlocked>,
     /// Field manager that Belay uses to patch the pod template and the replica count. Set it if a GitOps tool removes
     /// changes made by other field managers; for Flux, use flux-client-side-apply. Defaults to belay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -134,7 +144,9 @@ pub enum HandoverMode {
     Restart,
     /// Temporarily adds replicas.
     Scale,
-    /// Uses Restart while the workload has one replica, and Scale otherwise.
+    /// Detaches the pod from its ReplicaSet.
+    Detach,
+    /// Chooses a method that works for the workload.
     Auto,
 }
 
@@ -156,6 +168,18 @@ pub enum OnFailure {
     Release,
     /// Reverts the pod template once, then allows the eviction.
     RollBack,
+}
+
+/// What Belay does if waiting cannot make a replacement pod available. Release, the default, allows the eviction after
+/// about 30 seconds if no replacement pod can be created. It allows the eviction after about a minute if the replacement
+/// is unschedulable, no node is being added for it, and other pods are available. Wait holds the pod until the deadline.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema)]
+pub enum OnBlocked {
+    /// Allows the eviction before the deadline.
+    #[default]
+    Release,
+    /// Holds the pod until the deadline.
+    Wait,
 }
 
 /// Whether the policy protects its workloads, and the result of the most recent handover.
@@ -199,6 +223,16 @@ impl From<HandoverMode> for policy::Mode {
             // `policy::protection` replaces the mode of `Auto` for each workload.
             HandoverMode::Restart | HandoverMode::Auto => Self::Restart,
             HandoverMode::Scale => Self::Scale,
+            HandoverMode::Detach => Self::Detach,
+        }
+    }
+}
+
+impl From<OnBlocked> for policy::OnBlocked {
+    fn from(on_blocked: OnBlocked) -> Self {
+        match on_blocked {
+            OnBlocked::Release => Self::Release,
+            OnBlocked::Wait => Self::Wait,
         }
     }
 }

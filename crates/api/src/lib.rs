@@ -25,8 +25,8 @@ pub use eviction_hold::{
     Workload,
 };
 pub use handover_policy::{
-    HandoverMode, HandoverPolicy, HandoverPolicySpec, HandoverPolicyStatus, LastHandover, OnFailure, TargetKind,
-    TargetRef, Trigger,
+    HandoverMode, HandoverPolicy, HandoverPolicySpec, HandoverPolicyStatus, LastHandover, OnBlocked, OnFailure,
+    TargetKind, TargetRef, Trigger,
 };
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;

@@ -11,6 +11,7 @@ mod events;
 pub mod holds;
 mod patches;
 pub mod plans;
+mod pods;
 mod surges;
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,7 @@ use tokio::sync::mpsc;
 
 use super::lease::Leadership;
 use super::watch::discovery::{Resources, ServedKind};
+use crate::held_pod;
 use crate::metrics::Metrics;
 use crate::rate::TokenBucket;
 use crate::tasks::Tasks;
@@ -39,8 +41,9 @@ pub use call::{FIELD_MANAGER, belay_patch_params, with_custom_timeout, with_time
 use call::{delete_params_if_unchanged, patch_params_for};
 pub use error::ApplyError;
 use events::{EVENT_QUEUE, QueuedEvent, publish_all};
-pub use patches::{min_ready_patch, patch_pod};
+pub use patches::min_ready_patch;
 use patches::{responder_patch, template_patch};
+pub use pods::{patch_held_pod, patch_pod};
 use surges::{copy_patch, record_patch, replicas_patch, surge_patch};
 pub use surges::{scaled_object, scaler_display_name, scaler_resource, write_surge};
 
@@ -177,8 +180,19 @@ impl Applier {
                     .map(|_| None)
             }
             Action::PatchPod { pod, changes } => {
-                let object = format!("Pod {}/{}", pod.namespace, pod.name);
-                self.write("Pod", object, self.patch_pod(pod, changes)).await
+                self.write("Pod", describe_pod(pod), self.patch_pod(pod, changes)).await
+            }
+            Action::MarkPod { pod, detach } => {
+                let write = pods::update_held_pod(&self.client, pod, |meta| held_pod::mark(meta, detach.as_ref()));
+                self.write("Pod", describe_pod(pod), write).await.map(|()| None)
+            }
+            Action::UnmarkPod { pod } => {
+                let write = pods::update_held_pod(&self.client, pod, held_pod::unmark);
+                self.write("Pod", describe_pod(pod), write).await.map(|()| None)
+            }
+            Action::EvictPod { pod, grace_period_seconds } => {
+                let write = pods::evict(&self.client, pod, *grace_period_seconds);
+                self.write("PodEviction", describe_pod(pod), write).await.map(|_| None)
             }
             Action::DeleteOwner { kind, owner } => self.delete_owner(kind, owner).await.map(|()| None),
             Action::Respond { eviction, report } => {
@@ -274,6 +288,11 @@ impl Applier {
         let written = api.patch_status(&eviction.name, &params, &patch).await?;
         Ok(Superseded::from_write(eviction, &written.metadata))
     }
+}
+
+/// Returns how error messages refer to a pod.
+pub fn describe_pod(pod: &ObjectRef) -> String {
+    format!("Pod {}/{}", pod.namespace, pod.name)
 }
 
 fn describe_hold(hold: &ObjectRef) -> String {

@@ -7,6 +7,7 @@ pub mod apply;
 pub mod cache;
 pub mod client;
 pub mod clock;
+pub mod held_pod;
 mod hold_conditions;
 pub mod lease;
 pub mod live;

@@ -2,6 +2,7 @@
 
 pub mod busy_rule;
 pub mod commands;
+pub mod handover;
 pub mod karpenter_metrics;
 pub mod pods;
 pub mod probe;

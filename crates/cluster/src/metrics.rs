@@ -79,6 +79,7 @@ pub struct Metrics {
     handovers: Family<Outcome, Counter>,
     holds: Family<PhaseLabel, Gauge>,
     next_deadline: Gauge<f64, AtomicU64>,
+    overdue_detached_pods: Gauge,
     leader: Gauge,
     watch_failing: Family<KindLabel, Gauge>,
     busy: Busy,
@@ -212,6 +213,12 @@ impl Default for Metrics {
         );
         let holds =
             register(&mut registry, "holds", "Current number of EvictionHolds, by phase. Reported by the leader");
+        let overdue_detached_pods = register(
+            &mut registry,
+            "detached_pods_overdue",
+            "Current number of detached pods that have no EvictionHold, or whose deadline passed more than a minute \
+             ago. Reported by every controller replica",
+        );
         let next_deadline = register(
             &mut registry,
             "hold_next_deadline_timestamp_seconds",
@@ -252,6 +259,7 @@ impl Default for Metrics {
             handovers,
             holds,
             next_deadline,
+            overdue_detached_pods,
             leader,
             watch_failing,
             busy,
@@ -316,6 +324,11 @@ impl Metrics {
             self.holds.get_or_create(&PhaseLabel { phase }).set(*count);
         }
         self.next_deadline.set(next_deadline.unwrap_or_default());
+    }
+
+    /// Sets the number of detached pods that should have been evicted or returned.
+    pub fn set_overdue_detached_pods(&self, count: usize) {
+        self.overdue_detached_pods.set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
     /// Returns the gauge that is 1 while the watch for this kind is failing.

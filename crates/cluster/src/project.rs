@@ -19,7 +19,10 @@ use belay_decide::cost::COST_ANNOTATION;
 use belay_decide::node_affinity::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_decide::node_removal::PREEMPTION_SCHEDULED;
 use belay_decide::ownership::{MANAGED_ANNOTATION, Record};
-use belay_decide::policy::{HANDOVER_ANNOTATION, OnFailure, PolicyView, Settings, stateful_set_annotation_error};
+use belay_decide::policy::{
+    DEFAULT_MAX_DETACHED_PODS, HANDOVER_ANNOTATION, Mode, OnFailure, PolicyView, Settings,
+    stateful_set_annotation_error,
+};
 use belay_decide::view::ObjectRef;
 use belay_decide::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef};
 use belay_decide::view::surge::{self, RaisedField, SURGE_LABEL, SurgeRecord};
@@ -38,7 +41,7 @@ use super::watch::subset::{
     ClaimSubset, Condition, ConditionWithMessage, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset,
     StatefulSetSubset,
 };
-use crate::hold_conditions;
+use crate::{held_pod, hold_conditions};
 use belay_api as api;
 
 /// A PersistentVolumeClaim.
@@ -162,7 +165,9 @@ pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
         name: text(meta.name.as_ref()),
         uid: text(meta.uid.as_ref()),
         node: pod.spec.node_name.as_deref().filter(|node| !node.is_empty()).map(Into::into),
-        replica_set: controller_uid(meta, "ReplicaSet"),
+        replica_set: controller_uid(meta, "ReplicaSet").or_else(|| Some(held_pod::detached_from(meta)?.uid.into())),
+        created_at: meta.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0),
+        hold_mark: held_pod::read(meta),
         template_hash: template_hash(meta),
         phase: PodPhase::parse(pod.status.phase.as_deref()),
         // Without a transition time, the pod is treated as having been ready for a long time.
@@ -252,6 +257,15 @@ fn query(selector: &LabelSelector) -> String {
     Selector::try_from(selector.clone()).map(|selector| selector.to_string()).unwrap_or_default()
 }
 
+fn manager(meta: &ObjectMeta) -> Option<&'static str> {
+    let has_key =
+        |key: &str| [&meta.labels, &meta.annotations].into_iter().flatten().any(|keys| keys.contains_key(key));
+    belay_core::managers::identify(
+        has_key,
+        meta.owner_references.iter().flatten().any(|it| it.controller == Some(true)),
+    )
+}
+
 /// Projects a Deployment.
 pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
     let meta = &deployment.metadata;
@@ -270,7 +284,12 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
     let claims =
         spec.template.spec.volumes.iter().filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str());
     let failure = status.conditions.iter().find(|one| one.reason.as_deref() == Some("ReplicaSetCreateError"));
+    let has_timed_out = status.conditions.iter().any(|one| one.reason.as_deref() == Some("ProgressDeadlineExceeded"));
     DeploymentView {
+        has_failed_rollout: has_timed_out
+            && status.observed_generation >= meta.generation
+            && status.replicas > status.updated_replicas,
+        manager: manager(meta),
         failure: failure.map(|failure| truncate_message(failure.message.as_deref().unwrap_or_default())),
         kind: WorkloadKind::Deployment,
         namespace: meta.namespace.clone().unwrap_or_default(),
@@ -318,6 +337,8 @@ pub fn policy(policy: &api::HandoverPolicy) -> PolicyView {
             is_auto: spec.handover == api::HandoverMode::Auto,
             trigger: spec.trigger.into(),
             surge_replicas: spec.surge_replicas,
+            max_detached_pods: spec.max_detached_pods.unwrap_or(DEFAULT_MAX_DETACHED_PODS),
+            on_blocked: spec.on_blocked.unwrap_or_default().into(),
             readiness_deadline_seconds: u32::try_from(spec.readiness_deadline_seconds).unwrap_or(1),
             on_failure: match spec.on_failure {
                 api::OnFailure::Release => OnFailure::Release,
@@ -365,6 +386,7 @@ pub fn hold(hold: &api::EvictionHold) -> HoldView {
                 api::HoldTrigger::Doom => HoldTrigger::NodeRemoval,
                 api::HoldTrigger::EvictionRequest => HoldTrigger::EvictionRequest,
             },
+            grace_period_seconds: spec.grace_period_seconds,
             requested_at: spec.requested_at.0,
             // The spec is immutable, so the controller stores a changed deadline in the status.
             deadline: status.deadline.as_ref().unwrap_or(&spec.deadline).0,
@@ -389,6 +411,10 @@ pub fn hold(hold: &api::EvictionHold) -> HoldView {
                 api::HoldOutcome::JobEnded => Outcome::JobEnded,
                 api::HoldOutcome::Retired => Outcome::Retired,
             }),
+            method: [Mode::Restart, Mode::Scale, Mode::Detach]
+                .into_iter()
+                .find(|mode| status.method.as_deref() == Some(mode.as_str())),
+            method_reason: status.method_reason.unwrap_or_default(),
             from_revision: status.from_revision.and_then(|revision| u64::try_from(revision).ok()),
             restarted_at: status.restarted_at.map(|time| time.0),
             reverted_at: status.reverted_at.map(|time| time.0),

@@ -147,6 +147,7 @@ impl Controller {
             uid: Some(&eviction.pod_uid),
             dry_run: false,
             evictor: &eviction.requesters,
+            grace_period_seconds: None,
         };
         let (index, rules) = (&self.shared.index, &settings.rules);
         let query = BusyRuleCheck { index, health: &self.rule_health, live: Some(&self.live), rules, now };

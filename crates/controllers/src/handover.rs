@@ -9,6 +9,8 @@
 //! - `SurgeRefused` (Warning, Surge, workload): The API server rejects the change to the replica count or the
 //!   autoscaler's minimum. Belay retries every 15 seconds. Check the error in the message for a missing permission or
 //!   an admission policy.
+//! - `DetachRefused` (Warning, Detach, Deployment): The API server rejects the change to the pod's owner, or a webhook
+//!   replica is too old for it. Belay retries every 15 seconds. Check the error in the message.
 
 #[cfg(test)]
 mod tests;
@@ -21,8 +23,8 @@ use std::sync::Arc;
 
 use belay_decide::action::{Action, Event, Reference};
 use belay_decide::handover::live::LivePod;
-use belay_decide::handover::plan::Input;
-use belay_decide::handover::{Plan, Workload, reconcile, scale};
+use belay_decide::handover::plan::{Input, Outlook, OutlookQuery};
+use belay_decide::handover::{Plan, Workload, method, reconcile, scale};
 use belay_decide::view::WorkloadKind;
 use belay_decide::view::hold::Phase;
 use jiff::Timestamp;
@@ -35,12 +37,12 @@ use self::refusals::Refusals;
 use super::Shared;
 use super::queue::{self, PendingWrites, RETRY, Reconciler};
 use super::uncached::{self, UncachedPod};
-use belay_cluster::apply::{ApplyError, with_timeout};
+use belay_cluster::apply::{ApplyError, describe_pod, with_timeout};
 use belay_cluster::cache::index::WorkloadKey;
 use belay_cluster::clock::Clock;
-use belay_cluster::project;
 use belay_cluster::project::cost::CostExclusions;
 use belay_cluster::watch::subset::PodSubset;
+use belay_cluster::{live, project};
 
 /// The controller for handovers.
 pub struct Controller {
@@ -49,10 +51,27 @@ pub struct Controller {
     pending_writes: PendingWrites<WorkloadKey>,
     /// Pods whose deletion cost is written by another part of Belay.
     cost_exclusions: CostExclusions,
-    /// Workloads whose restart or surge the API server rejects.
+    /// Workloads for which the API server rejects the write that starts a replacement pod.
     refusals: Refusals,
     /// Autoscaler surge records that were copied to workloads.
     copies: SurgeCopies,
+    /// The webhook's pods, if the controller must check their version before it detaches a pod.
+    webhook_pods: Option<WebhookPods>,
+}
+
+/// The pods of Belay's webhook.
+#[derive(Clone, Debug)]
+pub struct WebhookPods {
+    pub namespace: String,
+    /// Their label selector.
+    pub selector: String,
+}
+
+/// The results of the reads that a decision requested.
+#[derive(Default)]
+struct LiveReads {
+    pods: Option<Vec<LivePod>>,
+    outlook: Option<Outlook>,
 }
 
 /// The query that lists a workload's pods.
@@ -84,13 +103,14 @@ struct Decision {
 }
 
 impl Controller {
-    pub fn new(shared: Shared, cost_exclusions: CostExclusions) -> Self {
+    pub fn new(shared: Shared, cost_exclusions: CostExclusions, webhook_pods: Option<WebhookPods>) -> Self {
         Self {
             shared,
             pending_writes: PendingWrites::default(),
             cost_exclusions,
             refusals: Refusals::default(),
             copies: SurgeCopies::default(),
+            webhook_pods,
         }
     }
 
@@ -106,7 +126,12 @@ impl Controller {
         if self.is_unwatched(key) {
             return None;
         }
-        let Some(first) = self.decide(key, None, now) else {
+        if *key == WorkloadKey::for_stray_pods(&key.namespace) {
+            let strays = self.shared.index.stray_pods(&key.namespace);
+            let sequences = strays.into_iter().map(|pod| vec![Action::UnmarkPod { pod }]).collect();
+            return self.perform(key, &Plan { sequences, ..Plan::default() }, now).await;
+        }
+        let Some(first) = self.decide(key, &LiveReads::default(), now) else {
             // The workload has no handover in progress.
             self.pending_writes.forget(key);
             self.refusals.forget(key);
@@ -115,9 +140,9 @@ impl Controller {
         };
         let (mut plan, mut uncached) = (first.plan, first.uncached);
         let mut retry = None;
-        if let Some(pods) = first.pods {
-            match self.read_live_pods(key, &pods, now).await {
-                Ok(live) => match self.decide(key, Some(&live), now) {
+        if first.pods.is_some() || plan.needs_outlook.is_some() {
+            match self.read_live(key, first.pods.as_ref(), plan.needs_outlook.as_ref(), now).await {
+                Ok(live) => match self.decide(key, &live, now) {
                     // Use the pods only if the Deployment and its autoscaler did not change during the read.
                     Some(second) if second.scaler_versions == first.scaler_versions => {
                         (plan, uncached) = (second.plan, second.uncached);
@@ -125,7 +150,7 @@ impl Controller {
                     _ => retry = now.saturating_add(RETRY).ok(),
                 },
                 Err(error) => {
-                    tracing::warn!(workload = %key, %error, "failed to list the pods of a workload whose pod is being replaced; retrying");
+                    tracing::warn!(workload = %key, %error, "failed to read the state of a workload whose pod is being replaced; retrying");
                     retry = Some(queue::retry_at(&error, now));
                 }
             }
@@ -150,7 +175,7 @@ impl Controller {
     }
 
     /// Decides the next actions. Returns `None` if the workload has no handover in progress.
-    fn decide(&self, key: &WorkloadKey, live: Option<&[LivePod]>, now: Timestamp) -> Option<Decision> {
+    fn decide(&self, key: &WorkloadKey, reads: &LiveReads, now: Timestamp) -> Option<Decision> {
         let settings = self.shared.settings.load();
         let leftover = self.shared.index.orphaned_autoscaler(key);
         self.shared.index.with_workload(key, &settings.default_policy, |workload, protection, holds| {
@@ -176,7 +201,9 @@ impl Controller {
             let protection = protection.filter(|_| is_enabled);
             let (rejection, rules) = (self.refusals.get(key), &settings.handovers);
             let rejection = rejection.as_deref();
-            let mut plan = reconcile(&Input { workload, protection, holds, live, refused: rejection, rules, now });
+            let (live, outlook) = (reads.pods.as_deref(), reads.outlook);
+            let mut plan =
+                reconcile(&Input { workload, protection, holds, live, outlook, refused: rejection, rules, now });
             // `leftover` came from an earlier cache read, and the Deployment may have been created since.
             if let Some(autoscaler) = leftover.as_ref().filter(|_| workload.is_none()) {
                 plan.sequences.push(scale::leftover(autoscaler));
@@ -184,6 +211,23 @@ impl Controller {
             let pods = workload.filter(|_| plan.needs_live_pods).map(PodQuery::new);
             Decision { plan, pods, scaler_versions, uncached }
         })
+    }
+
+    async fn read_live(
+        &self,
+        key: &WorkloadKey,
+        pods: Option<&PodQuery>,
+        outlook: Option<&OutlookQuery>,
+        now: Timestamp,
+    ) -> Result<LiveReads, ApplyError> {
+        let mut reads = LiveReads::default();
+        if let Some(query) = outlook {
+            reads.outlook = Some(live::handover::outlook(&self.shared.client, &key.namespace, query, now).await?);
+        }
+        if let Some(query) = pods {
+            reads.pods = Some(self.read_live_pods(key, query, now).await?);
+        }
+        Ok(reads)
     }
 
     /// Lists the workload's pods from the API server.
@@ -211,9 +255,7 @@ impl Controller {
                 retry_at = retry_at.into_iter().chain([later]).min();
                 continue;
             }
-            let (superseded, result) = self.shared.applier.perform(sequence).await;
-            self.pending_writes.add(key, superseded);
-            match result {
+            match self.perform_sequence(key, sequence).await {
                 Ok(()) => {
                     self.refusals.record_success(key, sequence);
                     self.copies.record_success(key, sequence);
@@ -239,12 +281,29 @@ impl Controller {
         retry_at
     }
 
+    /// Executes one sequence. It stops before it would detach a pod that a webhook replica would then allow to be evicted.
+    async fn perform_sequence(&self, key: &WorkloadKey, sequence: &[Action]) -> Result<(), ApplyError> {
+        let (mut actions, mut outcome) = (sequence, Ok(()));
+        if let (Some((Action::MarkPod { pod, detach: Some(_) }, earlier)), Some(WebhookPods { namespace, selector })) =
+            (sequence.split_last(), &self.webhook_pods)
+            && let Some(name) = live::handover::outdated_webhook(&self.shared.client, namespace, selector).await?
+        {
+            let message = format!("webhook pod {name} does not support Detach; wait for Belay's upgrade to complete");
+            (actions, outcome) = (earlier, Err(ApplyError::Refused { object: describe_pod(pod), message }));
+        }
+        let (superseded, result) = self.shared.applier.perform(actions).await;
+        self.pending_writes.add(key, superseded);
+        result.and(outcome)
+    }
+
     fn report_refusal(&self, key: &WorkloadKey, sequence: &[Action], message: &str) {
         let default = &self.shared.settings.load().default_policy;
         let regarding =
             self.shared.index.with_deployment(key, default, |selected, _, _| Reference::workload(selected.deployment));
         let (reason, action, field) = if sequence.iter().any(|action| matches!(action, Action::PatchTemplate { .. })) {
             ("RestartRefused", "Restart", "pod template")
+        } else if sequence.iter().any(|action| matches!(action, Action::MarkPod { .. })) {
+            ("DetachRefused", "Detach", "pod's owner")
         } else {
             ("SurgeRefused", "Surge", "replica count")
         };
@@ -273,6 +332,14 @@ impl Controller {
                     tracing::info!(
                         workload = %key, hold = %hold.name, outcome, why = %status.message, "released the eviction hold"
                     );
+                }
+                // The rejection was that of the previous method's write.
+                Action::UpdateHold { status, .. } if status.reason == method::SWITCHING => self.refusals.forget(key),
+                Action::MarkPod { pod, detach: Some(_) } => {
+                    tracing::info!(workload = %key, pod = %pod.name, "detached a held pod from its ReplicaSet");
+                }
+                Action::UnmarkPod { pod } => {
+                    tracing::info!(workload = %key, pod = %pod.name, "restored the owner and labels of a pod that was held");
                 }
                 Action::PatchTemplate { slot, .. } => {
                     tracing::info!(
@@ -336,6 +403,7 @@ impl Reconciler for Controller {
 
     fn observe(&self, leading: bool) {
         self.shared.metrics.set_leader(leading);
+        self.shared.metrics.set_overdue_detached_pods(self.shared.index.overdue_detached_pods(Clock::wall()));
         if leading {
             self.count_holds();
         } else {

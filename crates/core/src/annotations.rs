@@ -3,6 +3,10 @@
 /// Pod annotation read by Cluster Autoscaler (`simulator/drainability/rules/safetoevict`, `utils/drain`).
 pub const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
+/// Cluster Autoscaler adds no node for a pod that is younger than this duration (`core/static_autoscaler.go`,
+/// `filterOutYoungPods`).
+pub const POD_SCALE_UP_DELAY: &str = "cluster-autoscaler.kubernetes.io/pod-scale-up-delay";
+
 /// Node annotation that excludes the node from Cluster Autoscaler scale-down (`core/scaledown/eligibility`).
 pub const SCALE_DOWN_DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
 

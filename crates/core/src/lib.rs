@@ -10,6 +10,7 @@ pub mod duration;
 pub mod eviction;
 mod int_or_percent;
 pub mod labels;
+pub mod managers;
 pub mod names;
 pub mod node_group;
 pub mod node_pool;

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 
 use crate::ownership::Key;
 use crate::view::handover::HandoverRecord;
-use crate::view::hold::{HoldSpec, HoldStatus, HoldView};
+use crate::view::hold::{HoldSpec, HoldStatus, HoldView, WorkloadRef};
 use crate::view::surge::SurgeRecord;
 use crate::view::{DeploymentView, GroupKind, ObjectRef, ScalerKind, WorkloadKind};
 
@@ -100,6 +100,16 @@ pub enum Action {
         /// New values. `None` removes the key.
         changes: BTreeMap<Key, Option<String>>,
     },
+    /// Add the label and annotations of a held pod. The applier reads the pod first.
+    MarkPod {
+        pod: ObjectRef,
+        /// If set, also detach the pod from its ReplicaSet in the same write.
+        detach: Option<Detachment>,
+    },
+    /// Revert [`Self::MarkPod`].
+    UnmarkPod { pod: ObjectRef },
+    /// Request the eviction of a detached pod. Succeeds if the eviction is denied for now.
+    EvictPod { pod: ObjectRef, grace_period_seconds: Option<i64> },
     /// Delete the owner of a pod that is being retired. The owner's finalizer decides when the pod is removed.
     DeleteOwner {
         kind: GroupKind,
@@ -110,6 +120,15 @@ pub enum Action {
     Respond { eviction: ObjectRef, report: Report },
     /// Publish a Kubernetes Event.
     Event(Event),
+}
+
+/// The change that detaches a pod from its ReplicaSet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Detachment {
+    /// The Deployment, which becomes the pod's controller.
+    pub owner: WorkloadRef,
+    /// When the pod's hold was created.
+    pub since: Timestamp,
 }
 
 /// A responder status update for an Eviction. Fields that are `None` are not modified. Times are whole seconds, as in

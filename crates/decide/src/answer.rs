@@ -5,7 +5,7 @@
 //!
 //! # Held evictions
 //!
-//! - `HandoverBlocked`: The workload became unsupported after the hold started, so Belay cannot restart or scale it.
+//! - `HandoverBlocked`: The workload became unsupported after the hold started, so Belay cannot start a replacement.
 //!   The message reports the cause and the fix.
 //! - `NotSeenYet`: The pod is protected or a busy rule selects it, but it started so recently that the webhook's cache
 //!   is out of date. Each replica holds the pod for at most 30 seconds, without an EvictionHold. Wait for the next
@@ -98,7 +98,7 @@ pub enum Allowed {
     /// Belay returns a warning. Check the webhook's log for a missing permission or an API server error.
     NotRecorded,
     /// Another pod of the newest revision is available on a node that is not being removed. Only for `handover:
-    /// Restart`. With `Scale`, the controller releases the pod and the reason is `Released`.
+    /// Restart`. With the other methods, the controller releases the pod and the reason is `Released`.
     ReplacementAvailable {
         /// The name of the replacement pod.
         replacement: String,
@@ -233,7 +233,7 @@ pub fn format_time(time: Timestamp, now: Timestamp) -> String {
 }
 
 impl Held {
-    /// Updates the reason and message if the restart or surge that the hold is waiting for is blocked: either the
+    /// Updates the reason and message if the write that the hold is waiting for is blocked: either the
     /// workload no longer supports a handover, or the API server rejects the write with `refusal`.
     #[must_use]
     pub fn with_blocker(
@@ -244,9 +244,11 @@ impl Held {
         now: Timestamp,
     ) -> Self {
         let (reason, awaited, is_write_rejected) = match (self.reason, unsupported, refusal) {
-            ("AwaitingRestart" | "AwaitingSurge", Some(why), _)
+            ("AwaitingRestart" | "AwaitingSurge" | "AwaitingDetach", Some(why), _)
             | ("RolloutNotObserved", Some(why @ Unsupported::Paused), _) => ("HandoverBlocked", why.advice(), false),
-            ("AwaitingRestart" | "AwaitingSurge", None, Some(refusal)) => (self.reason, refusal.to_owned(), true),
+            ("AwaitingRestart" | "AwaitingSurge" | "AwaitingDetach", None, Some(refusal)) => {
+                (self.reason, refusal.to_owned(), true)
+            }
             _ => return self,
         };
         Self { is_write_rejected, ..Self::with_message(victim, reason, awaited, None, self.deadline, now) }

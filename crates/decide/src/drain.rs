@@ -11,8 +11,8 @@ use crate::view::DeploymentView;
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldTrigger, HoldView, Outcome};
 
-/// The default `abandonAfter`. Cluster Autoscaler retries for two minutes and then skips the node for three. With a
-/// lower value, each of its attempts would be a new drain, and none would reach its deadline.
+/// The default `abandonAfter`. If a client pauses for longer, each of its attempts is a new drain, and none reaches its
+/// deadline. [`HoldView::abandon_after`] extends it for the clients that are known to do so.
 pub const DEFAULT_ABANDON_AFTER: SignedDuration = SignedDuration::from_mins(6);
 
 /// The API truncates times to whole seconds, so a request can be up to this much later than recorded.
@@ -66,7 +66,7 @@ pub fn ends_at(hold: &HoldView, abandon_after: SignedDuration) -> Timestamp {
         }
         _ => last_request(hold),
     };
-    last.saturating_add(abandon_after.saturating_add(TIMESTAMP_PRECISION)).unwrap_or(Timestamp::MAX)
+    last.saturating_add(hold.abandon_after(abandon_after).saturating_add(TIMESTAMP_PRECISION)).unwrap_or(Timestamp::MAX)
 }
 
 /// The known state of the drain that a request belongs to. Empty if the request starts a new drain.

@@ -4,10 +4,15 @@
 //! held pod. The webhook responds based on that state, and the controller acts on it. [`reconcile`] takes a workload
 //! and its holds, and returns the controller's actions.
 
+pub mod awaited;
+pub mod blocked;
 mod deadlines;
+pub mod detach;
 mod held;
 mod hold_status;
 pub mod live;
+pub mod marks;
+pub mod method;
 pub mod min_ready;
 pub mod plan;
 mod proactive;

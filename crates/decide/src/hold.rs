@@ -16,7 +16,7 @@ use jiff::{SignedDuration, Timestamp};
 use crate::answer::{Allowed, Answer, Held};
 use crate::drain::{self, Drain, LocalHoldState, Moment};
 use crate::evictors;
-use crate::handover::{Situation, Workload, scale, situation};
+use crate::handover::{Situation, Workload, detach, method, scale, situation};
 use crate::policy::{self, Mode, Protection, Source, Unsupported};
 use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, WorkloadRef, deadline};
 use crate::view::{PodPhase, PodView, Strategy};
@@ -41,6 +41,8 @@ pub struct Request<'a> {
     pub dry_run: bool,
     /// `userInfo.username`, or empty if it is missing.
     pub evictor: &'a str,
+    /// `deleteOptions.gracePeriodSeconds`, if the client sent it.
+    pub grace_period_seconds: Option<i64>,
 }
 
 /// Cluster-wide hold settings.
@@ -177,6 +179,8 @@ fn decide_for_pod(
     }
     let hold = facts.hold.filter(|hold| hold.is_for(HoldReason::Handover, &victim.uid));
     let drain = Drain::current(&victim.uid, memory, hold, workload.deployment, rules.abandon_after, now);
+    let open_hold = drain.hold.filter(|hold| !hold.status.phase.is_released());
+    let protection = &*method::current(workload, protection, open_hold.into_iter(), now.wall);
     let unsupported = workload.supported(&protection.settings).err();
     match unsupported {
         Some(why) if why.ends_holds() || !drain.has_begun() => Decision::allow(Allowed::Unsupported(why)),
@@ -220,8 +224,8 @@ fn hold_or_release(
     if let Some(failed) = hold.filter(|hold| hold.status.outcome.is_some_and(Outcome::is_failure)) {
         return release(Allowed::ReleasedUnreplaced(failed.allow_message(drain.abandon_after)));
     }
-    let uses_scale = protection.settings.mode == Mode::Scale;
-    let is_released_by_surge = uses_scale && scale::is_released_by_surge(workload, &victim.uid);
+    let mode = protection.settings.mode;
+    let is_released_by_surge = mode == Mode::Scale && scale::is_released_by_surge(workload, &victim.uid);
     if memory.released || is_released_by_surge || hold.is_some_and(|hold| hold.status.phase.is_released()) {
         return release(Allowed::Released);
     }
@@ -234,9 +238,9 @@ fn hold_or_release(
         node_deadline,
     );
     let situation = situation(workload, victim, now.wall);
-    // With Scale, several held pods can depend on one surge pod, so only the controller's record can release one.
+    // With the other methods, several held pods can depend on one new pod, so only the controller can release one.
     if let Situation::Served { by } = situation
-        && !uses_scale
+        && mode == Mode::Restart
     {
         return release(Allowed::ReplacementAvailable { replacement: by.name.to_string() });
     }
@@ -248,23 +252,27 @@ fn hold_or_release(
         return release(Allowed::NotRecorded);
     }
     if record.is_some_and(|record| record.second_try && !record.rolled_back)
-        && !uses_scale
+        && mode == Mode::Restart
         && situation.is_newest_revision()
     {
         return release(Allowed::Reverted);
     }
-    let denial = if uses_scale {
-        let awaited = scale::awaited(workload, victim, now.wall);
-        Held::awaiting_surge_pod(workload, victim, &awaited, bounds.deadline, now.wall)
-    } else {
-        Held::new(workload.deployment, victim, &situation, bounds.deadline, now.wall)
+    let awaiting = |awaited| Held::awaiting(workload, victim, &awaited, bounds.deadline, now.wall);
+    let denial = match mode {
+        Mode::Restart => Held::new(workload.deployment, victim, &situation, bounds.deadline, now.wall),
+        Mode::Scale => awaiting(scale::awaited(workload, victim, now.wall)),
+        Mode::Detach => awaiting(detach::awaited(workload, victim, now.wall)),
     };
     let refusal = hold.map(|hold| &hold.status).filter(|status| status.is_refused()).map(|status| &*status.message);
     let unsupported = unsupported.filter(|_| workload.deployment.is_observed());
-    let answer = Answer::Hold(Held {
-        template: Some(workload.deployment.template),
-        ..denial.with_blocker(victim, unsupported, refusal, now.wall)
-    });
+    let mut denial = denial.with_blocker(victim, unsupported, refusal, now.wall);
+    if mode != Mode::Detach
+        && !protection.settings.is_auto
+        && method::shortens_grace_period(workload, request.grace_period_seconds)
+    {
+        denial.message.push_str("; note: only handover: Detach or Auto applies the eviction's grace period");
+    }
+    let answer = Answer::Hold(Held { template: Some(workload.deployment.template), ..denial });
     let spec = hold.is_none().then(|| HoldSpec {
         victim_name: victim.name.to_string(),
         victim_uid: victim.uid.to_string(),
@@ -274,6 +282,7 @@ fn hold_or_release(
         workload: WorkloadRef::from_view(workload.deployment),
         evictor: request.evictor.to_owned(),
         trigger: HoldTrigger::Eviction,
+        grace_period_seconds: request.grace_period_seconds,
         requested_at: bounds.requested_at,
         deadline: bounds.deadline,
     });

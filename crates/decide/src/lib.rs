@@ -28,6 +28,7 @@ pub mod policy_status;
 pub mod probe;
 pub mod removers;
 pub mod standby;
+pub mod topology_spread;
 pub mod view;
 
 #[cfg(test)]

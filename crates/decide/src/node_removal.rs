@@ -107,6 +107,11 @@ const fn taint(key: &'static str, by: &'static str, source: &'static str) -> Sig
     Signal { kind: SignalKind::Taint, key, by, soft: false, notice: None, source }
 }
 
+/// A node lifecycle condition (KEP-5683), which any tool can set.
+const fn lifecycle_condition(key: &'static str) -> Signal {
+    Signal { kind: SignalKind::Condition, ..taint(key, "a maintenance tool", "kubernetes/api core/v1/types.go") }
+}
+
 const fn with_notice(notice: SignedDuration, signal: Signal) -> Signal {
     Signal { notice: Some(notice), ..signal }
 }
@@ -120,6 +125,7 @@ const AKS_NTH_SOURCE: &str = "maksim-paskal/aks-node-termination-handler pkg/api
 /// All known node removal signals, in a fixed order.
 pub const SIGNALS: &[Signal] = &[
     taint(taints::DISRUPTED, "Karpenter", "kubernetes-sigs/karpenter pkg/apis/v1/taints.go"),
+    taint("karpenter.sh/rebooting", "Karpenter", "kubernetes-sigs/karpenter pkg/apis/v1/taints.go"),
     // Karpenter before v1.
     taint(taints::DISRUPTION, "Karpenter", "kubernetes-sigs/karpenter pkg/apis/v1beta1/taints.go"),
     taint(
@@ -168,6 +174,9 @@ pub const SIGNALS: &[Signal] = &[
     taint("medik8s.io/fence-agents-remediation", "medik8s", "medik8s/fence-agents-remediation api/v1alpha1"),
     taint("remediation.medik8s.io/fence-agents-remediation", "medik8s", "medik8s/fence-agents-remediation pkg/utils"),
     taint("node.kubernetes.io/out-of-service", "an operator", "kubernetes/api core/v1/well_known_taints.go"),
+    lifecycle_condition("DrainInProgress"),
+    // The maintenance can be days away, and need not include a drain.
+    Signal { soft: true, ..lifecycle_condition("MaintenancePlanned") },
     // Must be last, so that every other hard signal takes precedence. See `NodeRemoval::is_own_command`.
     taint(taints::CONSOLIDATING, BELAY, "docs/concepts/execution.md"),
 ];

@@ -85,7 +85,11 @@ impl Target<'_> {
                 belay_core::taints::DISRUPTED
             )
         });
-        [blocked, tolerates, policy::annotation_error(self.deployment)].into_iter().flatten()
+        let choice = self.protection.and_then(|Protection { settings, .. }| {
+            let (name, reason) = (&self.deployment.name, settings.auto_reason?.describe());
+            Some(format!("Auto uses {} for {name}, because {reason}", settings.mode.as_str()))
+        });
+        [blocked, choice, tolerates, policy::annotation_error(self.deployment)].into_iter().flatten()
     }
 
     /// Checks whether the Deployment can be handed over. If it cannot, its evictions are allowed without a hold.
@@ -194,8 +198,11 @@ fn strategy_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition 
     let lossy: Vec<_> = targets.iter().filter_map(Target::describe_max_unavailable).collect();
     if !lossy.is_empty() {
         let by_restart = targets.iter().any(|target| target.settings(policy).mode == Mode::Restart);
-        let handovers =
-            if by_restart { "; Restart handovers are also affected" } else { "; Scale handovers are not affected" };
+        let handovers = if by_restart {
+            "; Restart handovers are also affected"
+        } else {
+            "; Scale and Detach handovers are not affected"
+        };
         let message = format!(
             "rollouts can delete pods before their replacements are available: {}{handovers}; \
              set maxUnavailable: 0 and maxSurge: 1",
@@ -261,7 +268,13 @@ fn protected_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition
     let surges: Vec<_> = with_mode(Mode::Scale).map(|target| describe_surge(target, target.settings(policy))).collect();
     let by_scale = (!surges.is_empty())
         .then(|| format!("evictions of {} wait until a surge pod is available", list_at_most(&surges, MAX_LISTED)));
-    let mode_clauses: Vec<_> = by_restart.into_iter().chain(by_scale).collect();
+    let by_detach = with_mode(Mode::Detach).next().map(|_| {
+        format!(
+            "evictions of {} wait until Belay has detached the pod and its replacement is available",
+            names(with_mode(Mode::Detach))
+        )
+    });
+    let mode_clauses: Vec<_> = [by_restart, by_scale, by_detach].into_iter().flatten().collect();
     let trigger_clause = match policy.settings.trigger {
         Trigger::OnEviction => "",
         Trigger::OnNodeRemoval => {
@@ -287,7 +300,8 @@ fn describe_surge(target: &Target<'_>, settings: &Settings) -> String {
     match target.autoscaler {
         None => {
             let base = deployment.surge.as_ref().map_or(deployment.replicas, |record| record.base);
-            format!("{} ({base} replicas, {} during a handover)", deployment.name, base.saturating_add(added))
+            let replicas = if base == 1 { "replica" } else { "replicas" };
+            format!("{} ({base} {replicas}, {} during a handover)", deployment.name, base.saturating_add(added))
         }
         Some(autoscaler) => format!(
             "{} (adds {added} by raising the minimum of {} {}, up to {} replicas)",

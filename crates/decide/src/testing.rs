@@ -9,15 +9,16 @@ use jiff::{SignedDuration, Timestamp};
 use proptest::test_runner::{Config, RngSeed};
 
 use crate::action::Action;
-use crate::handover::plan::{Input, Plan};
+use crate::handover::plan::{Input, Outlook, Plan};
 use crate::handover::reconcile::reconcile;
 use crate::handover::{HandoverRules, Situation, Workload, situation};
 use crate::node_removal::NodeRemoval;
-use crate::policy::{Protection, Settings, Source};
+use crate::policy::{Mode, Protection, Settings, Source};
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name};
 use crate::view::{
-    DeploymentStatus, DeploymentView, IntOrPercent, PodPhase, PodView, ReplicaSetView, ScaleDownMark, Strategy,
+    DeploymentStatus, DeploymentView, HoldMark, IntOrPercent, PodPhase, PodView, ReplicaSetView, ScaleDownMark,
+    Strategy,
 };
 
 /// The time at which every test starts: 2026-11-30 14:00:00Z.
@@ -57,6 +58,8 @@ pub(crate) fn deployment(namespace: &str, name: &str) -> DeploymentView {
         slot: None,
         revision: Some(1),
         status: DeploymentStatus { observed_generation: 1, replicas: 1, updated: 1, available: 1 },
+        has_failed_rollout: false,
+        manager: None,
     }
 }
 
@@ -91,6 +94,8 @@ pub(crate) fn pod(name: &str, hash: &str, node: &str) -> PodView {
         problem: None,
         has_busy_hints: false,
         scale_down_mark: ScaleDownMark::Free,
+        created_at: jiff::Timestamp::UNIX_EPOCH,
+        hold_mark: None,
     }
 }
 
@@ -117,6 +122,7 @@ pub(crate) fn hold(victim: &str, hash: &str) -> HoldView {
             trigger: HoldTrigger::Eviction,
             requested_at: START,
             deadline: after(600),
+            grace_period_seconds: None,
         },
         status: HoldStatus::default(),
         created_at: jiff::Timestamp::UNIX_EPOCH,
@@ -276,6 +282,11 @@ impl Scene {
 
     /// Runs one reconcile with a history TTL of one hour.
     pub(crate) fn plan(&self) -> Plan {
+        self.plan_with(None, None)
+    }
+
+    /// Like [`Self::plan`], with the API server's last rejection and the result of a live read.
+    pub(crate) fn plan_with(&self, refused: Option<&str>, outlook: Option<Outlook>) -> Plan {
         let workload = self.workload();
         let held_pod = |hold: &HoldView| self.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
         reconcile(&Input {
@@ -283,10 +294,94 @@ impl Scene {
             protection: self.protection.as_ref(),
             holds: self.holds.iter().map(|hold| (hold, held_pod(hold))).collect(),
             live: None,
-            refused: None,
+            refused,
             rules: &HandoverRules::default(),
             now: self.now,
+            outlook,
         })
+    }
+
+    /// `replicas` pods `a`, `b`, … run on `node-1`, and each has a new hold.
+    pub(crate) fn crowded(mode: Mode, replicas: i32) -> Self {
+        let names: Vec<String> = ('a'..='z').take(replicas.unsigned_abs() as usize).map(String::from).collect();
+        let mut scene = Self::quiet();
+        scene.pods = names.iter().map(|name| pod(name, OLD, "node-1")).collect();
+        scene.holds =
+            names.iter().map(|name| HoldView { name: name.clone(), created_at: START, ..hold(name, OLD) }).collect();
+        scene.settings().mode = mode;
+        scene.scale_to(replicas);
+        scene
+    }
+
+    pub(crate) fn settings(&mut self) -> &mut Settings {
+        &mut self.protection.as_mut().expect("the scene is protected").settings
+    }
+
+    pub(crate) fn scale_to(&mut self, replicas: i32) {
+        (self.deployment.replicas, self.sets[0].replicas) = (replicas, replicas);
+        self.deployment.status =
+            DeploymentStatus { replicas, updated: replicas, available: replicas, ..self.deployment.status };
+    }
+
+    pub(crate) fn named(&mut self, name: &str) -> &mut PodView {
+        self.pods.iter_mut().find(|pod| &*pod.name == name).expect("the scene has the pod")
+    }
+
+    /// Adds a pod of the held pod's ReplicaSet that was just created, and is starting on `node-2`.
+    pub(crate) fn add_pod(&mut self, name: &str) -> &mut PodView {
+        self.pods.push(PodView { created_at: self.now, ready_since: None, ..pod(name, OLD, "node-2") });
+        self.named(name)
+    }
+
+    /// Applies the plan's writes to holds and pods, and returns the other actions.
+    pub(crate) fn apply(&mut self, plan: Plan) -> Vec<Action> {
+        let mut others = Vec::new();
+        for action in plan.sequences.into_iter().flatten() {
+            match action {
+                Action::UpdateHold { hold, status } => {
+                    self.holds.iter_mut().find(|it| it.uid == hold.uid).expect("the hold exists").status = status;
+                }
+                Action::MarkPod { pod, detach } => {
+                    let detached = detach.map(|detach| HoldMark::Detached { since: detach.since.as_second() });
+                    self.named(&pod.name).hold_mark = detached.or(Some(HoldMark::Labeled));
+                }
+                Action::UnmarkPod { pod } => self.named(&pod.name).hold_mark = None,
+                Action::EvictPod { pod, .. } => self.named(&pod.name).terminating = true,
+                Action::Event(_) => {}
+                other => others.push(other),
+            }
+        }
+        others
+    }
+
+    /// Reconciles until no hold or pod changes, and returns the last reconcile's other actions.
+    pub(crate) fn settle(&mut self) -> Vec<Action> {
+        self.settle_with(None, None)
+    }
+
+    pub(crate) fn settle_with(&mut self, refused: Option<&str>, outlook: Option<Outlook>) -> Vec<Action> {
+        for _ in 0..20 {
+            let before = (self.holds.clone(), self.pods.clone());
+            let others = self.apply(self.plan_with(refused, outlook));
+            if before == (self.holds.clone(), self.pods.clone()) {
+                return others;
+            }
+        }
+        panic!("the reconciles do not settle");
+    }
+
+    /// Describes each held pod by its hold's reason and its own state, such as `HandedOver evicted`.
+    pub(crate) fn summary(&self) -> Vec<String> {
+        let describe = |hold: &HoldView| {
+            let state = match self.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid) {
+                Some(pod) if pod.terminating => " evicted",
+                Some(pod) if pod.is_detached() => " detached",
+                Some(pod) if pod.hold_mark.is_some() => " labeled",
+                _ => "",
+            };
+            format!("{}{state}", hold.status.reason)
+        };
+        self.holds.iter().map(describe).collect()
     }
 
     /// Returns the scene after applying a modification.
@@ -339,6 +434,11 @@ pub(crate) fn describe_plan(plan: &Plan) -> Vec<Vec<String>> {
         Action::DeleteReplicaSet { set } => format!("{}: delete", set.name),
         Action::CopySurge { record, .. } => if record.is_some() { "copy" } else { "no copy" }.to_owned(),
         Action::PatchPod { pod, .. } => format!("{}: patch", pod.name),
+        Action::MarkPod { pod, detach } => {
+            format!("{}: {}", pod.name, if detach.is_some() { "detach" } else { "mark" })
+        }
+        Action::UnmarkPod { pod } => format!("{}: unmark", pod.name),
+        Action::EvictPod { pod, .. } => format!("{}: evict", pod.name),
         Action::DeleteOwner { kind, owner } => format!("{kind} {}: delete", owner.name),
         Action::RecordRequest { hold, .. } => format!("{}: asked for", hold.name),
         Action::Respond { eviction, report } => {

@@ -25,7 +25,7 @@ use self::hold::HoldView;
 pub use self::node::{NodeView, Preemption};
 pub use self::object::{GroupKind, ObjectRef};
 use self::surge::SurgeRecord;
-pub use self::template::TemplateView;
+pub use self::template::{Spread, TemplateView};
 
 /// The fields of a pod that decisions read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,8 +35,10 @@ pub struct PodView {
     pub uid: Arc<str>,
     /// `spec.nodeName`. `None` until the pod is bound.
     pub node: Option<Arc<str>>,
-    /// UID of the ReplicaSet that controls the pod. `None` for any other kind of owner.
+    /// UID of the ReplicaSet that controls the pod, or that Belay detached it from. `None` for any other kind of owner.
     pub replica_set: Option<Arc<str>>,
+    /// `metadata.creationTimestamp`.
+    pub created_at: Timestamp,
     /// Label `pod-template-hash`, which a Deployment's ReplicaSets put on their pods.
     pub template_hash: Option<Arc<str>>,
     pub phase: PodPhase,
@@ -52,6 +54,20 @@ pub struct PodView {
     pub has_busy_hints: bool,
     /// Whether the pod is marked to be deleted first in a scale-down.
     pub scale_down_mark: ScaleDownMark,
+    /// What Belay changed on the pod for a hold.
+    pub hold_mark: Option<HoldMark>,
+}
+
+/// The changes that Belay makes to a held pod, and reverts if the pod outlives its hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HoldMark {
+    /// The pod has the label and annotations of a held pod.
+    Labeled,
+    /// The pod is also detached from its ReplicaSet.
+    Detached {
+        /// When its hold was created, in Unix seconds by the API server's clock.
+        since: i64,
+    },
 }
 
 impl PodView {
@@ -71,6 +87,26 @@ impl PodView {
     /// Returns whether the pod has succeeded or failed.
     pub fn is_finished(&self) -> bool {
         self.phase.is_finished()
+    }
+
+    /// Returns whether the pod is neither terminating nor finished.
+    pub fn is_active(&self) -> bool {
+        !self.terminating && !self.is_finished()
+    }
+
+    /// Returns whether Belay detached the pod from its ReplicaSet.
+    pub fn is_detached(&self) -> bool {
+        matches!(self.hold_mark, Some(HoldMark::Detached { .. }))
+    }
+
+    /// Returns a reference to the pod for use in a write. Only the UID is a precondition.
+    pub fn object(&self) -> ObjectRef {
+        ObjectRef {
+            namespace: self.namespace.to_string(),
+            name: self.name.to_string(),
+            uid: self.uid.to_string(),
+            resource_version: String::new(),
+        }
     }
 }
 
@@ -184,6 +220,10 @@ pub struct DeploymentView {
     pub revision: Option<u64>,
     /// Why the API server rejects the newest ReplicaSet (condition `Progressing`, reason `ReplicaSetCreateError`).
     pub failure: Option<String>,
+    /// The rollout exceeded `spec.progressDeadlineSeconds`, and pods of an older revision remain.
+    pub has_failed_rollout: bool,
+    /// The GitOps tool or operator that visibly manages the workload.
+    pub manager: Option<&'static str>,
     pub status: DeploymentStatus,
 }
 

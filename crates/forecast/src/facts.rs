@@ -113,8 +113,12 @@ pub struct BusyHold {
 pub struct Handover {
     /// How the replacement is created.
     pub mode: Mode,
-    /// The maximum number of pods that a [`Mode::Scale`] handover adds concurrently.
+    /// The maximum number of pods that are replaced concurrently. Does not apply to [`Mode::Restart`].
     pub surge_replicas: u32,
+    /// The hold ends early if waiting cannot help (`onBlocked: Release`).
+    pub ends_if_blocked: bool,
+    /// The replacement's topology spread does not count the held pod.
+    pub is_excluded_from_spread: bool,
     /// The time from the first eviction request to the hold's deadline.
     pub limit_seconds: u32,
     /// The strategy is `Recreate`, so the pod terminates before its replacement starts.

@@ -134,6 +134,8 @@ impl<'a> Run<'a> {
             EventKind::OperatorAllows => self.evict(pod),
             EventKind::SurgeAvailable => self.complete_handover(pod),
             EventKind::HandoverExpires => self.expire_handover(pod),
+            EventKind::RejectionLasts => self.release_if_rejected(pod),
+            EventKind::UnschedulableLasts => self.release_if_unschedulable(pod),
         }
     }
 

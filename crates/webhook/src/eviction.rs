@@ -47,6 +47,7 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) ->
         uid: eviction.uid(),
         dry_run: request.dry_run == Some(true) || eviction.is_dry_run(),
         evictor: request.user(),
+        grace_period_seconds: eviction.grace_period_seconds(),
     };
     let started = Instant::now();
     // Endpoints lag, so a replica that just started can receive requests before it syncs. An eviction cannot be undone.

@@ -1,5 +1,5 @@
-//! `POST /mutate/pods`: keeps a replacement pod off the held pod's node during a handover. It also registers Belay as an
-//! eviction responder of protected pods, if the API server supports responders.
+//! `POST /mutate/pods`: keeps a replacement pod off the held pod's node during a handover, and makes its topology spread
+//! ignore the held pod. It also registers Belay as an eviction responder of protected pods, if the API server supports responders.
 //!
 //! Most pods belong to a workload that has no hold and no policy, and are allowed unchanged. A patch that fails to apply
 //! would block the pod's creation. Patches therefore contain only operations that cannot fail, and a malformed request is
@@ -7,8 +7,8 @@
 
 use std::borrow::Cow;
 
-use belay_decide::lifecycle;
 use belay_decide::node_affinity::{self, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
+use belay_decide::{lifecycle, topology_spread};
 use json_patch::jsonptr::PointerBuf;
 use json_patch::{AddOperation, PatchOperation};
 use serde_json::Value;
@@ -81,6 +81,7 @@ struct Owner<'a> {
 #[derive(Debug, Default)]
 struct Spec<'a> {
     affinity: Option<&'a RawValue>,
+    topology_spread: Option<&'a RawValue>,
     node_name: Option<Cow<'a, str>>,
     eviction_responders: Option<&'a RawValue>,
     scheduling_group: Option<&'a RawValue>,
@@ -94,6 +95,7 @@ skim_fields! {
     Owner { kind: "kind", name: "name", controller: "controller" }
     Spec {
         affinity: "affinity",
+        topology_spread: "topologySpreadConstraints",
         node_name: "nodeName",
         eviction_responders: "evictionResponders",
         scheduling_group: "schedulingGroup"
@@ -111,19 +113,24 @@ pub fn answer(handlers: &Handlers, request: &Request<'_, Pod<'_>>) -> AdmissionR
     if responder.is_some() && request.dry_run != Some(true) {
         handlers.metrics.responder_added();
     }
-    let nodes = nodes_to_avoid(handlers, request, pod).unwrap_or_default();
+    let nodes = nodes_to_avoid(handlers, request, pod);
+    let ignores_held_pods = nodes.is_some() && settings.default_policy.settings.can_mark_pods();
+    let spread = ignores_held_pods.then(|| spread_without_held_pods(pod)).flatten().unwrap_or_default();
+    let others: Vec<_> = spread.into_iter().map(PatchOperation::Add).chain(responder).collect();
+    let nodes = nodes.unwrap_or_default();
     let affinity = affinity_against(&nodes, pod);
     if affinity.is_some() {
         handlers.metrics.affinity_added();
     }
-    let patch = (affinity.is_some() || responder.is_some()).then(|| {
+    let patch = (affinity.is_some() || !others.is_empty()).then(|| {
         let mut json = Vec::with_capacity(INITIAL_CAPACITY);
         json.push(b'[');
         if let Some(affinity) = affinity {
             affinity.write(&mut json);
         }
-        if let Some(responder) = &responder {
-            append(&mut json, if affinity.is_some() { "," } else { "" }, responder);
+        for operation in &others {
+            let separator = if json.len() > 1 { "," } else { "" };
+            append(&mut json, separator, operation);
         }
         json.push(b']');
         json
@@ -156,6 +163,12 @@ fn nodes_to_avoid(handlers: &Handlers, request: &Request<'_, Pod<'_>>, pod: &Pod
 fn affinity_against<'a>(nodes: &'a [String], pod: &Pod<'_>) -> Option<node_affinity::AffinityPatch<'a>> {
     let affinity = pod.spec.as_ref()?.affinity.filter(|_| !nodes.is_empty()).map(|raw| serde_json::from_str(raw.get()));
     node_affinity::patch(nodes, affinity.transpose().ok()?.as_ref())
+}
+
+/// Returns the operations that exclude held pods from the pod's topology spread, or `None` if it has no constraints.
+fn spread_without_held_pods(pod: &Pod<'_>) -> Option<Vec<AddOperation>> {
+    let constraints: Vec<Value> = serde_json::from_str(pod.spec.as_ref()?.topology_spread?.get()).ok()?;
+    Some(topology_spread::ignore_held_pods(&constraints))
 }
 
 /// Returns the operation that adds Belay to a protected pod's `spec.evictionResponders`.

@@ -85,6 +85,8 @@ pub struct DeleteOptions<'a> {
     pub dry_run: Option<Vec<Cow<'a, str>>>,
     #[serde(borrow, default)]
     pub preconditions: Option<UidPrecondition<'a>>,
+    #[serde(default)]
+    pub grace_period_seconds: Option<i64>,
 }
 
 /// `preconditions` of a deletion.
@@ -171,6 +173,11 @@ impl Eviction<'_> {
     pub fn is_dry_run(&self) -> bool {
         let options = self.delete_options.as_ref();
         options.and_then(|options| options.dry_run.as_ref()).is_some_and(|dry_run| !dry_run.is_empty())
+    }
+
+    /// Returns the grace period that replaces the pod's own, if any.
+    pub fn grace_period_seconds(&self) -> Option<i64> {
+        self.delete_options.as_ref()?.grace_period_seconds
     }
 
     /// Returns the UID precondition, if any.

@@ -12,6 +12,7 @@ use super::Handlers;
 use super::busy::matching_rule;
 use super::memory::StaleSince;
 use belay_cluster::cache::index::{WorkloadKey, derive_workload_name};
+use belay_cluster::held_pod;
 use belay_cluster::live::pods::LiveReader;
 use belay_cluster::populate::HOLDS_WATCH;
 use belay_cluster::project;
@@ -103,7 +104,8 @@ fn pod_protection(
     live: &PodSubset,
 ) -> PodProtection {
     let meta = &live.metadata;
-    let owners = meta.owner_references.iter().flatten();
+    let detached_from = held_pod::detached_from(meta);
+    let owners = meta.owner_references.iter().flatten().chain(&detached_from);
     let mut sets = owners.filter(|owner| owner.controller == Some(true) && owner.kind == "ReplicaSet");
     let label = |key: &str| meta.labels.as_ref()?.get(key).map(String::as_str);
     let workload = sets.next().filter(|_| settings.hold_enabled).and_then(|set| derive_workload_name(&set.name, label));

@@ -208,6 +208,13 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
+  # If a replacement pod is unschedulable: whether an autoscaler adds a node, and whether the held pod can be evicted.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list]
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [list]
   # A handover changes a pod template annotation, minReadySeconds or the replica count, and records the change.
   - apiGroups: [apps]
     resources: [deployments]
@@ -216,6 +223,10 @@ rules:
   - apiGroups: [apps]
     resources: [replicasets]
     verbs: [delete]
+  # Evicts a detached pod after its replacement is available, because no controller deletes it.
+  - apiGroups: [""]
+    resources: [pods/eviction]
+    verbs: [create]
   # A Scale handover changes the object that controls the replica count.
   - apiGroups: [argoproj.io]
     resources: [rollouts]
@@ -229,7 +240,7 @@ rules:
   - apiGroups: [belay.dev]
     resources: [handoverpolicies/status]
     verbs: [patch]
-  # Sets busy hints and deletion costs. A Scale handover also sets a deletion cost.
+  # Sets busy hints and deletion costs. Handovers label held pods, set their deletion cost or detach them.
   - apiGroups: [""]
     resources: [pods]
     verbs: [patch]
@@ -671,6 +682,8 @@ spec:
             # Used by `belay probe` when it is run in this pod with the pod's permissions.
             - name: BELAY_VALIDATING_CONFIGURATION
               value: "belay"
+            - name: BELAY_WEBHOOK_PODS
+              value: "app.kubernetes.io/component=webhook,app.kubernetes.io/instance=belay,app.kubernetes.io/name=belay"
             - name: BELAY_STANDBY_PODS
               value: "app.kubernetes.io/component=webhook,app.kubernetes.io/instance=belay,app.kubernetes.io/name=belay"
             - name: BELAY_ADMIN_LISTEN
@@ -765,6 +778,7 @@ spec:
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
         app.kubernetes.io/version: 0.2.0
+        belay.dev/supports-detach: "true"
         helm.sh/chart: belay-0.2.0
     spec:
       serviceAccountName: belay-webhook
@@ -1193,8 +1207,8 @@ spec:
         !("belay.dev/handovers" in variables.changed["annotation"])
         || variables.versions[0]["annotation"]["belay.dev/handovers"].startsWith("[")
       message: "belay: the annotation belay.dev/handovers is Belay's record of restarts; to opt in, set belay.dev/handover"
-    - expression: variables.handover in ["auto", "restart", "scale", "off"]
-      message: "belay: the annotation belay.dev/handover has no effect, because its value is not Auto, Restart, Scale or Off"
+    - expression: variables.handover in ["auto", "restart", "scale", "detach", "off"]
+      message: "belay: the annotation belay.dev/handover has no effect, because its value is not Auto, Restart, Scale, Detach or Off"
     - expression: variables.handover == "off" || variables.supportsHandover
       message: "belay: the annotation belay.dev/handover has no effect, because only Deployments and Argo Rollouts support handovers"
     - expression: variables.handover == "off" || !variables.isExcluded

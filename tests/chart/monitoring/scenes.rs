@@ -283,6 +283,13 @@ fn gauges() -> Vec<Firing> {
         ),
         Firing { alert: "BelayHoldNearDeadline", series: vec![stale], phrases: &["expires in -1m 0s"] },
         firing(
+            "BelayDetachedPodOverdue",
+            &["returned 2 detached pods"],
+            "belay_detached_pods_overdue",
+            r#"pod="controller-1""#,
+            "0x115 2x15",
+        ),
+        firing(
             "BelayStoodDown",
             &["for 2 objects", "ReplicaSet"],
             "belay_deletion_cost_stood_down",

@@ -40,11 +40,11 @@ pub(super) struct Scene {
     pub(super) number: usize,
     /// The one-replica Deployment, which uses a Restart handover.
     pub(super) single: Pods,
-    /// The Deployment with two or three replicas, which uses a Scale handover.
+    /// The Deployment with two or three replicas, which uses Detach in even scenes and Scale in odd ones.
     pub(super) set: Pods,
     /// Whether the scene has a Deployment whose replacement pod always misses the deadline.
     pub(super) late: bool,
-    /// An additional Scale workload whose pods all start on one node: [`Target::Crowded`] or [`Target::Budgeted`].
+    /// An additional workload with the same method as `set`, whose pods all start on one node: [`Target::Crowded`] or [`Target::Budgeted`].
     pub(super) colocated: Option<Target>,
     pub(super) drains: Vec<Drain>,
 }

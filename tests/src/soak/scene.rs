@@ -18,7 +18,7 @@ use crate::clock;
 use crate::load::{Load, LoadStats};
 use crate::world::{Belay, Cluster, Namespace, PodInfo, Web, Workload, policy};
 
-/// Nodes per scene: one more than the Scale workload has pods, because one node can be cordoned.
+/// Nodes per scene: one more than the Deployment `set` has pods, because one node can be cordoned.
 const NODES: usize = 4;
 
 /// Requests per second to each Service.
@@ -101,11 +101,14 @@ impl Scene {
         let ns = cluster.namespace(&format!("soak-{}", plan.number)).await?;
         let nodes = ns.nodes(NODES).await?;
         let mut created = Vec::new();
+        // A setback lasts until the test ends it, so the hold must not end early.
+        let method = if plan.number.is_multiple_of(2) { "Detach" } else { "Scale" };
+        let several = format!("handover: {method}\nonBlocked: Wait");
         if let Some(target) = plan.colocated {
-            created.push(create_colocated(&ns, &nodes, target, &plan.set).await?);
+            created.push(create_colocated(&ns, &nodes, target, &plan.set, &several).await?);
         }
-        for (name, pods, mode) in [(SINGLE, &plan.single, "Restart"), (SET, &plan.set, "Scale")] {
-            let web = create_protected(web_builder(&ns, name, pods), &format!("handover: {mode}")).await?;
+        for (name, pods, spec) in [(SINGLE, &plan.single, "handover: Restart"), (SET, &plan.set, &several)] {
+            let web = create_protected(web_builder(&ns, name, pods), spec).await?;
             created.push((web, pods.replicas));
         }
         let mut unmonitored = Vec::new();
@@ -323,9 +326,15 @@ impl Scene {
     async fn leftovers(&self) -> anyhow::Result<Vec<Finding>> {
         let mut findings = Vec::new();
         for pod in self.ns.pods("app").await? {
-            let annotations = pod.pod.metadata.annotations.clone().unwrap_or_default();
-            let keys = ["belay.dev/managed", "controller.kubernetes.io/pod-deletion-cost"];
-            for key in keys.into_iter().filter(|key| annotations.contains_key(*key)) {
+            let mut present = pod.pod.metadata.annotations.clone().unwrap_or_default();
+            present.extend(pod.pod.metadata.labels.clone().unwrap_or_default());
+            let keys = [
+                "belay.dev/managed",
+                "controller.kubernetes.io/pod-deletion-cost",
+                "belay.dev/held",
+                "belay.dev/detached",
+            ];
+            for key in keys.into_iter().filter(|key| present.contains_key(*key)) {
                 findings.push(Finding::new(Invariant::Leftover, &pod.name, format!("the pod still has {key}")));
             }
         }
@@ -393,23 +402,24 @@ fn web_builder<'a>(ns: &'a Namespace, name: &str, pods: &Pods) -> Web<'a> {
     ns.web(name).replicas(replicas).ready_after(pods.ready_after).pre_stop(pods.pre_stop)
 }
 
-/// Creates a Scale workload whose pods all run on the first node. Returns it with its replica count.
+/// Creates a workload whose pods all run on the first node. Returns it with its replica count.
 async fn create_colocated(
     ns: &Namespace,
     nodes: &[String],
     target: Target,
     set: &Pods,
+    policy_spec: &str,
 ) -> anyhow::Result<(Workload, usize)> {
     let (name, pods, spec) = if target == Target::Crowded {
         let pods = Pods { replicas: CROWDED_REPLICAS, ready_after: CROWDED_READY, ..*set };
-        (CROWDED, pods, format!("handover: Scale\nreadinessDeadlineSeconds: {CROWDED_DEADLINE}"))
+        (CROWDED, pods, format!("{policy_spec}\nreadinessDeadlineSeconds: {CROWDED_DEADLINE}"))
     } else {
         let budget = json!({
             "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": { "name": BUDGETED },
             "spec": { "maxUnavailable": 0, "selector": { "matchLabels": { "app": BUDGETED } } },
         });
         ns.apply(&budget.to_string()).await?;
-        (BUDGETED, set.clone(), "handover: Scale".to_owned())
+        (BUDGETED, set.clone(), policy_spec.to_owned())
     };
     for node in nodes.iter().skip(1) {
         ns.cordon(node).await?;

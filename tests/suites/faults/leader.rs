@@ -35,7 +35,7 @@ fn standby_completes_the_handover_of_a_lost_leader() {
 #[test]
 fn leader_killed_before_the_restart_restarts_the_workload_once() {
     fault("leader-killed", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::create(ns, Duration::from_secs(2), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(2), "onBlocked: Wait").await?;
         // Without this permission, the leader activates the hold but cannot restart the Deployment. This is the only
         // external way to stop the leader between those two steps.
         let permission = RevokedPermission::revoke(ns, "controller", "patch", "deployments.apps").await?;

@@ -12,7 +12,7 @@ use crate::support::{SOON, evict};
 #[test]
 fn standby_entry_holds_eviction_when_a_replica_hangs() {
     fault("standby", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::create(ns, Duration::from_secs(1), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(1), "onBlocked: Wait").await?;
         ns.quota(1).await?;
         // The API server reuses its last connection, so one of the two requests below reaches the paused replica.
         let mut denials = vec![evict(ns, &scene.victim.name).await?.context("an eviction was allowed")?];

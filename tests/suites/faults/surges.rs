@@ -34,7 +34,8 @@ struct Surge<'a> {
 impl<'a> Surge<'a> {
     async fn create(ns: &'a Namespace, ready_after: Duration) -> anyhow::Result<Self> {
         ns.nodes(3).await?;
-        let scene = Scene::create(spread(web(ns, 3).ready_after(ready_after)), "handover: Scale").await?;
+        let scene =
+            Scene::create(spread(web(ns, 3).ready_after(ready_after)), "handover: Scale\nonBlocked: Wait").await?;
         ns.nodes(1).await?;
         let victim = scene.pods.first().context("no pod")?.clone();
         Ok(Self { ns, scene, victim })

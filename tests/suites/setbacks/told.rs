@@ -21,7 +21,7 @@ fn rejected_restart_or_surge_is_reported_and_retried() {
     for (name, mode, event) in [("frozen", "Restart", "RestartRefused"), ("frozen-scale", "Scale", "SurgeRefused")] {
         setback(name, async |ns: &Namespace| {
             ns.nodes(2).await?;
-            let (web, victim) = protected_web(ns.web("web"), &format!("handover: {mode}")).await?;
+            let (web, victim) = protected_web(ns.web("web"), &format!("handover: {mode}\nonBlocked: Wait")).await?;
             ns.freeze("web").await?;
             reported_everywhere(ns, &victim, event, FROZEN).await?;
             ns.thaw().await?;
@@ -35,11 +35,11 @@ fn rejected_restart_or_surge_is_reported_and_retried() {
 fn pod_quota_is_reported_and_leaves_no_stuck_rollout() {
     setback("quota", async |ns: &Namespace| {
         ns.nodes(2).await?;
-        let (web, victim) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 30").await?;
+        let (web, victim) = protected_web(ns.web("web"), "").await?;
         ns.quota(1).await?;
         reported_everywhere(ns, &victim, "HandoverBlocked", "exceeded quota: pods").await?;
         evict_until_allowed(ns, &victim).await?;
-        ensure!(ends_as(ns, &victim, "Expired").await?.contains("exceeded quota"));
+        ensure!(ends_as(ns, &victim, "Failed").await?.contains("exceeded quota"));
         at_rest(ns, &web, 1).await
     });
 }
@@ -61,7 +61,7 @@ fn ineffective_handover_annotation_is_reported() {
         ns.nodes(1).await?;
         let web = ns.web("web").annotation("belay.dev/handover", "true").create().await?;
         let pod_spec = web.available(SOON).await?.spec.template.spec;
-        dry_run_reports(ns, &web.only_pod().await?, "must be Auto, Restart, Scale or Off").await?;
+        dry_run_reports(ns, &web.only_pod().await?, "must be Auto, Restart, Scale, Detach or Off").await?;
         events_with(ns, "web", &["HandoverAnnotationIgnored"]).await?;
 
         let labels = json!({"app": "db"});

@@ -169,6 +169,7 @@ pub(super) static STAGES: &[Stage] = &[
     planning("forecast", Tier::Prebuilt, &["forecast::"], [1, 2, 100]),
     planning("upgrade", Tier::Extended, &["upgrade::"], [1, 3, 100]),
     suite("handover", Tier::Extended, &["handover::"], [1, 4, 65]),
+    suite("detach", Tier::Extended, &["detach::"], [1, 5, 80]),
     suite("busy", Tier::Extended, &["busy::"], [1, 1, 50]),
     suite("install", Tier::Extended, &["install::"], [1, 3, 100]),
     planning(

@@ -37,6 +37,10 @@ spec:
       name: Workload
       priority: 1
       type: string
+    - jsonPath: .status.method
+      name: Method
+      priority: 1
+      type: string
     - jsonPath: .spec.evictor
       name: Evictor
       priority: 1
@@ -71,6 +75,13 @@ spec:
                   unknown or no client requested one.
                 nullable: true
                 type: string
+              gracePeriodSeconds:
+                description: >-
+                  Grace period in seconds that the first eviction request specified. Belay evicts
+                  a detached pod with it.
+                format: int64
+                nullable: true
+                type: integer
               reason:
                 description: |-
                   Why the pod is held. Handover: Belay is waiting for a replacement pod to become available. Busy: Belay is
@@ -163,7 +174,7 @@ spec:
               conditions:
                 description: |-
                   Conditions of the hold. Each is present only while its status is True. Released: the pod can be evicted.
-                  WriteRejected: the API server rejects the restart, the scale-up or the replacement pod. NodeRemovalCanceled: the
+                  WriteRejected: the API server rejects Belay's write or the replacement pod. NodeRemovalCanceled: the
                   pod's node is no longer being removed, so a later removal can start another handover.
                 items:
                   description: >-
@@ -215,7 +226,7 @@ spec:
                 description: |-
                   The deadline that applies instead of spec.deadline. It is earlier if the node will terminate at a fixed time
                   without waiting for its pods, such as after a spot interruption notice. It is later if the pod waited for its
-                  turn in a Scale handover, because its timeout starts when the pod ahead of it is released.
+                  turn in a Scale or Detach handover, because its timeout starts when the pod ahead of it is released.
                 format: date-time
                 nullable: true
                 type: string
@@ -237,12 +248,24 @@ spec:
                 description: Human-readable explanation of what the hold is waiting for or how it ended.
                 nullable: true
                 type: string
+              method:
+                description: "Method that replaces the held pod: Restart, Scale or Detach. Only set for handovers."
+                nullable: true
+                type: string
+              methodReason:
+                description: |-
+                  Why Belay uses that method. Specified: the policy or the annotation specifies it. With Auto, ReplicaCount,
+                  ManagedWorkload, GracePeriod, WriteRejected, Reverted, or the reason that the usual method is unsupported, such as
+                  Paused.
+                nullable: true
+                type: string
               outcome:
                 description: |-
                   How the hold ended. Unset until the hold is released. HandedOver: a replacement pod is available, or a rollout is
                   replacing the pod. NotNeeded: there was nothing left to wait for, for example because protection was disabled.
-                  VictimGone: another client removed the pod or its workload. Expired: the deadline passed. Failed: the rollout
-                  failed. Reverted: another client reverted Belay's change twice. Abandoned: eviction requests stopped before the
+                  VictimGone: another client removed the pod or its workload. Expired: the deadline passed. Failed: waiting could
+                  not help, because the replacement was rejected or unschedulable, or the rollout failed.
+                  Reverted: another client reverted Belay's change twice. Abandoned: eviction requests stopped before the
                   new pod was available. JobEnded: the pod's job finished. Retired: the idle pod was removed through its owner.
                 enum:
                 - HandedOver
@@ -281,8 +304,8 @@ spec:
                 type: string
               restartedAt:
                 description: |-
-                  Time when Belay started to replace the held pod: when it restarted the Deployment (Restart), or when it added
-                  surge replicas (Scale).
+                  Time when Belay started to replace the held pod: when it restarted the Deployment (Restart), added surge
+                  replicas (Scale) or detached the pod (Detach).
                 format: date-time
                 nullable: true
                 type: string

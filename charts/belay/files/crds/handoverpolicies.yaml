@@ -59,11 +59,14 @@ spec:
                 description: |-
                   How Belay creates the replacement pod. Restart triggers one rollout, like `kubectl rollout restart`; use it for
                   Deployments with one replica. Scale temporarily adds replicas, through the workload's autoscaler if it has one;
-                  use it for workloads that can run an extra replica. Auto uses Restart while the workload has one replica, and
-                  Scale otherwise.
+                  use it for workloads that can run an extra replica. Detach removes the pod from its ReplicaSet, which then
+                  creates the replacement; it does not modify the Deployment. Auto uses Restart while the workload has one replica,
+                  and Scale otherwise. It uses Detach if that method cannot work, or if a GitOps tool or an operator manages the
+                  Deployment.
                 enum:
                 - Restart
                 - Scale
+                - Detach
                 - Auto
                 type: string
               ignoreEvictors:
@@ -74,6 +77,25 @@ spec:
                   type: string
                 maxItems: 64
                 type: array
+              maxDetachedPods:
+                description: |-
+                  Maximum number of held pods of a workload that Belay replaces concurrently with Detach. Defaults to 10. Pods with
+                  a required topology spread constraint are replaced one at a time.
+                format: int32
+                maximum: 100.0
+                minimum: 1.0
+                nullable: true
+                type: integer
+              onBlocked:
+                description: |-
+                  What Belay does if waiting cannot make a replacement pod available. Release, the default, allows the eviction after
+                  about 30 seconds if no replacement pod can be created. It allows the eviction after about a minute if the replacement
+                  is unschedulable, no node is being added for it, and other pods are available. Wait holds the pod until the deadline.
+                enum:
+                - Release
+                - Wait
+                nullable: true
+                type: string
               onFailure:
                 default: Release
                 description: |-

@@ -151,6 +151,29 @@ spec:
       expression: variables.was.spec.template.?metadata.?annotations.orValue({})
     - name: templateAfter
       expression: variables.now.spec.template.?metadata.?annotations.orValue({})
+    - name: ownersBefore
+      expression: variables.was.metadata.?ownerReferences.orValue([])
+    - name: ownersAfter
+      expression: variables.now.metadata.?ownerReferences.orValue([])
+    - name: controllerBefore
+      expression: variables.ownersBefore.filter(owner, owner.?controller.orValue(false))
+    - name: controllerAfter
+      expression: variables.ownersAfter.filter(owner, owner.?controller.orValue(false))
+    # A Detach handover moves a pod from its ReplicaSet to that ReplicaSet's Deployment. A ReplicaSet's name starts with
+    # the name of its Deployment.
+    - name: detaches
+      expression: >-
+        {{ eq (include "belay.detaches" .) "true" }} && "belay.dev/detached" in variables.labelsAfter
+        && variables.controllerBefore.exists(set, set.apiVersion == "apps/v1" && set.kind == "ReplicaSet"
+        && variables.controllerAfter.exists(owner, owner.apiVersion == "apps/v1" && owner.kind == "Deployment"
+        && set.name.startsWith(owner.name + "-")))
+    # Allowed even if Detach is disabled, because pods can remain from before.
+    - name: returns
+      expression: >-
+        ("belay.dev/detached" in variables.labelsBefore || "belay.dev/detached-from" in variables.before)
+        && variables.controllerBefore.exists(owner, owner.apiVersion == "apps/v1" && owner.kind == "Deployment"
+        && variables.controllerAfter.all(set, set.apiVersion == "apps/v1" && set.kind == "ReplicaSet"
+        && set.name.startsWith(owner.name + "-")))
   validations:
     - expression: >-
         variables.now.spec.all(key, key in variables.free || variables.now.spec[?key] == variables.was.spec[?key])
@@ -187,9 +210,12 @@ spec:
       message: "Belay may change only belay.dev/ annotations and the labels belay.dev/surge and belay.dev/min-ready-seconds on workloads and autoscalers"
       reason: Forbidden
     - expression: >-
-        variables.now.metadata.?ownerReferences == variables.was.metadata.?ownerReferences
-        && variables.now.metadata.?finalizers == variables.was.metadata.?finalizers
-      message: "Belay may not change owners or finalizers"
+        variables.now.metadata.?finalizers == variables.was.metadata.?finalizers && (
+        variables.ownersAfter == variables.ownersBefore
+        || variables.kind == "pods" && (variables.detaches || variables.returns)
+        && variables.ownersAfter.filter(owner, !owner.?controller.orValue(false))
+        == variables.ownersBefore.filter(owner, !owner.?controller.orValue(false)))
+      message: "Belay may not change owners or finalizers, except to detach a pod from its ReplicaSet and to return it"
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

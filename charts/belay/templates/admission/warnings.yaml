@@ -84,8 +84,8 @@ spec:
         !("belay.dev/handovers" in variables.changed["annotation"])
         || variables.versions[0]["annotation"]["belay.dev/handovers"].startsWith("[")
       message: "belay: the annotation belay.dev/handovers is Belay's record of restarts; to opt in, set belay.dev/handover"
-    - expression: variables.handover in ["auto", "restart", "scale", "off"]
-      message: "belay: the annotation belay.dev/handover has no effect, because its value is not Auto, Restart, Scale or Off"
+    - expression: variables.handover in ["auto", "restart", "scale", "detach", "off"]
+      message: "belay: the annotation belay.dev/handover has no effect, because its value is not Auto, Restart, Scale, Detach or Off"
     - expression: variables.handover == "off" || variables.supportsHandover
       message: "belay: the annotation belay.dev/handover has no effect, because only Deployments and Argo Rollouts support handovers"
     - expression: variables.handover == "off" || !variables.isExcluded

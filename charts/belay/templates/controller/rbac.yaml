@@ -7,7 +7,7 @@ Both components run the same caches, so keep the read rules in sync with webhook
 {{- if and .Values.rbac.create (include "belay.enabled" .) }}
 {{- $component := dict "root" . "component" "controller" }}
 {{- $name := include "belay.controllerName" . }}
-{{- $patchesPods := or (include "belay.scales" .) .Values.busyHints.enabled .Values.deletionCost.enabled }}
+{{- $patchesPods := or (include "belay.scales" .) (include "belay.detaches" .) .Values.busyHints.enabled .Values.deletionCost.enabled }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -137,14 +137,33 @@ rules:
     resources: [events]
     verbs: [create, patch]
   {{- if .Values.evictionHold.enabled }}
+  # If a replacement pod is unschedulable: whether an autoscaler adds a node, and whether the held pod can be evicted.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list]
+  {{- if not .Values.deletionCost.enabled }}
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [list]
+  {{- end }}
+  {{- if or (include "belay.restarts" .) (include "belay.scales" .) }}
   # A handover changes a pod template annotation, minReadySeconds or the replica count, and records the change.
   - apiGroups: [apps]
     resources: [deployments]
     verbs: [patch]
+  {{- end }}
+  {{- if include "belay.restarts" . }}
   # Deletes the empty ReplicaSet that a restart leaves, which `kubectl rollout undo` would otherwise select.
   - apiGroups: [apps]
     resources: [replicasets]
     verbs: [delete]
+  {{- end }}
+  {{- if include "belay.detaches" . }}
+  # Evicts a detached pod after its replacement is available, because no controller deletes it.
+  - apiGroups: [""]
+    resources: [pods/eviction]
+    verbs: [create]
+  {{- end }}
   {{- if include "belay.scales" . }}
   # A Scale handover changes the object that controls the replica count.
   - apiGroups: [argoproj.io]
@@ -162,7 +181,7 @@ rules:
     verbs: [patch]
   {{- end }}
   {{- if $patchesPods }}
-  # Sets busy hints and deletion costs. A Scale handover also sets a deletion cost.
+  # Sets busy hints and deletion costs. Handovers label held pods, set their deletion cost or detach them.
   - apiGroups: [""]
     resources: [pods]
     verbs: [patch]

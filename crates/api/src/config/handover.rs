@@ -10,8 +10,8 @@ use serde::Deserialize;
 use super::duration;
 use crate as api;
 
-/// The minimum `abandonAfter`. Cluster Autoscaler retries an eviction for 2 minutes and tries again 3 minutes later
-/// (`--scale-down-delay-after-failure`). Its last request can be recorded up to 1 minute late
+/// The minimum `abandonAfter`. A client can pause for minutes between its attempts, such as for the 3 minutes of Cluster
+/// Autoscaler's `--scale-down-delay-after-failure`. Its last request can be recorded up to 1 minute late
 /// (`belay_webhook::recorder::STATUS_UPDATE_INTERVAL`), and the write itself also takes time.
 const MIN_ABANDON_AFTER: Duration = Duration::from_secs(270);
 
@@ -27,10 +27,14 @@ pub struct DefaultPolicyConfig {
     pub trigger: api::Trigger,
     /// Maximum number of replicas that a Scale handover adds.
     pub surge_replicas: i32,
+    /// Maximum number of pods that a Detach handover replaces concurrently.
+    pub max_detached_pods: i32,
     /// Maximum time that a pod is held.
     pub readiness_deadline_seconds: u32,
     /// What to do if no replacement pod becomes available in time.
     pub on_failure: api::OnFailure,
+    /// What to do if waiting cannot make a replacement pod available.
+    pub on_blocked: api::OnBlocked,
 }
 
 impl Default for DefaultPolicyConfig {
@@ -43,6 +47,8 @@ impl Default for DefaultPolicyConfig {
             surge_replicas: policy::DEFAULT_SURGE_REPLICAS,
             readiness_deadline_seconds: policy::DEFAULT_READINESS_DEADLINE_SECONDS,
             on_failure: api::OnFailure::Release,
+            max_detached_pods: policy::DEFAULT_MAX_DETACHED_PODS,
+            on_blocked: api::OnBlocked::Release,
         }
     }
 }
@@ -57,6 +63,9 @@ impl DefaultPolicyConfig {
         if !(1..=100).contains(&self.surge_replicas) {
             return Err(("evictionHold.defaultPolicy.surgeReplicas", "must be from 1 to 100".to_owned()));
         }
+        if !(1..=100).contains(&self.max_detached_pods) {
+            return Err(("evictionHold.defaultPolicy.maxDetachedPods", "must be from 1 to 100".to_owned()));
+        }
         if self.enabled && self.namespaces.is_empty() {
             let problem = "must list at least one namespace, or \"*\", when defaultPolicy is enabled".to_owned();
             return Err(("evictionHold.defaultPolicy.namespaces", problem));
@@ -65,7 +74,7 @@ impl DefaultPolicyConfig {
     }
 
     /// Converts the section to the policy that decisions use.
-    pub(super) fn policy(&self, scale: &ScaleConfig) -> DefaultPolicy {
+    pub(super) fn policy(&self, disabled: Vec<policy::Mode>) -> DefaultPolicy {
         DefaultPolicy {
             enabled: self.enabled,
             namespaces: self.namespaces.clone(),
@@ -79,11 +88,21 @@ impl DefaultPolicyConfig {
                     api::OnFailure::Release => OnFailure::Release,
                     api::OnFailure::RollBack => OnFailure::RollBack,
                 },
-                scale_disabled: !scale.enabled,
+                max_detached_pods: self.max_detached_pods,
+                on_blocked: self.on_blocked.into(),
+                disabled,
                 ..Settings::default()
             },
         }
     }
+}
+
+/// Settings for Restart or Detach handovers.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct MethodConfig {
+    /// If false, the method is disabled and its RBAC permissions are not needed.
+    pub enabled: Option<bool>,
 }
 
 /// Settings for Scale handovers.
@@ -107,8 +126,8 @@ impl ScaleConfig {
     /// Validates the section. The error is the invalid key and the problem.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         if self.abandon_after < MIN_ABANDON_AFTER {
-            let problem = "must be at least 4m30s, otherwise surge replicas could be removed before Cluster Autoscaler \
-                           retries the drain (it waits 3m, and a request can be recorded 1m late)";
+            let problem = "must be at least 4m30s, otherwise surge replicas could be removed before a client such as \
+                           Cluster Autoscaler retries the drain (it waits at least 3m, and a request can be recorded 1m late)";
             return Err(("evictionHold.scale.abandonAfter", problem.to_owned()));
         }
         Ok(())

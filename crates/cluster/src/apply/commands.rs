@@ -107,7 +107,7 @@ pub async fn perform(client: &Client, action: &Action) -> kube::Result<bool> {
             delete(client, name, &DeleteParams { preconditions, ..DeleteParams::default() }).await
         }
         Action::DeleteReplacement(claim) => delete(client, &claim.name, &delete_params_if_unchanged(claim)).await,
-        Action::Evict(pod) => evict(client, pod).await,
+        Action::Evict(pod) => super::pods::evict(client, pod, None).await,
         Action::Nominate { pod, node } => {
             let metadata = json!({ "uid": pod.uid, "resourceVersion": pod.resource_version });
             patch_nomination(client, pod, metadata, Some(node)).await
@@ -126,19 +126,6 @@ pub async fn perform(client: &Client, action: &Action) -> kube::Result<bool> {
             result => result,
         },
         Action::Event(_) => Ok(false),
-    }
-}
-
-/// Requests an eviction. Returns `false` if a PodDisruptionBudget or a hold denies it, or the pod no longer exists.
-async fn evict(client: &Client, pod: &ObjectRef) -> kube::Result<bool> {
-    let eviction = json!({
-        "apiVersion": "policy/v1", "kind": "Eviction", "metadata": { "namespace": pod.namespace, "name": pod.name },
-        "deleteOptions": { "preconditions": { "uid": pod.uid } },
-    });
-    let (pods, params) = (Api::<Pod>::namespaced(client.clone(), &pod.namespace), PostParams::default());
-    match pods.create_subresource::<_, Value>("eviction", &pod.name, &params, &eviction).await {
-        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 429) => Ok(false),
-        result => result.map(|_| true),
     }
 }
 

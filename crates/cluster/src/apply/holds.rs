@@ -1,7 +1,7 @@
 //! EvictionHold writes, used by the applier and by the webhook's recorder.
 
 use belay_decide::view::ObjectRef;
-use belay_decide::view::hold::{HoldSpec, HoldStatus, Outcome, Phase};
+use belay_decide::view::hold::{HoldSpec, HoldStatus, Mode, Outcome, Phase};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use kube::api::{Patch, PostParams};
@@ -82,6 +82,8 @@ pub(super) fn hold_status(status: &HoldStatus) -> serde_json::Value {
             Outcome::JobEnded => api::HoldOutcome::JobEnded,
             Outcome::Retired => api::HoldOutcome::Retired,
         }),
+        "method": status.method.map(Mode::as_str),
+        "methodReason": status.method.map(|_| &status.method_reason),
         "fromRevision": status.from_revision,
         "restartedAt": time(status.restarted_at),
         "revertedAt": time(status.reverted_at),

@@ -1,19 +1,12 @@
-//! Patches for pod labels and annotations, Deployment pod templates, and Eviction status.
-
-use std::collections::BTreeMap;
+//! Patches for Deployment pod templates and Eviction status.
 
 use belay_decide::action::Report;
 use belay_decide::handover::min_ready::{MIN_READY_LABEL, PROPAGATION_SECONDS};
 use belay_decide::lifecycle;
-use belay_decide::ownership::Key;
 use belay_decide::view::{ObjectRef, handover};
-use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use kube::api::Patch;
-use kube::{Api, Client};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 
-use super::belay_patch_params;
 use super::surges::precondition_patch;
 
 /// Builds a merge patch for the restart annotation on the pod template and the handover records on the Deployment,
@@ -65,35 +58,4 @@ pub(super) fn responder_patch(eviction: &ObjectRef, report: &Report) -> serde_js
         "metadata": { "uid": eviction.uid, "resourceVersion": eviction.resource_version },
         "status": { "responders": [responder] },
     })
-}
-
-/// Patches the labels and annotations of a pod if the pod is unchanged. Returns the updated metadata.
-pub async fn patch_pod(
-    client: &Client,
-    pod: &ObjectRef,
-    changes: &BTreeMap<Key, Option<String>>,
-) -> kube::Result<ObjectMeta> {
-    let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
-    let params = belay_patch_params();
-    let written = api.patch_metadata(&pod.name, &params, &Patch::Merge(pod_patch(pod, changes))).await?;
-    Ok(written.metadata)
-}
-
-/// Builds a merge patch for labels and annotations, with UID and resourceVersion preconditions.
-pub(super) fn pod_patch(pod: &ObjectRef, changes: &BTreeMap<Key, Option<String>>) -> serde_json::Value {
-    let mut labels = serde_json::Map::new();
-    let mut annotations = serde_json::Map::new();
-    for (key, value) in changes {
-        match key {
-            Key::Label(name) => labels.insert(name.to_string(), json!(value)),
-            Key::Annotation(name) => annotations.insert(name.to_string(), json!(value)),
-        };
-    }
-    let mut metadata = json!({ "uid": pod.uid, "resourceVersion": pod.resource_version });
-    for (field, values) in [("labels", labels), ("annotations", annotations)] {
-        if !values.is_empty() {
-            metadata[field] = values.into();
-        }
-    }
-    json!({ "metadata": metadata })
 }

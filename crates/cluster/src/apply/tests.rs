@@ -3,7 +3,7 @@
 use belay_decide::view::hold::{HoldStatus, Phase};
 use jiff::Timestamp;
 
-use super::patches::pod_patch;
+use super::pods::pod_patch;
 use super::*;
 use crate::testing::{ApiServer, RecordedRequest, Reply};
 use belay_decide::action::Reference;

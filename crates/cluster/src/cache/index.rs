@@ -8,6 +8,7 @@ mod autoscalers;
 mod busy;
 mod dirty;
 mod eviction_requests;
+mod marked_pods;
 mod namespaces;
 mod nodes;
 mod obstacles;
@@ -81,6 +82,8 @@ struct State {
     autoscalers: autoscalers::Autoscalers,
     /// Workloads with surge replicas. They are reconciled until the surge is reverted.
     surged: HashSet<WorkloadKey>,
+    /// Pods that Belay marked or detached for a hold.
+    marked_pods: HashSet<PodKey>,
     /// Nodes that have a relevant cordon, taint or condition.
     nodes: nodes::Nodes,
     /// Nodes that are being removed, or may be removed soon.
@@ -146,6 +149,7 @@ impl Index {
             deployment_names,
             autoscalers,
             surged,
+            marked_pods,
             nodes,
             node_removals,
             exclusive_claims,
@@ -167,6 +171,7 @@ impl Index {
             && deployment_names.is_empty()
             && autoscalers.is_empty()
             && surged.is_empty()
+            && marked_pods.is_empty()
             && nodes.is_empty()
             && node_removals.is_empty()
             && exclusive_claims.is_empty()

@@ -14,7 +14,9 @@ pub(super) fn describe(status: &PodStatus) -> Option<String> {
     if let Some(unscheduled) = condition(&status.conditions, "PodScheduled").filter(|it| it.status == "False") {
         // The rest explains why preemption does not help, which repeats the first part for most pods.
         let message = unscheduled.message.as_deref()?.split(" preemption:").next()?;
-        return Some(truncate_message(message.trim_end_matches('.')));
+        // The device plugin's remark describes an attempt of preemption, not why the pod does not fit.
+        let message = message.trim_end_matches([',', ' ']).trim_end_matches("no new claims to deallocate");
+        return Some(truncate_message(message.trim_end_matches(['.', ' '])));
     }
     status.init_container_statuses.iter().chain(&status.container_statuses).find_map(describe_container)
 }

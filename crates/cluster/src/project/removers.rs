@@ -84,7 +84,7 @@ pub fn budgets(pod: &PodSubset, budgets: &[PodDisruptionBudget]) -> Vec<PodBudge
 }
 
 /// Returns a budget's selector, or `None` if the budget selects no pod.
-pub(super) fn budget_selector(budget: &PodDisruptionBudget) -> Option<Selector> {
+pub(crate) fn budget_selector(budget: &PodDisruptionBudget) -> Option<Selector> {
     Selector::try_from(budget.spec.as_ref()?.selector.clone()?).ok()
 }
 

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use belay_core::labels::HOSTNAME;
 use belay_decide::policy::{HANDOVER_ANNOTATION, is_misspelled_opt_in};
-use belay_decide::view::TemplateView;
+use belay_decide::view::{Spread, TemplateView};
+use k8s_openapi::api::core::v1::TopologySpreadConstraint;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 
@@ -18,11 +19,36 @@ pub(super) fn view(spec: &TemplateSpec) -> TemplateView {
     let all_lack =
         |has: fn(&TemplateContainer) -> bool| !spec.containers.is_empty() && !spec.containers.iter().any(has);
     TemplateView {
-        lacks_pre_stop_hook: all_lack(|it| it.lifecycle.as_ref().is_some_and(|hooks| hooks.pre_stop.is_some())),
+        lacks_pre_stop_hook: lacks_pre_stop_sleep(&spec.containers),
         lacks_readiness_probe: spec.readiness_gates.is_empty()
             && all_lack(|it| it.readiness_probe.is_some() || it.startup_probe.is_some()),
         is_pinned_to_node: is_pinned_to_node(spec),
+        spread: spec.topology_spread_constraints.iter().map(spread).max(),
+        grace_period_seconds: spec.termination_grace_period_seconds,
     }
+}
+
+fn spread(constraint: &TopologySpreadConstraint) -> Spread {
+    if constraint.when_unsatisfiable == "ScheduleAnyway" { Spread::Preferred } else { Spread::Required }
+}
+
+/// Returns whether a serving container can stop as soon as the pod is deleted. A container serves if it has a port or a
+/// readiness probe. If none has, any container could.
+fn lacks_pre_stop_sleep(containers: &[TemplateContainer]) -> bool {
+    let serves = |container: &TemplateContainer| !container.ports.is_empty() || container.readiness_probe.is_some();
+    let is_known = containers.iter().any(serves);
+    let mut serving = containers.iter().filter(|container| !is_known || serves(container));
+    serving.any(|container| !container.lifecycle.as_ref().is_some_and(|hooks| sleeps(&hooks.pre_stop)))
+}
+
+/// Returns whether a hook is the `sleep` action, or a command line that starts with `sleep`. Any other hook can stop the
+/// server first, as `nginx -s quit; sleep 5` does.
+fn sleeps(hook: &Value) -> bool {
+    let words = items(&hook["exec"]["command"]).iter().filter_map(Value::as_str).flat_map(str::split_whitespace);
+    let mut programs = words.filter_map(|word| word.rsplit('/').next());
+    let is_shell =
+        |word: &&str| matches!(*word, "sh" | "bash" | "ash" | "dash" | "env" | "busybox") || word.starts_with('-');
+    hook["sleep"]["seconds"].as_i64() > Some(0) || programs.find(|word| !is_shell(word)) == Some("sleep")
 }
 
 /// Returns whether the template specifies one node by name. Any other label could also be set on a new node.

@@ -201,6 +201,7 @@ pub(crate) struct TemplateSpec {
     pub(crate) containers: Vec<TemplateContainer>,
     #[serde(default)]
     pub(crate) readiness_gates: Vec<IgnoredAny>,
+    pub(crate) termination_grace_period_seconds: Option<i64>,
     pub(crate) node_name: Option<String>,
     #[serde(default)]
     pub(crate) node_selector: BTreeMap<String, String>,
@@ -212,6 +213,8 @@ pub(crate) struct TemplateSpec {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct TemplateContainer {
     pub(crate) lifecycle: Option<Lifecycle>,
+    #[serde(default)]
+    pub(crate) ports: Vec<IgnoredAny>,
     pub(crate) readiness_probe: Option<IgnoredAny>,
     pub(crate) startup_probe: Option<IgnoredAny>,
 }
@@ -219,7 +222,8 @@ pub(crate) struct TemplateContainer {
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Lifecycle {
-    pub(crate) pre_stop: Option<IgnoredAny>,
+    #[serde(default)]
+    pub(crate) pre_stop: Value,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]

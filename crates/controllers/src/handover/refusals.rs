@@ -1,4 +1,4 @@
-//! Tracks restarts and surges that the API server rejects because of RBAC, an admission policy or another webhook.
+//! Tracks restarts, surges and detachments that the API server rejects because of RBAC, an admission policy or another webhook.
 //!
 //! Otherwise only the log would show the failure, while the holds report that the change is about to happen. The error
 //! is kept while it persists, and appears in the holds' messages and in one Event. A new leader detects it again on its
@@ -12,7 +12,7 @@ use belay_decide::view::ScalerKind;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 
-use belay_cluster::apply::{ApplyError, scaler_display_name};
+use belay_cluster::apply::{ApplyError, describe_pod, scaler_display_name};
 use belay_cluster::cache::index::WorkloadKey;
 use belay_cluster::project::truncate_message;
 
@@ -44,14 +44,14 @@ impl Refusals {
         self.0.lock().remove(key);
     }
 
-    /// Clears the error if these successful actions include a restart or surge.
+    /// Clears the error if these successful actions start a replacement pod.
     pub(super) fn record_success(&self, key: &WorkloadKey, sequence: &[Action]) {
         if sequence.iter().any(|action| changed_object(action).is_some()) {
             self.forget(key);
         }
     }
 
-    /// Records that one of these actions failed. Returns the error if it is a new rejection of a restart or surge.
+    /// Records that one of these actions failed. Returns the error if it is a new rejection of a write that starts a replacement pod.
     pub(super) fn record_failure(
         &self,
         key: &WorkloadKey,
@@ -81,11 +81,12 @@ impl Refusals {
     }
 }
 
-/// Returns the object whose replica count or pod template the action changes, named as in [`ApplyError`].
+/// Returns the object whose replica count, pod template or owner the action changes, named as in [`ApplyError`].
 fn changed_object(action: &Action) -> Option<String> {
     match action {
         Action::Surge { scaler_kind, object, .. } => Some(scaler_display_name(*scaler_kind, object)),
         Action::PatchTemplate { deployment, .. } => Some(scaler_display_name(ScalerKind::Deployment, deployment)),
+        Action::MarkPod { pod, detach: Some(_) } => Some(describe_pod(pod)),
         _ => None,
     }
 }

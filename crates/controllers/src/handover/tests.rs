@@ -65,7 +65,7 @@ async fn fixture(respond: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'st
     let mut sink = IndexSink(index);
     sink.apply(project::deployment(&serde_json::from_value::<DeploymentSubset>(deployment).unwrap()));
     sink.apply(project::replica_set(&serde_json::from_value::<ReplicaSetSubset>(set).unwrap()));
-    Fixture { api, controller: Controller::new(shared, CostExclusions::default()) }
+    Fixture { api, controller: Controller::new(shared, CostExclusions::default(), None) }
 }
 
 impl Fixture {

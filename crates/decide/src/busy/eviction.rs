@@ -316,6 +316,7 @@ impl Context<'_> {
             workload,
             evictor: self.request.evictor.to_owned(),
             trigger: HoldTrigger::Eviction,
+            grace_period_seconds: None,
             requested_at,
             deadline: until,
         }

@@ -287,6 +287,7 @@ pub(crate) fn hold(reason: HoldReason, requested_at: Timestamp) -> HoldView {
             trigger: HoldTrigger::Eviction,
             requested_at,
             deadline: requested_at + SignedDuration::from_hours(6),
+            grace_period_seconds: None,
         },
         status: HoldStatus::default(),
         created_at: jiff::Timestamp::UNIX_EPOCH,

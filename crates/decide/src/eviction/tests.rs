@@ -22,7 +22,8 @@ fn rule(answer: Answer) -> BusyRuleResult {
 }
 
 fn response(by_rule: BusyRuleResult, by_policy: Option<Answer>, unseen: Option<Held>, dry_run: bool) -> Option<Answer> {
-    let request = Request { namespace: "shop", name: "web", uid: None, dry_run, evictor: "drainer" };
+    let request =
+        Request { namespace: "shop", name: "web", uid: None, dry_run, evictor: "drainer", grace_period_seconds: None };
     let by_policy = || by_policy.map(|answer| hold::Decision { answer, memory: None, record: None });
     decide(by_rule, by_policy).answer_to(&request, unseen)
 }

@@ -15,6 +15,10 @@ pub struct Evictor {
     pub restarts: bool,
     /// How long the client retries for one pod.
     pub limit: RetryLimit,
+    /// How long the client waits before it drains the node again, after it has given up.
+    pub pause: Option<Duration>,
+    /// The client adds nodes for the pods that it could not evict yet, as if they were pending.
+    pub provisions_for_held_pods: bool,
     /// What the client does after a 429 response, as a clause without a subject or period.
     pub when_denied: &'static str,
     /// Source of this information: a repository and file, or a document.

@@ -18,6 +18,8 @@ const DEFAULT: Evictor = Evictor {
     users: &[],
     restarts: false,
     limit: RetryLimit::Unknown,
+    pause: None,
+    provisions_for_held_pods: false,
     when_denied: "",
     source: "",
     rules: ClientRules::DRAIN,
@@ -42,7 +44,11 @@ pub(super) const CLUSTER_AUTOSCALER: Evictor = Evictor {
     name: "Cluster Autoscaler",
     users: &[User::Exact("cluster-autoscaler"), User::ServiceAccount("cluster-autoscaler")],
     limit: minutes(2, Some("--max-pod-eviction-time")),
-    when_denied: "retries every 10 s, then cancels the scale-down, uncordons the node and tries again minutes later",
+    // After a failed drain, `--scale-down-unneeded-time` starts again.
+    pause: Some(Duration::from_mins(10)),
+    // pkg/core/podlistprocessor/currently_drained_nodes.go
+    provisions_for_held_pods: true,
+    when_denied: "retries every 10 s, then cancels the scale-down, uncordons the node and tries again after 10 min",
     source: "kubernetes-sigs/cluster-autoscaler pkg/config/flags/flags.go, pkg/core/scaledown/actuation/drain.go; \
              users: cloudprovider/*/examples, charts/cluster-autoscaler, kubernetes/kubernetes \
              cluster/addons/rbac/cluster-autoscaler",

@@ -1,6 +1,6 @@
 //! Adjusts the deadlines of open holds.
 //!
-//! A Scale handover replaces held pods one after another, so a pod's timeout counts from the start of its turn. A hold
+//! Scale and Detach replace a limited number of held pods concurrently, so a pod's timeout counts from the start of its turn. A hold
 //! remains bounded, because its deadline moves only when a hold that was requested no later is handed over or
 //! loses its pod.
 //!
@@ -37,7 +37,7 @@ pub(super) fn turn_started_at(input: &Input<'_>, hold: &HoldView) -> Option<Time
 pub(super) fn adjusted<'a>(input: &Input<'a>) -> Vec<(Cow<'a, HoldView>, Option<&'a PodView>)> {
     let turn_deadline = |hold: &HoldView| {
         let settings = &input.protection?.settings;
-        let waits_in_line = settings.mode == Mode::Scale && !hold.status.phase.is_released();
+        let waits_in_line = settings.mode != Mode::Restart && !hold.status.phase.is_released();
         let seconds = settings.readiness_deadline_seconds.saturating_add(TURN_OVERHEAD_SECONDS);
         Some(deadline(waits_in_line.then(|| turn_started_at(input, hold))??, seconds))
     };

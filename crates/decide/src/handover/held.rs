@@ -12,7 +12,7 @@
 
 use jiff::Timestamp;
 
-use super::scale::Awaited;
+use super::awaited::Awaited;
 use super::situation::{Replacement, Situation, Workload};
 use crate::answer::Held;
 use crate::view::{DeploymentView, PodView, Strategy};
@@ -56,8 +56,8 @@ impl Held {
         Self { is_write_rejected, ..Self::with_message(victim, reason, awaited, available_at, deadline, now) }
     }
 
-    /// Builds the denial for a Scale handover.
-    pub fn awaiting_surge_pod(
+    /// Builds the denial for a Scale or Detach handover.
+    pub fn awaiting(
         workload: &Workload<'_>,
         victim: &PodView,
         awaited: &Awaited<'_>,

@@ -4,7 +4,7 @@
 //! ready, the proxy has just synced, and sends requests to the stopped pod for up to a second. After a short delay, the
 //! proxy is idle and removes the endpoint immediately.
 //!
-//! A Scale handover only has to wait. In a Restart handover, the Deployment controller deletes the old pod, so Belay
+//! Scale and Detach only have to wait. In a Restart handover, the Deployment controller deletes the old pod, so Belay
 //! raises `spec.minReadySeconds` until the hold is released. A label stores the original value, because `kubectl rollout
 //! undo` replaces a Deployment's annotations but keeps its labels.
 
@@ -39,6 +39,15 @@ pub(super) fn has_time_to_wait(hold: &HoldView, now: Timestamp, plan: &mut Plan)
         plan.wake(until);
     }
     now < until
+}
+
+/// Schedules a reconcile for when the next pod passes `minReadySeconds` or the delay, which causes no watch event.
+pub(super) fn wake_when_available(workload: &Workload<'_>, plan: &mut Plan, now: Timestamp) {
+    let delays = [workload.deployment.min_ready_seconds, required_seconds(workload.deployment)];
+    let times = workload.active_pods().flat_map(|pod| delays.map(|delay| pod.available_at(delay)));
+    if let Some(at) = times.flatten().filter(|at| *at > now).min() {
+        plan.wake(at);
+    }
 }
 
 /// Returns the original `minReadySeconds` if a restart must raise it.

@@ -1,5 +1,7 @@
 //! The input and output of a handover reconcile.
 
+use std::collections::BTreeSet;
+
 use jiff::{SignedDuration, Timestamp};
 
 use super::Workload;
@@ -8,7 +10,7 @@ use crate::action::Action;
 use crate::drain;
 use crate::policy::Protection;
 use crate::view::PodView;
-use crate::view::hold::HoldView;
+use crate::view::hold::{HoldStatus, HoldView};
 
 /// The input of one reconcile.
 #[derive(Clone, Debug)]
@@ -21,10 +23,19 @@ pub struct Input<'a> {
     pub holds: Vec<(&'a HoldView, Option<&'a PodView>)>,
     /// The workload's pods from a live read, if the previous plan requested one.
     pub live: Option<&'a [LivePod]>,
-    /// The API server's error, if it rejected the last attempt to restart or scale up the workload.
+    /// What could still help an unschedulable replacement pod, if the previous plan requested it.
+    pub outlook: Option<Outlook>,
+    /// The API server's error, if it rejected the last attempt to start a replacement pod.
     pub refused: Option<&'a str>,
     pub rules: &'a HandoverRules,
     pub now: Timestamp,
+}
+
+impl<'a> Input<'a> {
+    /// Returns the holds that are not released.
+    pub(super) fn open_holds(&self) -> impl Iterator<Item = &'a HoldView> + Clone {
+        self.holds.iter().map(|(hold, _)| *hold).filter(|hold| !hold.status.phase.is_released())
+    }
 }
 
 /// Cluster-wide handover settings.
@@ -61,6 +72,28 @@ pub struct Plan {
     pub wake_at: Option<Timestamp>,
     /// Whether [`Input::live`] is required to make further progress.
     pub needs_live_pods: bool,
+    /// The pods for which [`Input::outlook`] is required to make further progress.
+    pub needs_outlook: Option<OutlookQuery>,
+}
+
+/// The pods to read an [`Outlook`] for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OutlookQuery {
+    /// The name of the held pod.
+    pub held_pod: String,
+    /// The UIDs of the unschedulable replacement pods.
+    pub replacements: BTreeSet<String>,
+    /// The replicas that a Scale handover has added. They use up the budgets until the hold ends.
+    pub surge_replicas: i32,
+}
+
+/// Facts about an unschedulable replacement pod that are not cached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Outlook {
+    /// An autoscaler is adding a node for a replacement pod.
+    pub is_node_being_added: bool,
+    /// The held pod's PodDisruptionBudgets allow its eviction, or would without the surge replicas.
+    pub budgets_allow_eviction: bool,
 }
 
 impl Plan {
@@ -76,10 +109,28 @@ impl Plan {
             .any(|action| matches!(action, Action::Surge { .. } | Action::Scale { .. } | Action::PatchTemplate { .. }))
     }
 
+    /// Returns the status that the hold has after this plan.
+    pub(super) fn status_of<'a>(&'a self, hold: &'a HoldView) -> &'a HoldStatus {
+        self.sequences.iter().flatten().rev().find_map(|action| status_update(action, hold)).unwrap_or(&hold.status)
+    }
+
+    /// Replaces the sequences that update the hold.
+    pub(super) fn replace(&mut self, hold: &HoldView, sequence: Vec<Action>) {
+        self.sequences.retain(|other| other.iter().all(|action| status_update(action, hold).is_none()));
+        self.add(sequence);
+    }
+
     /// Adds a sequence unless it is empty.
     pub(super) fn add(&mut self, sequence: Vec<Action>) {
         if !sequence.is_empty() {
             self.sequences.push(sequence);
         }
+    }
+}
+
+fn status_update<'a>(action: &'a Action, hold: &HoldView) -> Option<&'a HoldStatus> {
+    match action {
+        Action::UpdateHold { hold: target, status } if target.uid == hold.uid => Some(status),
+        _ => None,
     }
 }

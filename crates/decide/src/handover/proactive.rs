@@ -146,9 +146,15 @@ fn needs_handover(input: &Input<'_>, workload: &Workload<'_>, pod: &PodView, mod
     let serves = pod.ready_since.is_some() && !pod.terminating && !pod.is_finished() && !pod.has_busy_hints;
     let has_hold =
         input.holds.iter().any(|(hold, victim)| hold.spec.victim_uid == *pod.uid && !outlived_drain(hold, *victim));
-    serves
-        && !has_hold
-        && !(mode == Mode::Restart && matches!(situation(workload, pod, input.now), Situation::Served { .. }))
+    // If a replacement is on the held pod's node, no other node fits it. Its own replacement would be there too.
+    let is_replacement =
+        |hold: &HoldView| pod.node.as_deref() == Some(&hold.spec.victim_node) && pod.created_at >= hold.created_at;
+    let is_settled = || match mode {
+        Mode::Restart => matches!(situation(workload, pod, input.now), Situation::Served { .. }),
+        Mode::Scale => false,
+        Mode::Detach => input.open_holds().any(is_replacement),
+    };
+    serves && !has_hold && !is_settled()
 }
 
 fn create_proactive_hold(
@@ -169,6 +175,7 @@ fn create_proactive_hold(
         workload: WorkloadRef::from_view(deployment),
         evictor: String::new(),
         trigger: HoldTrigger::NodeRemoval,
+        grace_period_seconds: None,
         requested_at: input.now,
         deadline,
     };
@@ -216,7 +223,8 @@ pub fn has_begun(hold: &HoldView, workload: Option<&Workload<'_>>) -> bool {
     let is_recorded_on_workload = workload.is_some_and(|workload| {
         let surges = [workload.deployment.surge.as_ref(), workload.autoscaler.and_then(|scaler| scaler.surge.as_ref())];
         let mut victims = surges.iter().flatten().flat_map(|surge| surge.awaited.iter().chain(&surge.released));
-        workload.deployment.record_for(hold).is_some() || victims.any(|victim| victim == uid)
+        let is_detached = workload.pods.iter().any(|pod| *pod.uid == **uid && pod.is_detached());
+        is_detached || workload.deployment.record_for(hold).is_some() || victims.any(|victim| victim == uid)
     });
     is_recorded_on_hold || is_recorded_on_workload
 }

@@ -34,7 +34,7 @@ use crate::view::{DeploymentView, PodView, Strategy};
 /// How far ahead of this clock the Deployment controller's clock may be when it evaluates `minReadySeconds`.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(2);
 
-/// Reconciles the holds of a workload that does not use Scale handovers.
+/// Reconciles the holds of a workload that uses Restart handovers or is not protected.
 pub(super) fn reconcile(input: &Input<'_>, holds: Vec<(&HoldView, Option<&PodView>)>, plan: &mut Plan) {
     // Pods of the same revision need only one restart. The first hold triggers it, and the others wait for the rollout.
     let mut template_changed = false;

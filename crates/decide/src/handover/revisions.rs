@@ -16,7 +16,7 @@ use super::scale::workload_object_ref;
 use super::situation::{self, Replacement};
 use crate::action::Action;
 use crate::view::handover::HandoverRecord;
-use crate::view::hold::{HoldStatus, HoldView, Outcome, Phase};
+use crate::view::hold::{HoldStatus, HoldView, Mode, Outcome, Phase};
 use crate::view::{ObjectRef, PodView, ReplicaSetView, Strategy, WorkloadKind};
 
 const OVERTAKEN: &str = "a new pod of the previous template is available, and the replacement pod is still not ready";
@@ -120,7 +120,8 @@ fn is_overtaken(input: &Input<'_>, workload: &Workload<'_>, victim: Option<&PodV
 pub(super) fn prune(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan) {
     let deployment = workload.deployment;
     let is_handing_over = input.holds.iter().any(|(hold, _)| !hold.status.phase.is_released());
-    if is_handing_over || deployment.kind != WorkloadKind::Deployment || workload.newest().is_none() {
+    let is_disabled = input.protection.is_some_and(|protection| protection.settings.disabled.contains(&Mode::Restart));
+    if is_handing_over || is_disabled || deployment.kind != WorkloadKind::Deployment || workload.newest().is_none() {
         return;
     }
     // A terminating pod needs its ReplicaSet. Recreate finds the pod through it, and a PodDisruptionBudget with

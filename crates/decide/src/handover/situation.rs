@@ -30,6 +30,9 @@ use crate::node_removal::NodeRemoval;
 use crate::policy::{self, Settings, Unsupported};
 use crate::view::{AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, Strategy, WorkloadKind};
 
+/// The reason of a hold whose replacement pod fits on no node.
+pub(super) const UNSCHEDULABLE: &str = "ReplacementUnschedulable";
+
 /// A Deployment and its related objects.
 #[derive(Clone, Debug)]
 pub struct Workload<'a> {
@@ -127,7 +130,32 @@ impl<'a> Workload<'a> {
 
     /// Returns the pods that are neither terminating nor finished.
     pub fn active_pods(&self) -> impl Iterator<Item = &'a PodView> {
-        self.pods.iter().copied().filter(|pod| !pod.terminating && !pod.is_finished())
+        self.pods.iter().copied().filter(|pod| pod.is_active())
+    }
+
+    /// Returns whether `node` is set, and is not being removed.
+    pub(super) fn is_stable_node(&self, node: Option<&str>) -> bool {
+        node.is_some_and(|node| !self.leaving_nodes.contains(node))
+    }
+
+    /// Returns the ReplicaSet that controls the pod, or that the pod was detached from.
+    pub(super) fn replica_set_of(&self, pod: &PodView) -> Option<&'a ReplicaSetView> {
+        self.replica_sets.iter().find(|set| pod.replica_set.as_ref() == Some(&set.uid)).copied()
+    }
+
+    /// Returns whether a rollout has started and does not progress.
+    ///
+    /// The Deployment's condition is not enough. It takes ten minutes to appear, and any pod that becomes ready resets
+    /// it, even a pod of the old revision (`pkg/controller/deployment/util`, `DeploymentProgressing`).
+    pub(super) fn has_stalled_rollout(&self, now: Timestamp) -> bool {
+        let deployment = self.deployment;
+        let is_overdue = |pod: &PodView| {
+            let age = now.duration_since(pod.created_at).as_secs();
+            deployment.progress_deadline_seconds.is_some_and(|seconds| age > i64::from(seconds))
+        };
+        let is_stuck = |pod: &PodView| pod.ready_since.is_none() && (pod.problem.is_some() || is_overdue(pod));
+        deployment.has_failed_rollout
+            || deployment.status.replicas > deployment.status.updated && self.newest_pods().any(is_stuck)
     }
 
     /// Returns the active pods of the newest revision.
@@ -168,7 +196,7 @@ pub fn situation<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) 
     if victim.replica_set.as_deref() != Some(&*newest.uid) {
         let replacement_states =
             others.iter().map(|pod| replacement_state(pod, is_on_other_stable_node(pod), min_ready));
-        return Situation::Rolling(most_advanced(workload, replacement_states));
+        return Situation::Rolling(most_advanced(workload, replacement_states).unless_quota_is_freed(workload));
     }
     // The held pod would count as updated if its ReplicaSet were the newest, so the newest does not exist yet.
     if deployment.status.updated == 0 {
@@ -184,9 +212,18 @@ pub(super) fn most_advanced<'a>(
     workload: &Workload<'a>,
     candidates: impl Iterator<Item = Replacement<'a>>,
 ) -> Replacement<'a> {
+    most_advanced_of(workload, workload.newest(), candidates)
+}
+
+/// Like [`most_advanced`], for candidates that `set` creates.
+pub(super) fn most_advanced_of<'a>(
+    workload: &Workload<'a>,
+    set: Option<&'a ReplicaSetView>,
+    candidates: impl Iterator<Item = Replacement<'a>>,
+) -> Replacement<'a> {
     let runs_elsewhere =
         |pod: &PodView| workload.active_pods().any(|other| other.phase == PodPhase::Running && other.node != pod.node);
-    let failure = workload.newest().and_then(|newest| newest.failure.as_deref());
+    let failure = set.and_then(|set| set.failure.as_deref());
     match (candidates.min_by_key(Replacement::distance), workload.exclusive_claim) {
         (Some(Replacement::Starting(pod)), Some(claim)) if pod.node.is_some() && runs_elsewhere(pod) => {
             Replacement::AwaitsVolume(pod, claim)
@@ -226,6 +263,12 @@ impl<'a> Replacement<'a> {
             ),
             _ => None,
         }
+    }
+
+    /// Ignores a rejection while a pod of the workload is terminating, because that pod still uses its quota.
+    pub(super) fn unless_quota_is_freed(self, workload: &Workload<'_>) -> Self {
+        let is_freed = || workload.pods.iter().any(|pod| pod.terminating && !pod.is_finished());
+        if matches!(self, Self::Refused(_)) && is_freed() { Self::NotCreated } else { self }
     }
 
     /// Orders candidates by how close they are to being available. Names break ties, so that every webhook replica
@@ -279,7 +322,7 @@ impl<'a> Replacement<'a> {
             Self::NotCreated | Self::Refused(_) => "ReplacementNotCreated",
             Self::AwaitsVolume(..) => "ReplacementAwaitsVolume",
             Self::AfterTermination => "VictimTerminatesFirst",
-            Self::Unschedulable(_) => "ReplacementUnschedulable",
+            Self::Unschedulable(_) => UNSCHEDULABLE,
             Self::Starting(_) => "ReplacementStarting",
             Self::NotReady(_) => "ReplacementNotReady",
             Self::AvailableAt(..) => "ReplacementNotAvailable",

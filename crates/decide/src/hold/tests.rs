@@ -94,6 +94,7 @@ impl Case {
                 uid: self.uid,
                 dry_run: self.dry_run,
                 evictor: self.evictor,
+                grace_period_seconds: None,
             },
             &self.rules,
             &Facts {

@@ -198,7 +198,7 @@ fn unheld_pod_completes_with_reason() {
         (
             Allowed::Unsupported(Unsupported::Paused),
             "Paused: not protected (Paused): the Deployment is paused and cannot roll out a replacement pod; run \
-             `kubectl rollout resume` to restore protection",
+             `kubectl rollout resume` to restore protection, or set handover: Auto",
         ),
     ];
     for (reason, message) in table {

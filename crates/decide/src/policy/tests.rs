@@ -1,7 +1,7 @@
 use super::*;
 use crate::testing::{START, deployment};
 use crate::view::surge::{self, SurgeRecord};
-use crate::view::{IntOrPercent, ObjectRef, ScalerKind};
+use crate::view::{IntOrPercent, ObjectRef, ScalerKind, Strategy};
 
 type Case<'a> = (&'a str, Option<&'a str>, &'a [&'a PolicyView], &'a DefaultPolicy, Option<Source>);
 
@@ -36,7 +36,7 @@ fn most_specific_source_takes_precedence() {
     for (name, annotation, policies, default, expected) in table {
         let mut target = deployment("shop", "web");
         target.handover = annotation.map(str::to_owned);
-        let source = protection(&target, policies, default).map(|protection| protection.source);
+        let source = protection(&target, policies, default, None).map(|protection| protection.source);
         assert_eq!(source, *expected, "{name}");
     }
 }
@@ -167,7 +167,7 @@ fn auto_selects_the_mode_from_the_replica_count() {
     for (annotation, default, replicas, kind, expected) in table {
         let handover = annotation.map(str::to_owned);
         let workload = DeploymentView { kind, handover, replicas, ..deployment("shop", "web") };
-        let mode = protection(&workload, &[], default).map(|protection| protection.settings.mode);
+        let mode = protection(&workload, &[], default, None).map(|protection| protection.settings.mode);
         assert_eq!(mode, Some(expected), "{annotation:?} {replicas} {kind:?}");
     }
 }
@@ -181,5 +181,50 @@ fn workload_whose_replacement_cannot_start_is_unsupported_unless_it_uses_recreat
         assert_eq!(supported(&workload, &with_mode(mode), None, None), Err(Unsupported::PinnedToNode));
         workload.strategy = Strategy::Recreate;
         assert_eq!(supported(&workload, &with_mode(Mode::Restart), None, Some("data")), Ok(()));
+    }
+}
+
+#[test]
+fn auto_uses_another_method_if_the_usual_one_cannot_work_or_would_be_reverted() {
+    use Mode::{Detach, Restart, Scale};
+    type Change = fn(&mut DeploymentView);
+    let lossy: Change = |workload| {
+        workload.strategy =
+            Strategy::RollingUpdate { max_surge: IntOrPercent::Int(0), max_unavailable: IntOrPercent::Int(1) };
+    };
+    let managed: Change = |workload| workload.manager = Some("Flux");
+    let table: [(Change, &[Mode], Mode, &str); 12] = [
+        (|_| {}, &[], Restart, "ReplicaCount"),
+        (|workload| workload.paused = true, &[], Detach, "Paused"),
+        (|workload| workload.has_failed_rollout = true, &[], Detach, "RolloutFailed"),
+        (lossy, &[], Detach, "LossyStrategy"),
+        (lossy, &[Detach], Scale, "LossyStrategy"),
+        (lossy, &[Detach, Scale], Restart, "ReplicaCount"),
+        (|_| {}, &[Restart], Detach, "RestartDisabled"),
+        (|workload| workload.replicas = 3, &[Scale], Detach, "ScaleDisabled"),
+        (managed, &[], Detach, "ManagedWorkload"),
+        (managed, &[Detach], Restart, "ReplicaCount"),
+        (
+            |workload| (workload.manager, workload.strategy) = (Some("Flux"), Strategy::Recreate),
+            &[],
+            Restart,
+            "ReplicaCount",
+        ),
+        (
+            |workload| (workload.manager, workload.kind) = (Some("Flux"), WorkloadKind::Rollout),
+            &[],
+            Scale,
+            "ReplicaCount",
+        ),
+    ];
+    for (row, (change, disabled, mode, reason)) in table.into_iter().enumerate() {
+        let mut workload = DeploymentView { handover: Some("Auto".into()), ..deployment("shop", "web") };
+        change(&mut workload);
+        let default = DefaultPolicy {
+            settings: Settings { disabled: disabled.to_vec(), ..Settings::default() },
+            ..DefaultPolicy::default()
+        };
+        let settings = protection(&workload, &[], &default, None).unwrap().settings;
+        assert_eq!((settings.mode, settings.method_reason()), (mode, reason), "row {row}");
     }
 }

@@ -179,7 +179,7 @@ fn scale_policy_status_describes_the_surge() {
             target_for(&lossy, None),
             "ZeroDowntimeUpdateStrategy",
             "LossyStrategy",
-            "web (3 of 3); Scale handovers are not affected",
+            "web (3 of 3); Scale and Detach handovers are not affected",
         ),
         (target_for(&lossy, None), "Protected", "Protected", "3 replicas"),
     ];

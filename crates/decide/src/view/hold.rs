@@ -6,6 +6,7 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::ObjectRef;
+use crate::evictors;
 use crate::view::DeploymentView;
 
 /// One held eviction.
@@ -40,6 +41,8 @@ pub struct HoldSpec {
     /// User name of the first eviction client. Empty if the request had none.
     pub evictor: String,
     pub trigger: HoldTrigger,
+    /// `deleteOptions.gracePeriodSeconds` of the first eviction request.
+    pub grace_period_seconds: Option<i64>,
     /// When the eviction was first requested.
     pub requested_at: Timestamp,
     /// The latest time at which the pod is released.
@@ -114,10 +117,14 @@ pub struct HoldStatus {
     pub message: String,
     /// `None` until the release.
     pub outcome: Option<Outcome>,
+    /// The method that replaces the pod.
+    pub method: Option<Mode>,
+    /// Why that method was chosen. Empty if there is no method.
+    pub method_reason: String,
     /// The Deployment's revision just before the restart, written before the restart itself. It prevents a second
     /// restart even if another client removes the record from the Deployment.
     pub from_revision: Option<u64>,
-    /// When the restart was observed, or when the surge started (Scale).
+    /// When the restart or the detached pod was observed, or when the surge started (Scale).
     pub restarted_at: Option<Timestamp>,
     /// When a revert of the first restart was observed. Stored here because `rollout undo` also removes the records.
     pub reverted_at: Option<Timestamp>,
@@ -134,6 +141,29 @@ pub struct HoldStatus {
     pub write_rejected_at: Option<Timestamp>,
     /// When the node of a released hold was no longer being removed. Allows another proactive handover.
     pub node_removal_canceled_at: Option<Timestamp>,
+}
+
+/// The method that a handover uses to start a replacement pod.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Mode {
+    /// Restart the Deployment with one rollout. Requires a single replica.
+    #[default]
+    Restart,
+    /// Add replicas temporarily. Requires a workload that tolerates an extra replica.
+    Scale,
+    /// Detach the pod from its ReplicaSet, which then creates a replacement. Writes only the pod.
+    Detach,
+}
+
+impl Mode {
+    /// Returns the value used in a HandoverPolicy and in the annotation.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Restart => "Restart",
+            Self::Scale => "Scale",
+            Self::Detach => "Detach",
+        }
+    }
 }
 
 // Listed in docs/reference/reasons.md as: Hold phases
@@ -166,9 +196,10 @@ pub enum Outcome {
     VictimGone,
     /// The deadline passed before a replacement pod was available or the job finished.
     Expired,
-    /// The rollout exceeded its `progressDeadlineSeconds`. Belay reads this value but does not write it.
+    /// Waiting could not help, so Belay released the pod before its deadline. The replacement pod was rejected or
+    /// unschedulable, or the rollout failed. `onBlocked: Wait` disables this.
     Failed,
-    /// Another client reverted the pod template or the replica count twice.
+    /// Another client reverted the pod template, the replica count or the pod's owner twice.
     Reverted,
     /// Eviction requests stopped before a replacement pod was available.
     Abandoned,
@@ -224,8 +255,18 @@ impl HoldView {
         self.spec.reason == reason && self.spec.victim_uid == victim_uid
     }
 
+    /// Returns how long after the last eviction request the drain is over: `configured`, or longer for a client that
+    /// pauses between its attempts.
+    pub fn abandon_after(&self, configured: SignedDuration) -> SignedDuration {
+        /// A request is recorded up to a minute late, and the client's next attempt does not start exactly on time.
+        const MARGIN: SignedDuration = SignedDuration::from_mins(3);
+        let pause = evictors::recognize(&self.spec.evictor).and_then(|evictor| evictor.pause?.try_into().ok());
+        pause.map_or(configured, |pause| configured.max(MARGIN.saturating_add(pause)))
+    }
+
     /// Explains why the pod's eviction is allowed after a failed handover.
     pub fn allow_message(&self, abandon_after: SignedDuration) -> String {
+        let abandon_after = self.abandon_after(abandon_after);
         format!(
             "eviction of {} is allowed because its handover failed ({}: {}); protection resumes after \
              {abandon_after:#} without an eviction request",

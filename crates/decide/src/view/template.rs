@@ -4,12 +4,25 @@
 /// `workloadRef`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TemplateView {
-    /// No container has a `preStop` hook, so the pod stops serving as soon as it is deleted.
+    /// A serving container has no `preStop` hook that sleeps, so it can stop serving as soon as the pod is deleted.
     pub lacks_pre_stop_hook: bool,
     /// The pod has no readiness probe, startup probe or readiness gate, so it is ready before it can serve.
     pub lacks_readiness_probe: bool,
     /// The pod can run only on one node, which the template specifies by name.
     pub is_pinned_to_node: bool,
+    /// The strictest of the topology spread constraints.
+    pub spread: Option<Spread>,
+    /// `terminationGracePeriodSeconds`.
+    pub grace_period_seconds: Option<i64>,
+}
+
+/// How strict a topology spread constraint is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Spread {
+    /// `ScheduleAnyway`.
+    Preferred,
+    /// `DoNotSchedule`.
+    Required,
 }
 
 impl TemplateView {
@@ -17,7 +30,7 @@ impl TemplateView {
     pub fn warnings(self, subject: &str) -> Vec<String> {
         let hook = self.lacks_pre_stop_hook.then(|| {
             format!(
-                "{subject} has no preStop hook, so a few requests can fail when the old pod stops; add \
+                "{subject} has no preStop hook that delays its serving containers, so a few requests can fail when the old pod stops; add \
                  lifecycle.preStop.sleep.seconds: 5"
             )
         });

@@ -134,9 +134,14 @@ impl Run<'_> {
 
     /// Returns whether the budgets deny the eviction of the pod, or of its latest replacement, at this time.
     pub(super) fn is_denied_by_budgets(&self, pod: PodIndex) -> bool {
+        self.is_denied_by_budgets_with(pod, 0)
+    }
+
+    /// Like [`Self::is_denied_by_budgets`], with additional healthy pods.
+    pub(super) fn is_denied_by_budgets_with(&self, pod: PodIndex, added: u32) -> bool {
         let inventory = self.inventory;
         let status = |budget: &BudgetIndex| {
-            inventory.budget(*budget).status(inventory.counts(*budget), self.health.healthy_pods(*budget))
+            inventory.budget(*budget).status(inventory.counts(*budget), self.health.healthy_pods(*budget) + added)
         };
         let budgets = inventory.model.budgets_of(pod).iter().map(status);
         self.eviction_state(pod).budget_denial(self.evictions.rules.budget_check, budgets).is_some()

@@ -1,5 +1,6 @@
 //! Handovers, in which the replacement pod starts before the old pod is removed (`docs/concepts/handovers.md`).
 
+use belay_decide::handover::blocked::{REJECTED_WAIT, UNSCHEDULABLE_WAIT};
 use belay_decide::policy::Mode;
 use belay_simulate::drain::PodIndex;
 
@@ -15,13 +16,54 @@ const NO_PRE_STOP_SECONDS: u32 = 3;
 /// Added to the restarted timeout of a pod that waits for its turn.
 const TURN_SECONDS: u64 = 5;
 
+const REJECTED_SECONDS: u64 = REJECTED_WAIT.as_secs().unsigned_abs();
+const UNSCHEDULABLE_SECONDS: u64 = UNSCHEDULABLE_WAIT.as_secs().unsigned_abs();
+
 impl Run<'_> {
     /// Holds a pod for at most `limit` seconds. [`Self::place_surge_pods`] creates its replacement.
     pub(super) fn start_handover(&mut self, pod: PodIndex, limit: u64) {
         let deadline = self.now + limit;
         self.evictions.deny(pod, Denial::Handover { deadline, surge: None });
         self.schedule(deadline, pod, EventKind::HandoverExpires);
+        self.schedule_blocked_checks(pod);
         self.check_hold_limit(pod, None, limit);
+    }
+
+    /// Schedules the times at which Belay releases a held pod whose replacement cannot be placed.
+    fn schedule_blocked_checks(&mut self, pod: PodIndex) {
+        if self.inventory.pod(pod).handover.is_some_and(|handover| handover.ends_if_blocked) {
+            self.schedule(self.now + REJECTED_SECONDS, pod, EventKind::RejectionLasts);
+            self.schedule(self.now + UNSCHEDULABLE_SECONDS, pod, EventKind::UnschedulableLasts);
+        }
+    }
+
+    /// Returns whether it is the held pod's turn, and its replacement has no node.
+    fn lacks_replacement(&self, pod: PodIndex) -> bool {
+        matches!(self.evictions.denial(pod), Some(Denial::Handover { surge: None, .. })) && self.has_surge_slot(pod)
+    }
+
+    pub(super) fn release_if_rejected(&mut self, pod: PodIndex) {
+        if !self.lacks_replacement(pod) {
+            return;
+        }
+        if self.admission.create(pod).is_ok() {
+            self.admission.cancel(pod);
+            return;
+        }
+        // Belay waits for the quota that the workload's terminating pods use.
+        let members = self.inventory.members(self.inventory.pod(pod).workload);
+        if members.iter().any(|member| self.replica(*member).terminating_on.is_some()) {
+            self.schedule(self.now + REJECTED_SECONDS, pod, EventKind::RejectionLasts);
+        } else {
+            self.release_handover(pod);
+        }
+    }
+
+    pub(super) fn release_if_unschedulable(&mut self, pod: PodIndex) {
+        let has_other_pods = self.health.ready_pods(self.inventory.pod(pod).workload) > 1;
+        if self.lacks_replacement(pod) && has_other_pods && !self.is_denied_by_budgets(pod) {
+            self.release_handover(pod);
+        }
     }
 
     /// Places the replacements of held pods, as far as `surgeReplicas`, admission and capacity allow.
@@ -35,6 +77,9 @@ impl Run<'_> {
             let Stage::Bound(origin) = self.replica(pod).stage else { continue };
             if !self.has_surge_slot(pod) || self.admission.create(pod).is_err() {
                 continue;
+            }
+            if inventory.pod(pod).handover.is_some_and(|handover| handover.is_excluded_from_spread) {
+                self.state.terminate(pod);
             }
             let Some((placed, victims_gone)) = self.place_or_preempt(pod, origin) else {
                 // The next attempt creates the pod again.
@@ -51,10 +96,14 @@ impl Run<'_> {
         }
     }
 
-    /// Removes a held pod without checking its budgets, as a rollout or scale-down does.
+    /// Removes a held pod. A rollout or scale-down does not check its budgets, but the eviction of a detached pod does.
     pub(super) fn complete_handover(&mut self, pod: PodIndex) {
         let Some(Denial::Handover { surge: Some(node), .. }) = self.evictions.denial(pod) else { return };
         let inventory = self.inventory;
+        let is_detached = inventory.pod(pod).handover.is_some_and(|handover| handover.mode == Mode::Detach);
+        if is_detached && self.is_denied_by_budgets_with(pod, 1) {
+            return self.release_handover(pod);
+        }
         self.start_termination(pod, Cause::HandedOver);
         let replica = self.replica_mut(pod);
         (replica.stage, replica.fast_ready) = (Stage::Bound(node), 0);
@@ -75,6 +124,10 @@ impl Run<'_> {
             self.schedule(deadline, pod, EventKind::HandoverExpires);
             return;
         }
+        self.release_handover(pod);
+    }
+
+    fn release_handover(&mut self, pod: PodIndex) {
         self.cancel_handover(pod);
         self.set_outcome(pod, PodOutcome::Waits);
         self.check_budgets(pod);
@@ -93,7 +146,7 @@ impl Run<'_> {
 
     fn has_surge_slot(&self, pod: PodIndex) -> bool {
         let facts = self.inventory.pod(pod);
-        let Some(handover) = facts.handover.filter(|handover| handover.mode == Mode::Scale) else { return true };
+        let Some(handover) = facts.handover.filter(|handover| handover.mode != Mode::Restart) else { return true };
         let surging = self.evictions.denied.iter().filter(|(other, denial)| {
             matches!(denial, Denial::Handover { surge: Some(_), .. })
                 && self.inventory.pod(*other).workload == facts.workload
@@ -123,6 +176,7 @@ impl Run<'_> {
             }
         }
         for pod in waiting {
+            self.schedule_blocked_checks(pod);
             self.check_hold_limit(pod, None, limit);
         }
     }

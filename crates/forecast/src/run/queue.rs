@@ -28,6 +28,10 @@ pub(super) enum EventKind {
     /// The replacement pod of a handover is available.
     SurgeAvailable,
     HandoverExpires,
+    /// Belay releases a held pod now if the API server still rejects its replacement.
+    RejectionLasts,
+    /// Belay releases a held pod now if its replacement is still unschedulable, and other pods are ready.
+    UnschedulableLasts,
 }
 
 /// Events, ordered by their second and then by insertion.

@@ -63,9 +63,15 @@ fn workloads_race_for_a_quota() {
 
 #[test]
 fn handover_needs_quota_for_both_pods() {
-    let handover = Handover { mode: Mode::Restart, surge_replicas: 1, limit_seconds: 600, stops_first: false };
-    let table =
-        [(2, (HandedOver, Some(10), Some(10)), vec![]), (1, (Waits, Some(600), Some(640)), vec![NoReplicaLeft])];
+    let handover = Handover {
+        mode: Mode::Restart,
+        surge_replicas: 1,
+        limit_seconds: 600,
+        stops_first: false,
+        ends_if_blocked: true,
+        is_excluded_from_spread: true,
+    };
+    let table = [(2, (HandedOver, Some(10), Some(10)), vec![]), (1, (Waits, Some(25), Some(65)), vec![NoReplicaLeft])];
     for (hard, row, expected) in table {
         let cluster = Cluster::new(2).web(&[1]).with(|facts| facts.pods[0].handover = Some(handover));
         let forecast = cluster.object(&quota(hard, 1)).drain(&["n1"]);

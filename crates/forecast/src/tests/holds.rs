@@ -7,7 +7,14 @@ use crate::FindingReason::{
 use crate::PodOutcome::{Blocked, HandedOver, Moved, Pending, Waits};
 use crate::{BusyHold, ForecastResult, Handover, WorkloadKind};
 
-const SCALE: Handover = Handover { mode: Mode::Scale, surge_replicas: 1, limit_seconds: 600, stops_first: false };
+const SCALE: Handover = Handover {
+    mode: Mode::Scale,
+    surge_replicas: 1,
+    limit_seconds: 600,
+    stops_first: false,
+    ends_if_blocked: true,
+    is_excluded_from_spread: true,
+};
 
 fn protect(cluster: Cluster, handover: Handover) -> Cluster {
     cluster.with(|facts| {
@@ -42,6 +49,23 @@ fn handover_without_a_node_ends_at_its_limit() {
     let forecast = protect(Cluster::new(1).web(&[1]), SCALE).drain(&["n1"]);
     assert_eq!(rows(&forecast), [(Pending, Some(600), None)]);
     assert_eq!(reasons(&forecast), [(NoReplicaLeft, false), (NoNodeForReplacement, false)]);
+}
+
+#[test]
+fn handover_without_a_node_ends_after_a_minute_except_for_the_last_pod() {
+    for (ends_if_blocked, first) in [(true, 60), (false, 600)] {
+        let forecast = protect(Cluster::new(1).web(&[1, 1]), Handover { ends_if_blocked, ..SCALE }).drain(&["n1"]);
+        assert_eq!(rows(&forecast), [(Pending, Some(first), None), (Pending, Some(600), None)]);
+    }
+}
+
+#[test]
+fn detached_pod_needs_a_budget_that_counts_its_replacement() {
+    let detach = Handover { mode: Mode::Detach, ..SCALE };
+    for (min_available, expected) in [(1, HandedOver), (2, Blocked)] {
+        let cluster = Cluster::new(2).web(&[1]).budget("web", serde_json::json!({"minAvailable": min_available}));
+        assert_eq!(rows(&protect(cluster, detach).drain(&["n1"]))[0].0, expected);
+    }
 }
 
 #[test]

@@ -30,6 +30,7 @@ fn hold(trigger: HoldTrigger, last_requested: Option<u64>) -> HoldView {
         trigger,
         requested_at: start(),
         deadline: after(600).wall,
+        grace_period_seconds: None,
     };
     let status = belay_decide::view::hold::HoldStatus {
         last_requested_at: last_requested.map(|seconds| after(seconds).wall),

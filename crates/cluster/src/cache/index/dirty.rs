@@ -27,6 +27,11 @@ impl WorkloadKey {
         Self::new(own_namespace, &config.leader_election.lease_name)
     }
 
+    /// Returns the key under which the marked pods of a namespace are reconciled if they have no hold.
+    pub fn for_stray_pods(namespace: &str) -> Self {
+        Self::new(namespace, "")
+    }
+
     /// Creates a key from a qualified name. For a Deployment, that is its plain name.
     pub fn new(namespace: &str, name: &str) -> Self {
         Self { namespace: namespace.into(), name: name.into() }

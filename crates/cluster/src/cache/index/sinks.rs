@@ -115,11 +115,13 @@ impl Indexed for PodView {
         state.pods_by_set.clear();
         state.sets_by_node.clear();
         state.busy.with_hints.clear();
+        state.marked_pods.clear();
     }
 
     fn put(self, state: &mut State, touched: &mut Affected) {
         let key = PodKey::new(&self.namespace, &self.name);
         state.set_has_hints(key.clone(), self.has_busy_hints, touched);
+        state.set_marked(&key, self.hold_mark.is_some(), touched);
         if get(&state.pods, &self.namespace, &self.name).and_then(|pod| uid_if_active(pod)) != uid_if_active(&self) {
             state.enqueue_if_held(&key, touched);
         }
@@ -189,6 +191,7 @@ impl Indexed for PodView {
 fn take_pod(state: &mut State, namespace: &str, name: &str, touched: &mut Affected) {
     let key = PodKey::new(namespace, name);
     state.enqueue_if_held(&key, touched);
+    state.set_marked(&key, false, touched);
     state.set_has_hints(key, false, touched);
     if let Some(pod) = remove(&mut state.pods, namespace, name) {
         state.remove_pod_from_node(&pod);
@@ -369,9 +372,11 @@ impl Indexed for HoldView {
 
     fn take(self, state: &mut State, touched: &mut Affected) {
         forget_hold(state, &self, touched);
+        state.enqueue_marked_pods(touched);
     }
 
     fn known(state: &State, touched: &mut Affected) {
+        state.enqueue_marked_pods(touched);
         touched.all_with_holds(state, None);
         touched.policies.extend(state.policies.keys().cloned());
         touched.pods.extend(state.busy.holds_by_pod.keys().cloned());

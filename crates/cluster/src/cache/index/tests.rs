@@ -54,6 +54,8 @@ fn pod(name: &str, generation: u8, set: Option<(&str, u8)>) -> PodView {
         problem: None,
         has_busy_hints: false,
         scale_down_mark: ScaleDownMark::Free,
+        created_at: jiff::Timestamp::UNIX_EPOCH,
+        hold_mark: None,
     }
 }
 

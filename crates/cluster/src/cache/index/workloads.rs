@@ -121,7 +121,8 @@ impl State {
             .filter(|policy| policy.target.selects(deployment))
             .map(|policy| &policy.view)
             .collect();
-        protection(deployment, &policies, default)
+        let autoscaler = self.autoscalers.governing(&WorkloadKey::for_workload(deployment));
+        protection(deployment, &policies, default, autoscaler)
     }
 
     fn selected<'a>(&'a self, deployment: &'a DeploymentView, default: &DefaultPolicy) -> SelectedWorkload<'a> {
@@ -358,6 +359,7 @@ impl Index {
     pub fn enqueue_workloads_with_holds(&self) {
         self.change(|state, touched| {
             touched.all_with_holds(state, None);
+            state.enqueue_marked_pods(touched);
             state.enqueue_on_leaving_nodes(touched);
         });
     }

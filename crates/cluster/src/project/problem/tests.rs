@@ -26,6 +26,11 @@ fn reports_the_reason_from_the_scheduler_or_the_kubelet() {
             json!({"conditions": [{"type": "PodScheduled", "status": "False", "message": message}]}),
             Some("0/3 nodes are available: 3 Insufficient cpu"),
         ),
+        (
+            json!({"conditions": [{"type": "PodScheduled", "status": "False",
+                "message": message.replace(" preemption:", " no new claims to deallocate, preemption:")}]}),
+            Some("0/3 nodes are available: 3 Insufficient cpu"),
+        ),
     ];
     for (status, expected) in table {
         assert_eq!(describe(&serde_json::from_value(status.clone()).unwrap()).as_deref(), expected, "{status}");

@@ -12,7 +12,7 @@ fn detects_a_missing_hook_or_probe() {
     let table = [
         (json!({}), (false, false)),
         (json!({"containers": [{"lifecycle": {"postStart": {}}, "livenessProbe": {}}]}), (true, true)),
-        (json!({"containers": [{}, {"lifecycle": {"preStop": {"sleep": {"seconds": 5}}}}]}), (false, true)),
+        (json!({"containers": [{"lifecycle": {"preStop": {"sleep": {"seconds": 5}}}}]}), (false, true)),
         (json!({"containers": [{"readinessProbe": {"tcpSocket": {"port": 80}}}]}), (true, false)),
         (json!({"containers": [{"startupProbe": {}}]}), (true, false)),
         (json!({"containers": [{}], "readinessGates": [{"conditionType": "example.com/ready"}]}), (true, false)),
@@ -20,6 +20,41 @@ fn detects_a_missing_hook_or_probe() {
     for (spec, expected) in table {
         let template = project(&json!({}), &json!({"spec": spec})).template;
         assert_eq!((template.lacks_pre_stop_hook, template.lacks_readiness_probe), expected, "{spec}");
+    }
+}
+
+#[test]
+fn only_a_sleep_in_every_serving_container_delays_the_stop() {
+    let server = |hook: &Value| json!({"ports": [{"containerPort": 80}], "lifecycle": {"preStop": hook}});
+    let exec = |command: &[&str]| server(&json!({"exec": {"command": command}}));
+    let sleep = json!({"sleep": {"seconds": 5}});
+    let table = [
+        (json!([server(&sleep), {}]), true),
+        (json!([exec(&["sleep", "5"])]), true),
+        (json!([exec(&["/bin/sh", "-c", "/bin/sleep 5; nginx -s quit"])]), true),
+        (json!([exec(&["/bin/sh", "-c", "nginx -s quit; sleep 5"])]), false),
+        (json!([server(&json!({"httpGet": {"port": 80}}))]), false),
+        (json!([server(&json!({"sleep": {"seconds": 0}}))]), false),
+        (json!([server(&sleep), {"readinessProbe": {}}]), false),
+        (json!([{}, {"lifecycle": {"preStop": sleep}}]), false),
+    ];
+    for (containers, is_delayed) in table {
+        let template = project(&json!({}), &json!({"spec": {"containers": containers}})).template;
+        assert_eq!(!template.lacks_pre_stop_hook, is_delayed, "{containers}");
+    }
+}
+
+#[test]
+fn identifies_the_tool_that_manages_a_deployment() {
+    let owner = json!({"apiVersion": "example.com/v1", "kind": "App", "name": "a", "uid": "a", "controller": true});
+    let table = [
+        (json!({"labels": {"app.kubernetes.io/managed-by": "Helm", "app.kubernetes.io/instance": "web"}}), None),
+        (json!({"annotations": {"argocd.argoproj.io/tracking-id": "shop:apps/Deployment:shop/web"}}), Some("Argo CD")),
+        (json!({"labels": {"helm.toolkit.fluxcd.io/name": "web"}}), Some("Flux")),
+        (json!({"ownerReferences": [owner]}), Some("an operator")),
+    ];
+    for (metadata, expected) in table {
+        assert_eq!(project(&metadata, &json!({})).manager, expected, "{metadata}");
     }
 }
 

@@ -207,11 +207,14 @@ fn update_busy_status(rule: &Rule, hold: &HoldView, inputs: &StateInputs<'_>, ve
         reason if reason.is_unknown() => "Unknown",
         _ => verdict.state.as_str(),
     };
-    let message = match (verdict.state, &verdict.reason) {
-        (State::Busy | State::Starting, _) | (_, StateReason::NotStarted(_)) => {
-            describe_state(rule, inputs.pod, verdict)
-        }
-        _ => "the pod is not busy; waiting for the client to retry the eviction".to_owned(),
+    let is_working = matches!(
+        (verdict.state, &verdict.reason),
+        (State::Busy | State::Starting, _) | (_, StateReason::NotStarted(_))
+    );
+    let message = if is_working {
+        describe_state(rule, inputs.pod, verdict)
+    } else {
+        "the pod is not busy; waiting for the client to retry the eviction".to_owned()
     };
     if hold.status.phase == Phase::Active && hold.status.reason == reason && hold.status.message == message {
         return Vec::new();
@@ -226,8 +229,10 @@ fn update_busy_status(rule: &Rule, hold: &HoldView, inputs: &StateInputs<'_>, ve
             "Holding eviction requested by {evictor} while the pod's state is {reason}, until {until} at the latest"
         );
         sequence.push(event(inputs, false, "EvictionHeld", "Hold", note, None));
-        if let Some(timeout_warning) =
-            evictor_timeout_warning(&hold.spec.evictor, hold.spec.deadline.duration_since(hold.spec.requested_at))
+        if is_working
+            && hold.spec.reason == HoldReason::Busy
+            && let Some(timeout_warning) =
+                evictor_timeout_warning(&hold.spec.evictor, hold.spec.deadline.duration_since(hold.spec.requested_at))
         {
             let note = format!("The drain may time out before the pod's job finishes: {timeout_warning}");
             sequence.push(event(inputs, true, "DrainMayNotWait", "Hold", note, None));

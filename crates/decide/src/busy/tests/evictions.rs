@@ -82,7 +82,14 @@ impl Case {
             node: self.scene.node,
             source: self.read,
         };
-        let request = Request { namespace: "ci", name: "w", uid: self.uid, dry_run: false, evictor: self.evictor };
+        let request = Request {
+            namespace: "ci",
+            name: "w",
+            uid: self.uid,
+            dry_run: false,
+            evictor: self.evictor,
+            grace_period_seconds: None,
+        };
         let rules = Rules {
             excluded_namespaces: Vec::new(),
             ignore_evictors: vec!["vpa*".into()],

@@ -3,13 +3,6 @@
 //! The same rule applies to cached pods and to live reads. A pod counts if it is available, has not been released, and
 //! either was ready before the surge started or is on a node that is not being removed. A surge pod on a node that is
 //! being removed does not count, because it would be evicted next.
-//!
-//! # Held evictions
-//!
-//! - `AwaitingSurge`: Belay's controller is about to add a surge pod (`handover: Scale`). If this persists, check that
-//!   the controller has a leader and that the workload is not in a rollout.
-//! - `AwaitingTurn`: Enough other pods are available, and the controller is about to release this pod or another one
-//!   first (`handover: Scale`). No action is needed.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +10,8 @@ use jiff::Timestamp;
 
 use super::scale_target::ScaleTarget;
 use crate::cost::Readiness;
-use crate::handover::situation::{self, Replacement};
+use crate::handover::awaited::{Awaited, check_rolled_out};
+use crate::handover::situation;
 use crate::handover::{LivePod, Workload, min_ready};
 use crate::view::PodView;
 use crate::view::surge::SurgeRecord;
@@ -101,7 +95,7 @@ impl<'a> Capacity<'a> {
     fn counts_toward_floor(&self, pod: &ActivePod<'_>, surge_start: Timestamp) -> bool {
         self.is_ready_for(pod, self.required_ready_seconds)
             && !self.released_uids.contains(pod.uid)
-            && (pod.ready_since.is_some_and(|ready| ready < surge_start) || is_on_stable_node(self.workload, pod.node))
+            && (pod.ready_since.is_some_and(|ready| ready < surge_start) || self.workload.is_stable_node(pod.node))
     }
 
     /// Counts the available pods other than `victim`, for a surge that started at `since`.
@@ -120,34 +114,6 @@ impl<'a> Capacity<'a> {
         let available = i32::try_from(self.available()).unwrap_or(i32::MAX);
         available.min(base).max(1)
     }
-}
-
-pub(super) fn is_on_stable_node(workload: &Workload<'_>, node: Option<&str>) -> bool {
-    node.is_some_and(|node| !workload.leaving_nodes.contains(node))
-}
-
-/// What a hold is waiting for in a Scale handover.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Awaited<'a> {
-    /// The Deployment controller has not observed the latest spec, or its ReplicaSet is not in the cache yet.
-    Unobserved,
-    /// The held pod belongs to an older revision, so the current rollout replaces it.
-    Rolling(Replacement<'a>),
-    /// The held pod belongs to the newest revision, whose rollout has not completed.
-    Rollout,
-    /// The workload is about to be scaled up.
-    Surge,
-    /// The workload has been scaled up, but too few pods are available.
-    SurgePod {
-        /// The state of the pod that is closest to being available.
-        replacement: Replacement<'a>,
-        /// The number of available pods other than the held pod.
-        serving: usize,
-        /// The number of available pods required.
-        floor: i32,
-    },
-    /// Enough pods are available. The controller is about to release this pod, or another held pod first.
-    Turn,
 }
 
 /// Returns whether the surge record, which is written before the hold, lists the pod as released.
@@ -186,81 +152,10 @@ pub fn awaited<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) ->
     });
     let min_ready = capacity.required_ready_seconds;
     let replacement_states = uncounted_pods
-        .map(|pod| situation::replacement_state(pod, is_on_stable_node(workload, pod.node.as_deref()), min_ready));
+        .map(|pod| situation::replacement_state(pod, workload.is_stable_node(pod.node.as_deref()), min_ready));
     Awaited::SurgePod {
-        replacement: situation::most_advanced(workload, replacement_states),
+        replacement: situation::most_advanced(workload, replacement_states).unless_quota_is_freed(workload),
         serving: capacity.available_without(&victim.uid, record.since),
         floor: record.floor,
-    }
-}
-
-/// Checks that a surge can start for this pod: all pods, including this one, must belong to the newest revision. Pod
-/// health is ignored, so that a pod that never becomes ready does not block the handover of the others.
-pub(super) fn check_rolled_out<'a>(
-    workload: &Workload<'a>,
-    victim: &PodView,
-    now: Timestamp,
-) -> Result<(), Awaited<'a>> {
-    let deployment = workload.deployment;
-    let Some(newest) = workload.newest() else { return Err(Awaited::Unobserved) };
-    let is_newest = |pod: &PodView| pod.replica_set.as_deref() == Some(&*newest.uid);
-    if !is_newest(victim) {
-        let min_ready = deployment.min_ready_seconds;
-        let newest =
-            workload.pods.iter().copied().filter(|pod| is_newest(pod) && !pod.terminating && !pod.is_finished());
-        let (available, starting): (Vec<_>, Vec<_>) = newest.partition(|pod| pod.is_available(min_ready, now));
-        if starting.is_empty() && !available.is_empty() {
-            return Err(Awaited::Rollout);
-        }
-        let replacement_states = starting
-            .iter()
-            .map(|pod| situation::replacement_state(pod, is_on_stable_node(workload, pod.node.as_deref()), min_ready));
-        return Err(Awaited::Rolling(situation::most_advanced(workload, replacement_states)));
-    }
-    // The held pod would count as updated if its ReplicaSet were the newest, so the newest does not exist yet.
-    if deployment.status.updated == 0 {
-        return Err(Awaited::Unobserved);
-    }
-    if deployment.status.replicas > deployment.status.updated { Err(Awaited::Rollout) } else { Ok(()) }
-}
-
-impl Awaited<'_> {
-    /// Returns a stable identifier for metrics and conditions.
-    pub fn reason(&self) -> &'static str {
-        match self {
-            Self::Unobserved => "RolloutNotObserved",
-            Self::Rolling(replacement) | Self::SurgePod { replacement, .. } => replacement.reason(),
-            Self::Rollout => "ReleaseUnderWay",
-            Self::Surge => "AwaitingSurge",
-            Self::Turn => "AwaitingTurn",
-        }
-    }
-
-    /// Returns when the replacement pod becomes available, if that is known.
-    pub fn available_at(&self) -> Option<Timestamp> {
-        match self {
-            Self::Rolling(Replacement::AvailableAt(_, at))
-            | Self::SurgePod { replacement: Replacement::AvailableAt(_, at), .. } => Some(*at),
-            _ => None,
-        }
-    }
-
-    /// Describes what the hold is waiting for. The text follows `holding <pod>: ` in a denial.
-    pub fn describe(&self, workload: &Workload<'_>) -> String {
-        let deployment = workload.deployment;
-        let name = deployment.title();
-        match self {
-            Self::Unobserved => format!("waiting for {name} to start rolling out its latest spec"),
-            Self::Rolling(replacement) => replacement.describe(deployment.min_ready_seconds),
-            Self::Rollout => format!("waiting for the current rollout of {name} to complete"),
-            Self::Surge => format!("waiting for Belay to add a surge replica to {name}"),
-            Self::SurgePod { replacement, serving, floor } => {
-                format!(
-                    "{}; this pod keeps serving until {floor} other pods are available (now {serving})",
-                    replacement.describe(deployment.min_ready_seconds)
-                )
-            }
-            Self::Turn => "enough other pods are available; waiting for Belay to release this pod".to_owned(),
-        }
     }
 }

@@ -70,7 +70,7 @@ pub(super) fn forget_surge(workload: &Workload<'_>, hold: &HoldView) -> Option<A
     refers_to_surge.then(|| Action::UpdateHold { hold: hold.object(), status })
 }
 
-/// Ends any leftover surge after protection was disabled or switched to Restart. Returns whether this must finish
+/// Ends any leftover surge after protection was disabled or switched to another method. Returns whether this must finish
 /// before the holds are reconciled.
 pub(in crate::handover) fn end_leftover_surges(
     input: &Input<'_>,
@@ -83,9 +83,10 @@ pub(in crate::handover) fn end_leftover_surges(
         victim_costs::sync_marks(workload, input.live, &victim_costs::DesiredMarks::default(), plan, input.now);
         return false;
     }
-    // Clear the surge from the holds. They would otherwise mistake it for a restart and wait for its rollout.
-    let uses_restart = input.protection.is_some_and(|protection| protection.settings.mode == Mode::Restart);
-    let holds = holds.iter().map(|(hold, _)| *hold).filter(|_| uses_restart);
+    // Clear the surge from the holds. They would otherwise mistake it for the write of their own method.
+    let continues = input.protection.is_some_and(|protection| protection.settings.mode != Mode::Scale);
+    let holds =
+        holds.iter().filter(|(_, pod)| continues && !pod.is_some_and(PodView::is_detached)).map(|(hold, _)| *hold);
     let mut steps: Vec<Action> = holds.filter_map(|hold| forget_surge(workload, hold)).collect();
     let must_finish_first = !steps.is_empty();
     for scale_target in &scale_targets {

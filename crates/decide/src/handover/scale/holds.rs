@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
-use super::capacity::{Capacity, awaited, is_on_stable_node};
+use super::capacity::{Capacity, awaited};
 use super::scale_target::ScaleTarget;
 use crate::action::Action;
 use crate::answer::Held;
@@ -42,6 +42,8 @@ pub(super) struct HeldPods<'a> {
     pub(super) needs_live_pods: bool,
     /// The time of the latest eviction request for any of these pods, if there is one.
     last_requested: Option<Timestamp>,
+    /// The longest time without a request that any of their eviction clients needs.
+    abandon_after: SignedDuration,
     /// Whether one of the pods is on a node that is being removed, and so needs a handover even without requests.
     has_node_removal: bool,
 }
@@ -50,7 +52,7 @@ impl HeldPods<'_> {
     /// Returns when all holds are treated as abandoned, or `None` if there are no holds or they cannot be abandoned.
     pub(super) fn abandoned_at(&self, input: &Input<'_>) -> Option<Timestamp> {
         let last = self.last_requested.filter(|_| !self.has_node_removal)?;
-        Some(last.saturating_add(input.rules.abandon_after).unwrap_or(Timestamp::MAX))
+        Some(last.saturating_add(input.rules.abandon_after.max(self.abandon_after)).unwrap_or(Timestamp::MAX))
     }
 }
 
@@ -139,6 +141,7 @@ pub(super) fn classify<'a>(
                 // Progress also counts as a request, so that all pods move even if the client asks only once.
                 let progressed_at = deadlines::turn_started_at(input, hold).filter(|_| is_open);
                 victims.last_requested = victims.last_requested.max(Some(requested_at)).max(progressed_at);
+                victims.abandon_after = hold.abandon_after(victims.abandon_after);
                 victims.has_node_removal |= is_open && is_for_ongoing_node_removal(workload, hold);
             }
         }
@@ -156,9 +159,8 @@ fn spare_pods(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> us
         return 0;
     }
     let since = Some(hold.spec.requested_at);
-    let new_pods = workload
-        .active_pods()
-        .filter(|pod| pod.ready_since >= since && is_on_stable_node(workload, pod.node.as_deref()));
+    let new_pods =
+        workload.active_pods().filter(|pod| pod.ready_since >= since && workload.is_stable_node(pod.node.as_deref()));
     new_pods.count().saturating_sub(input.holds.iter().filter(|(other, _)| other.status.released_at >= since).count())
 }
 
@@ -236,20 +238,9 @@ fn reconcile_released(
     let now = input.now;
     let steps = complete(hold, is_fully_available(workload, now), plan, now);
     if steps.is_empty() {
-        wake_when_available(workload, plan, now);
+        min_ready::wake_when_available(workload, plan, now);
     }
     steps
-}
-
-/// Schedules a reconcile for when the next pod passes `minReadySeconds` or the propagation delay, which causes no watch event.
-pub(super) fn wake_when_available(workload: &Workload<'_>, plan: &mut Plan, now: Timestamp) {
-    let pods = workload.pods.iter().filter(|pod| !pod.terminating && !pod.is_finished());
-    let delays = [workload.deployment.min_ready_seconds, min_ready::required_seconds(workload.deployment)];
-    let availability_times =
-        pods.flat_map(|pod| delays.map(|delay| pod.available_at(delay))).flatten().filter(|at| *at > now);
-    if let Some(at) = availability_times.min() {
-        plan.wake(at);
-    }
 }
 
 /// Returns the status of an open hold that is waiting.
@@ -261,7 +252,7 @@ pub(super) fn waiting_status(
 ) -> HoldStatus {
     let OpenHold { hold, victim } = open;
     let awaited = awaited(workload, victim, input.now);
-    let denial = Held::awaiting_surge_pod(workload, victim, &awaited, hold.spec.deadline, input.now);
+    let denial = Held::awaiting(workload, victim, &awaited, hold.spec.deadline, input.now);
     let refusal = input.refused.map(|why| format!("cannot add a surge replica (retrying): {why}"));
     let denial = denial.with_blocker(victim, unsupported, refusal.as_deref(), input.now);
     hold.status.waiting(denial.reason, denial.awaited, denial.is_write_rejected, input.now)

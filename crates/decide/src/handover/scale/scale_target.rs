@@ -122,3 +122,8 @@ impl<'a> ScaleTarget<'a> {
         format!("{} {}", self.scaler_kind.kind(), self.object.name)
     }
 }
+
+/// Returns how many replicas a surge currently adds to the workload.
+pub(in crate::handover) fn surge_replicas(workload: &Workload<'_>) -> i32 {
+    ScaleTarget::for_workload(workload).record.map_or(0, |record| record.surge)
+}

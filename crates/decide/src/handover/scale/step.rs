@@ -11,13 +11,14 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use super::capacity::{Capacity, check_rolled_out};
+use super::capacity::Capacity;
 use super::ending::{end_surge, event, forget_surge};
 use super::holds::{self, HeldPods, OpenHold};
 use super::scale_target::ScaleTarget;
 use super::{victim_costs, workload_object_ref};
 use crate::action::Action;
 use crate::drain::is_unrequested;
+use crate::handover::awaited::check_rolled_out;
 use crate::handover::hold_status::{abandon, held_event, release};
 use crate::handover::plan::{Input, Plan};
 use crate::handover::{LivePod, Workload, min_ready, proactive};
@@ -91,7 +92,7 @@ pub(in crate::handover) fn reconcile<'a>(
         holds::wait(input, workload, open, unsupported, plan);
     }
     if !step.victims.open.is_empty() {
-        holds::wake_when_available(workload, plan, now);
+        min_ready::wake_when_available(workload, plan, now);
     }
     plan.add(surge_actions);
 }
@@ -206,6 +207,10 @@ impl Step<'_> {
             }
             plan.wake(at);
         }
+        // A surge pod that cannot start uses up `maxUnavailable`, so the budget would deny the released pods' evictions.
+        if self.have_all_holds_failed() {
+            return self.end("the surge pod cannot start");
+        }
         let is_listed = |open: &OpenHold<'_>| record.awaited.contains(&open.hold.spec.victim_uid);
         let has_no_pods_to_track = self.victims.released_uids.is_empty() && self.victims.missing_holds.is_empty();
         let is_between_turns = self.victims.released_uids.is_empty() && !open.is_empty() && !record.is_raised();
@@ -273,6 +278,16 @@ impl Step<'_> {
             return steps;
         }
         Vec::new()
+    }
+
+    /// Returns whether pods remain, and all of them were released because waiting could not help.
+    fn have_all_holds_failed(&self) -> bool {
+        let HeldPods { open, released_uids, missing_holds, .. } = &self.victims;
+        let has_failed = |uid: &&str| {
+            let mut holds = self.input.holds.iter().map(|(hold, _)| hold);
+            holds.any(|hold| hold.spec.victim_uid == *uid && hold.status.outcome == Some(Outcome::Failed))
+        };
+        open.is_empty() && missing_holds.is_empty() && !released_uids.is_empty() && released_uids.iter().all(has_failed)
     }
 
     /// Returns which pods get the lowest deletion cost: the released pods, or the next pod if there are none. A

@@ -208,6 +208,7 @@ impl Stage {
             refused: self.refused,
             rules: &HandoverRules::default(),
             now: self.now,
+            outlook: None,
         })
     }
 

@@ -130,6 +130,7 @@ fn a_hold_ends_when_its_deployment_is_gone() {
         refused: None,
         rules: &HandoverRules::default(),
         now: scene.now,
+        outlook: None,
     });
     assert_eq!(describe_plan(&plan).concat(), VICTIM_GONE);
 }

@@ -67,6 +67,7 @@ impl Case {
             refused: None,
             rules: &self.rules,
             now: scene.now,
+            outlook: None,
         })
     }
 
@@ -85,7 +86,7 @@ impl Case {
 fn node_removal_starts_handover_of_serving_pod() {
     let started = vec![vec!["web-7d9f-x: hold, Doom", "event: NodeAboutToGo"]];
     let nothing: Vec<Vec<&str>> = Vec::new();
-    let table = [
+    let table = vec![
         ("cordoned long enough", cordoned(), &started),
         (
             "a policy that waits for evictions",

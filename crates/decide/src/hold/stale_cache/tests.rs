@@ -12,7 +12,14 @@ fn serving() -> PodView {
 }
 
 fn request() -> Request<'static> {
-    Request { namespace: "shop", name: "web-1", uid: None, dry_run: false, evictor: "drainer" }
+    Request {
+        namespace: "shop",
+        name: "web-1",
+        uid: None,
+        dry_run: false,
+        evictor: "drainer",
+        grace_period_seconds: None,
+    }
 }
 
 #[test]

@@ -101,7 +101,14 @@ impl CachedRequest {
             opt_in_error: None,
             controller_is_stopped: false,
         };
-        let request = Request { namespace: "shop", name: VICTIM, uid: None, dry_run: self.dry_run, evictor: "drainer" };
+        let request = Request {
+            namespace: "shop",
+            name: VICTIM,
+            uid: None,
+            dry_run: self.dry_run,
+            evictor: "drainer",
+            grace_period_seconds: None,
+        };
         crate::testing::decide_eviction(&request, &Rules::default(), &facts, memory, now)
     }
 }

@@ -98,6 +98,7 @@ impl World {
                 uid: Some(&target.uid),
                 dry_run: attempt.dry_run,
                 evictor: "drainer",
+                grace_period_seconds: None,
             },
             &Rules::default(),
             &Facts {
@@ -196,7 +197,7 @@ impl World {
         }
         let rules = HandoverRules { history_ttl: HISTORY, ..HandoverRules::default() };
         let (workload, protection) = (Some(&workload), Some(&protection));
-        reconcile(&Input { workload, protection, holds, live: None, refused: None, rules: &rules, now })
+        reconcile(&Input { workload, protection, holds, live: None, refused: None, rules: &rules, now, outlook: None })
     }
 
     /// Runs one reconcile and applies its actions. Returns the number of attempted writes.
@@ -288,6 +289,9 @@ impl World {
                 self.api.deployment_written();
             }
             other @ (Action::PatchPod { .. }
+            | Action::MarkPod { .. }
+            | Action::UnmarkPod { .. }
+            | Action::EvictPod { .. }
             | Action::DeleteOwner { .. }
             | Action::CreateHold { .. }
             | Action::Surge { .. }

@@ -77,6 +77,8 @@ impl World {
             terminating: false,
             unschedulable: false,
             problem: None,
+            created_at: jiff::Timestamp::UNIX_EPOCH,
+            hold_mark: None,
         };
         self.api.pods.push(Pod { view, avoid, bound_at: 0, startup: self.startup, gone_at: None });
     }

@@ -198,6 +198,7 @@ fn hold(name: &str, reason: HoldReason, victim: &str, workload: &str) -> HoldVie
             trigger: HoldTrigger::Eviction,
             requested_at: at(0),
             deadline: at(600),
+            grace_period_seconds: None,
         },
         status: HoldStatus::default(),
         created_at: jiff::Timestamp::UNIX_EPOCH,
@@ -219,6 +220,8 @@ fn view(name: &str, has_busy_hints: bool) -> PodView {
         problem: None,
         has_busy_hints,
         scale_down_mark: ScaleDownMark::Free,
+        created_at: jiff::Timestamp::UNIX_EPOCH,
+        hold_mark: None,
     }
 }
 

@@ -42,6 +42,7 @@ pub(super) fn hold(victim: &str, generation: u8, reason: HoldReason, trigger: Ho
             trigger,
             requested_at: Timestamp::UNIX_EPOCH,
             deadline: Timestamp::UNIX_EPOCH,
+            grace_period_seconds: None,
         },
         status: HoldStatus::default(),
         created_at: jiff::Timestamp::UNIX_EPOCH,

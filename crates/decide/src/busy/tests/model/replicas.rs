@@ -39,7 +39,14 @@ impl World {
         };
         let memory = replica.memory.as_ref().filter(|(uid, _)| *uid == cached.pod.uid).map(|(_, memory)| *memory);
         let hold_for = |reason| cached.holds.iter().find(|hold| hold.is_for(reason, &cached.pod.uid));
-        let request = Request { namespace: "ci", name: "w", uid: None, dry_run: false, evictor: "drainer" };
+        let request = Request {
+            namespace: "ci",
+            name: "w",
+            uid: None,
+            dry_run: false,
+            evictor: "drainer",
+            grace_period_seconds: None,
+        };
         let mut facts = Facts {
             rule: &self.rules[self.rule],
             state_inputs: cached.state_inputs(),

@@ -18,7 +18,14 @@ pub(super) fn answer(stage: &Stage) -> Answer {
         opt_in_error: None,
         controller_is_stopped: false,
     };
-    let request = Request { namespace: "shop", name: "a", uid: None, dry_run: false, evictor: "drainer" };
+    let request = Request {
+        namespace: "shop",
+        name: "a",
+        uid: None,
+        dry_run: false,
+        evictor: "drainer",
+        grace_period_seconds: None,
+    };
     let now = Moment { wall: stage.now, uptime: Duration::ZERO };
     decide(&request, &Rules::default(), &facts, None, now).answer
 }

@@ -140,7 +140,14 @@ impl World {
                     controller_is_stopped: false,
                 };
                 let (name, uid) = (&*target.name, Some(&*target.uid));
-                let request = Request { namespace: "shop", name, uid, dry_run: false, evictor: "drainer" };
+                let request = Request {
+                    namespace: "shop",
+                    name,
+                    uid,
+                    dry_run: false,
+                    evictor: "drainer",
+                    grace_period_seconds: None,
+                };
                 decide(&request, &Rules::default(), &facts, memory.as_ref(), Moment { wall: now, uptime })
             })
         };
@@ -204,7 +211,16 @@ impl World {
         let holds: Vec<_> = cached.holds.iter().map(|hold| (hold, victim(hold))).collect();
         cached.with_workload(|workload| {
             let (workload, protection) = (Some(workload), protection.as_ref());
-            reconcile(&Input { workload, protection, holds, live, refused: None, rules: &rules, now: self.now() })
+            reconcile(&Input {
+                workload,
+                protection,
+                holds,
+                live,
+                refused: None,
+                rules: &rules,
+                now: self.now(),
+                outlook: None,
+            })
         })
     }
 

@@ -1,0 +1,97 @@
+//! Writes to pods: labels, annotations, owners and evictions.
+
+use std::collections::BTreeMap;
+
+use belay_decide::ownership::Key;
+use belay_decide::view::ObjectRef;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::{Patch, PostParams};
+use kube::{Api, Client};
+use serde_json::json;
+
+use super::call::belay_patch_params;
+use crate::held_pod::Changes;
+use crate::project::object_ref;
+
+/// Patches the labels and annotations of a pod if the pod is unchanged. Returns the updated metadata.
+pub async fn patch_pod(
+    client: &Client,
+    pod: &ObjectRef,
+    changes: &BTreeMap<Key, Option<String>>,
+) -> kube::Result<ObjectMeta> {
+    let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
+    let params = belay_patch_params();
+    let written = api.patch_metadata(&pod.name, &params, &Patch::Merge(pod_patch(pod, changes))).await?;
+    Ok(written.metadata)
+}
+
+/// Like [`patch_pod`], but can also change the pod's owners.
+pub async fn patch_held_pod(client: &Client, pod: &ObjectRef, changes: &Changes) -> kube::Result<()> {
+    let mut patch = pod_patch(pod, &changes.keys);
+    if let Some(owners) = &changes.owners {
+        patch["metadata"]["ownerReferences"] = json!(owners);
+    }
+    let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
+    api.patch_metadata(&pod.name, &belay_patch_params(), &Patch::Merge(patch)).await.map(drop)
+}
+
+/// Reads a pod, and writes the changes that `decide` returns for its metadata. The cache has too few of its fields. Does
+/// nothing if the pod is terminating or gone.
+pub(super) async fn update_held_pod(
+    client: &Client,
+    pod: &ObjectRef,
+    decide: impl Fn(&ObjectMeta) -> Changes,
+) -> kube::Result<()> {
+    /// The kubelet's status updates can conflict with the write.
+    const ATTEMPTS: usize = 3;
+    let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
+    let mut attempt = 1;
+    loop {
+        let meta = api.get_metadata_opt(&pod.name).await?.map(|found| found.metadata);
+        let meta = meta.filter(|meta| meta.uid.as_ref() == Some(&pod.uid) && meta.deletion_timestamp.is_none());
+        let Some((changes, meta)) = meta.map(|meta| (decide(&meta), meta)).filter(|(changes, _)| !changes.is_empty())
+        else {
+            return Ok(());
+        };
+        match patch_held_pod(client, &object_ref(&meta), &changes).await {
+            Err(kube::Error::Api(status)) if status.code == 409 && attempt < ATTEMPTS => attempt += 1,
+            result => return result,
+        }
+    }
+}
+
+/// Requests an eviction. Returns `false` if a PodDisruptionBudget or a hold denies it, or the pod no longer exists.
+pub(super) async fn evict(client: &Client, pod: &ObjectRef, grace_period_seconds: Option<i64>) -> kube::Result<bool> {
+    let mut eviction = json!({
+        "apiVersion": "policy/v1", "kind": "Eviction", "metadata": { "namespace": pod.namespace, "name": pod.name },
+        "deleteOptions": { "preconditions": { "uid": pod.uid } },
+    });
+    if let Some(seconds) = grace_period_seconds {
+        eviction["deleteOptions"]["gracePeriodSeconds"] = seconds.into();
+    }
+    let (pods, params) = (Api::<Pod>::namespaced(client.clone(), &pod.namespace), PostParams::default());
+    match pods.create_subresource::<_, serde_json::Value>("eviction", &pod.name, &params, &eviction).await {
+        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 429) => Ok(false),
+        result => result.map(|_| true),
+    }
+}
+
+/// Builds a merge patch for labels and annotations, with UID and resourceVersion preconditions.
+pub(super) fn pod_patch(pod: &ObjectRef, changes: &BTreeMap<Key, Option<String>>) -> serde_json::Value {
+    let mut labels = serde_json::Map::new();
+    let mut annotations = serde_json::Map::new();
+    for (key, value) in changes {
+        match key {
+            Key::Label(name) => labels.insert(name.to_string(), json!(value)),
+            Key::Annotation(name) => annotations.insert(name.to_string(), json!(value)),
+        };
+    }
+    let mut metadata = json!({ "uid": pod.uid, "resourceVersion": pod.resource_version });
+    for (field, values) in [("labels", labels), ("annotations", annotations)] {
+        if !values.is_empty() {
+            metadata[field] = values.into();
+        }
+    }
+    json!({ "metadata": metadata })
+}

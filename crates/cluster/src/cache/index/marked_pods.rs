@@ -1,0 +1,51 @@
+//! Pods that Belay marked or detached for a hold. They are indexed separately, because they must be found even if their
+//! hold or their ReplicaSet was deleted.
+
+use belay_decide::handover::marks;
+use belay_decide::view::hold::{HoldReason, HoldView, hold_name};
+use belay_decide::view::{ObjectRef, PodView};
+use jiff::Timestamp;
+
+use super::dirty::{PodKey, WorkloadKey};
+use super::sinks::Affected;
+use super::{Index, State, get};
+
+impl State {
+    /// Records whether a pod is marked. If it is, enqueues the check that it has a hold.
+    pub(super) fn set_marked(&mut self, pod: &PodKey, is_marked: bool, touched: &mut Affected) {
+        if is_marked {
+            self.marked_pods.insert(pod.clone());
+            touched.workloads.push(WorkloadKey::for_stray_pods(&pod.namespace));
+        } else {
+            self.marked_pods.remove(pod);
+        }
+    }
+
+    /// Enqueues the check that every marked pod has a hold.
+    pub(super) fn enqueue_marked_pods(&self, touched: &mut Affected) {
+        touched.workloads.extend(self.marked_pods.iter().map(|pod| WorkloadKey::for_stray_pods(&pod.namespace)));
+    }
+
+    fn marked_pods(&self) -> impl Iterator<Item = (&PodView, Option<&HoldView>)> {
+        self.marked_pods.iter().filter_map(|key| get(&self.pods, &key.namespace, &key.name)).map(|pod| {
+            let hold = get(&self.holds, &pod.namespace, &hold_name(HoldReason::Handover, &pod.name, &pod.uid));
+            (&**pod, hold.filter(|hold| hold.spec.victim_uid == *pod.uid))
+        })
+    }
+}
+
+impl Index {
+    /// Returns the marked pods in a namespace that have no hold.
+    pub fn stray_pods(&self, namespace: &str) -> Vec<ObjectRef> {
+        let state = self.state.read();
+        let strays = state
+            .marked_pods()
+            .filter(|(pod, hold)| *pod.namespace == *namespace && !pod.terminating && hold.is_none());
+        strays.map(|(pod, _)| pod.object()).collect()
+    }
+
+    /// Counts the detached pods that should have been evicted or returned by now.
+    pub fn overdue_detached_pods(&self, now: Timestamp) -> usize {
+        self.state.read().marked_pods().filter(|(pod, hold)| marks::is_overdue(pod, *hold, now)).count()
+    }
+}

@@ -1,0 +1,150 @@
+//! The metadata of a held pod: how Belay marks it, detaches it from its ReplicaSet, and reverts both.
+//!
+//! Everything that reverting needs is stored on the pod, so `belay cleanup` and a person with kubectl can do it too.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use belay_core::annotations::{POD_SCALE_UP_DELAY, SAFE_TO_EVICT};
+use belay_decide::action::Detachment;
+use belay_decide::handover::marks::HELD_LABEL;
+use belay_decide::ownership::Key;
+use belay_decide::view::HoldMark;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+
+/// Label of a detached pod.
+pub const DETACHED_LABEL: &str = "belay.dev/detached";
+
+/// Annotation with the owner reference to the pod's ReplicaSet, as JSON.
+const DETACHED_FROM: &str = "belay.dev/detached-from";
+
+/// Annotation with the creation time of the pod's hold.
+const DETACHED_SINCE: &str = "belay.dev/detached-since";
+
+/// Annotation that lists the other tools' annotations that Belay added, separated by commas.
+const ADDED_ANNOTATIONS: &str = "belay.dev/held-annotations";
+
+/// Keeps Cluster Autoscaler from adding a node for the held pod. It treats the pods of a draining node as pending.
+const NO_SCALE_UP: (&str, &str) = (POD_SCALE_UP_DELAY, "87600h");
+
+/// Cluster Autoscaler would not drain the node of a detached pod again, because a Deployment is not among the
+/// controllers that it knows (`simulator/drainability/rules/replicated`).
+const EVICTABLE: (&str, &str) = (SAFE_TO_EVICT, "true");
+
+/// Changes to a pod's metadata.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Changes {
+    /// New labels and annotations. `None` removes the key.
+    pub keys: BTreeMap<Key, Option<String>>,
+    /// The complete new list of owners, if it changes.
+    pub owners: Option<Vec<OwnerReference>>,
+}
+
+impl Changes {
+    pub fn is_empty(&self) -> bool {
+        self.keys.is_empty() && self.owners.is_none()
+    }
+
+    fn set(&mut self, key: Key, value: impl Into<String>) {
+        self.keys.insert(key, Some(value.into()));
+    }
+}
+
+fn has_label(meta: &ObjectMeta, key: &str) -> bool {
+    meta.labels.as_ref().is_some_and(|labels| labels.contains_key(key))
+}
+
+fn annotation<'a>(meta: &'a ObjectMeta, key: &str) -> Option<&'a str> {
+    meta.annotations.as_ref()?.get(key).map(String::as_str)
+}
+
+fn is_controller(owner: &OwnerReference, kind: &str) -> bool {
+    owner.controller == Some(true) && owner.api_version.starts_with("apps/") && owner.kind == kind
+}
+
+fn controller<'a>(meta: &'a ObjectMeta, kind: &str) -> Option<&'a OwnerReference> {
+    meta.owner_references.as_ref()?.iter().find(|owner| is_controller(owner, kind))
+}
+
+/// Returns the owners with another controller, or with none.
+fn with_controller(meta: &ObjectMeta, new: Option<&OwnerReference>) -> Vec<OwnerReference> {
+    let owners = meta.owner_references.iter().flatten();
+    owners.filter_map(|owner| if owner.controller == Some(true) { new } else { Some(owner) }).cloned().collect()
+}
+
+fn is_detached(meta: &ObjectMeta) -> bool {
+    controller(meta, "Deployment").is_some()
+        && (has_label(meta, DETACHED_LABEL) || annotation(meta, DETACHED_FROM).is_some())
+}
+
+/// Returns the reference to the ReplicaSet that Belay detached the pod from.
+pub fn detached_from(meta: &ObjectMeta) -> Option<OwnerReference> {
+    let recorded = annotation(meta, DETACHED_FROM).filter(|_| is_detached(meta))?;
+    serde_json::from_str(recorded).ok().filter(|owner| is_controller(owner, "ReplicaSet"))
+}
+
+/// Returns what Belay changed on the pod.
+pub fn read(meta: &ObjectMeta) -> Option<HoldMark> {
+    if is_detached(meta) {
+        let since = annotation(meta, DETACHED_SINCE).and_then(|text| text.parse::<jiff::Timestamp>().ok());
+        return Some(HoldMark::Detached { since: since.unwrap_or_default().as_second() });
+    }
+    (has_label(meta, HELD_LABEL) || has_label(meta, DETACHED_LABEL)).then_some(HoldMark::Labeled)
+}
+
+/// Returns the changes that mark the pod as held and, optionally, detach it. Annotations that exist are not modified.
+pub fn mark(meta: &ObjectMeta, detach: Option<&Detachment>) -> Changes {
+    let mut changes = Changes::default();
+    if !has_label(meta, HELD_LABEL) {
+        changes.set(Key::label(HELD_LABEL), "true");
+    }
+    if let Some((Detachment { owner, since }, replica_set)) = detach.zip(controller(meta, "ReplicaSet")) {
+        let deployment = OwnerReference {
+            api_version: replica_set.api_version.clone(),
+            kind: owner.kind.clone(),
+            name: owner.name.clone(),
+            uid: owner.uid.clone(),
+            controller: Some(true),
+            block_owner_deletion: None,
+        };
+        changes.owners = Some(with_controller(meta, Some(&deployment)));
+        changes.set(Key::label(DETACHED_LABEL), "true");
+        changes.set(Key::annotation(DETACHED_FROM), serde_json::json!(replica_set).to_string());
+        changes.set(Key::annotation(DETACHED_SINCE), since.to_string());
+    }
+    let wanted = [Some(NO_SCALE_UP), changes.owners.is_some().then_some(EVICTABLE)];
+    let missing: Vec<_> = wanted.into_iter().flatten().filter(|(key, _)| annotation(meta, key).is_none()).collect();
+    if !missing.is_empty() {
+        let added: Vec<&str> = added_annotations(meta).chain(missing.iter().map(|(key, _)| *key)).collect();
+        changes.set(Key::annotation(ADDED_ANNOTATIONS), added.join(","));
+    }
+    for (key, value) in missing {
+        changes.set(Key::annotation(key), value);
+    }
+    changes
+}
+
+/// Returns the annotations of other tools that Belay added, and that no client has changed since.
+fn added_annotations(meta: &ObjectMeta) -> impl Iterator<Item = &'static str> {
+    let listed = annotation(meta, ADDED_ANNOTATIONS).unwrap_or_default();
+    [NO_SCALE_UP, EVICTABLE]
+        .into_iter()
+        .filter(move |(key, value)| listed.split(',').any(|one| one == *key) && annotation(meta, key) == Some(value))
+        .map(|(key, _)| key)
+}
+
+/// Returns the changes that revert [`mark`].
+///
+/// A detached pod whose record was removed gets no controller, so that its ReplicaSet adopts it.
+pub fn unmark(meta: &ObjectMeta) -> Changes {
+    let labels = [HELD_LABEL, DETACHED_LABEL].into_iter().filter(|key| has_label(meta, key)).map(Key::label);
+    let own =
+        [DETACHED_FROM, DETACHED_SINCE, ADDED_ANNOTATIONS].into_iter().filter(|key| annotation(meta, key).is_some());
+    let annotations = own.chain(added_annotations(meta)).map(Key::annotation);
+    Changes {
+        keys: labels.chain(annotations).map(|key| (key, None)).collect(),
+        owners: is_detached(meta).then(|| with_controller(meta, detached_from(meta).as_ref())),
+    }
+}

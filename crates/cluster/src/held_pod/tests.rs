@@ -1,0 +1,75 @@
+use belay_decide::view::hold::WorkloadRef;
+use serde_json::{Value, json};
+
+use super::*;
+
+fn pod(annotations: &Value) -> ObjectMeta {
+    let replica_set = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-7d9f", "uid": "rs",
+        "controller": true, "blockOwnerDeletion": true});
+    let other = json!({"apiVersion": "example.com/v1", "kind": "Tracker", "name": "t", "uid": "t"});
+    let meta = json!({"labels": {"app": "web"}, "annotations": annotations, "ownerReferences": [other, replica_set]});
+    serde_json::from_value(meta).unwrap()
+}
+
+fn detachment() -> Detachment {
+    Detachment { owner: WorkloadRef::deployment("web", "web-uid"), since: jiff::Timestamp::constant(100, 0) }
+}
+
+fn changed(meta: &ObjectMeta, changes: Changes) -> ObjectMeta {
+    let mut meta = meta.clone();
+    for (key, value) in changes.keys {
+        let keys = if matches!(key, Key::Label(_)) { &mut meta.labels } else { &mut meta.annotations };
+        let keys = keys.get_or_insert_default();
+        keys.remove(key.name());
+        keys.extend(value.map(|value| (key.name().to_owned(), value)));
+    }
+    ObjectMeta { owner_references: changes.owners.or(meta.owner_references), ..meta }
+}
+
+#[test]
+fn marking_is_idempotent_and_unmarking_restores_the_pod_exactly() {
+    let detachment = detachment();
+    let steps = [(None, HoldMark::Labeled), (Some(&detachment), HoldMark::Detached { since: 100 })];
+    for annotations in
+        [json!({}), json!({SAFE_TO_EVICT: "false"}), json!({SAFE_TO_EVICT: "true", POD_SCALE_UP_DELAY: "87600h"})]
+    {
+        let original = pod(&annotations);
+        assert_eq!((read(&original), unmark(&original)), (None, Changes::default()));
+        let mut meta = original.clone();
+        for (detach, expected) in steps {
+            meta = changed(&meta, mark(&meta, detach));
+            assert_eq!((read(&meta), mark(&meta, detach)), (Some(expected), Changes::default()));
+            assert_eq!(annotation(&meta, POD_SCALE_UP_DELAY), Some("87600h"));
+            assert_eq!(changed(&meta, unmark(&meta)), original, "{annotations}");
+        }
+        assert_eq!(annotation(&meta, SAFE_TO_EVICT), annotations[SAFE_TO_EVICT].as_str().or(Some("true")));
+        assert_eq!(detached_from(&meta).as_ref(), controller(&original, "ReplicaSet"));
+        assert_eq!(controller(&meta, "Deployment").map(|owner| &*owner.uid), Some("web-uid"));
+    }
+}
+
+#[test]
+fn annotation_that_another_client_changed_is_kept() {
+    let original = pod(&json!({}));
+    let mut meta = changed(&original, mark(&original, Some(&detachment())));
+    meta.annotations.get_or_insert_default().insert(SAFE_TO_EVICT.into(), "false".into());
+    assert_eq!(changed(&meta, unmark(&meta)), pod(&json!({SAFE_TO_EVICT: "false"})));
+}
+
+#[test]
+fn record_cannot_give_the_pod_another_kind_of_owner_or_remove_other_keys() {
+    let original = pod(&json!({"keep": "me"}));
+    let node = json!({"apiVersion": "v1", "kind": "Node", "name": "n", "uid": "n", "controller": true});
+    for record in [node.to_string(), "{".to_owned()] {
+        let mut meta = changed(&original, mark(&original, Some(&detachment())));
+        meta.annotations
+            .get_or_insert_default()
+            .extend([(DETACHED_FROM.into(), record), (ADDED_ANNOTATIONS.into(), "keep".into())]);
+        let returned = changed(&meta, unmark(&meta));
+        assert_eq!(annotation(&returned, "keep"), Some("me"));
+        assert_eq!(
+            returned.owner_references.unwrap().iter().map(|owner| &*owner.kind).collect::<Vec<_>>(),
+            ["Tracker"]
+        );
+    }
+}

@@ -1,0 +1,116 @@
+//! Live reads for decisions that a handover needs too rarely to watch their objects.
+
+use belay_decide::handover::plan::{Outlook, OutlookQuery};
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::{Event, Pod};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::api::ListParams;
+use kube::core::{PartialObjectMeta, SelectorExt as _};
+use kube::{Api, Client, ResourceExt as _};
+
+use crate::apply::{ApplyError, with_timeout};
+use crate::clock::Clock;
+use crate::project::removers::budget_selector;
+
+/// Label of the webhook pods that recognize a detached pod. Version 0.2.0 would treat it as unprotected.
+const SUPPORTS_DETACH_LABEL: &str = "belay.dev/supports-detach";
+
+/// The Events with which Karpenter (`pkg/controllers/provisioning/scheduling/events.go`) and Cluster Autoscaler
+/// (`processors/status/eventing_scale_up_processor.go`) report that they add a node for a pod.
+const NODE_ADDED: [&str; 2] = ["Nominated", SCALE_UP];
+const SCALE_UP: &str = "TriggeredScaleUp";
+
+/// The Event with which Cluster Autoscaler reports that it does not, for example after a scale-up has failed.
+const NO_NODE_ADDED: &str = "NotTriggerScaleUp";
+
+/// Maximum number of replacement pods whose Events are read. They share a template, so more would show nothing new.
+const MAX_REPLACEMENTS: usize = 10;
+
+/// How long after a scale-up its nodes can still be starting.
+const SCALE_UP_DURATION: SignedDuration = SignedDuration::from_mins(5);
+
+/// Reads what could still help the unschedulable replacements of a held pod.
+pub async fn outlook(
+    client: &Client,
+    namespace: &str,
+    query: &OutlookQuery,
+    now: Timestamp,
+) -> Result<Outlook, ApplyError> {
+    let budgets_allow_eviction = budgets_allow_eviction(client, namespace, query).await?;
+    // The Events matter only then, and listing them is expensive.
+    let is_node_being_added = budgets_allow_eviction && is_node_being_added(client, namespace, query, now).await?;
+    Ok(Outlook { is_node_being_added, budgets_allow_eviction })
+}
+
+async fn is_node_being_added(
+    client: &Client,
+    namespace: &str,
+    query: &OutlookQuery,
+    now: Timestamp,
+) -> Result<bool, ApplyError> {
+    let events: Api<Event> = Api::namespaced(client.clone(), namespace);
+    let mut verdict = None;
+    for uid in query.replacements.iter().take(MAX_REPLACEMENTS) {
+        let params = ListParams::default().fields(&format!("involvedObject.uid={uid}"));
+        let listed = with_timeout(format!("the Events in namespace {namespace}"), events.list(&params)).await?;
+        verdict = verdict.max(reports_new_node(&listed.items));
+    }
+    if let Some(is_added) = verdict {
+        return Ok(is_added);
+    }
+    // Cluster Autoscaler emits no Event for a pod that fits on a node that it is adding for another pod.
+    let (events, params) =
+        (Api::<Event>::all(client.clone()), ListParams::default().fields(&format!("reason={SCALE_UP}")));
+    let scale_ups = with_timeout("the Events of Cluster Autoscaler".to_owned(), events.list(&params)).await?;
+    Ok(scale_ups.items.iter().filter_map(last_seen).any(|at| now.duration_since(at) < SCALE_UP_DURATION))
+}
+
+fn last_seen(event: &Event) -> Option<Timestamp> {
+    Some(event.last_timestamp.as_ref().or(event.metadata.creation_timestamp.as_ref())?.0)
+}
+
+async fn budgets_allow_eviction(client: &Client, namespace: &str, query: &OutlookQuery) -> Result<bool, ApplyError> {
+    let name = &query.held_pod;
+    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
+    let pod = with_timeout(format!("Pod {namespace}/{name}"), pods.get_metadata(name)).await?;
+    let (budgets, params) = (Api::<PodDisruptionBudget>::namespaced(client.clone(), namespace), ListParams::default());
+    let budgets =
+        with_timeout(format!("the PodDisruptionBudgets in namespace {namespace}"), budgets.list(&params)).await?;
+    let mut selecting =
+        budgets.items.iter().filter(|budget| budget_selector(budget).is_some_and(|it| it.matches(pod.labels())));
+    Ok(selecting.all(|budget| allows_eviction(budget, query.surge_replicas)))
+}
+
+/// Returns whether the budget allows an eviction once the surge replicas, which are not healthy, are removed. With a
+/// percentage it can still deny the eviction then, as it would without Belay.
+fn allows_eviction(budget: &PodDisruptionBudget, surge_replicas: i32) -> bool {
+    let Some(status) = &budget.status else { return false };
+    let is_fixed = budget.spec.as_ref().is_some_and(|spec| matches!(spec.min_available, Some(IntOrString::Int(_))));
+    let relief = if is_fixed { 0 } else { surge_replicas };
+    status.current_healthy.unwrap_or(0).saturating_add(relief) > status.desired_healthy.unwrap_or(0)
+}
+
+/// Returns whether an autoscaler's latest Event for a pod announces a node, or `None` if there is no such Event.
+fn reports_new_node(events: &[Event]) -> Option<bool> {
+    let verdicts = events.iter().filter_map(|event| {
+        let reason = event.reason.as_deref()?;
+        (NODE_ADDED.contains(&reason) || reason == NO_NODE_ADDED).then_some((last_seen(event), reason != NO_NODE_ADDED))
+    });
+    verdicts.max().map(|(_, is_added)| is_added)
+}
+
+/// Returns the name of a running webhook pod that does not recognize a detached pod, if there is one.
+pub async fn outdated_webhook(client: &Client, namespace: &str, selector: &str) -> Result<Option<String>, ApplyError> {
+    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
+    let params =
+        ListParams::default().labels(&format!("{selector},!{SUPPORTS_DETACH_LABEL}")).fields("status.phase=Running");
+    let listed = with_timeout("Belay's webhook pods".to_owned(), pods.list_metadata(&params)).await?;
+    // A pod on an unreachable node remains after its grace period, but receives no requests.
+    let can_serve =
+        |pod: &&PartialObjectMeta<Pod>| pod.metadata.deletion_timestamp.as_ref().is_none_or(|at| at.0 > Clock::wall());
+    Ok(listed.items.iter().find(can_serve).map(kube::ResourceExt::name_any))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,39 @@
+use serde_json::json;
+
+use super::*;
+
+#[test]
+fn latest_event_of_an_autoscaler_decides_whether_a_node_is_added() {
+    let table: [(&[&str], Option<bool>); 5] = [
+        (&["FailedScheduling"], None),
+        (&["Nominated", "FailedScheduling"], Some(true)),
+        (&["TriggeredScaleUp"], Some(true)),
+        (&["TriggeredScaleUp", "NotTriggerScaleUp"], Some(false)),
+        (&["NotTriggerScaleUp", "TriggeredScaleUp"], Some(true)),
+    ];
+    for (reasons, expected) in table {
+        let event = |(minute, reason): (usize, &&str)| {
+            let at = format!("2026-12-01T10:0{minute}:00Z");
+            serde_json::from_value(json!({"metadata": {}, "involvedObject": {}, "reason": reason, "lastTimestamp": at}))
+                .unwrap()
+        };
+        let events: Vec<Event> = reasons.iter().enumerate().map(event).collect();
+        assert_eq!(reports_new_node(&events), expected, "{reasons:?}");
+    }
+}
+
+#[test]
+fn surge_replicas_do_not_use_up_a_budget() {
+    // The budget's spec, its desired healthy pods, the surge replicas, and the result with two healthy pods.
+    let table = [
+        (json!({"maxUnavailable": 1}), 1, 0, true),
+        (json!({"maxUnavailable": 1}), 2, 1, true),
+        (json!({"maxUnavailable": 0}), 3, 1, false),
+        (json!({"minAvailable": 2}), 2, 1, false),
+        (json!({"minAvailable": "100%"}), 3, 1, false),
+    ];
+    for (spec, desired, surge, expected) in table {
+        let budget = json!({"spec": spec, "status": {"currentHealthy": 2, "desiredHealthy": desired}});
+        assert_eq!(allows_eviction(&serde_json::from_value(budget).unwrap(), surge), expected, "{spec} {surge}");
+    }
+}

@@ -1,0 +1,115 @@
+//! What a hold is waiting for in a Scale or Detach handover.
+//!
+//! # Held evictions
+//!
+//! - `AwaitingSurge`: Belay's controller is about to add a surge pod (`handover: Scale`). If this persists, check that
+//!   the controller has a leader and that the workload is not in a rollout.
+//! - `AwaitingTurn`: Enough other pods are available, and the controller is about to release this pod or another one
+//!   first. No action is needed.
+//! - `AwaitingDetach`: Belay's controller is about to detach the pod (`handover: Detach`). If the API server rejects
+//!   that write, the message includes the error. The pod also waits if the policy's `maxDetachedPods` is reached.
+
+use jiff::Timestamp;
+
+use super::situation::{self, Replacement, Workload};
+use crate::view::PodView;
+
+/// What a hold is waiting for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Awaited<'a> {
+    /// The Deployment controller has not observed the latest spec, or its ReplicaSet is not in the cache yet.
+    Unobserved,
+    /// A rollout or the ReplicaSet of the detached pod provides the replacement.
+    Rolling(Replacement<'a>),
+    /// The held pod belongs to the newest revision, whose rollout has not completed.
+    Rollout,
+    /// The workload is about to be scaled up.
+    Surge,
+    /// The pod is about to be detached.
+    Detach,
+    /// The workload has been scaled up, but too few pods are available.
+    SurgePod {
+        /// The state of the pod that is closest to being available.
+        replacement: Replacement<'a>,
+        /// The number of available pods other than the held pod.
+        serving: usize,
+        /// The number of available pods required.
+        floor: i32,
+    },
+    /// Enough pods are available. The controller is about to release this pod, or another held pod first.
+    Turn,
+}
+
+/// Checks that no rollout is in progress: all pods, including this one, must belong to the newest revision. Pod
+/// health is ignored, so that a pod that never becomes ready does not block the handover of the others.
+pub(super) fn check_rolled_out<'a>(
+    workload: &Workload<'a>,
+    victim: &PodView,
+    now: Timestamp,
+) -> Result<(), Awaited<'a>> {
+    let deployment = workload.deployment;
+    let Some(newest) = workload.newest() else { return Err(Awaited::Unobserved) };
+    let is_newest = |pod: &PodView| pod.replica_set.as_deref() == Some(&*newest.uid);
+    if !is_newest(victim) {
+        let min_ready = deployment.min_ready_seconds;
+        let newest =
+            workload.pods.iter().copied().filter(|pod| is_newest(pod) && !pod.terminating && !pod.is_finished());
+        let (available, starting): (Vec<_>, Vec<_>) = newest.partition(|pod| pod.is_available(min_ready, now));
+        if starting.is_empty() && !available.is_empty() {
+            return Err(Awaited::Rollout);
+        }
+        let replacement_states = starting
+            .iter()
+            .map(|pod| situation::replacement_state(pod, workload.is_stable_node(pod.node.as_deref()), min_ready));
+        return Err(Awaited::Rolling(situation::most_advanced(workload, replacement_states)));
+    }
+    // The held pod would count as updated if its ReplicaSet were the newest, so the newest does not exist yet.
+    if deployment.status.updated == 0 {
+        return Err(Awaited::Unobserved);
+    }
+    if deployment.status.replicas > deployment.status.updated { Err(Awaited::Rollout) } else { Ok(()) }
+}
+
+impl Awaited<'_> {
+    /// Returns a stable identifier for metrics and conditions.
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self::Unobserved => "RolloutNotObserved",
+            Self::Rolling(replacement) | Self::SurgePod { replacement, .. } => replacement.reason(),
+            Self::Rollout => "ReleaseUnderWay",
+            Self::Surge => "AwaitingSurge",
+            Self::Detach => "AwaitingDetach",
+            Self::Turn => "AwaitingTurn",
+        }
+    }
+
+    /// Returns when the replacement pod becomes available, if that is known.
+    pub fn available_at(&self) -> Option<Timestamp> {
+        match self {
+            Self::Rolling(Replacement::AvailableAt(_, at))
+            | Self::SurgePod { replacement: Replacement::AvailableAt(_, at), .. } => Some(*at),
+            _ => None,
+        }
+    }
+
+    /// Describes what the hold is waiting for. The text follows `holding <pod>: ` in a denial.
+    pub fn describe(&self, workload: &Workload<'_>) -> String {
+        let deployment = workload.deployment;
+        let name = deployment.title();
+        match self {
+            Self::Unobserved => format!("waiting for {name} to start rolling out its latest spec"),
+            Self::Rolling(replacement) => replacement.describe(deployment.min_ready_seconds),
+            Self::Rollout => format!("waiting for the current rollout of {name} to complete"),
+            Self::Surge => format!("waiting for Belay to add a surge replica to {name}"),
+            Self::Detach => format!("waiting for Belay to detach this pod, so that {name} starts a replacement"),
+            Self::SurgePod { replacement, serving, floor } => {
+                let pods = if *floor == 1 { "other pod is" } else { "other pods are" };
+                format!(
+                    "{}; this pod keeps serving until {floor} {pods} available (now {serving})",
+                    replacement.describe(deployment.min_ready_seconds)
+                )
+            }
+            Self::Turn => "enough other pods are available; waiting for Belay to release this pod".to_owned(),
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! The label and annotations on a held pod, and the end of a detached pod.
+//!
+//! The held pod keeps running while its replacement is placed, so the scheduler and Cluster Autoscaler would count
+//! both. The label excludes it from the replacement's topology spread ([`crate::topology_spread`]), and an annotation
+//! keeps Cluster Autoscaler from adding a node for it.
+//!
+//! No controller deletes a detached pod. Belay therefore evicts it after its release, and returns it to its ReplicaSet if
+//! that does not succeed or no replacement is available.
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::detach::desired_pods;
+use super::method::SWITCHING;
+use super::plan::{Input, Plan};
+use crate::action::Action;
+use crate::evictors;
+use crate::view::PodView;
+use crate::view::hold::{HoldView, Mode, Outcome, Phase};
+
+/// Label of a held pod.
+pub const HELD_LABEL: &str = "belay.dev/held";
+
+/// How long a released pod keeps its marks at least. An eviction client retries within that time, and a PodDisruptionBudget
+/// observes the replacement. Returning the pod sooner would make its ReplicaSet delete the replacement.
+pub const LINGER: SignedDuration = SignedDuration::from_mins(1);
+
+/// The pause between Belay's eviction requests for a detached pod.
+const EVICTION_RETRY: SignedDuration = SignedDuration::from_secs(2);
+
+/// Marks newly held pods, and evicts or restores the marked pods of released holds.
+pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
+    for (hold, victim) in input.holds.iter().copied() {
+        let Some(victim) = victim.filter(|victim| !victim.terminating) else { continue };
+        if victim.hold_mark.is_some() && hold.status.phase.is_released() {
+            let action = finish(input, hold, victim, plan);
+            plan.add(action.into_iter().collect());
+        } else if victim.hold_mark.is_none() && needs_mark(input, hold, plan) {
+            // This must precede the write that creates the replacement, but its failure must not prevent that write.
+            plan.sequences.insert(0, vec![Action::MarkPod { pod: victim.object(), detach: None }]);
+        }
+    }
+}
+
+/// Returns whether the pod must be marked without being detached. This is only done when a method starts, so that Belay
+/// does not fight with a client that removes the label.
+fn needs_mark(input: &Input<'_>, hold: &HoldView, plan: &Plan) -> bool {
+    let (Some(workload), Some(protection)) = (input.workload, input.protection) else { return false };
+    let would_add_node = evictors::recognize(&hold.spec.evictor).is_some_and(|known| known.provisions_for_held_pods);
+    let affects_spread = workload.deployment.template.spread.is_some() && protection.settings.mode != Mode::Detach;
+    let marks_pod = |action: &Action| matches!(action, Action::MarkPod { pod, .. } if pod.uid == hold.spec.victim_uid);
+    (hold.status.phase == Phase::Pending || hold.status.reason == SWITCHING)
+        && (would_add_node || affects_spread)
+        && protection.settings.can_mark_pods()
+        && !plan.status_of(hold).phase.is_released()
+        && !plan.sequences.iter().flatten().any(marks_pod)
+}
+
+/// Returns the next write for the marked pod of a released hold.
+fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan) -> Option<Action> {
+    let is_handed_over = hold.status.outcome == Some(Outcome::HandedOver);
+    let expects_eviction = is_handed_over || hold.status.outcome.is_some_and(Outcome::is_failure);
+    // A ReplicaSet without replicas deletes a returned pod, as the user's rollout or scale-down would have.
+    let workload = input.workload.filter(|workload| desired_pods(workload, victim) > 0);
+    let keep_until = hold.status.released_at.map(|at| at.saturating_add(LINGER).unwrap_or(Timestamp::MAX));
+    // Returning a pod that was handed over would discard an available replacement.
+    let keep_until = keep_until.map(|until| if is_handed_over { until.max(hold.spec.deadline) } else { until });
+    let keep_until = keep_until.filter(|until| expects_eviction && victim.is_active() && input.now < *until);
+    let (Some(workload), Some(keep_until)) = (workload, keep_until) else {
+        return Some(Action::UnmarkPod { pod: victim.object() });
+    };
+    plan.wake(keep_until);
+    // Without a replacement, only a client may evict the pod, because the drain may have been canceled. The exception
+    // is a node that is about to terminate.
+    let removal = workload.node_removals.get(hold.spec.victim_node.as_str());
+    let is_node_terminating = removal.and_then(|removal| removal.until()).is_some_and(|until| until <= input.now);
+    (victim.is_detached() && (is_handed_over || is_node_terminating)).then(|| {
+        plan.wake(input.now.saturating_add(EVICTION_RETRY).unwrap_or(keep_until));
+        Action::EvictPod { pod: victim.object(), grace_period_seconds: hold.spec.grace_period_seconds }
+    })
+}
+
+/// Returns whether a pod should have been evicted or returned by now.
+pub fn is_overdue(pod: &PodView, hold: Option<&HoldView>, now: Timestamp) -> bool {
+    pod.is_detached() && pod.is_active() && hold.is_none_or(|hold| now.duration_since(hold.spec.deadline) > LINGER)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,156 @@
+//! The handover settings of a workload.
+//!
+//! # Method reasons
+//!
+//! - `Specified`: The policy or the annotation specifies the method.
+//! - `ReplicaCount`: `Auto` uses Restart for one replica, and Scale for more.
+//! - `ManagedWorkload`: A GitOps tool or an operator manages the Deployment, and could revert changes to it.
+//! - `GracePeriod`: The eviction shortens the pod's grace period, which only Detach can apply.
+//! - `WriteRejected`: The API server rejected the write of the method that `Auto` chose first.
+//! - `Reverted`: Another client reverted the write of the method that `Auto` chose first.
+
+use super::unsupported::Unsupported;
+use crate::view::hold::Mode;
+
+/// The default maximum duration of a hold. Equals a Deployment's default `progressDeadlineSeconds`, after which
+/// Kubernetes also treats a rollout as failed.
+pub const DEFAULT_READINESS_DEADLINE_SECONDS: u32 = 600;
+
+/// The default `surgeReplicas`. One surge pod is enough to replace any number of held pods, one at a time.
+pub const DEFAULT_SURGE_REPLICAS: i32 = 1;
+
+/// The default `maxDetachedPods`. It covers the pods that a workload usually has on one node.
+pub const DEFAULT_MAX_DETACHED_PODS: i32 = 10;
+
+/// The handover settings of a workload.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// `handover`. For `Auto`, [`super::protection`] sets the method that suits the workload.
+    pub mode: Mode,
+    /// `handover` is `Auto`.
+    pub is_auto: bool,
+    /// Why `Auto` did not choose by the replica count.
+    pub auto_reason: Option<AutoReason>,
+    /// `trigger`.
+    pub trigger: Trigger,
+    /// `surgeReplicas`: the maximum number of pods that a [`Mode::Scale`] handover adds.
+    pub surge_replicas: i32,
+    /// `maxDetachedPods`: the maximum number of pods that a [`Mode::Detach`] handover replaces concurrently.
+    pub max_detached_pods: i32,
+    /// `readinessDeadlineSeconds`: the maximum duration of a hold.
+    pub readiness_deadline_seconds: u32,
+    /// `onFailure`.
+    pub on_failure: OnFailure,
+    /// `onBlocked`.
+    pub on_blocked: OnBlocked,
+    /// `fieldManager`: the field manager for pod template patches. `None` uses Belay's default.
+    pub field_manager: Option<String>,
+    /// `ignoreEvictors`: users whose evictions are never held. A trailing `*` matches a prefix.
+    pub ignore_evictors: Vec<String>,
+    /// The methods that the Helm values disable. No policy can override this.
+    pub disabled: Vec<Mode>,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            mode: Mode::Restart,
+            is_auto: false,
+            auto_reason: None,
+            trigger: Trigger::OnEviction,
+            surge_replicas: DEFAULT_SURGE_REPLICAS,
+            max_detached_pods: DEFAULT_MAX_DETACHED_PODS,
+            readiness_deadline_seconds: DEFAULT_READINESS_DEADLINE_SECONDS,
+            on_failure: OnFailure::Release,
+            on_blocked: OnBlocked::Release,
+            field_manager: None,
+            ignore_evictors: Vec::new(),
+            disabled: Vec::new(),
+        }
+    }
+}
+
+impl Settings {
+    /// Returns whether the controller has permission to label held pods. The chart grants it with Scale or Detach.
+    pub fn can_mark_pods(&self) -> bool {
+        !(self.disabled.contains(&Mode::Scale) && self.disabled.contains(&Mode::Detach))
+    }
+
+    /// Returns why the method was chosen, as the value of an EvictionHold's `status.methodReason`.
+    pub fn method_reason(&self) -> &'static str {
+        match self.auto_reason {
+            Some(reason) => reason.as_str(),
+            None if self.is_auto => "ReplicaCount",
+            None => "Specified",
+        }
+    }
+}
+
+/// Why `Auto` uses another method than the one that suits the replica count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AutoReason {
+    /// That method cannot hand the workload over.
+    Unsupported(Unsupported),
+    /// This tool manages the workload, and may revert changes to it.
+    Managed(&'static str),
+    /// The eviction shortens the pod's grace period, which a rollout or a scale-down would not do.
+    GracePeriod,
+    /// The API server rejected the write of the first method.
+    WriteRejected,
+    /// Another client reverted the write of the first method.
+    Reverted,
+}
+
+impl AutoReason {
+    /// Returns the value of `status.methodReason`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Unsupported(unsupported) => unsupported.reason(),
+            Self::Managed(_) => "ManagedWorkload",
+            Self::GracePeriod => "GracePeriod",
+            Self::WriteRejected => "WriteRejected",
+            Self::Reverted => "Reverted",
+        }
+    }
+
+    /// Returns a clause that follows "because".
+    pub fn describe(self) -> String {
+        match self {
+            Self::Unsupported(unsupported) => format!("its usual method cannot work: {}", unsupported.reason()),
+            Self::Managed(manager) => format!("{manager} manages the Deployment"),
+            Self::GracePeriod => "the eviction shortens the pod's grace period".to_owned(),
+            Self::WriteRejected => "the API server rejected the first method's write".to_owned(),
+            Self::Reverted => "another client reverted the first method's write".to_owned(),
+        }
+    }
+}
+
+/// The event that starts a handover.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Trigger {
+    /// The pod's eviction is requested.
+    #[default]
+    OnEviction,
+    /// The pod's node is about to be removed or the pod's eviction is requested, whichever happens first.
+    OnNodeRemoval,
+}
+
+/// The action to take if the replacement pod is not available by the deadline.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OnFailure {
+    /// Release the held pod without modifying the pod template.
+    #[default]
+    Release,
+    /// Revert the pod template once, and release the held pod.
+    RollBack,
+}
+
+/// The action to take if waiting cannot make a replacement pod available.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OnBlocked {
+    /// Release the held pod before its deadline.
+    #[default]
+    Release,
+    /// Hold the pod until its deadline.
+    Wait,
+}

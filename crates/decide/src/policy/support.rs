@@ -1,0 +1,75 @@
+//! Checks whether a handover method can work for a workload.
+
+use super::settings::Settings;
+use super::unsupported::Unsupported;
+use crate::view::hold::Mode;
+use crate::view::{AutoscalerView, DeploymentView, Strategy, WorkloadKind};
+
+/// Checks whether a Deployment can be handed over in the configured mode. The check uses the current state, because
+/// replicas, pause, strategy and autoscaler can change after a policy is created. `exclusive_claim` is a
+/// PersistentVolumeClaim of its pods that only one node can mount.
+pub fn supported(
+    deployment: &DeploymentView,
+    settings: &Settings,
+    autoscaler: Option<&AutoscalerView>,
+    exclusive_claim: Option<&str>,
+) -> Result<(), Unsupported> {
+    if deployment.replicas == 0 {
+        return Err(Unsupported::ZeroReplicas);
+    }
+    let is_rollout = deployment.kind == WorkloadKind::Rollout;
+    // With Recreate, the old pod terminates first, and the hold only ensures that two copies never run.
+    let runs_alongside = deployment.strategy != Strategy::Recreate;
+    let is_disabled = settings.disabled.contains(&settings.mode);
+    match settings.mode {
+        Mode::Restart | Mode::Detach if is_rollout => Err(Unsupported::RolloutNeedsScale),
+        Mode::Restart if is_disabled => Err(Unsupported::RestartDisabled),
+        Mode::Scale if is_disabled => Err(Unsupported::ScaleDisabled),
+        Mode::Detach if is_disabled => Err(Unsupported::DetachDisabled),
+        Mode::Scale if is_rollout && deployment.paused => Err(Unsupported::RolloutInProgress),
+        _ if runs_alongside && exclusive_claim.is_some() => Err(Unsupported::ReadWriteOnceVolume),
+        _ if runs_alongside && deployment.template.is_pinned_to_node => Err(Unsupported::PinnedToNode),
+        Mode::Detach if runs_alongside => Ok(()),
+        Mode::Detach => Err(Unsupported::Recreate),
+        _ if deployment.has_failed_rollout => Err(Unsupported::RolloutFailed),
+        Mode::Restart => supports_restart(deployment, autoscaler),
+        Mode::Scale => supports_scale(deployment, autoscaler),
+    }
+}
+
+fn supports_scale(deployment: &DeploymentView, autoscaler: Option<&AutoscalerView>) -> Result<(), Unsupported> {
+    if deployment.strategy == Strategy::Recreate {
+        return Err(Unsupported::Recreate);
+    }
+    let Some(autoscaler) = autoscaler else { return Ok(()) };
+    if autoscaler.paused {
+        return Err(Unsupported::AutoscalerPaused);
+    }
+    // During a surge, the surge pods can be what reaches the maximum. That lasts until the last held pod is deleted,
+    // because the minimum is lowered before the replica count is.
+    let is_surged = autoscaler.surge.as_ref().is_some_and(|record| record.workload == deployment.uid);
+    if !is_surged && deployment.replicas >= autoscaler.maximum {
+        return Err(Unsupported::AutoscalerAtMaximum(autoscaler.maximum));
+    }
+    Ok(())
+}
+
+fn supports_restart(deployment: &DeploymentView, autoscaler: Option<&AutoscalerView>) -> Result<(), Unsupported> {
+    // If the mode changed during a surge, ignore the surge replicas, which are about to be removed.
+    let surges = [deployment.surge.as_ref(), autoscaler.and_then(|autoscaler| autoscaler.surge.as_ref())];
+    let active_surge = surges
+        .into_iter()
+        .flatten()
+        .find(|surge| surge.is_raised() && surge.workload == deployment.uid && surge.raised() == deployment.replicas);
+    let replicas = active_surge.map_or(deployment.replicas, |surge| surge.base);
+    if replicas > 1 {
+        return Err(Unsupported::MoreThanOneReplica(replicas));
+    }
+    if deployment.paused {
+        return Err(Unsupported::Paused);
+    }
+    if deployment.strategy.max_unavailable_pods(replicas).is_some_and(|unavailable| unavailable > 0) {
+        return Err(Unsupported::LossyStrategy);
+    }
+    Ok(())
+}

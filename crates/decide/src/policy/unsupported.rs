@@ -1,0 +1,124 @@
+//! The reasons that a workload cannot be handed over, each with its fix.
+
+// Listed in docs/reference/reasons.md as: Unsupported workloads
+/// The reason that a workload cannot currently be handed over in its mode.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unsupported {
+    /// The Deployment is paused, so it cannot roll out. Run `kubectl rollout resume`, or set `handover: Auto`.
+    Paused,
+    /// The workload is scaled to zero, so there is nothing to hand over.
+    ZeroReplicas,
+    /// The Deployment has several replicas, so `handover: Restart` would also replace healthy pods. Set `handover:
+    /// Auto`, or use a PodDisruptionBudget.
+    MoreThanOneReplica(i32),
+    /// The rollout strategy would delete the only pod before its replacement is available. Set `maxUnavailable: 0` and
+    /// `maxSurge: 1`.
+    LossyStrategy,
+    /// `handover: Scale` or `Detach` would run a second copy, which the `Recreate` strategy rules out. Set `handover:
+    /// Restart`.
+    Recreate,
+    /// The autoscaler is at its maximum, so `handover: Scale` cannot add a surge pod. Raise the maximum.
+    AutoscalerAtMaximum(i32),
+    /// A KEDA annotation pauses the autoscaler, so raising its minimum has no effect. Remove the annotation.
+    AutoscalerPaused,
+    /// The Helm value `evictionHold.scale.enabled` is false. Enable it, or set `handover: Restart`.
+    ScaleDisabled,
+    /// The Helm value `evictionHold.restart.enabled` is false. Enable it, or set `handover: Auto`.
+    RestartDisabled,
+    /// The Helm value `evictionHold.detach.enabled` is false. Enable it, or set `handover: Auto`.
+    DetachDisabled,
+    /// The Deployment's last rollout exceeded its progress deadline, so `handover: Restart` or `Scale` would wait for
+    /// pods that do not start. Fix or undo the rollout, or set `handover: Auto`.
+    RolloutFailed,
+    /// An Argo Rollout supports only `handover: Scale`. A restart would run all of its steps. Set `handover: Scale`.
+    RolloutNeedsScale,
+    /// The Argo Rollout is between two revisions, and could add the surge pod to either one. Promote the Rollout.
+    RolloutInProgress,
+    /// The pods mount a ReadWriteOnce or ReadWriteOncePod volume, such as a local volume, so a replacement pod cannot
+    /// start on another node while the old pod runs. Use a ReadWriteMany volume, or the `Recreate` strategy.
+    ReadWriteOnceVolume,
+    /// The pod template specifies one node by name, so a replacement pod cannot start anywhere else. Remove the
+    /// `nodeName`, node selector or node affinity.
+    PinnedToNode,
+}
+
+impl Unsupported {
+    /// Returns whether this reason also ends existing holds, because a user no longer wants the handover. The other
+    /// reasons only prevent new holds.
+    pub fn ends_holds(self) -> bool {
+        matches!(self, Self::ZeroReplicas | Self::RestartDisabled | Self::ScaleDisabled | Self::DetachDisabled)
+    }
+
+    /// Returns the reason used in conditions, Events and metrics.
+    pub fn reason(self) -> &'static str {
+        match self {
+            Self::Paused => "Paused",
+            Self::ZeroReplicas => "ZeroReplicas",
+            Self::MoreThanOneReplica(_) => "MoreThanOneReplica",
+            Self::LossyStrategy => "LossyStrategy",
+            Self::Recreate => "Recreate",
+            Self::AutoscalerAtMaximum(_) => "AutoscalerAtMaximum",
+            Self::AutoscalerPaused => "AutoscalerPaused",
+            Self::ScaleDisabled => "ScaleDisabled",
+            Self::RestartDisabled => "RestartDisabled",
+            Self::DetachDisabled => "DetachDisabled",
+            Self::RolloutFailed => "RolloutFailed",
+            Self::RolloutNeedsScale => "RolloutNeedsScale",
+            Self::RolloutInProgress => "RolloutInProgress",
+            Self::ReadWriteOnceVolume => "ReadWriteOnceVolume",
+            Self::PinnedToNode => "PinnedToNode",
+        }
+    }
+
+    /// Describes the problem and how to fix it.
+    pub fn advice(self) -> String {
+        match self {
+            Self::Paused => "the Deployment is paused and cannot roll out a replacement pod; \
+                 run `kubectl rollout resume` to restore protection, or set handover: Auto"
+                .to_owned(),
+            Self::ZeroReplicas => "the Deployment has zero replicas; there is no pod to protect".to_owned(),
+            Self::MoreThanOneReplica(replicas) => format!(
+                "the Deployment has {replicas} replicas, but handover: Restart supports only one because it replaces \
+                 every pod; set handover: Auto or Scale, or use a PodDisruptionBudget"
+            ),
+            Self::LossyStrategy => "the Deployment's rollout strategy deletes its only pod before the replacement is \
+                 available; set maxUnavailable: 0 and maxSurge: 1, or handover: Auto"
+                .to_owned(),
+            Self::Recreate => "Belay cannot add a replica because the Deployment's strategy is Recreate; \
+                 use RollingUpdate if two pods can run concurrently, or set handover: Restart in its HandoverPolicy"
+                .to_owned(),
+            Self::AutoscalerAtMaximum(maximum) => format!(
+                "the Deployment's autoscaler is at its maximum of {maximum} replicas, so no surge pod can be added; \
+                 raise its maximum by one, or set handover: Auto"
+            ),
+            Self::ScaleDisabled => "handover: Scale is disabled in this cluster (Helm value \
+                 evictionHold.scale.enabled); set handover: Restart for one replica, or use a PodDisruptionBudget"
+                .to_owned(),
+            Self::RestartDisabled => "handover: Restart is disabled in this cluster (Helm value \
+                 evictionHold.restart.enabled); set handover: Auto to use an enabled method"
+                .to_owned(),
+            Self::DetachDisabled => "handover: Detach is disabled in this cluster (Helm value \
+                 evictionHold.detach.enabled); set handover: Auto to use an enabled method"
+                .to_owned(),
+            Self::RolloutFailed => "the Deployment's last rollout exceeded its progress deadline, so a new pod would \
+                 not start; fix or undo the rollout, or set handover: Auto"
+                .to_owned(),
+            Self::RolloutNeedsScale => {
+                "an Argo Rollout supports no other handover method; set handover: Scale in its HandoverPolicy"
+                    .to_owned()
+            }
+            Self::RolloutInProgress => "the Argo Rollout is between two revisions and could add the surge pod to \
+                 either; promote it or return to the stable revision to restore protection"
+                .to_owned(),
+            Self::ReadWriteOnceVolume => "the pods mount a ReadWriteOnce volume, so a replacement pod cannot start \
+                 on another node while the old pod runs; use a ReadWriteMany volume, or strategy Recreate"
+                .to_owned(),
+            Self::PinnedToNode => "the pod template pins the pods to one node, so a replacement pod cannot start \
+                 anywhere else; remove its nodeName, or its node selector or affinity for that node"
+                .to_owned(),
+            Self::AutoscalerPaused => "the Deployment's autoscaler is paused, so no surge pod can be added; \
+                 remove its autoscaling.keda.sh/paused or paused-replicas annotation"
+                .to_owned(),
+        }
+    }
+}

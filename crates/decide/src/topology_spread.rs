@@ -1,0 +1,43 @@
+//! Makes a replacement pod's topology spread constraints ignore held pods.
+//!
+//! After a plain eviction, the scheduler does not count the terminating pod. It does count a held pod, so it could place
+//! the replacement in another zone, and the spread would be broken once the held pod is gone.
+//!
+//! During a handover, the selector of each constraint of a new pod therefore excludes pods with [`HELD_LABEL`]. No pod
+//! has that label afterward, so the constraint then selects the same pods as the one in the template.
+
+#[cfg(test)]
+mod tests;
+
+use json_patch::AddOperation;
+use json_patch::jsonptr::PointerBuf;
+use serde_json::{Value, json};
+
+use crate::handover::marks::HELD_LABEL;
+
+/// Returns the operations that exclude held pods, given `spec.topologySpreadConstraints` in the admission request.
+///
+/// The operations only add a missing field or append to an existing list, so they always apply.
+pub fn ignore_held_pods(constraints: &[Value]) -> Vec<AddOperation> {
+    let not_held = json!({ "key": HELD_LABEL, "operator": "DoesNotExist" });
+    let operation = |(index, constraint): (usize, &Value)| {
+        let selector = &constraint["labelSelector"];
+        let has_labels = selector["matchLabels"].as_object().is_some_and(|labels| !labels.is_empty());
+        let index = index.to_string();
+        let mut path =
+            PointerBuf::from_tokens(["spec", "topologySpreadConstraints", &index, "labelSelector", "matchExpressions"]);
+        // An empty selector counts no pods, but would count nearly all of them with the expression
+        // (`pkg/scheduler/framework/plugins/podtopologyspread/common.go`, `countPodsMatchSelector`).
+        let value = match &selector["matchExpressions"] {
+            Value::Null if has_labels => json!([not_held]),
+            // The API server reinvokes the webhook if a later webhook changed the pod.
+            Value::Array(terms) if (has_labels || !terms.is_empty()) && !terms.contains(&not_held) => {
+                path.push_back("-");
+                not_held.clone()
+            }
+            _ => return None,
+        };
+        Some(AddOperation { path, value })
+    };
+    constraints.iter().enumerate().filter_map(operation).collect()
+}

@@ -1,0 +1,119 @@
+//! Workloads that Restart and Scale cannot protect, and that `Auto` therefore detaches.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use belay_e2e::world::{Namespace, Workload};
+use futures::TryStreamExt as _;
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::runtime::{WatchStreamExt as _, watcher};
+use serde_json::json;
+
+use crate::detach::stage::detach;
+use crate::handover::scene::{Scene, handed_over, only_node, web};
+use crate::handover::surge::PATIENCE;
+use crate::support::SOON;
+
+/// Drains the pods' node without losing a request, and checks why they were detached.
+async fn ensure_detached_because(scene: Scene<'_>, reason: &str, flags: &[&str]) -> anyhow::Result<()> {
+    let exit = scene.ns.drain(&only_node(&scene.pods)?, flags).await?.exit(PATIENCE).await?;
+    ensure!(exit.success(), "{exit}");
+    let status = handed_over(scene.ns, scene.pods.first().context("no pod")?).await?["status"].take();
+    ensure!(status["method"] == "Detach" && status["methodReason"] == reason, "{status}");
+    scene.ensure_served().await
+}
+
+#[test]
+fn paused_deployment_with_a_lossy_strategy() {
+    detach("paused", async |ns: &Namespace| {
+        ns.nodes(2).await?;
+        let scene = Scene::create(web(ns, 1).rolling(0, 1), "handover: Auto").await?;
+        scene.web.patch(json!({"spec": {"paused": true}})).await?;
+        ns.eventually("the policy shows the method", SOON, async || {
+            let status = ns.get("handoverpolicy", "web").await?["status"].to_string();
+            ensure!(status.contains("Auto uses Detach for web") && status.contains("Paused"), "{status}");
+            Ok(())
+        })
+        .await?;
+        ensure_detached_because(scene, "Paused", &[]).await
+    });
+}
+
+#[test]
+fn deployment_whose_last_rollout_failed() {
+    detach("failed-rollout", async |ns: &Namespace| {
+        ns.nodes(2).await?;
+        let scene = Scene::create(web(ns, 1), "handover: Auto").await?;
+        let never_ready = json!({"metadata": {"annotations": {"test.belay.dev/ready-after": "never"}}});
+        scene.web.patch(json!({"spec": {"progressDeadlineSeconds": 1, "template": never_ready}})).await?;
+        let failed = "--for=jsonpath={.status.conditions[?(@.type==\"Progressing\")].reason}=ProgressDeadlineExceeded";
+        ns.kubectl(["wait", "deployment/web", failed, "--timeout=60s"]).ok().await?;
+        ensure_detached_because(scene, "RolloutFailed", &[]).await
+    });
+}
+
+#[test]
+fn deployment_that_an_admission_policy_freezes() {
+    detach("frozen", async |ns: &Namespace| {
+        ns.nodes(2).await?;
+        let scene = Scene::create(web(ns, 1), "handover: Auto").await?;
+        ns.freeze("web").await?;
+        ensure_detached_because(scene, "WriteRejected", &[]).await?;
+        ns.thaw().await
+    });
+}
+
+/// With the pod's own grace period, the drain would take ten minutes.
+#[test]
+fn eviction_with_a_shorter_grace_period() {
+    detach("grace", async |ns: &Namespace| {
+        ns.nodes(2).await?;
+        let scene = Scene::create(ns.web("web").pre_stop(600).grace(600), "handover: Auto").await?;
+        ensure_detached_because(scene, "GracePeriod", &["--grace-period=5"]).await
+    });
+}
+
+/// Reverts changes to the replica count and the pod template for as long as it is polled, as a self-healing GitOps tool
+/// does.
+async fn revert_drift(ns: &Namespace, web: &Workload, replicas: i32) -> anyhow::Result<()> {
+    let changes = watcher(ns.api::<Deployment>(), watcher::Config::default()).default_backoff().applied_objects();
+    let mut changes = std::pin::pin!(changes);
+    while let Some(Deployment { spec, .. }) = changes.try_next().await? {
+        let annotations = spec.template.metadata.and_then(|meta| meta.annotations).unwrap_or_default();
+        if spec.replicas != Some(replicas) || annotations.contains_key("belay.dev/restart") {
+            let template = json!({"metadata": {"annotations": {"belay.dev/restart": null}}});
+            web.patch(json!({"spec": {"replicas": replicas, "template": template}})).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn drain_while_reverting(ns: &Namespace, replicas: i32, is_visibly_managed: bool) -> anyhow::Result<()> {
+    ns.nodes(1).await?;
+    let mut web = web(ns, replicas).ready_after(Duration::from_secs(5));
+    if is_visibly_managed {
+        web = web.annotation("argocd.argoproj.io/tracking-id", "shop:apps/Deployment:shop/web");
+    }
+    let scene = Scene::create(web, "handover: Auto").await?;
+    ns.nodes(1).await?;
+    let web = Workload::named(ns, "web");
+    tokio::select! {
+        result = revert_drift(ns, &web, replicas) => result.and(Err(anyhow::anyhow!("the watch ended"))),
+        result = ensure_detached_because(scene, if is_visibly_managed { "ManagedWorkload" } else { "Reverted" }, &[]) => result,
+    }
+}
+
+#[test]
+fn deployment_that_a_gitops_tool_visibly_manages() {
+    detach("managed", async |ns: &Namespace| Box::pin(drain_while_reverting(ns, 2, true)).await);
+}
+
+#[test]
+fn deployment_whose_restart_is_reverted() {
+    detach("reverted-restart", async |ns: &Namespace| Box::pin(drain_while_reverting(ns, 1, false)).await);
+}
+
+#[test]
+fn deployment_whose_surge_is_reverted() {
+    detach("reverted-surge", async |ns: &Namespace| Box::pin(drain_while_reverting(ns, 2, false)).await);
+}
