@@ -21,5 +21,13 @@ for path in "$sources=/belay" "$target_folder=/belay/target" "$cargo_home=/cargo
     CFLAGS="$CFLAGS -ffile-prefix-map=$path"
 done
 export RUSTFLAGS CFLAGS
-cargo build --profile dist --locked --package belay --bin belay --target "$platform" --target-dir "$target_folder" >&2
+
+# Packed relocations save 2 MiB. A static binary applies them itself, which glibc can do since 2.36 (DT_RELR in
+# its NEWS file).
+set --
+if printf '%s\n' "glibc 2.36" "$(getconf GNU_LIBC_VERSION)" | sort --version-sort --check=quiet; then
+    set -- -C link-arg=-Wl,-z,pack-relative-relocs
+fi
+cargo rustc --profile dist --locked --package belay --bin belay --target "$platform" --target-dir "$target_folder" \
+    -- "$@" >&2
 echo "$target_folder/$platform/dist/belay"

@@ -77,13 +77,15 @@ enum NextStep {
 
 impl Controller {
     /// Runs until `stop` is cancelled, then finishes the reconciles in progress.
-    pub async fn run(self, stop: CancellationToken) {
-        let leadership = Arc::clone(&self.shared.leadership);
-        let health: Vec<_> = self.shared.health.iter().chain(&self.rule_health.pods).cloned().collect();
-        // Wait for slow watches so that their objects are not treated as missing. Skip rules whose watches fail.
-        if synced(&health, &stop).await && settled(self.rule_health.inputs.iter().flatten(), &stop).await {
-            queue::run(self, &leadership, &health, stop).await;
-        }
+    pub fn run(self, stop: CancellationToken) -> crate::ControlLoop {
+        Box::pin(async move {
+            let leadership = Arc::clone(&self.shared.leadership);
+            let health: Vec<_> = self.shared.health.iter().chain(&self.rule_health.pods).cloned().collect();
+            // Wait for slow watches so that their objects are not treated as missing. Skip rules whose watches fail.
+            if synced(&health, &stop).await && settled(self.rule_health.inputs.iter().flatten(), &stop).await {
+                queue::run(self, &leadership, &health, stop).await;
+            }
+        })
     }
 
     fn decide(&self, key: &PodKey, now: Timestamp) -> NextStep {

@@ -131,19 +131,21 @@ struct LiveConfigurations {
 
 impl Controller {
     /// Runs until `stop` is cancelled.
-    pub async fn run(mut self, stop: CancellationToken) {
-        let mut changes = self.trust.changes();
-        let mut leadership = self.leadership.changes();
-        let mut last_error: Option<String> = None;
-        loop {
-            let delay = self.reconcile(&mut last_error).await;
-            tokio::select! {
-                _ = changes.changed() => {}
-                _ = leadership.changed() => {}
-                () = tokio::time::sleep(delay) => {}
-                () = stop.cancelled() => return,
+    pub fn run(mut self, stop: CancellationToken) -> crate::ControlLoop {
+        Box::pin(async move {
+            let mut changes = self.trust.changes();
+            let mut leadership = self.leadership.changes();
+            let mut last_error: Option<String> = None;
+            loop {
+                let delay = self.reconcile(&mut last_error).await;
+                tokio::select! {
+                    _ = changes.changed() => {}
+                    _ = leadership.changed() => {}
+                    () = tokio::time::sleep(delay) => {}
+                    () = stop.cancelled() => return,
+                }
             }
-        }
+        })
     }
 
     /// Reconciles once and returns the delay until the next run. An error equal to `last_error` is not logged again.

@@ -13,9 +13,11 @@ use belay_api::config::Config;
 use belay_cluster::live::schemas;
 
 /// Runs until `stop` is cancelled.
-pub async fn run(shared: Shared, config: Config, own_pod: OwnPod, stop: CancellationToken) {
-    stop.run_until_cancelled(report(&shared, &config, &own_pod)).await;
-    stop.cancelled().await;
+pub fn run(shared: Shared, config: Config, own_pod: OwnPod, stop: CancellationToken) -> crate::ControlLoop {
+    Box::pin(async move {
+        stop.run_until_cancelled(report(&shared, &config, &own_pod)).await;
+        stop.cancelled().await;
+    })
 }
 
 async fn report(shared: &Shared, config: &Config, own_pod: &OwnPod) {

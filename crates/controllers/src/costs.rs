@@ -119,22 +119,24 @@ impl Controller {
     }
 
     /// Runs until `stop` is cancelled, then finishes the reconciles in progress.
-    pub async fn run(self, stop: CancellationToken) {
-        let (leadership, health) = (Arc::clone(&self.shared.leadership), self.health.clone());
-        loop {
-            tokio::select! {
-                is_synced = synced(&health, &stop) => {
-                    if !is_synced {
-                        return;
+    pub fn run(self, stop: CancellationToken) -> crate::ControlLoop {
+        Box::pin(async move {
+            let (leadership, health) = (Arc::clone(&self.shared.leadership), self.health.clone());
+            loop {
+                tokio::select! {
+                    is_synced = synced(&health, &stop) => {
+                        if !is_synced {
+                            return;
+                        }
+                        break;
                     }
-                    break;
-                }
-                () = tokio::time::sleep(WATCH_CHECK_INTERVAL) => {
-                    self.has_failing_watch();
+                    () = tokio::time::sleep(WATCH_CHECK_INTERVAL) => {
+                        self.has_failing_watch();
+                    }
                 }
             }
-        }
-        queue::run(self, &leadership, &health, stop).await;
+            queue::run(self, &leadership, &health, stop).await;
+        })
     }
 
     /// Returns whether a watch that ranking depends on is failing.

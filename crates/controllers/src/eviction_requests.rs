@@ -70,13 +70,15 @@ impl EvictionState {
 
 impl Controller {
     /// Runs until `stop` is cancelled, then finishes the reconciles in progress.
-    pub async fn run(self, stop: CancellationToken) {
-        let (leadership, health) = (Arc::clone(&self.shared.leadership), self.shared.health.clone());
-        // A rule's watch may never sync, but wait for slow ones so that their objects are not treated as missing.
-        let rules = self.rule_health.pods.iter().chain(self.rule_health.inputs.iter().flatten());
-        if settled(rules.chain([&self.evictions]), &stop).await {
-            queue::run(self, &leadership, &health, stop).await;
-        }
+    pub fn run(self, stop: CancellationToken) -> crate::ControlLoop {
+        Box::pin(async move {
+            let (leadership, health) = (Arc::clone(&self.shared.leadership), self.shared.health.clone());
+            // A rule's watch may never sync, but wait for slow ones so that their objects are not treated as missing.
+            let rules = self.rule_health.pods.iter().chain(self.rule_health.inputs.iter().flatten());
+            if settled(rules.chain([&self.evictions]), &stop).await {
+                queue::run(self, &leadership, &health, stop).await;
+            }
+        })
     }
 
     async fn reconcile_pod(&self, key: &PodKey) -> Option<Timestamp> {

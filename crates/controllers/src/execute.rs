@@ -112,37 +112,39 @@ impl Controller {
     }
 
     /// Runs until `stop` is cancelled. It can stop between any two writes, because the next leader resumes the command.
-    pub async fn run(mut self, stop: CancellationToken) {
-        let (mut leadership, mut changes) = (self.shared.leadership.changes(), self.planner.changes());
-        let (shared, planner, running, steers) =
-            (self.shared.clone(), self.planner.clone(), self.running.subscribe(), self.steers);
-        let unscheduled = self.unscheduled.clone();
-        let drains = async {
-            if steers {
-                drain::run(&shared, &planner, &unscheduled, running).await;
-            }
-        };
-        let work = async {
-            loop {
-                changes.mark_unchanged();
-                let requeue = self.reconcile().await;
-                let wait = async {
-                    match requeue {
-                        Requeue::After(delay) => tokio::time::sleep(delay).await,
-                        Requeue::OnChange(delay) => {
-                            tokio::time::sleep(delay).await;
-                            drop(tokio::time::timeout(RESYNC_INTERVAL, changes.changed()).await);
-                        }
-                        Requeue::OnLeadershipChange => std::future::pending().await,
-                    }
-                };
-                tokio::select! {
-                    () = wait => {}
-                    Ok(()) = leadership.changed() => self.refusals.clear(),
+    pub fn run(mut self, stop: CancellationToken) -> crate::ControlLoop {
+        Box::pin(async move {
+            let (mut leadership, mut changes) = (self.shared.leadership.changes(), self.planner.changes());
+            let (shared, planner, running, steers) =
+                (self.shared.clone(), self.planner.clone(), self.running.subscribe(), self.steers);
+            let unscheduled = self.unscheduled.clone();
+            let drains = async {
+                if steers {
+                    drain::run(&shared, &planner, &unscheduled, running).await;
                 }
-            }
-        };
-        stop.run_until_cancelled(Box::pin(futures::future::join(work, drains))).await;
+            };
+            let work = async {
+                loop {
+                    changes.mark_unchanged();
+                    let requeue = self.reconcile().await;
+                    let wait = async {
+                        match requeue {
+                            Requeue::After(delay) => tokio::time::sleep(delay).await,
+                            Requeue::OnChange(delay) => {
+                                tokio::time::sleep(delay).await;
+                                drop(tokio::time::timeout(RESYNC_INTERVAL, changes.changed()).await);
+                            }
+                            Requeue::OnLeadershipChange => std::future::pending().await,
+                        }
+                    };
+                    tokio::select! {
+                        () = wait => {}
+                        Ok(()) = leadership.changed() => self.refusals.clear(),
+                    }
+                }
+            };
+            stop.run_until_cancelled(Box::pin(futures::future::join(work, drains))).await;
+        })
     }
 
     async fn reconcile(&mut self) -> Requeue {

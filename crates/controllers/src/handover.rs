@@ -115,9 +115,11 @@ impl Controller {
     }
 
     /// Runs until `stop` is cancelled, then finishes the reconciles in progress.
-    pub async fn run(self, stop: CancellationToken) {
-        let (leadership, health) = (Arc::clone(&self.shared.leadership), self.shared.health.clone());
-        queue::run(self, &leadership, &health, stop).await;
+    pub fn run(self, stop: CancellationToken) -> crate::ControlLoop {
+        Box::pin(async move {
+            let (leadership, health) = (Arc::clone(&self.shared.leadership), self.shared.health.clone());
+            queue::run(self, &leadership, &health, stop).await;
+        })
     }
 
     /// Reconciles one workload and returns the time to requeue it.

@@ -15,6 +15,7 @@ pub mod queue;
 pub mod standby;
 mod uncached;
 
+use std::pin::Pin;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -27,6 +28,10 @@ use belay_cluster::lease::Leadership;
 use belay_cluster::metrics::Metrics;
 use belay_cluster::settings::Settings;
 use belay_cluster::watch::Health;
+
+/// A control loop, which runs when it is polled. An `async fn` would be compiled in the crate that polls it, without
+/// this crate's optimization for size.
+pub type ControlLoop = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Dependencies shared by the workload, policy and pod controllers.
 #[derive(Clone)]

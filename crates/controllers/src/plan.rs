@@ -103,25 +103,27 @@ impl PlanOutcome {
 
 impl Controller {
     /// Runs until `stop` is cancelled.
-    pub async fn run(self, stop: CancellationToken) {
-        let mut leadership = self.leadership.changes();
-        while matches!(
-            stop.run_until_cancelled(async { leadership.wait_for(|it| *it).await.is_ok() }).await,
-            Some(true)
-        ) {
-            let plan_deleted = Arc::new(Notify::new());
-            let health = Health::new("ConsolidationPlan", self.metrics.watch_failing("ConsolidationPlan".into()));
-            let api: Api<ConsolidationPlan> = Api::all(self.publisher.client.clone());
-            let config = watcher::Config::default().fields(&format!("metadata.name={NAME}"));
-            tokio::select! {
-                _ = leadership.wait_for(|is_leader| !*is_leader) => {}
-                () = watches::run(api, config, |_| Some(()), DeletionSink(Arc::clone(&plan_deleted)), health.clone(), stop.clone()) => {}
-                () = self.run_as_leader(&plan_deleted) => {}
+    pub fn run(self, stop: CancellationToken) -> crate::ControlLoop {
+        Box::pin(async move {
+            let mut leadership = self.leadership.changes();
+            while matches!(
+                stop.run_until_cancelled(async { leadership.wait_for(|it| *it).await.is_ok() }).await,
+                Some(true)
+            ) {
+                let plan_deleted = Arc::new(Notify::new());
+                let health = Health::new("ConsolidationPlan", self.metrics.watch_failing("ConsolidationPlan".into()));
+                let api: Api<ConsolidationPlan> = Api::all(self.publisher.client.clone());
+                let config = watcher::Config::default().fields(&format!("metadata.name={NAME}"));
+                tokio::select! {
+                    _ = leadership.wait_for(|is_leader| !*is_leader) => {}
+                    () = watches::run(api, config, |_| Some(()), DeletionSink(Arc::clone(&plan_deleted)), health.clone(), stop.clone()) => {}
+                    () = self.run_as_leader(&plan_deleted) => {}
+                }
+                health.mark_absent();
+                self.metrics.clear_plan();
+                self.last_command_nodes.lock().clear();
             }
-            health.mark_absent();
-            self.metrics.clear_plan();
-            self.last_command_nodes.lock().clear();
-        }
+        })
     }
 
     async fn run_as_leader(&self, plan_deleted: &Notify) {

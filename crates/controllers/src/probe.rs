@@ -48,27 +48,29 @@ pub struct Controller {
 
 impl Controller {
     /// Runs until `stop` is cancelled.
-    pub async fn run(mut self, stop: CancellationToken) {
-        let mut leadership = self.leadership.changes();
-        loop {
-            let delay = if self.leadership.is_leader() {
+    pub fn run(mut self, stop: CancellationToken) -> crate::ControlLoop {
+        Box::pin(async move {
+            let mut leadership = self.leadership.changes();
+            loop {
+                let delay = if self.leadership.is_leader() {
+                    tokio::select! {
+                        delay = self.probe() => delay,
+                        () = stop.cancelled() => return,
+                    }
+                } else {
+                    // Only the leader probes, so a follower's last result is stale.
+                    self.memory = ProbeHistory::default();
+                    self.reachability.send_replace(Reachability::Undetermined);
+                    self.metrics.clear_probe();
+                    self.interval
+                };
                 tokio::select! {
-                    delay = self.probe() => delay,
+                    _ = leadership.changed() => {}
+                    () = tokio::time::sleep(delay) => {}
                     () = stop.cancelled() => return,
                 }
-            } else {
-                // Only the leader probes, so a follower's last result is stale.
-                self.memory = ProbeHistory::default();
-                self.reachability.send_replace(Reachability::Undetermined);
-                self.metrics.clear_probe();
-                self.interval
-            };
-            tokio::select! {
-                _ = leadership.changed() => {}
-                () = tokio::time::sleep(delay) => {}
-                () = stop.cancelled() => return,
             }
-        }
+        })
     }
 
     /// Probes once and returns the delay until the next probe.

@@ -63,23 +63,25 @@ impl Controller {
     }
 
     /// Runs until `stop` is cancelled.
-    pub async fn run(mut self, stop: CancellationToken) {
-        let mut leadership = self.shared.leadership.changes();
-        loop {
-            let actions = standby::assign(self.replicas.borrow_and_update().values());
-            let has_writes = self.shared.leadership.is_leader() && !actions.is_empty();
-            if has_writes
-                && let (_, Err(error)) = self.shared.applier.perform(&actions).await
-                && !error.is_benign()
-            {
-                tracing::warn!(%error, "failed to assign a webhook replica to a standby webhook entry; retrying");
+    pub fn run(mut self, stop: CancellationToken) -> crate::ControlLoop {
+        Box::pin(async move {
+            let mut leadership = self.shared.leadership.changes();
+            loop {
+                let actions = standby::assign(self.replicas.borrow_and_update().values());
+                let has_writes = self.shared.leadership.is_leader() && !actions.is_empty();
+                if has_writes
+                    && let (_, Err(error)) = self.shared.applier.perform(&actions).await
+                    && !error.is_benign()
+                {
+                    tracing::warn!(%error, "failed to assign a webhook replica to a standby webhook entry; retrying");
+                }
+                tokio::select! {
+                    Ok(()) = self.replicas.changed() => {}
+                    Ok(()) = leadership.changed() => {}
+                    () = tokio::time::sleep(RETRY), if has_writes => {}
+                    () = stop.cancelled() => return,
+                }
             }
-            tokio::select! {
-                Ok(()) = self.replicas.changed() => {}
-                Ok(()) = leadership.changed() => {}
-                () = tokio::time::sleep(RETRY), if has_writes => {}
-                () = stop.cancelled() => return,
-            }
-        }
+        })
     }
 }

@@ -99,6 +99,16 @@ objects! {
 }
 
 impl Kind {
+    /// Reads an object of this kind. Unlike [`DeserializeSeed::deserialize`], this function is not generic, so the
+    /// deserializers of all kinds are compiled once, and not in every crate that reads JSON.
+    ///
+    /// # Errors
+    /// Fails if `json` does not start with such an object.
+    #[inline(never)]
+    pub fn read_json(self, json: &str) -> serde_json::Result<Object> {
+        self.deserialize(&mut serde_json::Deserializer::from_str(json))
+    }
+
     /// Returns the kinds that a plan needs. Only `fit` needs the others, so the controller does not watch them.
     pub fn for_plans() -> impl Iterator<Item = Self> {
         Self::ALL.iter().copied().filter(|kind| !matches!(kind, Self::CsiStorageCapacity | Self::ResourceQuota))

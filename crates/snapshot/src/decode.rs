@@ -17,7 +17,7 @@ use super::plain;
 use super::related;
 use super::related_kind::RelatedKind;
 use super::store::Entry;
-use super::syntax::{Syntax, read};
+use super::syntax::{Syntax, read, read_object};
 
 /// Reason of the only Events that are read. Karpenter uses them to report the node that a pod will be scheduled on
 /// (`pkg/controllers/provisioning/scheduling/events.go` in Karpenter 1.15).
@@ -89,7 +89,7 @@ pub(super) fn decode(text: &str, syntax: Syntax, read_as: ReadAs) -> Result<Opti
     let to_cause = |wrong: Malformed| (wrong.line, wrong.flaw.into());
     match read_as {
         ReadAs::Object(kind, upgrade) => {
-            let mut object = read(text, syntax, kind).map_err(to_cause)?;
+            let mut object = read_object(text, syntax, kind).map_err(to_cause)?;
             if let Some(upgrade) = upgrade {
                 upgrade(&mut object);
             }

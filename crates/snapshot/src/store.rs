@@ -9,7 +9,6 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use belay_objects::{Kind, Object};
-use serde::de::DeserializeSeed as _;
 
 use self::compressed::Compressed;
 use super::error::Cause;
@@ -243,6 +242,5 @@ impl Store {
 }
 
 fn object(entry: &Entry) -> Result<Object, serde_json::Error> {
-    let json = entry.json();
-    entry.kind.deserialize(&mut serde_json::Deserializer::from_str(&json))
+    entry.kind.read_json(&entry.json())
 }

@@ -1,5 +1,6 @@
 //! Chooses the parser for the text of one object.
 
+use belay_objects::{Kind, Object};
 use serde::de::DeserializeSeed;
 use serde_json::error::Category;
 
@@ -21,10 +22,24 @@ pub(super) fn read<'de, S: DeserializeSeed<'de> + Copy>(
     syntax: Syntax,
     seed: S,
 ) -> Result<S::Value, Malformed> {
+    read_with(text, syntax, seed, || seed.deserialize(&mut serde_json::Deserializer::from_str(text)))
+}
+
+/// Like [`read`], but reuses the JSON deserializers that `belay-objects` has compiled.
+pub(super) fn read_object(text: &str, syntax: Syntax, kind: Kind) -> Result<Object, Malformed> {
+    read_with(text, syntax, kind, || kind.read_json(text))
+}
+
+fn read_with<'de, S: DeserializeSeed<'de> + Copy>(
+    text: &'de str,
+    syntax: Syntax,
+    seed: S,
+    read_json: impl FnOnce() -> serde_json::Result<S::Value>,
+) -> Result<S::Value, Malformed> {
     if syntax == Syntax::Block {
         return plain::read(text, seed).or_else(|_| full_yaml::read_erased(text, seed));
     }
-    seed.deserialize(&mut serde_json::Deserializer::from_str(text)).or_else(|error| {
+    read_json().or_else(|error| {
         let json_error = || {
             let message = error.to_string();
             let message = message.rsplit_once(" at line ").map_or(message.as_str(), |(message, _)| message);

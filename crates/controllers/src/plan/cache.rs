@@ -18,7 +18,6 @@ use kube::api::DynamicObject;
 use kube::runtime::watcher;
 use kube::{Api, Client};
 use parking_lot::Mutex;
-use serde::de::DeserializeSeed as _;
 use tokio::sync::watch;
 
 use super::autoscaler_status;
@@ -177,7 +176,7 @@ impl Cache {
 fn entry(objects: &Objects, kind: Kind, object: &DynamicObject) -> Entry {
     // Convert through a string, whose deserializers are already compiled in. Those for `Value` would add megabytes.
     let json = serde_json::to_string(object);
-    json.and_then(|json| kind.deserialize(&mut serde_json::Deserializer::from_str(&json))).map_or_else(
+    json.and_then(|json| kind.read_json(&json)).map_or_else(
         |error| {
             let [namespace, name] = [&object.metadata.namespace, &object.metadata.name].map(Option::as_deref);
             // The position is useless to a user, and changes with fields that do not affect the plan.

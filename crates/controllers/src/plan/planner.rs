@@ -169,43 +169,45 @@ impl Planner {
     }
 
     /// Maintains the cache while this replica is the leader, until `stop` is cancelled or a watch ends unexpectedly.
-    pub async fn maintain_cache(
+    pub fn maintain_cache(
         self,
         base_watches: Watches,
         namespace: String,
         leadership: Arc<Leadership>,
         stop: CancellationToken,
-    ) {
-        let mut leadership_changes = leadership.changes();
-        while matches!(
-            stop.run_until_cancelled(async { leadership_changes.wait_for(|it| *it).await.is_ok() }).await,
-            Some(true)
-        ) {
-            let stop_watches = stop.child_token();
-            let (client, metrics) = (base_watches.client.clone(), Arc::clone(&base_watches.metrics));
-            let watches =
-                Watches { client, metrics, tasks: Tasks::new(stop_watches.clone()), stop: stop_watches.clone() };
-            let cache = Cache::start(&watches, &namespace, &self.0.config.instance_types, self.0.changes.clone());
-            let cache_and_token = Arc::new((cache, stop_watches.clone()));
-            self.0.cache.store(Some(Arc::clone(&cache_and_token)));
-            let failed_task = tokio::select! {
-                () = stop.cancelled() => None,
-                _ = leadership_changes.wait_for(|is_leader| !*is_leader) => None,
-                () = poll_unwatched_changes(&cache_and_token.0) => None,
-                task = watches.tasks.failed() => Some(task),
-            };
-            stop_watches.cancel();
-            self.0.cache.store(None);
-            // Do not report stopped watches as failing.
-            cache_and_token.0.health().for_each(Health::mark_absent);
-            if let Some(task) = failed_task {
-                return tracing::error!(
-                    task,
-                    "a watch of the consolidation planner ended unexpectedly; this is a bug in Belay, see the \
+    ) -> crate::ControlLoop {
+        Box::pin(async move {
+            let mut leadership_changes = leadership.changes();
+            while matches!(
+                stop.run_until_cancelled(async { leadership_changes.wait_for(|it| *it).await.is_ok() }).await,
+                Some(true)
+            ) {
+                let stop_watches = stop.child_token();
+                let (client, metrics) = (base_watches.client.clone(), Arc::clone(&base_watches.metrics));
+                let watches =
+                    Watches { client, metrics, tasks: Tasks::new(stop_watches.clone()), stop: stop_watches.clone() };
+                let cache = Cache::start(&watches, &namespace, &self.0.config.instance_types, self.0.changes.clone());
+                let cache_and_token = Arc::new((cache, stop_watches.clone()));
+                self.0.cache.store(Some(Arc::clone(&cache_and_token)));
+                let failed_task = tokio::select! {
+                    () = stop.cancelled() => None,
+                    _ = leadership_changes.wait_for(|is_leader| !*is_leader) => None,
+                    () = poll_unwatched_changes(&cache_and_token.0) => None,
+                    task = watches.tasks.failed() => Some(task),
+                };
+                stop_watches.cancel();
+                self.0.cache.store(None);
+                // Do not report stopped watches as failing.
+                cache_and_token.0.health().for_each(Health::mark_absent);
+                if let Some(task) = failed_task {
+                    return tracing::error!(
+                        task,
+                        "a watch of the consolidation planner ended unexpectedly; this is a bug in Belay, see the \
                      earlier log lines"
-                );
+                    );
+                }
             }
-        }
+        })
     }
 }
 

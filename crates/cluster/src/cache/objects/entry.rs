@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use belay_objects::{Annotations, Kind, Object, Pod};
 use jiff::Timestamp;
-use serde::de::{DeserializeSeed as _, Error as _};
+use serde::de::Error as _;
 
 /// The separator between namespace and name. Neither can contain it.
 const SEPARATOR: char = '/';
@@ -74,8 +74,7 @@ impl Entry {
     pub fn object(&self) -> serde_json::Result<Object> {
         let EntryData { kind, key, version, own_json, shared_json } = &*self.0;
         let own_json = own_json.as_ref().map_err(serde_json::Error::custom)?;
-        let mut object =
-            kind.deserialize(&mut serde_json::Deserializer::from_str(shared_json.as_deref().unwrap_or(own_json)))?;
+        let mut object = kind.read_json(shared_json.as_deref().unwrap_or(own_json))?;
         if let Object::Pod(pod) = &mut object {
             let Pod { metadata: meta, spec, status } = &mut **pod;
             (meta.uid, spec.node_name, meta.creation_timestamp, status.start_time, meta.annotations) =
