@@ -197,7 +197,7 @@ fn handover(index: &Index, installation: &Installation, pod: &PodView, now: Time
     outcome.answer.held()?;
     index.with_eviction_facts(&pod.namespace, &pod.name, &settings.default_policy, true, |facts| {
         let workload = facts.workload?;
-        let protection = method::current(workload, facts.protection?, std::iter::empty(), now);
+        let protection = method::current(workload, facts.protection?, std::iter::empty(), None, now);
         let policy = &protection.settings;
         let concurrent = match policy.mode {
             Mode::Detach => detach::concurrency(workload.deployment, policy),

@@ -118,6 +118,9 @@ value and the fix. config.yaml calls this template in every render.
 {{- if $hold.defaultPolicy.enabled -}}
 {{- $method := $hold.defaultPolicy.handover -}}
 {{- $isEnabled := get (dict "Restart" "belay.restarts" "Scale" "belay.scales" "Detach" "belay.detaches") $method -}}
+{{- if and $hold.enabled (eq $method "Detach") (kindIs "invalid" $hold.detach.enabled) (not $hold.scale.enabled) -}}
+{{- fail "evictionHold.defaultPolicy.handover is Detach, but Detach is disabled by default because evictionHold.scale.enabled is false. Set evictionHold.detach.enabled to true" -}}
+{{- end -}}
 {{- if and $hold.enabled $isEnabled (not (include $isEnabled .)) -}}
 {{- fail (printf "evictionHold.defaultPolicy.handover is %s, but evictionHold.%s.enabled is false, so the default policy would protect no pods. Change one of the two values" $method (lower $method)) -}}
 {{- end -}}

@@ -6,7 +6,8 @@
 //!
 //! - `HandoverAnnotationIgnored` (Warning, Protect, workload or StatefulSet): The annotation `belay.dev/handover` has
 //!   no effect, because its value is invalid, its key is misspelled, or it is set as a label, on the pod template or on
-//!   a StatefulSet. Use `Auto`, `Restart`, `Scale` or `Off`. Protect a StatefulSet with a PodDisruptionBudget.
+//!   a StatefulSet. Use `Auto`, `Restart`, `Scale`, `Detach` or `Off`. Protect a StatefulSet with a
+//!   PodDisruptionBudget.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -66,18 +67,20 @@ impl Controller {
     }
 
     /// Runs until `stop` is cancelled.
-    pub async fn run(self, stop: CancellationToken) {
-        if !synced(&self.shared.health, &stop).await {
-            return;
-        }
-        self.reconcile_changes(&stop).await;
-        // After any other shutdown a new leader takes over, and an update would make the status flap.
-        if self.shared.leadership.is_leader()
-            && self.is_scaled_to_zero()
-            && tokio::time::timeout(SHUTDOWN_TIMEOUT, self.reconcile_all()).await != Ok(true)
-        {
-            tracing::warn!("failed to report in every HandoverPolicy that the controller is scaled to zero");
-        }
+    pub fn run(self, stop: CancellationToken) -> crate::ControlLoop {
+        Box::pin(async move {
+            if !synced(&self.shared.health, &stop).await {
+                return;
+            }
+            self.reconcile_changes(&stop).await;
+            // After any other shutdown a new leader takes over, and an update would make the status flap.
+            if self.shared.leadership.is_leader()
+                && self.is_scaled_to_zero()
+                && tokio::time::timeout(SHUTDOWN_TIMEOUT, self.reconcile_all()).await != Ok(true)
+            {
+                tracing::warn!("failed to report in every HandoverPolicy that the controller is scaled to zero");
+            }
+        })
     }
 
     /// Updates every policy once. Returns whether all writes succeeded.

@@ -180,7 +180,8 @@ fn decide_for_pod(
     let hold = facts.hold.filter(|hold| hold.is_for(HoldReason::Handover, &victim.uid));
     let drain = Drain::current(&victim.uid, memory, hold, workload.deployment, rules.abandon_after, now);
     let open_hold = drain.hold.filter(|hold| !hold.status.phase.is_released());
-    let protection = &*method::current(workload, protection, open_hold.into_iter(), now.wall);
+    let unrecorded_grace_period = request.grace_period_seconds.filter(|_| drain.hold.is_none());
+    let protection = &*method::current(workload, protection, open_hold.into_iter(), unrecorded_grace_period, now.wall);
     let unsupported = workload.supported(&protection.settings).err();
     match unsupported {
         Some(why) if why.ends_holds() || !drain.has_begun() => Decision::allow(Allowed::Unsupported(why)),

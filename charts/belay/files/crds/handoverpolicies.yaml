@@ -89,7 +89,7 @@ spec:
               onBlocked:
                 description: |-
                   What Belay does if waiting cannot make a replacement pod available. Release, the default, allows the eviction after
-                  about 30 seconds if no replacement pod can be created. It allows the eviction after about a minute if the replacement
+                  25 seconds if no replacement pod can be created. It allows the eviction after a minute if the replacement
                   is unschedulable, no node is being added for it, and other pods are available. Wait holds the pod until the deadline.
                 enum:
                 - Release

@@ -69,6 +69,14 @@ fn detached_since(pod: &PodView) -> Option<i64> {
     }
 }
 
+/// Returns whether a released pod is still replaced. Its replacement can fail while a budget denies its eviction.
+pub(super) fn is_still_replaced(workload: &Workload<'_>, victim: &PodView, now: Timestamp) -> bool {
+    let since = detached_since(victim).unwrap_or_default();
+    let siblings = Siblings::of(workload, victim, since, workload.deployment.min_ready_seconds, now);
+    siblings.vacancies == 0
+        || siblings.serving.iter().any(|pod| pod.ready_since.is_some_and(|at| at.as_second() >= since))
+}
+
 /// Returns what the pod's hold is waiting for.
 pub fn awaited<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) -> Awaited<'a> {
     if !victim.is_detached() {
@@ -204,7 +212,8 @@ impl Step<'_> {
             _ if is_replaced && self.has_available_pod() => {
                 (Outcome::HandedOver, "enough other pods are available".to_owned())
             }
-            _ if is_replaced && desired_pods(self.workload, victim) == 0 => {
+            // If the ReplicaSet is gone, the garbage collector would delete the returned pod, so it keeps serving.
+            _ if self.workload.replica_set_of(victim).is_some_and(|set| set.replicas == 0) && victim.is_detached() => {
                 (Outcome::NotNeeded, "the pod's ReplicaSet was scaled down".to_owned())
             }
             _ if now >= hold.spec.deadline => {

@@ -9,7 +9,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::detach::desired_pods;
+use super::detach::{desired_pods, is_still_replaced};
 use super::method::SWITCHING;
 use super::plan::{Input, Plan};
 use crate::action::Action;
@@ -24,8 +24,9 @@ pub const HELD_LABEL: &str = "belay.dev/held";
 /// observes the replacement. Returning the pod sooner would make its ReplicaSet delete the replacement.
 pub const LINGER: SignedDuration = SignedDuration::from_mins(1);
 
-/// The pause between Belay's eviction requests for a detached pod.
-const EVICTION_RETRY: SignedDuration = SignedDuration::from_secs(2);
+/// The limits of the pause between Belay's eviction requests for a detached pod. It grows with the time since the release.
+const MIN_EVICTION_RETRY: SignedDuration = SignedDuration::from_secs(1);
+const MAX_EVICTION_RETRY: SignedDuration = SignedDuration::from_secs(20);
 
 /// Marks newly held pods, and evicts or restores the marked pods of released holds.
 pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
@@ -73,10 +74,13 @@ fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan)
     // is a node that is about to terminate.
     let removal = workload.node_removals.get(hold.spec.victim_node.as_str());
     let is_node_terminating = removal.and_then(|removal| removal.until()).is_some_and(|until| until <= input.now);
-    (victim.is_detached() && (is_handed_over || is_node_terminating)).then(|| {
-        plan.wake(input.now.saturating_add(EVICTION_RETRY).unwrap_or(keep_until));
-        Action::EvictPod { pod: victim.object(), grace_period_seconds: hold.spec.grace_period_seconds }
-    })
+    if !victim.is_detached() || !(is_handed_over || is_node_terminating) {
+        return None;
+    }
+    let elapsed = input.now.duration_since(hold.status.released_at?);
+    plan.wake(input.now.saturating_add(elapsed.clamp(MIN_EVICTION_RETRY, MAX_EVICTION_RETRY)).unwrap_or(keep_until));
+    (is_node_terminating || is_still_replaced(workload, victim, input.now))
+        .then(|| Action::EvictPod { pod: victim.object(), grace_period_seconds: hold.spec.grace_period_seconds })
 }
 
 /// Returns whether a pod should have been evicted or returned by now.

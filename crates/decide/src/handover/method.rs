@@ -27,15 +27,20 @@ pub const SWITCHING: &str = "SwitchingMethod";
 /// The reasons that are stored in a hold, because nothing else shows them later.
 const FALLBACKS: [AutoReason; 2] = [AutoReason::WriteRejected, AutoReason::Reverted];
 
-/// Returns the protection with the method that applies to these open holds.
+/// Returns the protection with the method that applies to these open holds. `grace_period_seconds` is that of an eviction
+/// request that has no hold yet.
 pub fn current<'a, 'h>(
     workload: &Workload<'_>,
     protection: &'a Protection,
     open_holds: impl Iterator<Item = &'h HoldView> + Clone,
+    grace_period_seconds: Option<i64>,
     now: Timestamp,
 ) -> Cow<'a, Protection> {
     let settings = &protection.settings;
-    let changed = settings.is_auto.then(|| change_during_hold(workload, settings, open_holds, now)).flatten();
+    let changed = settings
+        .is_auto
+        .then(|| change_during_hold(workload, settings, open_holds, grace_period_seconds, now))
+        .flatten();
     let (mut mode, auto_reason) = changed.unwrap_or((settings.mode, settings.auto_reason));
     // The other methods would count a detached pod as a pod of its ReplicaSet.
     if workload.active_pods().any(PodView::is_detached) {
@@ -52,6 +57,7 @@ fn change_during_hold<'h>(
     workload: &Workload<'_>,
     settings: &Settings,
     mut open_holds: impl Iterator<Item = &'h HoldView> + Clone,
+    grace_period_seconds: Option<i64>,
     now: Timestamp,
 ) -> Option<(Mode, Option<AutoReason>)> {
     let deployment = workload.deployment;
@@ -67,7 +73,8 @@ fn change_during_hold<'h>(
     if open_holds.clone().any(has_started) {
         return None;
     }
-    let reason = if open_holds.any(|hold| shortens_grace_period(workload, hold.spec.grace_period_seconds)) {
+    let mut grace_periods = open_holds.map(|hold| hold.spec.grace_period_seconds).chain([grace_period_seconds]);
+    let reason = if grace_periods.any(|seconds| shortens_grace_period(workload, seconds)) {
         AutoReason::GracePeriod
     } else if workload.has_stalled_rollout(now) {
         AutoReason::Unsupported(Unsupported::RolloutFailed)

@@ -13,8 +13,8 @@ use crate::view::hold::HoldView;
 /// Decides what to write for one workload.
 pub fn reconcile(input: &Input<'_>) -> Plan {
     let current = input.workload.zip(input.protection);
-    let current =
-        current.map(|(workload, protection)| method::current(workload, protection, input.open_holds(), input.now));
+    let current = current
+        .map(|(workload, protection)| method::current(workload, protection, input.open_holds(), None, input.now));
     // Pods that are already detached are still handed over after a switch to another method.
     let may_detach = input.protection.is_some_and(|it| it.settings.is_auto || it.settings.mode == Mode::Detach);
     let input = &Input { protection: current.as_deref().or(input.protection), ..input.clone() };

@@ -12,14 +12,16 @@ pub enum Unsupported {
     /// Auto`, or use a PodDisruptionBudget.
     MoreThanOneReplica(i32),
     /// The rollout strategy would delete the only pod before its replacement is available. Set `maxUnavailable: 0` and
-    /// `maxSurge: 1`.
+    /// `maxSurge: 1`, or `handover: Auto`.
     LossyStrategy,
     /// `handover: Scale` or `Detach` would run a second copy, which the `Recreate` strategy rules out. Set `handover:
     /// Restart`.
     Recreate,
-    /// The autoscaler is at its maximum, so `handover: Scale` cannot add a surge pod. Raise the maximum.
+    /// The autoscaler is at its maximum, so `handover: Scale` cannot add a surge pod. Raise the maximum, or set
+    /// `handover: Auto`.
     AutoscalerAtMaximum(i32),
-    /// A KEDA annotation pauses the autoscaler, so raising its minimum has no effect. Remove the annotation.
+    /// A KEDA annotation pauses the autoscaler, so raising its minimum has no effect. Remove the annotation, or set
+    /// `handover: Auto`.
     AutoscalerPaused,
     /// The Helm value `evictionHold.scale.enabled` is false. Enable it, or set `handover: Restart`.
     ScaleDisabled,
@@ -84,8 +86,8 @@ impl Unsupported {
             Self::LossyStrategy => "the Deployment's rollout strategy deletes its only pod before the replacement is \
                  available; set maxUnavailable: 0 and maxSurge: 1, or handover: Auto"
                 .to_owned(),
-            Self::Recreate => "Belay cannot add a replica because the Deployment's strategy is Recreate; \
-                 use RollingUpdate if two pods can run concurrently, or set handover: Restart in its HandoverPolicy"
+            Self::Recreate => "Belay cannot start a second pod because the Deployment's strategy is Recreate; \
+                 use RollingUpdate if two pods can run concurrently, or set handover: Restart"
                 .to_owned(),
             Self::AutoscalerAtMaximum(maximum) => format!(
                 "the Deployment's autoscaler is at its maximum of {maximum} replicas, so no surge pod can be added; \

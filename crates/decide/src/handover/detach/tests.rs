@@ -132,6 +132,27 @@ fn replaced_pod_is_evicted_until_its_deadline_and_then_returned() {
 }
 
 #[test]
+fn released_pod_is_not_evicted_while_its_replacement_is_down() {
+    let mut scene = detached(1);
+    scene.named("x").ready_since = Some(scene.now);
+    scene.apply(scene.plan());
+    scene.named("x").ready_since = None;
+    scene.settle();
+    assert_eq!(scene.summary(), ["HandedOver detached"]);
+    ready(&mut scene, "x");
+    assert_eq!(scene.summary(), [DONE]);
+}
+
+#[test]
+fn pod_whose_replica_set_was_deleted_serves_until_another_pod_is_available() {
+    let mut scene = detached(1).with(|scene| scene.sets.clear());
+    scene.settle();
+    assert!(scene.named("a").is_detached() && scene.holds[0].status.outcome.is_none());
+    ready(&mut scene, "x");
+    assert_eq!(scene.summary(), ["HandedOver"]);
+}
+
+#[test]
 fn new_hold_of_a_pod_that_is_still_detached_waits_for_the_earlier_replacement() {
     let mut scene = detached(1);
     scene.now = after(30);
@@ -172,10 +193,9 @@ fn pod_is_not_detached_while_its_replica_set_scales_down() {
 #[test]
 fn detached_pod_is_returned_as_soon_as_no_handover_is_needed() {
     type Change = fn(&mut Scene);
-    let table: [(&str, Change, &str); 7] = [
+    let table: [(&str, Change, &str); 6] = [
         ("scaled to zero", |scene| scene.scale_to(0), "NotNeeded"),
         ("its ReplicaSet was scaled down", |scene| scene.sets[0].replicas = 0, "NotNeeded"),
-        ("its ReplicaSet was deleted", |scene| scene.sets.clear(), "NotNeeded"),
         ("opted out", |scene| scene.protection = None, "NotNeeded"),
         ("disabled", |scene| scene.settings().disabled = vec![Mode::Detach], "NotNeeded"),
         ("Recreate", |scene| scene.deployment.strategy = Strategy::Recreate, "NotNeeded"),
