@@ -22,11 +22,17 @@ for path in "$sources=/belay" "$target_folder=/belay/target" "$cargo_home=/cargo
 done
 export RUSTFLAGS CFLAGS
 
-# Packed relocations save 2 MiB. A static binary applies them itself, which glibc can do since 2.36 (DT_RELR in
-# its NEWS file).
-set --
+# These options reduce the binary's size. They apply only to the link, after each crate was optimized as the `dist`
+# profile says. Fat LTO merges the copies of a generic function that several crates contain. It is too slow for the
+# profile, which also links every benchmark.
+set -- -C lto=fat -C opt-level=2 -C llvm-args=-inline-threshold=100
+# Only on this platform does Rust link with LLD, which can merge identical functions.
+if [ "$platform" = x86_64-unknown-linux-gnu ]; then
+    set -- "$@" -C link-arg=-Wl,--icf=all
+fi
+# A static binary applies its relocations itself. glibc supports packed ones since 2.36 (DT_RELR in its NEWS file).
 if printf '%s\n' "glibc 2.36" "$(getconf GNU_LIBC_VERSION)" | sort --version-sort --check=quiet; then
-    set -- -C link-arg=-Wl,-z,pack-relative-relocs
+    set -- "$@" -C link-arg=-Wl,-z,pack-relative-relocs
 fi
 cargo rustc --profile dist --locked --package belay --bin belay --target "$platform" --target-dir "$target_folder" \
     -- "$@" >&2
