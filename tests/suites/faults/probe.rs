@@ -178,7 +178,9 @@ fn only_annotated_dry_runs_in_belays_namespace_are_probes() {
             ensure!((excluded_reviews(belay).await? > before) == expected, "{query} {overrides}");
         }
         let asked = ns.cluster().writes_by("system:serviceaccount:belay-system:belay-controller")?;
-        let asked: Vec<_> = asked.into_iter().filter(|write| write.resource == "pods/eviction").collect();
+        // The test in `faults::detach` can share this cluster, and Belay evicts the pods that it detaches.
+        let asked = asked.into_iter().filter(|write| !write.namespace.starts_with("detach-"));
+        let asked: Vec<_> = asked.filter(|write| write.resource == "pods/eviction").collect();
         ensure!(
             !asked.is_empty() && asked.iter().all(|write| write.dry_run && write.name == "belay-canary"),
             "{asked:?}"
