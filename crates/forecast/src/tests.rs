@@ -11,20 +11,30 @@ mod outages;
 mod preemption;
 
 use belay_core::labels::{HOSTNAME, ZONE};
+use belay_decide::policy::Mode;
 use belay_objects::{Object, Options};
 use belay_simulate::Builder;
 use belay_simulate::testing::merge;
 use serde_json::{Value, json};
 
 use crate::{
-    Drain, EvictionClient, Facts, FindingReason, Forecast, NodeSelection, NotFound, PodFacts, PodOutcome, Query,
-    Workload, WorkloadKind,
+    Drain, EvictionClient, Facts, FindingReason, Forecast, Handover, NodeSelection, NotFound, PodFacts, PodOutcome,
+    Query, Workload, WorkloadKind,
 };
 
 const CREATED: &str = "2026-01-05T08:00:00Z";
 
 const PARALLEL: WorkloadKind = WorkloadKind::StatefulSet { is_ordered: false };
 const ORDERED: WorkloadKind = WorkloadKind::StatefulSet { is_ordered: true };
+
+const SCALE: Handover = Handover {
+    mode: Mode::Scale,
+    surge_replicas: 1,
+    limit_seconds: 600,
+    stops_first: false,
+    ends_if_blocked: true,
+    is_excluded_from_spread: true,
+};
 
 #[derive(Clone)]
 struct Cluster {

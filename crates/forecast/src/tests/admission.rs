@@ -1,7 +1,7 @@
 use belay_decide::policy::Mode;
 use serde_json::{Value, json};
 
-use super::{Cluster, PARALLEL, reasons, rows};
+use super::{Cluster, PARALLEL, SCALE, reasons, rows};
 use crate::FindingReason::{BudgetUsedByPendingPods, NoReplicaLeft, ReplacementRejected};
 use crate::PodOutcome::{HandedOver, Moved, Pending, Waits};
 use crate::{ForecastResult, Handover, NodeResult, Outage, Query, WorkloadKind};
@@ -63,14 +63,7 @@ fn workloads_race_for_a_quota() {
 
 #[test]
 fn handover_needs_quota_for_both_pods() {
-    let handover = Handover {
-        mode: Mode::Restart,
-        surge_replicas: 1,
-        limit_seconds: 600,
-        stops_first: false,
-        ends_if_blocked: true,
-        is_excluded_from_spread: true,
-    };
+    let handover = Handover { mode: Mode::Restart, ..SCALE };
     let table = [(2, (HandedOver, Some(10), Some(10)), vec![]), (1, (Waits, Some(25), Some(65)), vec![NoReplicaLeft])];
     for (hard, row, expected) in table {
         let cluster = Cluster::new(2).web(&[1]).with(|facts| facts.pods[0].handover = Some(handover));

@@ -1,20 +1,11 @@
 use belay_decide::policy::Mode;
 
-use super::{Cluster, reasons, rows};
+use super::{Cluster, SCALE, reasons, rows};
 use crate::FindingReason::{
     BudgetAllowsNone, HoldOutlastsEvictor, JobInterrupted, MultipleBudgets, NoNodeForReplacement, NoReplicaLeft,
 };
 use crate::PodOutcome::{Blocked, HandedOver, Moved, Pending, Waits};
 use crate::{BusyHold, ForecastResult, Handover, WorkloadKind};
-
-const SCALE: Handover = Handover {
-    mode: Mode::Scale,
-    surge_replicas: 1,
-    limit_seconds: 600,
-    stops_first: false,
-    ends_if_blocked: true,
-    is_excluded_from_spread: true,
-};
 
 fn protect(cluster: Cluster, handover: Handover) -> Cluster {
     cluster.with(|facts| {

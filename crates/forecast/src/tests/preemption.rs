@@ -1,7 +1,7 @@
 use belay_decide::policy::Mode;
 use serde_json::{Value, json};
 
-use super::{Cluster, PARALLEL, rows};
+use super::{Cluster, PARALLEL, SCALE, rows};
 use crate::FindingReason::{self, NoNodeForReplacement, NoReplicaLeft, Preempted};
 use crate::PodOutcome::{HandedOver, Moved, Pending};
 use crate::WorkloadKind::Deployment;
@@ -61,14 +61,7 @@ fn victim_preempts_in_turn() {
 
 #[test]
 fn replacement_in_a_handover_preempts() {
-    let handover = Handover {
-        mode: Mode::Restart,
-        surge_replicas: 1,
-        limit_seconds: 600,
-        stops_first: false,
-        ends_if_blocked: true,
-        is_excluded_from_spread: true,
-    };
+    let handover = Handover { mode: Mode::Restart, ..SCALE };
     let forecast = cluster(3, &spec(3, 9)).with(|facts| facts.pods[0].handover = Some(handover)).drain(&["n1"]);
     assert_eq!(rows(&forecast), [(HandedOver, Some(40), Some(40))]);
     assert_eq!(findings_of(&forecast, "/web"), [NoReplicaLeft, Preempted]);
