@@ -89,7 +89,7 @@ fn rules() -> anyhow::Result<Value> {
 }
 
 /// Returns a rule that reads the pod's state from a label.
-fn by_label(name: &str, overrides: &Value) -> Value {
+pub(crate) fn by_label(name: &str, overrides: &Value) -> Value {
     let doing = |value: &str| format!("has(pod.metadata.labels.{DOING}) && pod.metadata.labels.{DOING} == '{value}'");
     let mut rule = json!({
         "name": name,

@@ -6,11 +6,14 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use belay_api::config::{Config, Consolidation, ConsolidationMode, RuleSelector};
+use belay_api::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
 use belay_decide::busy::Rule;
 use belay_decide::hold::Rules;
 use belay_decide::lifecycle;
 use belay_decide::view::hold::HoldView;
 use belay_decide::view::{GroupKind, ScalerKind, WorkloadKind};
+use k8s_openapi::api::core::v1::Event;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::DynamicObject;
@@ -22,19 +25,17 @@ use crate::apply::scaled_object;
 use crate::cache::costs::{CostSink, DeletionCostCache, TeeSink};
 use crate::cache::index::{
     AutoscalerSink, BusyPodSink, IGNORE_SELECTOR, IgnoredNamespace, Index, IndexSink, LinkedSink, ObservedNode,
-    OwnerSink, Policy, Target,
+    OwnerSink, Policy, Target, TerminationSink, TerminationSource,
 };
 use crate::clock::Clock;
-use crate::project;
 use crate::project::cost::CostExclusions;
 use crate::project::intern::Interner;
+use crate::project::{self, termination};
 use crate::watch::discovery::{self, Resources, WatchedKind};
 use crate::watch::subset::{
     AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
 };
 use crate::watch::{Health, RuleHealth, Watches};
-use belay_api::config::{Config, Consolidation, ConsolidationMode, RuleSelector};
-use belay_api::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
 
 /// The enabled capabilities, which determine the kinds that a server watches.
 pub struct WatchNeeds {
@@ -154,11 +155,36 @@ pub fn start_watches(watches: &Watches, index: &Index, resources: &Resources, ne
         health
             .holds
             .push(watches.start("namespaces", api, config().labels(IGNORE_SELECTOR), ignored, index_sink()).optional());
+        health.holds.extend(watch_terminations(watches, index, resources));
     }
     if handovers {
         health.holds.extend(watch_handover_kinds(watches, index, resources));
     }
     health
+}
+
+/// Watches the objects in which Karpenter announces when a node terminates. Custom RBAC may not grant them.
+fn watch_terminations(watches: &Watches, index: &Index, resources: &Resources) -> [Health; 2] {
+    let sink = |source| TerminationSink { index: index.clone(), source };
+    let events: Api<DynamicObject> = Api::namespaced_with(
+        watches.client.clone(),
+        termination::NODE_EVENT_NAMESPACE,
+        &ApiResource::erase::<Event>(&()),
+    );
+    let spot_only = watcher::Config::default().fields(termination::SPOT_EVENT_SELECTOR);
+    let spot_event = |event: &DynamicObject| Some(termination::spot_event(event));
+    let claims = WatchedKind::from(GroupKind::new("karpenter.sh", "NodeClaim")).with_purpose("node terminations");
+    [
+        watches.start("spot interruptions", events, spot_only, spot_event, sink(TerminationSource::SpotEvent)),
+        discovery::follow(
+            watches,
+            resources.clone(),
+            claims,
+            termination::node_claim,
+            sink(TerminationSource::NodeClaim),
+        ),
+    ]
+    .map(Health::optional)
 }
 
 /// Starts the watches that only handovers need.

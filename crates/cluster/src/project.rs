@@ -11,6 +11,7 @@ mod problem;
 pub mod removers;
 pub mod rollout;
 mod template;
+pub mod termination;
 #[cfg(test)]
 mod tests;
 

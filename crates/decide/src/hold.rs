@@ -230,8 +230,7 @@ fn hold_or_release(
     if memory.released || is_released_by_surge || hold.is_some_and(|hold| hold.status.phase.is_released()) {
         return release(Allowed::Released);
     }
-    let removal = victim.node.as_deref().and_then(|node| workload.node_removals.get(node));
-    let node_deadline = removal.and_then(|leaving| leaving.until());
+    let node_deadline = victim.node.as_deref().and_then(|node| workload.node_deadline(node));
     let bounds = Bounds::earliest(
         &memory,
         drain.hold,

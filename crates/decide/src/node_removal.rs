@@ -22,6 +22,12 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::view::{NodeView, Preemption};
 
+/// The default `terminationGracePeriodSeconds`. Every deadline assumes that a pod stops within this time.
+const DEFAULT_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(30);
+
+/// A termination this long before the first signal is that of an earlier node with the same name. Events last an hour.
+const STALE_TERMINATION: SignedDuration = SignedDuration::from_mins(5);
+
 /// An imminent or possible removal of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRemoval {
@@ -58,6 +64,22 @@ impl NodeRemoval {
     /// Returns until when evictions from the node can be held, or `None` if the removal waits for the pods.
     pub fn until(&self) -> Option<Timestamp> {
         self.deadline.or(self.notice.map(|notice| self.since.saturating_add(notice).unwrap_or(Timestamp::MAX)))
+    }
+
+    /// Like [`Self::until`], but earlier for a pod that needs more than the default grace period to stop.
+    pub fn until_for(&self, grace_period_seconds: Option<i64>) -> Option<Timestamp> {
+        let grace_period = grace_period_seconds.map_or(DEFAULT_GRACE_PERIOD, SignedDuration::from_secs);
+        let excess = grace_period.max(DEFAULT_GRACE_PERIOD) - DEFAULT_GRACE_PERIOD;
+        Some(self.until()?.saturating_sub(excess).unwrap_or(Timestamp::MIN).max(Timestamp::UNIX_EPOCH))
+    }
+
+    /// Limits the removal by the times at which other objects announce that the node terminates.
+    #[must_use]
+    pub fn with_terminations(self, times: impl Iterator<Item = Timestamp>) -> Self {
+        let is_current = |at: &Timestamp| !self.soft && self.since.duration_since(*at) < STALE_TERMINATION;
+        let Some(earliest) = times.filter(is_current).min() else { return self };
+        let until = earliest.saturating_sub(DEFAULT_GRACE_PERIOD).unwrap_or(earliest);
+        Self { deadline: Some(self.until().map_or(until, |other| other.min(until))), ..self }
     }
 }
 

@@ -57,3 +57,27 @@ fn karpenter_node_termination_causes_no_downtime() {
         scene.ensure_served().await
     });
 }
+
+/// Karpenter simulates every running pod of a terminating node as pending, and has no annotation that exempts a pod
+/// (`pkg/controllers/provisioning/provisioner.go`). docs/integrations/karpenter.md describes the result.
+#[test]
+fn node_that_karpenter_adds_for_a_held_pod_is_consolidated() {
+    let cluster = cluster();
+    test_on(&cluster, "extra-node", async |ns: &Namespace| {
+        let _karpenter = Karpenter::start(&cluster, &[]).await?;
+        cluster.install_belay(json!({})).await?;
+        let pool = Pool::create(ns, Consolidation::WhenEmpty, NEVER).await?;
+        // A node has room for one such pod.
+        let web = web(ns, 1).ready_after(Duration::from_secs(30)).edit(|deployment| {
+            let spec = deployment.spec.template.spec.get_or_insert_default();
+            spec.containers[0].resources = serde_json::from_value(json!({ "requests": { "cpu": "3" } })).ok();
+        });
+        let scene = Scene::create(web, "handover: Detach").await?;
+        ns.kubectl(["delete", "nodeclaims", "--all", "--timeout=120s"]).ok().await?;
+        let added = pool.nodes().await?.len();
+        ensure!(added == 2, "Karpenter added {added} nodes");
+        pool.consolidate(Consolidation::WhenEmpty, Duration::ZERO).await?;
+        pool.wait_until_initialized(1, PATIENCE).await?;
+        scene.ensure_served().await
+    });
+}

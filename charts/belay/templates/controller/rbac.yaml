@@ -40,6 +40,15 @@ rules:
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get, list, watch]
+  # Karpenter announces when a node terminates in an Event or on its NodeClaim. It can be installed after Belay.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list, watch]
+  {{- if not .Values.deletionCost.enabled }}
+  - apiGroups: [karpenter.sh]
+    resources: [nodeclaims]
+    verbs: [list, watch]
+  {{- end }}
   {{- end }}
   {{- if .Values.evictionHold.enabled }}
   # Eviction hold: the objects that determine whether an eviction is allowed.
@@ -137,11 +146,12 @@ rules:
     resources: [events]
     verbs: [create, patch]
   {{- if .Values.evictionHold.enabled }}
-  # If a replacement pod is unschedulable: whether an autoscaler adds a node, and whether the held pod can be evicted.
+  # Reports in a policy's status that a quota has no room for the replacement pod.
   - apiGroups: [""]
-    resources: [events]
-    verbs: [list]
+    resources: [resourcequotas]
+    verbs: [list, watch]
   {{- if not .Values.deletionCost.enabled }}
+  # If a replacement pod is unschedulable, checks whether the held pod can be evicted.
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [list]

@@ -26,6 +26,15 @@ rules:
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get, list, watch]
+  # Karpenter announces when a node terminates in an Event or on its NodeClaim. It can be installed after Belay.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list, watch]
+  {{- if not .Values.deletionCost.enabled }}
+  - apiGroups: [karpenter.sh]
+    resources: [nodeclaims]
+    verbs: [list, watch]
+  {{- end }}
   {{- end }}
   {{- if .Values.evictionHold.enabled }}
   # Eviction hold: the objects that determine whether an eviction is allowed.

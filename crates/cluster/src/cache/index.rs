@@ -13,6 +13,7 @@ mod namespaces;
 mod nodes;
 mod obstacles;
 mod sinks;
+mod terminations;
 #[cfg(test)]
 mod tests;
 mod workloads;
@@ -37,6 +38,7 @@ pub use self::eviction_requests::PodEvictions;
 pub use self::namespaces::{IGNORE_SELECTOR, IgnoredNamespace, is_ignored};
 pub use self::nodes::ObservedNode;
 pub use self::sinks::IndexSink;
+pub use self::terminations::{TerminationSink, TerminationSource};
 pub use self::workloads::{PolicyState, SelectedWorkload, Target, derive_workload_name};
 
 use crate::project::StatefulSet;
@@ -88,6 +90,7 @@ struct State {
     nodes: nodes::Nodes,
     /// Nodes that are being removed, or may be removed soon.
     node_removals: HashMap<Arc<str>, NodeRemoval>,
+    terminations: terminations::Terminations,
     /// The PersistentVolumeClaims that only one node can mount.
     exclusive_claims: NamespacedMap<()>,
     /// The StatefulSets whose opt-in annotation has no effect.
@@ -152,6 +155,7 @@ impl Index {
             marked_pods,
             nodes,
             node_removals,
+            terminations,
             exclusive_claims,
             stateful_sets,
             ignored_namespaces: ignored,
@@ -174,6 +178,7 @@ impl Index {
             && marked_pods.is_empty()
             && nodes.is_empty()
             && node_removals.is_empty()
+            && terminations.is_empty()
             && exclusive_claims.is_empty()
             && stateful_sets.is_empty()
             && ignored.is_empty()

@@ -60,12 +60,13 @@ impl BusyRuleCheck<'_> {
             None => Err("no connection to an API server".to_owned()),
         };
         self.index.busy(&key, |BusyFacts { governed, holds, .. }| {
+            let node = governed.as_ref().map_or(NodeDrain::Unknown, |cached| cached.node);
             let (state_inputs, source) = match (&live_result, governed) {
                 (Ok(live), _) => (live.state_inputs(rule), ReadSource::Live),
                 (Err(problem), Some(cached)) => (cached.inputs, ReadSource::Failed(problem)),
                 (Err(_), None) => return None,
             };
-            Some(decide(&facts(rule, state_inputs, &holds, source)))
+            Some(decide(&Facts { node, ..facts(rule, state_inputs, &holds, source) }))
         })
     }
 }

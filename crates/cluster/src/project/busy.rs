@@ -146,6 +146,12 @@ fn waiting(pod: &Value, created: Timestamp) -> Option<Waiting> {
     Some(Waiting { since, error: error.map(Into::into) })
 }
 
+fn exited_containers(status: &Value) -> Vec<Box<str>> {
+    let containers = status["containerStatuses"].as_array().into_iter().flatten();
+    let exited = containers.filter(|container| container["state"]["terminated"].is_object());
+    exited.filter_map(|container| container["name"].as_str().map(Into::into)).collect()
+}
+
 /// Projects a pod that a rule governs. `now` is used as the creation time of a pod that is still being created.
 pub fn pod(object: &DynamicObject, rule: &Rule, now: Timestamp) -> BusyPod {
     let meta = &object.metadata;
@@ -167,6 +173,8 @@ pub fn pod(object: &DynamicObject, rule: &Rule, now: Timestamp) -> BusyPod {
             .filter(|ready| ready["status"] == "True")
             .map(|ready| since(ready).unwrap_or(Timestamp::UNIX_EPOCH)),
         waiting: waiting(&object.data, created),
+        exited_containers: exited_containers(status),
+        grace_period_seconds: object.data["spec"]["terminationGracePeriodSeconds"].as_i64(),
         controller: controller(meta),
         marks: marks(meta),
         managed: managed(meta),

@@ -121,6 +121,12 @@ impl WatchedKind {
         Self { version: Some(version), ..kind.into() }
     }
 
+    /// Sets a purpose that distinguishes this watch from others of the same kind.
+    #[must_use]
+    pub fn with_purpose(self, purpose: &'static str) -> Self {
+        Self { purpose: Some(purpose), ..self }
+    }
+
     /// Sets a field selector, a page size, and a purpose that distinguishes this watch from others of the same kind.
     #[must_use]
     pub fn with_list_options(self, purpose: &'static str, fields: Option<&str>, page: u32) -> Self {

@@ -261,8 +261,8 @@ impl Context<'_> {
         let requested_at = recorded.map_or(from_memory.0, |hold| hold.spec.requested_at.min(from_memory.0));
         let job_deadline = job_started_at.map(|since| saturating_add(since, self.facts.rule.spec.max_busy));
         let recorded_deadline = recorded.map(|hold| hold.spec.deadline);
-        let until =
-            [Some(from_memory.1), recorded_deadline, job_deadline].into_iter().flatten().min().unwrap_or(from_memory.1);
+        let other_deadlines = [recorded_deadline, job_deadline, self.facts.node.deadline()];
+        let until = other_deadlines.into_iter().flatten().fold(from_memory.1, Timestamp::min);
         let held_for = now.uptime.saturating_sub(memory.first_request.uptime);
         if now.wall >= until || held_for >= limit {
             return release(Allowed::DeadlinePassed);
@@ -368,6 +368,10 @@ pub(super) fn describe_state(rule: &Rule, pod: &BusyPod, verdict: &Verdict) -> S
             "{state}, but its containers have not started ({}); unless they start, it is treated as idle from {}",
             waiting.reason(),
             format_time(waiting.busy_until(), waiting.since)
+        ),
+        None if verdict.state == State::Busy && !pod.exited_containers.is_empty() => format!(
+            "{state}, although these containers have exited: {}; check whether a sidecar keeps the pod running",
+            pod.exited_containers.join(", ")
         ),
         None => state,
     }

@@ -9,6 +9,9 @@
 //!   managing that hint on the pod. If that is not intended, find the controller or GitOps tool that modifies it.
 //! - `BusyTooLong` (Warning, Release, pod): The pod has been busy for longer than `maxBusy`. It now has the hints of an
 //!   idle pod, and can be evicted. Check whether the job is stuck, or raise `maxBusy`.
+//! - `NodeTerminating` (Warning, Release, pod): The pod is busy, but its node is about to terminate, as in a spot
+//!   interruption. The pod now has the hints of an idle pod, so that it is evicted with its grace period. Run jobs that
+//!   must not be interrupted on on-demand nodes.
 
 use std::collections::BTreeMap;
 
@@ -55,8 +58,23 @@ pub enum NodeDrain {
     Cordoned,
     /// An autoscaler's taint. Karpenter then waits for the hints to be removed, and does not request an eviction.
     Removing,
+    /// The node terminates without waiting for its pods. The pod needs the time from `deadline` on to stop.
+    Terminating {
+        deadline: Timestamp,
+    },
     /// Nodes cannot be read. A drain is assumed, so that an unobserved drain also finishes.
     Unknown,
+}
+
+impl NodeDrain {
+    /// Returns the time from which neither a hold nor a hint may delay the pod's eviction.
+    pub fn deadline(self) -> Option<Timestamp> {
+        if let Self::Terminating { deadline } = self { Some(deadline) } else { None }
+    }
+
+    fn is_due(self, now: Timestamp) -> bool {
+        self.deadline().is_some_and(|deadline| now >= deadline)
+    }
 }
 
 /// The controller's in-memory state for a pod between reconciles.
@@ -128,7 +146,13 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
         memory.idle_since = (verdict.state != State::Busy).then(|| memory.idle_since.unwrap_or(now));
         if needs_hints(inputs.pod) {
             let hint_state = hint_state(rule, inputs, &verdict, &mut memory, &mut plan, now);
-            plan_hint_patch(rule, inputs, (hint_state, is_draining), &mut memory, &mut plan, now);
+            plan.wake(input.node.deadline().filter(|deadline| now < *deadline));
+            // Karpenter evicts no pod that has its hint, so the pod would stop with its node, without a grace period.
+            let hint_state = match hint_state {
+                HintState::Busy(since) if input.node.is_due(now) => HintState::Overdue(since),
+                other => other,
+            };
+            plan_hint_patch(rule, inputs, (hint_state, is_draining), &mut memory, &mut plan, input);
         }
         holds::reconcile(input, Some((rule, inputs, &verdict, &memory)), &mut plan);
         // A pod that was never busy needs no debounce.
@@ -144,7 +168,7 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
 /// Returns whether a drain is waiting for the pod. If the rule does not hold busy pods, a PodDisruptionBudget on the
 /// busy label may block the drain, and a cordon is the only sign of it.
 fn is_being_drained(input: &Input<'_>, rule: &Rule, pod: &BusyPod) -> bool {
-    matches!(input.node, NodeDrain::Removing | NodeDrain::Unknown)
+    matches!(input.node, NodeDrain::Removing | NodeDrain::Terminating { .. } | NodeDrain::Unknown)
         || (input.node == NodeDrain::Cordoned && rule.spec.on_busy == OnBusy::Allow)
         || input.holds.iter().any(|hold| *hold.spec.victim_uid == *pod.uid)
 }
@@ -239,9 +263,9 @@ fn plan_hint_patch(
     (hint_state, is_draining): (HintState, bool),
     memory: &mut Memory,
     plan: &mut Plan,
-    now: Timestamp,
+    input: &Input<'_>,
 ) {
-    let pod = inputs.pod;
+    let (pod, now) = (inputs.pod, input.now);
     let (mut desired, changes_at) = hints::desired(&rule.spec.hints, hint_state, now);
     plan.wake(changes_at);
     let record = Record::parse(pod.managed.as_deref());
@@ -280,7 +304,11 @@ fn plan_hint_patch(
         let related = Reference::pod_metadata_key(&pod.name, &pod.uid, key);
         sequence.push(event(inputs, true, "HintConflict", "Yield", note, Some(related)));
     }
-    if became_overdue {
+    if became_overdue && input.node.is_due(now) {
+        let note =
+            "Pod is no longer protected: its node is about to terminate, and the pod needs the remaining time to stop.";
+        sequence.push(event(inputs, true, "NodeTerminating", "Release", note.to_owned(), None));
+    } else if became_overdue {
         let drain_remark = if is_draining { "; consecutive jobs count as one during a drain" } else { "" };
         let note = format!(
             "Pod is no longer protected: it has been busy for more than {:#} (maxBusy of busy rule {}{drain_remark}). Check \

@@ -35,6 +35,10 @@ pub struct BusyPod {
     pub ready_since: Option<Timestamp>,
     /// Set while the pod is bound to a node but runs nothing yet.
     pub waiting: Option<Waiting>,
+    /// The names of the containers that have exited while the pod is still running.
+    pub exited_containers: Vec<Box<str>>,
+    /// `spec.terminationGracePeriodSeconds`.
+    pub grace_period_seconds: Option<i64>,
     pub controller: Option<ControllerRef>,
     /// The current values of the labels and annotations that Belay can write.
     pub marks: BTreeMap<Key, String>,

@@ -257,6 +257,8 @@ pub(crate) fn worker() -> BusyPod {
         phase: PodPhase::Running,
         ready_since: Some(after(-3600)),
         waiting: None,
+        exited_containers: Vec::new(),
+        grace_period_seconds: None,
         controller: Some(ControllerRef { kind: runner_kind(), name: "w".into(), uid: "runner-1".into() }),
         marks: BTreeMap::new(),
         managed: None,

@@ -9,7 +9,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::detach::{desired_pods, is_still_replaced};
+use super::detach::{desired_pods, is_still_replaced, lacks_pods};
 use super::method::SWITCHING;
 use super::plan::{Input, Plan};
 use crate::action::Action;
@@ -72,10 +72,14 @@ fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan)
     plan.wake(keep_until);
     // Without a replacement, only a client may evict the pod, because the drain may have been canceled. The exception
     // is a node that is about to terminate.
-    let removal = workload.node_removals.get(hold.spec.victim_node.as_str());
-    let is_node_terminating = removal.and_then(|removal| removal.until()).is_some_and(|until| until <= input.now);
-    if !victim.is_detached() || !(is_handed_over || is_node_terminating) {
+    let is_node_terminating = workload.node_deadline(&hold.spec.victim_node).is_some_and(|until| until <= input.now);
+    if !victim.is_detached() {
         return None;
+    }
+    if !is_handed_over && !is_node_terminating {
+        // A ReplicaSet whose pods are rejected retries less and less often, and does not observe the deletion of a
+        // detached pod. Returning the pod resets that backoff, so the replacement is created as soon as quota is free.
+        return lacks_pods(workload, victim).then(|| Action::UnmarkPod { pod: victim.object() });
     }
     let elapsed = input.now.duration_since(hold.status.released_at?);
     plan.wake(input.now.saturating_add(elapsed.clamp(MIN_EVICTION_RETRY, MAX_EVICTION_RETRY)).unwrap_or(keep_until));

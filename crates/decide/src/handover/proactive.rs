@@ -91,7 +91,7 @@ fn plan_proactive_holds(input: &Input<'_>, workload: &Workload<'_>, protection: 
             continue;
         }
         // With a notice period, there is no time to wait for the signal to stabilize.
-        let wait = if removal.notice.is_some() { None } else { Some(input.rules.signal_stability) };
+        let wait = if removal.until().is_some() { None } else { Some(input.rules.signal_stability) };
         let start_at =
             wait.map_or(Ok(removal.since), |wait| removal.since.saturating_add(wait)).unwrap_or(removal.since);
         if input.now < start_at {
@@ -99,7 +99,7 @@ fn plan_proactive_holds(input: &Input<'_>, workload: &Workload<'_>, protection: 
             continue;
         }
         let deadline = deadline(input.now, protection.settings.readiness_deadline_seconds);
-        let deadline = removal.until().map_or(deadline, |until| until.min(deadline));
+        let deadline = workload.node_deadline(node).map_or(deadline, |until| until.min(deadline));
         if input.now < deadline {
             let earlier = input.holds.iter().filter(|(hold, _)| hold.spec.victim_uid == *pod.uid);
             let earlier = earlier.map(|(hold, _)| Action::DeleteHold { hold: hold.object() });

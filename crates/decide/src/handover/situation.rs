@@ -133,6 +133,11 @@ impl<'a> Workload<'a> {
         self.pods.iter().copied().filter(|pod| pod.is_active())
     }
 
+    /// Returns until when the workload's pods can be held on a node, or `None` if its removal waits for them.
+    pub fn node_deadline(&self, node: &str) -> Option<Timestamp> {
+        self.node_removals.get(node)?.until_for(self.deployment.template.grace_period_seconds)
+    }
+
     /// Returns whether `node` is set, and is not being removed.
     pub(super) fn is_stable_node(&self, node: Option<&str>) -> bool {
         node.is_some_and(|node| !self.leaving_nodes.contains(node))

@@ -146,3 +146,26 @@ fn signal_entries_are_complete_and_unique() {
         assert!(SIGNALS[index + 1..].iter().all(|other| other.key != signal.key), "{} is listed twice", signal.key);
     }
 }
+
+#[test]
+fn deadline_leaves_each_pod_its_grace_period() {
+    let (karpenter, spot) = (taints::DISRUPTED, "aws-node-termination-handler/spot-itn");
+    // The taint, the announced terminations, the pod's grace period and the deadline, in seconds.
+    let table = [
+        (karpenter, vec![], Some(100), None),
+        (karpenter, vec![120], None, Some(90)),
+        (karpenter, vec![120], Some(5), Some(90)),
+        (karpenter, vec![3600, 120], Some(100), Some(20)),
+        (karpenter, vec![-1800], None, None),
+        ("DeletionCandidateOfClusterAutoscaler", vec![120], None, None),
+        (spot, vec![], Some(60), Some(60)),
+        (spot, vec![3600], None, Some(90)),
+        (spot, vec![], Some(i64::MAX), Some(-START.as_second())),
+    ];
+    for (taint, terminations, grace_period, expected) in table {
+        let signals = evaluate_signals(&node(false, &[taint], &[]), &Signals::default()).unwrap();
+        let removal =
+            NodeRemoval::observe(None, signals, START).with_terminations(terminations.iter().map(|it| after(*it)));
+        assert_eq!(removal.until_for(grace_period), expected.map(after), "{taint} {terminations:?} {grace_period:?}");
+    }
+}

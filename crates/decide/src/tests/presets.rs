@@ -38,6 +38,8 @@ fn state(rule: &Rule, pod: &Json, owner: Option<&Json>, linked: &[Json], written
         phase: PodPhase::Running,
         ready_since: Some(timestamp(CREATED)),
         waiting: None,
+        exited_containers: Vec::new(),
+        grace_period_seconds: None,
         controller: None,
         marks: BTreeMap::new(),
         managed: None,
@@ -216,5 +218,15 @@ fn running_workflow_pod_is_done_when_labeled_completed() {
         let labels = json!({"workflows.argoproj.io/workflow": "w", "workflows.argoproj.io/completed": completed});
         let pod = json!({"metadata": {"labels": labels}, "status": {"phase": "Running"}});
         assert_eq!(state(&rule, &pod, None, &[], &[]), expected);
+    }
+}
+
+#[test]
+fn job_is_not_busy_while_all_of_its_containers_crash() {
+    let (crashing, running) = (json!({"waiting": {"reason": "CrashLoopBackOff"}}), json!({"running": {}}));
+    for (states, is_busy) in [(vec![&crashing], false), (vec![&crashing, &running], true), (vec![&running], true)] {
+        let containers: Vec<Json> = states.iter().map(|state| json!({"state": state})).collect();
+        let pod = json!({"metadata": {"name": "a"}, "status": {"phase": "Running", "containerStatuses": containers}});
+        assert_eq!(state(&rule("jobs-pod"), &pod, None, &[], &[]) == State::Busy, is_busy, "{states:?}");
     }
 }

@@ -189,6 +189,12 @@ impl BusyIndex {
         get(&self.pods, namespace, name)?.first_key_value().map(|(rule, pod)| (*rule, pod))
     }
 
+    /// Returns the pods on a node that a rule selects. It visits all of them, so it must be called rarely.
+    pub(super) fn selected_on(&self, node: &str) -> impl Iterator<Item = PodKey> {
+        let pods = self.pods.values().flat_map(HashMap::values).filter_map(|views| views.values().next());
+        pods.filter(move |pod| pod.node.as_deref() == Some(node)).map(|pod| PodKey::new(&pod.namespace, &pod.name))
+    }
+
     /// Returns the names of the pods in a namespace that a rule selects.
     pub(super) fn selected_in(&self, namespace: &str) -> impl Iterator<Item = &str> {
         self.pods.get(namespace).into_iter().flatten().map(|(name, _)| &**name)
@@ -235,7 +241,7 @@ impl Index {
             let rule = self.rules.get(rule_index)?;
             let inputs =
                 StateInputs { pod, owner: state.busy.lookup_owner(rule, pod), linked: state.busy.linked(rule, pod) };
-            let node = state.nodes.drain_state(pod.node.as_deref());
+            let node = state.drain_state(pod);
             Some(GovernedPod { rule_index, rule, inputs, siblings: state.busy.siblings(rule, pod), node })
         });
         let names = state.busy.holds_by_pod.get(key).into_iter().flatten();

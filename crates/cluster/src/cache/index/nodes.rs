@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use belay_core::taints::REMOVING;
+use belay_decide::busy::BusyPod;
 use belay_decide::busy::reconcile::NodeDrain;
 use belay_decide::node_removal::{NodeRemoval, Signals, evaluate_signals};
 use belay_decide::view::{NodeView, PodView};
@@ -39,7 +40,7 @@ impl Nodes {
         self.signalled.get(name).is_some_and(|node| node.unreachable)
     }
 
-    /// Returns a node's drain state.
+    /// Returns a node's drain state, regardless of its deadline.
     pub(super) fn drain_state(&self, name: Option<&str>) -> NodeDrain {
         match name.and_then(|name| self.signalled.get(name)) {
             Some(node) if node.taints.iter().any(|taint| REMOVING.contains(&&**taint)) => NodeDrain::Removing,
@@ -58,6 +59,15 @@ impl Nodes {
 }
 
 impl State {
+    /// Returns the drain state of a busy pod's node.
+    pub(super) fn drain_state(&self, pod: &BusyPod) -> NodeDrain {
+        let node = pod.node.as_deref();
+        match node.and_then(|node| self.node_removals.get(node)?.until_for(pod.grace_period_seconds)) {
+            Some(deadline) => NodeDrain::Terminating { deadline },
+            None => self.nodes.drain_state(node),
+        }
+    }
+
     /// Indexes the pod by its node and by its ReplicaSet.
     pub(super) fn add_pod_to_node(&mut self, set: &Arc<str>, pod: &PodView) {
         if let Some(node) = &pod.node {
@@ -103,10 +113,12 @@ impl State {
         }
     }
 
-    fn evaluate_signals(&mut self, node: &str, observed_at: Timestamp, touched: &mut Affected) {
+    pub(super) fn evaluate_signals(&mut self, node: &str, observed_at: Timestamp, touched: &mut Affected) {
         let evaluated = self.nodes.signalled.get(node).and_then(|view| evaluate_signals(view, &self.nodes.signals));
         let before = self.node_removals.get(node);
-        let after = evaluated.map(|signal| NodeRemoval::observe(before, signal, observed_at));
+        let after = evaluated.map(|signal| {
+            NodeRemoval::observe(before, signal, observed_at).with_terminations(self.terminations.of(node))
+        });
         if before == after.as_ref() {
             return;
         }
@@ -114,6 +126,9 @@ impl State {
         if is_being_removed(before) != is_being_removed(after.as_ref()) {
             // This can affect any handover, because a replacement pod does not count if its node is being removed.
             touched.all_with_holds(self, None);
+        }
+        if before.and_then(NodeRemoval::until) != after.as_ref().and_then(NodeRemoval::until) {
+            touched.pods.extend(self.busy.selected_on(node));
         }
         match after {
             Some(removal) => drop(self.node_removals.insert(node.into(), removal)),

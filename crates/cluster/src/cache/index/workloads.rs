@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 
 use belay_decide::handover::Workload;
 use belay_decide::hold::Facts;
@@ -72,8 +73,14 @@ pub struct SelectedWorkload<'a> {
 
 impl SelectedWorkload<'_> {
     /// Returns the input from which a policy's status is computed.
-    pub fn target(&self, abandon_after: SignedDuration, now: Timestamp) -> policy_status::Target<'_> {
+    pub fn target<'a>(
+        &'a self,
+        quota_rejection: Option<&'a str>,
+        abandon_after: SignedDuration,
+        now: Timestamp,
+    ) -> policy_status::Target<'a> {
         policy_status::Target {
+            quota_rejection,
             abandon_after,
             exclusive_claim: self.exclusive_claim,
             draining: self
@@ -285,6 +292,13 @@ impl Index {
         let deployment = get(&state.deployments, &key.namespace, &key.name)?;
         let holds = state.holds_of(key).collect();
         Some(query(&state.selected(deployment, default), &state.workload(deployment), holds))
+    }
+
+    /// Returns the name of the pod that stands for the workload's replacement pod in a quota check.
+    pub fn quota_sample(&self, key: &WorkloadKey) -> Option<Arc<str>> {
+        let state = self.state.read();
+        let workload = state.workload(get(&state.deployments, &key.namespace, &key.name)?);
+        policy_status::quota_sample(&workload).map(|pod| Arc::clone(&pod.name))
     }
 
     /// Calls `query` with the holds of a new pod's workload (see [`derive_workload_name`]). Returns `None` if no

@@ -172,6 +172,8 @@ fn pod_keeps_fields_that_rule_reads_and_belay_writes() {
         phase: PodPhase::Running,
         ready_since: Some(at("2026-11-30T09:58:09Z")),
         waiting: None,
+        exited_containers: Vec::new(),
+        grace_period_seconds: None,
         controller: Some(ControllerRef {
             kind: GroupKind::new("actions.github.com", "EphemeralRunner"),
             name: "linux-x64-abcde-runner-f7k2p".into(),
@@ -206,6 +208,8 @@ fn malformed_pod_is_projected_with_defaults() {
         phase: PodPhase::Pending,
         ready_since: None,
         waiting: None,
+        exited_containers: Vec::new(),
+        grace_period_seconds: None,
         controller: None,
         marks: BTreeMap::new(),
         managed: None,

@@ -141,7 +141,11 @@ fn reconcile_open_hold(input: &Input<'_>, hold: &HoldView, observed: Observed<'_
         };
         return release(hold, inputs, Outcome::Expired, message, now);
     }
+    if input.node.is_due(now) {
+        return release(hold, inputs, Outcome::Expired, "the pod's node is about to terminate".to_owned(), now);
+    }
     plan.wake(Some(hold.spec.deadline));
+    plan.wake(input.node.deadline());
     match hold.spec.reason {
         HoldReason::Retire => retire(input, rule, hold, inputs),
         _ => {

@@ -475,3 +475,21 @@ fn only_the_actual_owner_is_deleted() {
         assert!(scene.plan().wake_at <= Some(after(6 * 3600)), "{name}: the hold still expires");
     }
 }
+
+#[test]
+fn deadline_of_the_node_ends_the_hold_and_the_hints() {
+    for (deadline, is_protected) in [(1, true), (0, false)] {
+        let mut scene = held().with(|scene| scene.node = NodeDrain::Terminating { deadline: after(deadline) });
+        assert_eq!(format_plan(&scene.plan()).concat().contains(&"warning: NodeTerminating".to_owned()), !is_protected);
+        scene.settle();
+        assert_eq!(status(&scene).outcome, (!is_protected).then_some(Outcome::Expired));
+        assert_eq!(scene.marks().contains(&"karpenter.sh/do-not-disrupt=true".to_owned()), is_protected);
+        assert_eq!(scene.plan().wake_at == Some(after(deadline)), is_protected);
+    }
+}
+
+#[test]
+fn status_names_the_exited_containers_of_a_busy_pod() {
+    let scene = pending().with(|scene| scene.pod.exited_containers = vec!["work".into()]).with(Scene::settle);
+    assert!(status(&scene).message.contains("containers have exited: work"), "{}", status(&scene).message);
+}

@@ -145,6 +145,8 @@ fn pod(name: &str, uid: &str, second: i64) -> BusyPod {
         phase: PodPhase::Running,
         ready_since: Some(at(second)),
         waiting: None,
+        exited_containers: Vec::new(),
+        grace_period_seconds: None,
         controller: None,
         marks: BTreeMap::new(),
         managed: None,

@@ -7,6 +7,7 @@ use belay_decide::view::hold::{HoldReason, HoldTrigger, WorkloadRef};
 use jiff::{SignedDuration, Timestamp};
 
 use super::*;
+use crate::project::termination::Termination;
 
 const START: Timestamp = Timestamp::UNIX_EPOCH;
 
@@ -158,4 +159,23 @@ fn drain_state_follows_node_and_is_unknown_until_listed() {
         IndexSink(index.clone()).replace(vec![node.clone()]);
         assert_eq!(current_state(), expected, "{node:?}");
     }
+}
+
+#[test]
+fn termination_sets_the_deadline_of_a_node_with_a_signal_until_it_is_deleted() {
+    let (index, dirty) = two_workloads();
+    let deadline = || index.state.read().node_removals.get("a").and_then(NodeRemoval::until);
+    let termination = |seconds| Some(Termination { name: "it".into(), node: "a".into(), at: later(seconds) });
+    let [mut events, mut claims] = [TerminationSource::SpotEvent, TerminationSource::NodeClaim]
+        .map(|source| TerminationSink { index: index.clone(), source });
+    claims.apply(termination(300));
+    assert_eq!(deadline(), None);
+    IndexSink(index.clone()).apply(tainted("a", "karpenter.sh/disrupted", 0));
+    assert_eq!((deadline(), take_enqueued(&dirty)), (Some(later(270)), vec!["n/x".to_owned()]));
+    events.replace(vec![termination(120), None]);
+    assert_eq!((deadline(), take_enqueued(&dirty)), (Some(later(90)), vec!["n/x".to_owned()]));
+    events.replace(Vec::new());
+    assert_eq!(deadline(), Some(later(270)));
+    claims.delete(termination(300));
+    assert_eq!(deadline(), None);
 }

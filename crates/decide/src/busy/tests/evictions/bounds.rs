@@ -180,3 +180,12 @@ fn late_busy_since_keeps_first_request_time() {
     );
     assert_eq!(case.held().deadline, after(6 * 3600));
 }
+
+#[test]
+fn deadline_of_the_node_bounds_hold() {
+    for (seconds, is_held) in [(90, true), (0, false)] {
+        let node = crate::busy::reconcile::NodeDrain::Terminating { deadline: after(seconds) };
+        let answer = Case::cached(Scene::busy_for(60).with(|scene| scene.node = node)).decision().answer;
+        assert_eq!(answer.held().map(|held| held.deadline), is_held.then_some(after(seconds)));
+    }
+}

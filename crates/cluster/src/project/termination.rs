@@ -1,0 +1,51 @@
+//! Projects the objects in which Karpenter announces when a node terminates. The node itself has only the usual taint.
+
+#[cfg(test)]
+mod tests;
+
+use jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt as _;
+use kube::api::DynamicObject;
+
+/// Selects the Events with which Karpenter's AWS provider reports a spot interruption (aws/karpenter-provider-aws
+/// `pkg/controllers/interruption/events`).
+pub const SPOT_EVENT_SELECTOR: &str = "reason=SpotInterrupted,involvedObject.kind=Node";
+
+/// The namespace of the Events about nodes.
+pub const NODE_EVENT_NAMESPACE: &str = "default";
+
+/// An AWS Spot instance terminates this long after its interruption notice.
+const SPOT_WARNING: SignedDuration = SignedDuration::from_mins(2);
+
+/// Karpenter sets this annotation when it deletes a NodeClaim with a `terminationGracePeriod`, or repairs its node
+/// (`pkg/controllers/nodeclaim/lifecycle/controller.go`).
+const TERMINATION_TIMESTAMP: &str = "karpenter.sh/nodeclaim-termination-timestamp";
+
+/// The time at which a node terminates, even if it still has pods.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Termination {
+    /// The name of the Event or NodeClaim.
+    pub name: Box<str>,
+    pub node: Box<str>,
+    pub at: Timestamp,
+}
+
+/// Projects an Event that [`SPOT_EVENT_SELECTOR`] selects.
+pub fn spot_event(event: &DynamicObject) -> Option<Termination> {
+    let first_seen = event.data["firstTimestamp"].as_str().and_then(|time| time.parse().ok());
+    let noticed_at: Timestamp = first_seen.or(event.creation_timestamp().map(|time| time.0))?;
+    Some(Termination {
+        name: event.name_any().into(),
+        node: event.data["involvedObject"]["name"].as_str()?.into(),
+        at: noticed_at.checked_add(SPOT_WARNING).ok()?,
+    })
+}
+
+/// Projects a NodeClaim. Returns `None` if it has no termination time.
+pub fn node_claim(claim: &DynamicObject) -> Option<Termination> {
+    Some(Termination {
+        at: claim.annotations().get(TERMINATION_TIMESTAMP)?.parse().ok()?,
+        name: claim.name_any().into(),
+        node: claim.data["status"]["nodeName"].as_str()?.into(),
+    })
+}

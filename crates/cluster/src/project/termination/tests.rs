@@ -1,0 +1,30 @@
+use serde_json::{Value, json};
+
+use super::*;
+
+fn time_of(project: fn(&DynamicObject) -> Option<Termination>, object: Value) -> Option<String> {
+    project(&serde_json::from_value(object).unwrap()).map(|it| format!("{} {}", it.node, it.at))
+}
+
+#[test]
+fn spot_instance_terminates_two_minutes_after_the_first_event() {
+    let table = [(json!("2026-01-01T10:00:00Z"), "n 2026-01-01T10:02:00Z"), (Value::Null, "n 2026-01-01T10:02:05Z")];
+    for (first, expected) in table {
+        let event = json!({"metadata": {"name": "e", "creationTimestamp": "2026-01-01T10:00:05Z"},
+            "firstTimestamp": first, "involvedObject": {"name": "n"}});
+        assert_eq!(time_of(spot_event, event).as_deref(), Some(expected));
+    }
+}
+
+#[test]
+fn node_claim_terminates_at_its_valid_timestamp() {
+    let table = [
+        (json!({TERMINATION_TIMESTAMP: "2026-01-01T11:00:00+01:00"}), Some("n 2026-01-01T10:00:00Z")),
+        (json!({TERMINATION_TIMESTAMP: "soon"}), None),
+        (json!({}), None),
+    ];
+    for (annotations, expected) in table {
+        let claim = json!({"metadata": {"name": "c", "annotations": annotations}, "status": {"nodeName": "n"}});
+        assert_eq!(time_of(node_claim, claim).as_deref(), expected);
+    }
+}

@@ -1,0 +1,99 @@
+//! Karpenter terminates a node that does not wait for its pods: after a spot interruption, or at the end of its
+//! `terminationGracePeriod`.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use belay_e2e::karpenter::{Consolidation, Karpenter, Pool, USER};
+use belay_e2e::world::{Namespace, PodInfo, test_on};
+use belay_e2e::{clock, evictions};
+use jiff::{SignedDuration, Timestamp};
+use serde_json::{Value, json};
+
+use crate::busy_support::{self, WORKING, wait_for_hints, worker};
+use crate::karpenter::scene::{NEVER, PATIENCE, cluster};
+use crate::support::{SOON, events_with, hold_of, protected_web};
+
+/// Starts a protected pod whose replacement takes longer than any test.
+async fn slow_pod(ns: &Namespace, grace_period: i64) -> anyhow::Result<PodInfo> {
+    let (_, pod) = protected_web(ns.web("web").grace(grace_period), "handover: Detach").await?;
+    ns.kubectl(["patch", "deployment", "web", "--patch", r#"{"spec":{"minReadySeconds":500}}"#]).ok().await?;
+    Ok(pod)
+}
+
+/// Deletes the only NodeClaim, and returns its name.
+async fn delete_node_claim(ns: &Namespace) -> anyhow::Result<String> {
+    let claim = ns.list("nodeclaims.karpenter.sh").await?.pop().context("no NodeClaim")?;
+    let name = claim["metadata"]["name"].as_str().context("no name")?;
+    ns.kubectl(["delete", "nodeclaim", name, "--wait=false"]).ok().await?;
+    Ok(name.to_owned())
+}
+
+async fn wait_for_deadline(ns: &Namespace, pod: &PodInfo, expected: Timestamp) -> anyhow::Result<()> {
+    ns.eventually(&format!("the hold ends at {expected}"), SOON, async || {
+        let hold = hold_of(ns, pod).await?;
+        let deadline = hold["status"]["deadline"].as_str().or(hold["spec"]["deadline"].as_str());
+        ensure!(deadline == Some(&expected.to_string()), "{hold}");
+        Ok(())
+    })
+    .await
+}
+
+fn with_karpenter(name: &str, values: &Value, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
+    let cluster = cluster();
+    test_on(&cluster, name, async |ns: &Namespace| {
+        let _karpenter = Karpenter::start(&cluster, &[]).await?;
+        cluster.install_belay(values.clone()).await?;
+        Pool::create(ns, Consolidation::WhenEmptyOrUnderutilized, NEVER).await?;
+        body(ns).await
+    });
+}
+
+/// The AWS provider emits the Event, and then deletes the NodeClaim.
+#[test]
+fn spot_interruption_ends_holds_and_hints_while_pods_still_have_their_grace_period() {
+    let values = json!({"busyHints": {"enabled": true, "rules": [busy_support::by_label("job", &json!({}))]}});
+    with_karpenter("spot", &values, async |ns: &Namespace| {
+        let pod = slow_pod(ns, 40).await?;
+        worker(ns, "worker", "job", "working").await?;
+        ensure!(ns.ready("worker", SOON).await?.node == pod.node, "the pods are on different nodes");
+        wait_for_hints(ns, "worker", WORKING, &[]).await?;
+        // Most of the two minutes have passed, which keeps the test short.
+        let noticed_at = Timestamp::from_second(clock::now().as_second() - 55)?;
+        let event = json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": "spot", "namespace": "default"},
+            "reason": "SpotInterrupted", "type": "Warning", "firstTimestamp": noticed_at,
+            "involvedObject": {"kind": "Node", "name": pod.node}});
+        ns.cluster().kubectl(["create", "-f", "-"]).stdin(&event.to_string()).ok().await?;
+        delete_node_claim(ns).await?;
+
+        wait_for_deadline(ns, &pod, noticed_at + SignedDuration::from_secs(120 - 40)).await?;
+        ns.eventually("both pods are evicted", PATIENCE, async || {
+            ensure!(ns.pods("").await?.iter().all(|other| other.node != pod.node), "a pod remains");
+            Ok(())
+        })
+        .await?;
+        events_with(ns, "worker", &["NodeTerminating"]).await?;
+        let attempts = evictions::attempts(ns)?;
+        let of_worker = attempts.iter().find(|it| it.user == USER && it.pod == "worker").context("no eviction")?;
+        let is_after_deadline = of_worker.answers[0].0 >= noticed_at + Duration::from_secs(90);
+        ensure!(is_after_deadline && of_worker.was_allowed() && of_worker.deleted.is_none(), "{of_worker:?}");
+        Ok(())
+    });
+}
+
+#[test]
+fn termination_timestamp_bounds_the_hold() {
+    with_karpenter("expiring", &json!({}), async |ns: &Namespace| {
+        let patch = r#"{"spec":{"template":{"spec":{"terminationGracePeriod":"5m"}}}}"#;
+        ns.kubectl(["patch", "nodepool", ns.name(), "--type=merge", "--patch", patch]).ok().await?;
+        let pod = slow_pod(ns, 45).await?;
+        let claim = delete_node_claim(ns).await?;
+        let terminates_at: Timestamp = ns
+            .eventually("the NodeClaim has a termination timestamp", SOON, async || {
+                let annotations = ns.get("nodeclaims.karpenter.sh", &claim).await?["metadata"]["annotations"].take();
+                Ok(annotations["karpenter.sh/nodeclaim-termination-timestamp"].as_str().context("none")?.parse()?)
+            })
+            .await?;
+        wait_for_deadline(ns, &pod, terminates_at - SignedDuration::from_secs(45)).await
+    });
+}
