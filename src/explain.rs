@@ -52,8 +52,9 @@ impl<'a> Explainer<'a> {
         namespace: &str,
         name: &str,
     ) -> anyhow::Result<workload::Report> {
-        let fetched = fetch::workload(self.client, &self.config, self.belay_namespace, namespace).await;
-        let report = workload::explain(&fetched, namespace, &kind.qualified(name), Clock::wall());
+        let qualified = kind.qualified(name);
+        let fetched = fetch::workload(self.client, &self.config, self.belay_namespace, namespace, &qualified).await;
+        let report = workload::explain(&fetched, namespace, &qualified, Clock::wall());
         report.with_context(|| match &fetched.hidden_by {
             Some(problem) => format!("cannot read the {} {namespace}/{name}: {problem}", kind.as_str()),
             None => format!("{} {namespace}/{name} not found", kind.as_str()),

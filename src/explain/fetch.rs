@@ -4,24 +4,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail};
-use belay_decide::busy::{BusyPod, Rule, StateInputs};
-use belay_decide::cost::cluster::Cluster;
-use belay_decide::removers::{PodBudget, controller_lookup_group};
-use belay_decide::view::hold::HoldView;
-use belay_decide::view::{GroupKind, ScalerKind};
-use jiff::Timestamp;
-use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Pod};
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::api::{DynamicObject, ListParams};
-use kube::core::{ApiResource, DeserializeGuard, GroupVersionKind};
-use kube::{Api, Client, Resource, ResourceExt as _};
-use serde::de::DeserializeOwned;
-
-use super::installation::Installation;
-use super::node::FetchedCluster;
-use crate::advice::with_advice;
-use crate::paging::list_paged;
 use belay_api::config::Config;
 use belay_api::{EvictionHold, HandoverPolicy};
 use belay_cluster::apply::scaled_object;
@@ -40,6 +22,26 @@ use belay_cluster::watch::discovery::{Resources, look_up};
 use belay_cluster::watch::subset::{
     AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
 };
+use belay_controllers::policies::quotas;
+use belay_decide::busy::{BusyPod, Rule, StateInputs};
+use belay_decide::cost::cluster::Cluster;
+use belay_decide::removers::{PodBudget, controller_lookup_group};
+use belay_decide::view::hold::HoldView;
+use belay_decide::view::{GroupKind, ScalerKind};
+use belay_simulate::builder::rejects_another_pod;
+use jiff::Timestamp;
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Pod};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::api::{DynamicObject, ListParams};
+use kube::core::{ApiResource, DeserializeGuard, GroupVersionKind};
+use kube::{Api, Client, Resource, ResourceExt as _};
+use serde::de::DeserializeOwned;
+
+use super::installation::Installation;
+use super::node::FetchedCluster;
+use crate::advice::with_advice;
+use crate::paging::list_paged;
 
 /// Label selector for the chart's objects. It does not depend on the name of the Helm release.
 const PART_OF_LABEL: &str = "app.kubernetes.io/part-of=belay";
@@ -109,6 +111,8 @@ pub(super) struct FetchedWorkloads {
     pub(super) index: Index,
     pub(super) pods: Vec<PodSubset>,
     pub(super) budgets: Vec<PodDisruptionBudget>,
+    /// Why a ResourceQuota would reject the replacement pod of the requested workload.
+    pub(super) quota_rejection: Option<String>,
     pub(super) installation: Installation,
     /// Labels of the namespace that have no effect.
     pub(super) warnings: Vec<String>,
@@ -124,6 +128,7 @@ pub(super) async fn workload(
     config: &Config,
     belay_namespace: &str,
     namespace: &str,
+    name: &str,
 ) -> FetchedWorkloads {
     let mut fetcher = Fetcher::new(client, namespace);
     let index = Index::new(Vec::new()).with_controller(WorkloadKey::for_controller(config, belay_namespace));
@@ -132,9 +137,13 @@ pub(super) async fn workload(
     let settings = fetcher.settings(config, belay_namespace).await;
     fetcher.load_controller(&index, WorkloadKey::for_controller(config, belay_namespace)).await;
     let budgets = fetcher.list("PodDisruptionBudgets").await;
+    let quota_rejection = fetcher.quota_rejection(&index, name).await.unwrap_or_else(|problem| {
+        fetcher.unread.push(format!("ResourceQuotas: {problem}"));
+        None
+    });
     let Fetcher { warnings, mut unread, .. } = fetcher;
     let installation = Installation::read(client, config, belay_namespace, (&index, namespace), &mut unread).await;
-    FetchedWorkloads { settings, index, pods, budgets, installation, warnings, hidden_by, unread }
+    FetchedWorkloads { settings, index, pods, budgets, quota_rejection, installation, warnings, hidden_by, unread }
 }
 
 /// Reads a pod and its related objects.
@@ -372,6 +381,18 @@ impl<'a> Fetcher<'a> {
             Err(error) => self.unread.push(format!("nodes: {}", describe(&error))),
         }
         (pods, holds)
+    }
+
+    async fn quota_rejection(&self, index: &Index, workload: &str) -> Result<Option<String>, String> {
+        let Some(pod) = index.quota_sample(&WorkloadKey::new(self.namespace, workload)) else { return Ok(None) };
+        let api = Api::namespaced_with(self.client.clone(), self.namespace, &quotas::resource());
+        let listed = list_paged(&api).await.map_err(|error| describe(&error))?;
+        let listed: Vec<_> = listed.iter().filter_map(quotas::project).collect();
+        if listed.is_empty() {
+            return Ok(None);
+        }
+        let spec = quotas::read_spec(self.client, self.namespace, &pod).await.map_err(|error| error.to_string())?;
+        Ok(rejects_another_pod(&listed, &spec))
     }
 
     async fn load_autoscalers(&mut self, index: &Index) {

@@ -113,7 +113,7 @@ fn report(fetched: &FetchedWorkloads, selected: &SelectedWorkload<'_>, holds: &[
             &as_policy(&deployment.namespace, protection),
             None,
             excluded,
-            &[selected.target(fetched.settings.rules.abandon_after, now)],
+            &[selected.target(fetched.quota_rejection.as_deref(), fetched.settings.rules.abandon_after, now)],
         );
         for outage in fetched.installation.outages() {
             outage.apply(&mut conditions);
@@ -228,7 +228,8 @@ fn eviction(fetched: &FetchedWorkloads, namespace: &str, name: &str, now: Timest
 
 impl HumanReadable for Report {
     fn write(&self, page: &mut Page) {
-        let details = format!(": {} replicas, {}", self.replicas, self.strategy);
+        let noun = if self.replicas == 1 { "replica" } else { "replicas" };
+        let details = format!(": {} {noun}, {}", self.replicas, self.strategy);
         page.heading(&format!("{} {}/{}", self.kind, self.namespace, self.name), &details);
         page.gap();
         match &self.protection {

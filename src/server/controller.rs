@@ -104,8 +104,7 @@ pub(crate) async fn run(
         config.holds_evictions().then(|| eviction_requests_controller(&watches, &shared, &rule_health, &resources));
     let requests = eviction_responder.as_ref().map(|responder| responder.evictions.clone());
     let probe = config.is_probe_enabled().then(|| probe_controller(&options, &config, &shared));
-    let own_deployment = WorkloadKey::for_controller(&config, &options.namespace);
-    let policies = policies::Controller::new(shared.clone(), own_deployment, probe.as_ref());
+    let policies = policy_controller(&options, &config, &watches, &shared, probe.as_ref());
     let certificates = certificates(&options, &config, &watches, (leadership, applier, Arc::clone(&metrics)));
     let certificates =
         certificates.map(|cert_controller| tasks.spawn("certificates", cert_controller.run(terminate.clone())));
@@ -176,6 +175,21 @@ fn busy_controller(
         pending_writes: PendingWrites::default(),
         state: busy::ControllerState::default(),
     }
+}
+
+/// Creates the controller that maintains the status of HandoverPolicies.
+fn policy_controller(
+    options: &Options,
+    config: &Config,
+    watches: &Watches,
+    shared: &Shared,
+    probe: Option<&probe::Controller>,
+) -> policies::Controller {
+    let quotas = policies::quotas::Quotas::new(shared.dirty.clone());
+    if config.eviction_hold.enabled {
+        quotas.watch(watches);
+    }
+    policies::Controller::new(shared.clone(), WorkloadKey::for_controller(config, &options.namespace), quotas, probe)
 }
 
 /// Creates the certificate controller. Returns `None` if cert-manager's cainjector manages the CA bundle, in which case

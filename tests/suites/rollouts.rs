@@ -97,3 +97,25 @@ fn autoscaled_rollout_surges_through_min_replicas() {
         Ok(())
     });
 }
+
+/// This is why Belay does not detach the pods of a Rollout. The disruption controller resolves a ReplicaSet to its
+/// Deployment, but not to its Rollout, so it adds up the replicas of both owners (`pkg/controller/disruption`).
+#[test]
+fn detaching_a_pod_would_exhaust_the_budget_of_a_rollout() {
+    with_rollout("detached", &canary(), async |ns| {
+        ns.kubectl(["create", "poddisruptionbudget", "web", "--selector=app=web", "--max-unavailable=1"]).ok().await?;
+        let uid = ns.get("rollout", "web").await?["metadata"]["uid"].take();
+        let owner = json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Rollout", "name": "web", "uid": uid, "controller": true});
+        let patch = json!({"metadata": {"ownerReferences": [owner]}}).to_string();
+        let pod = ns.pods("app=web").await?.remove(0);
+        ns.kubectl(["patch", "pod", &pod.name, "--type=merge", "--patch", &patch]).ok().await?;
+        ns.eventually("the budget denies the eviction although the replacement is ready", SOON, async || {
+            let status = ns.get("poddisruptionbudget", "web").await?["status"].take();
+            ensure!(status["currentHealthy"] == 3 && status["disruptionsAllowed"] == 0, "{status}");
+            Ok(())
+        })
+        .await?;
+        ns.kubectl(["annotate", "rollout/web", "belay.dev/handover=Detach"]).ok().await?;
+        condition(ns, "web", "Protected", "False", "RolloutNeedsScale").await
+    });
+}

@@ -9,20 +9,27 @@
 //!   a StatefulSet. Use `Auto`, `Restart`, `Scale`, `Detach` or `Off`. Protect a StatefulSet with a
 //!   PodDisruptionBudget.
 
-use std::collections::{BTreeMap, BTreeSet};
+pub mod quotas;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
 use belay_decide::action::{Event, Reference};
 use belay_decide::policy_status::{self, Condition, Outage, Reachability};
+use belay_objects::PodSpec;
+use belay_simulate::builder::rejects_another_pod;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition as ApiCondition, Time};
 use kube::Api;
 use kube::api::Patch;
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use self::quotas::Quotas;
 use super::{Shared, probe};
 use belay_api as api;
 use belay_cluster::apply::{ApplyError, belay_patch_params};
@@ -48,7 +55,13 @@ pub struct Controller {
     /// The Deployment that runs this process.
     own_deployment: WorkloadKey,
     reachability: watch::Receiver<Reachability>,
+    quotas: Quotas,
+    /// The specs of the sample pods in each namespace with a quota, so that each pod is read once.
+    samples: Mutex<HashMap<Box<str>, PodSpecs>>,
 }
+
+/// Pod specs by the pod's name.
+type PodSpecs = HashMap<Arc<str>, PodSpec>;
 
 /// A pending status update.
 struct Update {
@@ -60,10 +73,10 @@ struct Update {
 
 impl Controller {
     /// Creates the controller. `probe` is `None` if the self-probe is disabled.
-    pub fn new(shared: Shared, own_deployment: WorkloadKey, probe: Option<&probe::Controller>) -> Self {
+    pub fn new(shared: Shared, own_deployment: WorkloadKey, quotas: Quotas, probe: Option<&probe::Controller>) -> Self {
         let reachability =
             probe.map_or_else(|| watch::channel(Reachability::NoKnownOutage).1, |probe| probe.reachability.subscribe());
-        Self { shared, own_deployment, reachability }
+        Self { shared, own_deployment, reachability, quotas, samples: Mutex::default() }
     }
 
     /// Runs until `stop` is cancelled.
@@ -160,8 +173,40 @@ impl Controller {
         }
     }
 
+    /// Returns why a quota would reject the replacement pod, for each such workload that a policy selects.
+    async fn quota_rejections(&self, namespace: &str) -> Result<BTreeMap<WorkloadKey, String>, ApplyError> {
+        let (index, quotas) = (&self.shared.index, self.quotas.in_namespace(namespace));
+        let mut known = self.samples.lock().remove(namespace).unwrap_or_default();
+        let (mut rejections, mut samples) = (BTreeMap::new(), PodSpecs::new());
+        if quotas.is_empty() {
+            return Ok(rejections);
+        }
+        let selected = index.map_policies(namespace, &self.shared.settings.load().default_policy, |state| {
+            state.deployments.iter().map(|it| WorkloadKey::for_workload(it.deployment)).collect::<Vec<_>>()
+        });
+        for key in selected.into_iter().flatten().collect::<BTreeSet<_>>() {
+            let Some(name) = index.quota_sample(&key) else { continue };
+            let spec = match known.remove(&name) {
+                Some(spec) => spec,
+                None => quotas::read_spec(&self.shared.client, namespace, &name).await?,
+            };
+            rejections.extend(rejects_another_pod(&quotas, &spec).map(|why| (key, why)));
+            samples.insert(name, spec);
+        }
+        self.samples.lock().insert(namespace.into(), samples);
+        Ok(rejections)
+    }
+
     /// Updates the status of the policies in a namespace. Returns `false` if a write must be retried.
     async fn reconcile_namespace(&self, namespace: &str) -> bool {
+        let rejections = self.quota_rejections(namespace).await;
+        let mut succeeded = rejections.is_ok();
+        let rejections = rejections.unwrap_or_else(|error| {
+            if !error.is_benign() {
+                tracing::warn!(%error, "failed to check the quota for a replacement pod; retrying");
+            }
+            BTreeMap::new()
+        });
         let settings = self.shared.settings.load();
         let now = Clock::wall();
         let excluded = !settings.hold_enabled || self.shared.excludes(namespace);
@@ -171,9 +216,8 @@ impl Controller {
             let mut conditions = state.policy.status.iter().flat_map(|status| &status.conditions);
             let stored = conditions.find_map(|condition| Outage::from_stored(&condition.reason, &condition.message));
             let outage = stopped.clone().or_else(|| reachability.outage(stored));
-            status_update(state, excluded, outage.as_ref(), settings.rules.abandon_after, now)
+            status_update(state, &rejections, excluded, outage.as_ref(), settings.rules.abandon_after, now)
         });
-        let mut succeeded = true;
         for update in updates.into_iter().flatten() {
             if let Err(error) = self.write(namespace, &update).await {
                 match error {
@@ -206,6 +250,7 @@ impl Controller {
 /// Returns the policy's desired status if it differs from the current one.
 fn status_update(
     state: &PolicyState<'_>,
+    quota_rejections: &BTreeMap<WorkloadKey, String>,
     excluded: bool,
     outage: Option<&Outage>,
     abandon_after: SignedDuration,
@@ -216,7 +261,11 @@ fn status_update(
         Target::Invalid(problem) => Some(problem.as_str()),
         Target::Name(_) | Target::Labels(_) => None,
     };
-    let targets: Vec<_> = state.deployments.iter().map(|selected| selected.target(abandon_after, now)).collect();
+    let targets = state.deployments.iter().map(|selected| {
+        let rejection = quota_rejections.get(&WorkloadKey::for_workload(selected.deployment));
+        selected.target(rejection.map(String::as_str), abandon_after, now)
+    });
+    let targets: Vec<_> = targets.collect();
     let current_status = policy.status.clone().unwrap_or_default();
     let mut conditions = policy_status::conditions(&policy.view, invalid, excluded, &targets);
     if let Some(outage) = outage {

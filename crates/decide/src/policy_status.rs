@@ -28,6 +28,7 @@
 //! - `OptedOut` (`Protected`): The workload has the annotation `belay.dev/handover: Off`.
 //! - `GovernedByAnotherPolicy` (`Protected`): Another HandoverPolicy takes precedence. The message includes its name.
 //! - `NamespaceExcluded` (`Protected`): Belay never holds evictions in this namespace.
+//! - `QuotaExceeded` (`Protected`): A ResourceQuota has no room for the replacement pod. Raise the quota by one pod.
 //! - `Released` (`Protected`): A handover failed, so the pod can be evicted for the rest of this drain. The message
 //!   reports why.
 
@@ -37,9 +38,10 @@ use belay_core::wording::list_at_most;
 use jiff::SignedDuration;
 
 pub use self::outage::{Outage, Reachability};
+use crate::handover::Workload;
 use crate::policy::{self, Mode, PolicyView, Protection, Settings, Source, Trigger, Unsupported};
 use crate::view::hold::{HoldView, Outcome};
-use crate::view::{AutoscalerView, DeploymentView, Strategy};
+use crate::view::{AutoscalerView, DeploymentView, PodView, Strategy};
 
 /// Maximum number of Deployments that a message lists. The rest are counted.
 const MAX_LISTED: usize = 5;
@@ -65,6 +67,8 @@ pub struct Target<'a> {
     pub autoscaler: Option<&'a AutoscalerView>,
     /// A PersistentVolumeClaim of the Deployment's pods that only one node can mount.
     pub exclusive_claim: Option<&'a str>,
+    /// Why a ResourceQuota would reject another pod like the [`quota_sample`].
+    pub quota_rejection: Option<&'a str>,
     /// Holds whose pod still exists and whose drain has not ended.
     pub draining: Vec<&'a HoldView>,
     /// A drain ends after this long without an eviction request.
@@ -110,6 +114,17 @@ impl Target<'_> {
         let unavailable = self.deployment.strategy.max_unavailable_pods(replicas)?;
         (unavailable > 0).then(|| format!("{} ({} of {replicas})", self.deployment.name, unavailable.min(replicas)))
     }
+}
+
+/// Returns the pod whose quota a handover needs a second time. Returns `None` if a handover needs no extra pod, or if the
+/// workload has an extra pod now, whose quota is about to be freed.
+pub fn quota_sample<'a>(workload: &Workload<'a>) -> Option<&'a PodView> {
+    let pods = workload.pods.iter().filter(|pod| !pod.is_finished()).count();
+    let deployment = workload.deployment;
+    let is_surged = deployment.surge.is_some() || deployment.autoscaler_surge.is_some();
+    let has_extra_pod = is_surged || usize::try_from(deployment.replicas).is_ok_and(|replicas| pods > replicas);
+    let oldest = workload.active_pods().min_by_key(|pod| (pod.created_at, &pod.name));
+    oldest.filter(|_| deployment.strategy != Strategy::Recreate && !has_extra_pod)
 }
 
 /// Returns the conditions `TargetSupported`, `ZeroDowntimeUpdateStrategy` and `Protected`, in that order.
@@ -250,6 +265,10 @@ fn protected_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition
         }
         if let Err(unsupported) = target.supported(target.settings(policy)) {
             return false_condition(unsupported.reason(), format!("{}: {}", deployment.name, unsupported.advice()));
+        }
+        if let Some(why) = target.quota_rejection {
+            let message = format!("{}: no replacement pod can be created: {why}; raise the quota", deployment.name);
+            return false_condition("QuotaExceeded", message);
         }
         if let Some(hold) = target.draining.iter().find(|hold| hold.status.outcome.is_some_and(Outcome::is_failure)) {
             return false_condition(

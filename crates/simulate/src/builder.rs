@@ -47,6 +47,7 @@ use admission::Admission;
 use pod::PodEntry;
 use volumes::Storage;
 
+pub use admission::rejects_another_pod;
 pub(crate) use admission::{Quotas, Replacement, Replacements};
 pub(crate) use finish::Purpose;
 pub(crate) use fit_targets::{Target, Targets};

@@ -40,7 +40,7 @@ async fn outage_overrides_the_protected_condition() {
     ];
     for (responses, reason, held, expected) in table {
         let api = cluster(&[three_pods(), vec![policy("Scale")], responses].concat()).await;
-        let fetched = fetch::workload(&api.client, &config(), "belay-system", "ci").await;
+        let fetched = fetch::workload(&api.client, &config(), "belay-system", "ci", "web").await;
         let (json, text) = render(&workload::explain(&fetched, "ci", "web", Clock::wall()).unwrap());
         assert_eq!(json["conditions"][2]["reason"], reason, "{text}");
         assert_eq!(json["pods"][0]["eviction"]["held"], held, "{text}");

@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{Namespace, Workload};
-use futures::TryStreamExt as _;
-use k8s_openapi::api::apps::v1::Deployment;
-use kube::runtime::{WatchStreamExt as _, watcher};
+use belay_e2e::world::Namespace;
 use serde_json::json;
 
+use crate::detach::gitops::revert_drift;
 use crate::detach::stage::detach;
 use crate::handover::scene::{Scene, handed_over, only_node, web};
 use crate::handover::surge::PATIENCE;
@@ -73,21 +71,6 @@ fn eviction_with_a_shorter_grace_period() {
     });
 }
 
-/// Reverts changes to the replica count and the pod template for as long as it is polled, as a self-healing GitOps tool
-/// does.
-async fn revert_drift(ns: &Namespace, web: &Workload, replicas: i32) -> anyhow::Result<()> {
-    let changes = watcher(ns.api::<Deployment>(), watcher::Config::default()).default_backoff().applied_objects();
-    let mut changes = std::pin::pin!(changes);
-    while let Some(Deployment { spec, .. }) = changes.try_next().await? {
-        let annotations = spec.template.metadata.and_then(|meta| meta.annotations).unwrap_or_default();
-        if spec.replicas != Some(replicas) || annotations.contains_key("belay.dev/restart") {
-            let template = json!({"metadata": {"annotations": {"belay.dev/restart": null}}});
-            web.patch(json!({"spec": {"replicas": replicas, "template": template}})).await?;
-        }
-    }
-    Ok(())
-}
-
 async fn drain_while_reverting(ns: &Namespace, replicas: i32, is_visibly_managed: bool) -> anyhow::Result<()> {
     ns.nodes(1).await?;
     let mut web = web(ns, replicas).ready_after(Duration::from_secs(5));
@@ -96,9 +79,8 @@ async fn drain_while_reverting(ns: &Namespace, replicas: i32, is_visibly_managed
     }
     let scene = Scene::create(web, "handover: Auto").await?;
     ns.nodes(1).await?;
-    let web = Workload::named(ns, "web");
     tokio::select! {
-        result = revert_drift(ns, &web, replicas) => result.and(Err(anyhow::anyhow!("the watch ended"))),
+        result = revert_drift(ns, replicas as usize, Duration::ZERO) => result.and(Err(anyhow::anyhow!("the watch ended"))),
         result = ensure_detached_because(scene, if is_visibly_managed { "ManagedWorkload" } else { "Reverted" }, &[]) => result,
     }
 }

@@ -9,19 +9,26 @@ use serde_json::json;
 use crate::detach::stage::detach;
 use crate::handover::scene::{Scene, only_node, web};
 use crate::handover::surge::PATIENCE;
-use crate::support::{SOON, hold_of};
+use crate::support::{SOON, condition, hold_of, protected};
 
 #[test]
-fn full_quota_allows_the_eviction_with_a_warning() {
+fn full_quota_is_reported_beforehand_and_allows_the_eviction_with_a_warning() {
     detach("quota", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let scene = Scene::create(web(ns, 1), "handover: Detach").await?;
         ns.quota(1).await?;
+        condition(ns, "web", "Protected", "False", "QuotaExceeded").await?;
+        let explained =
+            ns.cluster().belay().await?.run(["explain", "deployment", &format!("{}/web", ns.name())]).await?;
+        let explained = explained.ok().await?;
+        ensure!(explained.contains("Protected: False (QuotaExceeded)"), "{explained}");
         let exit = ns.drain(&only_node(&scene.pods)?, &[]).await?.exit(PATIENCE).await?;
         let has_warning =
             exit.text().lines().any(|line| line.contains("handover failed") && line.contains("exceeded quota"));
         ensure!(exit.success() && has_warning, "{exit}");
-        Ok(())
+        scene.at_rest().await?;
+        ns.thaw().await?;
+        protected(ns, "web").await
     });
 }
 

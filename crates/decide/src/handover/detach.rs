@@ -62,6 +62,12 @@ pub(super) fn desired_pods(workload: &Workload<'_>, pod: &PodView) -> usize {
     workload.replica_set_of(pod).and_then(|set| set.replicas.try_into().ok()).unwrap_or(0)
 }
 
+/// Returns whether the API server rejects the pods that the ReplicaSet of `victim` lacks.
+pub(super) fn lacks_pods(workload: &Workload<'_>, victim: &PodView) -> bool {
+    workload.replica_set_of(victim).is_some_and(|set| set.failure.is_some())
+        && attached_pods(workload, victim).count() < desired_pods(workload, victim)
+}
+
 fn detached_since(pod: &PodView) -> Option<i64> {
     match pod.hold_mark? {
         HoldMark::Detached { since } => Some(since),

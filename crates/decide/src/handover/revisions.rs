@@ -85,7 +85,7 @@ pub(super) fn roll_back_if_stuck(
         return None;
     }
     // The old pod is about to terminate with its node, and a new node may be launching for the replacement.
-    if workload.node_removals.get(hold.spec.victim_node.as_str()).is_some_and(|removal| removal.until().is_some()) {
+    if workload.node_deadline(&hold.spec.victim_node).is_some_and(|until| until <= hold.spec.deadline) {
         return None;
     }
     let replacement = situation::most_advanced(

@@ -32,7 +32,8 @@ pub enum Unsupported {
     /// The Deployment's last rollout exceeded its progress deadline, so `handover: Restart` or `Scale` would wait for
     /// pods that do not start. Fix or undo the rollout, or set `handover: Auto`.
     RolloutFailed,
-    /// An Argo Rollout supports only `handover: Scale`. A restart would run all of its steps. Set `handover: Scale`.
+    /// An Argo Rollout supports only `handover: Scale`. A restart would run all of its steps, and a detached pod would
+    /// make its PodDisruptionBudget expect twice as many pods. Set `handover: Scale`.
     RolloutNeedsScale,
     /// The Argo Rollout is between two revisions, and could add the surge pod to either one. Promote the Rollout.
     RolloutInProgress,

@@ -12,6 +12,7 @@ fn target<'a>(deployment: &'a DeploymentView, protection: Option<&'a Protection>
         protection,
         autoscaler: None,
         exclusive_claim: None,
+        quota_rejection: None,
         draining: Vec::new(),
         abandon_after: SignedDuration::from_mins(6),
     }
@@ -153,6 +154,7 @@ fn scale_policy_status_describes_the_surge() {
         protection: Some(&by_this_policy),
         autoscaler,
         exclusive_claim: None,
+        quota_rejection: None,
         draining: Vec::new(),
         abandon_after: SignedDuration::from_mins(6),
     };
@@ -208,6 +210,7 @@ fn status_is_stable_while_autoscaler_changes_replicas() {
                 protection: Some(&by_this_policy),
                 autoscaler: Some(&autoscaler),
                 exclusive_claim: None,
+                quota_rejection: None,
                 draining: Vec::new(),
                 abandon_after: SignedDuration::from_mins(6),
             }],

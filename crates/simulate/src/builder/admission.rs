@@ -21,6 +21,7 @@ use belay_plan_types::ReasonDetail;
 use replacements::Templates;
 use usage::Usage;
 
+pub use quota::rejects_another_pod;
 pub(crate) use quota::{Creation, Quotas};
 pub(crate) use replacements::{Replacement, Replacements};
 

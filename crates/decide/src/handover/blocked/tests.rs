@@ -55,6 +55,7 @@ fn rejected_replacement_releases_the_pod_unless_a_terminating_pod_frees_the_quot
         scene.now = after(25);
         scene.settle();
         assert_eq!(outcomes(&scene), [expected]);
+        assert_eq!(scene.named("a").is_detached(), expected.is_none(), "a released pod is returned immediately");
     }
 }
 
@@ -87,6 +88,11 @@ fn last_pod_is_released_once_another_pod_is_available() {
 
 #[test]
 fn surge_ends_with_its_failed_hold_so_that_the_budget_allows_the_eviction() {
+    ensure_surge_ends(60, NO_HELP, Outcome::Failed);
+    ensure_surge_ends(600, Outlook { is_node_being_added: true, ..NO_HELP }, Outcome::Expired);
+}
+
+fn ensure_surge_ends(second: i64, outlook: Outlook, outcome: Outcome) {
     let written = |actions: Vec<Action>| {
         actions
             .into_iter()
@@ -99,8 +105,9 @@ fn surge_ends_with_its_failed_hold_so_that_the_budget_allows_the_eviction() {
     (surge_pod.node, surge_pod.unschedulable) = (None, true);
     scene.now = after(60);
     assert_eq!(scene.plan().needs_outlook.map(|query| query.surge_replicas), Some(1));
-    assert_eq!(written(scene.settle_with(None, Some(NO_HELP))), Some((Some(2), None)));
-    assert_eq!(outcomes(&scene), [Some(Outcome::Failed)]);
+    scene.now = after(second);
+    assert_eq!(written(scene.settle_with(None, Some(outlook))), Some((Some(2), None)));
+    assert_eq!(outcomes(&scene), [Some(outcome)]);
 }
 
 #[test]

@@ -280,12 +280,14 @@ impl Step<'_> {
         Vec::new()
     }
 
-    /// Returns whether pods remain, and all of them were released because waiting could not help.
+    /// Returns whether pods remain, and all of them were released because the surge pod cannot start.
     fn have_all_holds_failed(&self) -> bool {
         let HeldPods { open, released_uids, missing_holds, .. } = &self.victims;
+        let is_stuck = self.workload.active_pods().any(|pod| pod.node.is_none() && pod.unschedulable);
+        let is_failure = |outcome| outcome == Outcome::Failed || outcome == Outcome::Expired && is_stuck;
         let has_failed = |uid: &&str| {
             let mut holds = self.input.holds.iter().map(|(hold, _)| hold);
-            holds.any(|hold| hold.spec.victim_uid == *uid && hold.status.outcome == Some(Outcome::Failed))
+            holds.any(|hold| hold.spec.victim_uid == *uid && hold.status.outcome.is_some_and(is_failure))
         };
         open.is_empty() && missing_holds.is_empty() && !released_uids.is_empty() && released_uids.iter().all(has_failed)
     }

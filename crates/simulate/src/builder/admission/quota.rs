@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use belay_objects::quantity::format_amount;
-use belay_objects::{Quantity, ResourceQuota};
+use belay_objects::{PodSpec, Quantity, ResourceQuota};
 use belay_plan_types::Reason;
 
 use super::rejection;
@@ -89,6 +89,14 @@ impl Quotas {
             }
         }
     }
+}
+
+/// Returns why a namespace's quotas would reject another pod like this running one. Its claims are not counted.
+pub fn rejects_another_pod(quotas: &[ResourceQuota], running_pod: &PodSpec) -> Option<String> {
+    let mut usage = Usage::of_pod(running_pod);
+    // The pod can be older than the quota, and a LimitRange can provide the resources that it omits.
+    usage.unspecified.clear();
+    quotas.iter().find_map(|quota| violation(quota, &usage))
 }
 
 /// Returns why a quota rejects an object. A resource that the object does not use can be over its quota.
