@@ -58,6 +58,11 @@ impl Availability {
         self.history.lock().min_available.unwrap_or_default()
     }
 
+    /// Returns the pods that exist now.
+    pub fn pods(&self) -> Vec<PodInfo> {
+        self.history.lock().pods.values().cloned().collect()
+    }
+
     /// Returns the highest number of pods that existed at the same time, excluding terminating pods.
     pub fn max_non_terminating(&self) -> usize {
         self.history.lock().max_non_terminating

@@ -6,4 +6,5 @@ mod auto;
 mod blocked;
 mod drains;
 mod ends;
+pub(crate) mod gitops;
 pub(crate) mod stage;

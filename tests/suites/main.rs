@@ -8,6 +8,7 @@ mod busy_support;
 mod certificates;
 mod cost;
 mod detach;
+mod differential;
 mod e2e;
 mod execute;
 mod faults;

@@ -142,3 +142,9 @@ pub(crate) fn deletion_requested_at(pod: &Pod) -> Option<Timestamp> {
     let grace = SignedDuration::from_secs(pod.metadata.deletion_grace_period_seconds.unwrap_or_default());
     Some(pod.metadata.deletion_timestamp.as_ref()?.0 - grace)
 }
+
+/// Returns the number in an environment variable, if it is set.
+pub(crate) fn number_from_env(name: &str) -> anyhow::Result<Option<u64>> {
+    let parse = |text: String| text.parse::<u64>().with_context(|| format!("{name} must be a number, not {text:?}"));
+    std::env::var(name).ok().map(parse).transpose()
+}

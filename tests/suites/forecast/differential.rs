@@ -15,6 +15,7 @@ use self::totals::Totals;
 use super::generate::{HOSTNAME, Order, SPREAD, Scenario};
 use super::observe::{LiveCluster, Occurrence, Settled, app};
 use super::output::{Finding, Forecast, workload_name};
+use crate::support::number_from_env;
 
 /// Environment variable for the minimum number of drains.
 const DRAINS: &str = "BELAY_FORECAST_DRAINS";
@@ -51,11 +52,6 @@ fn forecasts_match_real_drains() {
         );
         Ok(())
     });
-}
-
-fn number_from_env(name: &str) -> anyhow::Result<Option<u64>> {
-    let parse = |text: String| text.parse::<u64>().with_context(|| format!("{name} must be a number, not {text:?}"));
-    std::env::var(name).ok().map(parse).transpose()
 }
 
 /// Returns the scenarios of the first seeds that have at least this many drains in total.

@@ -79,7 +79,7 @@ pub(crate) fn run(args: &ConformanceArgs) -> anyhow::Result<()> {
 
 impl Suite<'_> {
     async fn run_steps(&self, measurements: &mut Vec<Measurement>) -> anyhow::Result<()> {
-        let [without_belay, restart, scale] = [None, Some("Restart"), Some("Scale")]
+        let [without_belay, restart, scale, detach] = [None, Some("Restart"), Some("Scale"), Some("Detach")]
             .map(|handover| [false, true].map(|has_pre_stop| Case { handover, has_pre_stop }));
         let mut measure = async |cases: [Case; 2]| {
             for case in cases {
@@ -90,7 +90,7 @@ impl Suite<'_> {
         let version = self.client.apiserver_version().await?.git_version;
         self.log(&format!("Creating the Deployments on Kubernetes {version}."));
         self.tools.kubectl(&["create", "namespace", NAMESPACE]).ok().await?;
-        drain::create_workloads(self, [without_belay, restart, scale].as_flattened()).await?;
+        drain::create_workloads(self, [without_belay, restart, scale, detach].as_flattened()).await?;
         let original_workloads = release::workloads(self).await?;
 
         measure(without_belay).await?;
@@ -98,6 +98,7 @@ impl Suite<'_> {
         measure(restart).await?;
         release::upgrade(self).await?;
         measure(scale).await?;
+        measure(detach).await?;
         release::uninstall(self, &original_workloads).await
     }
 

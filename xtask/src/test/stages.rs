@@ -156,6 +156,8 @@ pub(super) static STAGES: &[Stage] = &[
     // Each certificate test waits out the two minutes in which a new CA must be trusted.
     suite("certificate-modes", Tier::Slow, &["certificates::"], [1, 2, 80]),
     suite("certificates", Tier::Extended, &["certificates::rotation::"], [1, 1, 40]),
+    // Most of its time is spent waiting for deadlines.
+    suite("differential", Tier::Extended, &["differential::"], [1, 1, 70]),
     suite("faults", Tier::Extended, &["faults::"], [2, 1, 30]),
     planning("execute", Tier::Extended, &["execute::"], [1, 4, 100]),
     suite("cost", Tier::Extended, &["cost::"], [2, 1, 50]),
