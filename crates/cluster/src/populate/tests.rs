@@ -213,6 +213,7 @@ async fn each_needed_kind_is_listed_exactly_once() {
     // If ScaledObjects are not served, readiness still waits for discovery to confirm that.
     const SCALED: (&str, &str) = ("scaledobject.keda.sh", "scaledobjects");
     const OBSTACLES: [&str; 2] = ["persistentvolumeclaims", "statefulsets"];
+    const TERMINATIONS: [&str; 2] = ["spot interruptions", "nodeclaim.karpenter.sh for node terminations"];
     const COSTS: &[&str] = &["poddisruptionbudgets", "nodeclaims", "nodepools"];
     const RANKED: &[&str] = &["pods", "nodes", "replicasets"];
     const BUSY: &[&str] = &["pods", "evictionholds"];
@@ -256,9 +257,16 @@ async fn each_needed_kind_is_listed_exactly_once() {
             let handover_only = [SCALED.0, "rollout.argoproj.io"].into_iter().chain(OBSTACLES).filter(|_| hands_over);
             let with_namespaces =
                 |name: &&'static str| [*name].into_iter().chain((*name == "evictionholds").then_some("namespaces"));
+            let with_terminations =
+                |name| [name].into_iter().chain(TERMINATIONS.into_iter().filter(move |_| name == "namespaces"));
             assert_eq!(
                 names(&holds),
-                needed.iter().flat_map(with_namespaces).chain(handover_only).collect::<Vec<_>>(),
+                needed
+                    .iter()
+                    .flat_map(with_namespaces)
+                    .flat_map(with_terminations)
+                    .chain(handover_only)
+                    .collect::<Vec<_>>(),
                 "{label}"
             );
             assert_eq!(names(&cost_health), if cost { RANKED } else { &[] }, "{label}");
@@ -272,6 +280,8 @@ async fn each_needed_kind_is_listed_exactly_once() {
             );
 
             let mut expected: Vec<_> = expected.iter().flat_map(with_namespaces).collect();
+            let terminations = [Some("events"), has_addons.then_some("nodeclaims")].into_iter().flatten();
+            expected.extend(terminations.filter(|_| !needed.is_empty()));
             expected.extend(OBSTACLES.into_iter().filter(|_| hands_over));
             expected.extend((hands_over && has_addons).then_some(SCALED.1));
             expected.extend(cost.then_some("replicationcontrollers"));

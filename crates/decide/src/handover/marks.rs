@@ -47,7 +47,13 @@ pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
 fn needs_mark(input: &Input<'_>, hold: &HoldView, plan: &Plan) -> bool {
     let (Some(workload), Some(protection)) = (input.workload, input.protection) else { return false };
     let would_add_node = evictors::recognize(&hold.spec.evictor).is_some_and(|known| known.provisions_for_held_pods);
-    let affects_spread = workload.deployment.template.spread.is_some() && protection.settings.mode != Mode::Detach;
+    // Detach marks a pod when it is its turn, which never comes if a rollout replaces the pod.
+    let is_outdated = workload
+        .newest()
+        .and_then(|set| set.template_hash.as_deref())
+        .is_some_and(|hash| hash != hold.spec.victim_hash);
+    let affects_spread =
+        workload.deployment.template.spread.is_some() && (protection.settings.mode != Mode::Detach || is_outdated);
     let marks_pod = |action: &Action| matches!(action, Action::MarkPod { pod, .. } if pod.uid == hold.spec.victim_uid);
     (hold.status.phase == Phase::Pending || hold.status.reason == SWITCHING)
         && (would_add_node || affects_spread)

@@ -15,10 +15,11 @@ const TEMPLATE: &str = include_str!("reasons.md.in");
 const CRATES: [&str; 2] = ["crates/decide", "crates/controllers"];
 
 /// The CamelCase string literals in [`CRATES`] that are not reasons, grouped by what they are.
-const OTHER_LITERALS: [&str; 6] = [
+const OTHER_LITERALS: [&str; 7] = [
     // Kinds and subresources.
     "ConsolidationPlan ConsolidationPlanStatus DaemonSet Deployment HandoverPolicyStatus HorizontalPodAutoscaler",
     "InstanceTypes Job Node NodeClaim NodePool Pod ReplicaSet ReplicationController Rollout ScaledObject StatefulSet",
+    "ResourceQuotas",
     // Values that Kubernetes and other tools define.
     "Canceled DeletionCandidateOfClusterAutoscaler False Interrupted NotIn Preempt PreemptionScheduled True",
     "DoesNotExist DrainInProgress MaintenancePlanned",

@@ -29,8 +29,9 @@ pub(super) fn end_surge(workload: &Workload<'_>, scale_target: &ScaleTarget<'_>,
     }
     // Scale down directly, because an autoscaler takes minutes to do so.
     let deployment = workload.deployment;
+    let has_original_minimum = !was_changed || scale_target.number == record.original;
     let is_own_autoscaler_surge =
-        scale_target.scaler_kind.is_autoscaler() && !was_changed && record.workload == deployment.uid;
+        scale_target.scaler_kind.is_autoscaler() && has_original_minimum && record.workload == deployment.uid;
     if is_own_autoscaler_surge && record.is_raised() && deployment.replicas == record.raised() {
         steps.push(Action::Scale {
             kind: deployment.kind,
