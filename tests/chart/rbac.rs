@@ -83,11 +83,13 @@ const CONTROLLER_NAMESPACE: &[&str] = &[
     "coordination.k8s.io/leases[belay-controller]: get update",
     "coordination.k8s.io/leases: create",
 ];
+const TERMINATION_READS: &str = "events, karpenter.sh/nodeclaims: list watch";
 const HOLD_READS: &[&str] = &[
     "pods, nodes, namespaces, apps/deployments, apps/replicasets: get list watch",
     "belay.dev/handoverpolicies, belay.dev/evictionholds: get list watch",
     "autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects: list watch",
     "argoproj.io/rollouts, apps/statefulsets, persistentvolumeclaims: list watch",
+    TERMINATION_READS,
 ];
 const HOLD_WEBHOOK_WRITES: &[&str] =
     &["belay.dev/evictionholds: create delete", "belay.dev/evictionholds/status: patch"];
@@ -96,7 +98,8 @@ const HOLD_CONTROLLER_WRITES: &[&str] = &[
     "apps/replicasets: delete",
     "pods: patch",
     "pods/eviction: create",
-    "events, policy/poddisruptionbudgets: list",
+    "policy/poddisruptionbudgets: list",
+    "resourcequotas: list watch",
     "belay.dev/evictionholds: create delete",
     "lifecycle.k8s.io/evictions: list watch",
     "lifecycle.k8s.io/evictions/status: patch",
@@ -115,7 +118,8 @@ const PROBE: &[&str] = &["pods/eviction[belay-canary]: create"];
 const OWN_REPLICA_SET: &[&str] = &["apps/replicasets: get"];
 const OWN_POD: &[&str] = &["pods: get"];
 
-const BUSY_READS: &[&str] = &["pods, namespaces: get list watch", "nodes, belay.dev/evictionholds: list watch"];
+const BUSY_READS: &[&str] =
+    &["pods, namespaces: get list watch", "nodes, belay.dev/evictionholds: list watch", TERMINATION_READS];
 const BUSY_WEBHOOK_WRITES: &[&str] = &["belay.dev/evictionholds: create"];
 const BUSY_CONTROLLER_WRITES: &[&str] = &[
     "pods: patch",

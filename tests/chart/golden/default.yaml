@@ -163,6 +163,13 @@ rules:
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get, list, watch]
+  # Karpenter announces when a node terminates in an Event or on its NodeClaim. It can be installed after Belay.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list, watch]
+  - apiGroups: [karpenter.sh]
+    resources: [nodeclaims]
+    verbs: [list, watch]
   # Eviction hold: the objects that determine whether an eviction is allowed.
   - apiGroups: [""]
     resources: [nodes]
@@ -208,10 +215,11 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-  # If a replacement pod is unschedulable: whether an autoscaler adds a node, and whether the held pod can be evicted.
+  # Reports in a policy's status that a quota has no room for the replacement pod.
   - apiGroups: [""]
-    resources: [events]
-    verbs: [list]
+    resources: [resourcequotas]
+    verbs: [list, watch]
+  # If a replacement pod is unschedulable, checks whether the held pod can be evicted.
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [list]
@@ -311,6 +319,13 @@ rules:
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get, list, watch]
+  # Karpenter announces when a node terminates in an Event or on its NodeClaim. It can be installed after Belay.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list, watch]
+  - apiGroups: [karpenter.sh]
+    resources: [nodeclaims]
+    verbs: [list, watch]
   # Eviction hold: the objects that determine whether an eviction is allowed.
   - apiGroups: [""]
     resources: [nodes]
