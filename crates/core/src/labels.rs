@@ -4,6 +4,9 @@ pub const HOSTNAME: &str = "kubernetes.io/hostname";
 
 pub const ZONE: &str = "topology.kubernetes.io/zone";
 
+/// The deprecated name of [`ZONE`].
+pub const LEGACY_ZONE: &str = "failure-domain.beta.kubernetes.io/zone";
+
 pub const INSTANCE_TYPE: &str = "node.kubernetes.io/instance-type";
 
 /// Purchase option of a Karpenter node: `on-demand`, `spot` or `reserved`.

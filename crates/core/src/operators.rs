@@ -33,9 +33,11 @@ pub struct Profile {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Requirement {
     None,
-    /// Another ready pod with the same controller.
+    /// A ready pod with the same controller on a schedulable node, and no such pod that runs without being ready.
     ReadyStandby,
-    /// A workload whose name contains this text.
+    /// The budget's pods on all other nodes are ready.
+    ReadyElsewhere,
+    /// A workload whose name contains this text, and [`Self::ReadyElsewhere`].
     Workload(&'static str),
 }
 
@@ -94,7 +96,7 @@ const ROOK: Profile = Profile {
     owns_budget: |budget| budget.name == "rook-ceph-osd" || budget.name.starts_with("rook-ceph-osd-"),
     node_pod_owner: None,
     spanning_budgets: Some("rook-ceph-"),
-    requirement: Requirement::None,
+    requirement: Requirement::ReadyElsewhere,
     reaction: "Rook allows the drain of one failure domain at a time, once Ceph is healthy",
     precondition: "Check that all Ceph placement groups are active+clean",
     fix: "Wait until all Ceph placement groups are active+clean, so that Rook allows the next disruption",
@@ -103,7 +105,11 @@ const ROOK: Profile = Profile {
 /// Source: strimzi/drain-cleaner `README.md`.
 const STRIMZI: Profile = Profile {
     name: "Strimzi",
-    owns_budget: |budget| budget.has_owner_in("kafka.strimzi.io") || budget.has_label("strimzi.io/cluster"),
+    // Drain Cleaner ignores the other components, such as Kafka Connect.
+    owns_budget: |budget| {
+        (budget.name.ends_with("-kafka") || budget.name.ends_with("-zookeeper"))
+            && (budget.has_owner_in("kafka.strimzi.io") || budget.has_label("strimzi.io/cluster"))
+    },
     node_pod_owner: None,
     spanning_budgets: None,
     requirement: Requirement::Workload("drain-cleaner"),

@@ -55,9 +55,9 @@ pub use node::{Node, NodeInfo, NodeSpec, NodeStatus, Resources, Taint};
 pub use object::{Kind, Object};
 pub use options::{Options, Preferences};
 pub use pod::{
-    Claim, ClaimStatus, Container, ContainerResources, ContainerStatus, EmptyDir, EphemeralVolume, ExtendedClaimStatus,
-    Gate, Hook, HostPath, Lifecycle, POD_CONDITIONS, Pod, PodCondition, PodSpec, PodStatus, Port, PvcVolumeSource,
-    RestartRule, Toleration, Volume,
+    Claim, ClaimStatus, Container, ContainerResources, ContainerState, ContainerStatus, EmptyDir, EphemeralVolume,
+    ExtendedClaimStatus, Gate, Hook, HostPath, Lifecycle, POD_CONDITIONS, Pod, PodCondition, PodSpec, PodStatus, Port,
+    PvcVolumeSource, RestartRule, Running, SecurityContext, SecurityLevel, Toleration, Volume,
 };
 pub use pod_affinity::{
     Affinity, Expression, LabelSelector, NodeAffinity, NodeSelector, NodeTerm, PodAffinity, PodTerm, PreferredNodeTerm,

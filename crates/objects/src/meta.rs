@@ -6,6 +6,8 @@ use std::fmt;
 use belay_core::annotations::{DELETION_COST, MIRROR, SAFE_TO_EVICT, SCALE_DOWN_DISABLED};
 use belay_core::drainability::{DAEMON_SET_POD, SAFE_LOCAL_VOLUMES};
 use belay_core::eviction::{Controller, OwnerRef};
+use belay_core::labels::{LEGACY_ZONE, ZONE};
+use belay_core::managers::{self, Manager};
 use belay_core::{node_group, node_pool};
 use jiff::Timestamp;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
@@ -39,6 +41,8 @@ pub struct Meta {
     pub deletion_timestamp: Option<Timestamp>,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub owner_references: Vec<Owner>,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub finalizers: Vec<String>,
 }
 
 impl Meta {
@@ -54,6 +58,18 @@ impl Meta {
     pub fn pool_name(&self) -> Option<&str> {
         let node_pool = self.label(node_pool::KARPENTER).filter(|name| !name.is_empty());
         node_pool.or_else(|| node_group::name(|key| self.label(key).or_else(|| self.annotation(key))))
+    }
+
+    /// Returns a node's zone.
+    pub fn zone(&self) -> Option<&str> {
+        self.label(ZONE).or_else(|| self.label(LEGACY_ZONE))
+    }
+
+    /// Returns who owns the definition of a workload or a PodDisruptionBudget.
+    pub fn manager(&self) -> Option<Manager> {
+        let controller = self.owner_references.iter().find(|owner| owner.controller).or(self.owner_references.first());
+        let controller = controller.map(|owner| (owner.kind.as_str(), owner.name.as_str()));
+        Manager::find(&self.namespace, |key| self.annotation(key).or_else(|| self.label(key)), controller)
     }
 
     /// Returns the kind of controller that creates a pod.
@@ -86,7 +102,9 @@ pub struct Owner {
 pub struct Annotations(pub BTreeMap<String, String>);
 
 impl Annotations {
-    pub const RETAINED_KEYS: [&str; 22] = [
+    pub const RETAINED_KEYS: [&str; 24] = [
+        managers::ARGO_CD_TRACKING_ID,
+        managers::HELM_RELEASE_NAME,
         belay_core::annotations::REPLACEMENT_FINISHED,
         "karpenter.sh/do-not-disrupt",
         "karpenter.sh/disruption-cost",

@@ -1,6 +1,7 @@
 //! Pods.
 
 mod full_container;
+mod security;
 
 use std::collections::BTreeMap;
 
@@ -11,6 +12,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use self::full_container::FullContainer;
+pub use self::security::{SecurityContext, SecurityLevel};
 use super::{Affinity, Meta, Resources, SpreadConstraint, allows_preemption, is_default, or_default};
 
 /// The pod conditions that are read. Their transition times do not affect a plan.
@@ -97,6 +99,15 @@ pub struct PodSpec {
     /// Puts the pod in the `Terminating` scope of ResourceQuotas.
     #[serde(default, skip_serializing_if = "is_default")]
     pub active_deadline_seconds: Option<i64>,
+    /// Empty means `Always`.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "restarts_always")]
+    pub restart_policy: String,
+    #[serde(default, rename = "hostPID", deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub host_pid: bool,
+    #[serde(default, rename = "hostIPC", deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub host_ipc: bool,
+    #[serde(default, deserialize_with = "security::unless_empty", skip_serializing_if = "is_default")]
+    pub security_context: Option<Box<SecurityContext>>,
 }
 
 impl PodSpec {
@@ -109,6 +120,15 @@ impl PodSpec {
     pub fn may_preempt(&self) -> bool {
         allows_preemption(&self.preemption_policy)
     }
+
+    /// Returns whether the pod runs a task that ends.
+    pub fn runs_to_completion(&self) -> bool {
+        !restarts_always(&self.restart_policy)
+    }
+}
+
+fn restarts_always(policy: &str) -> bool {
+    matches!(policy, "" | "Always")
 }
 
 fn is_default_scheduler(name: &str) -> bool {
@@ -136,6 +156,8 @@ pub struct Container {
     pub args: Vec<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub lifecycle: Lifecycle,
+    #[serde(skip_serializing_if = "is_default")]
+    pub security_context: Option<Box<SecurityContext>>,
 }
 
 /// `lifecycle` of a container.
@@ -293,9 +315,9 @@ pub struct PodStatus {
     /// The node that the pod is about to be bound to, or on which other pods are being preempted for it.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub nominated_node_name: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "container_statuses", skip_serializing_if = "is_default")]
     pub container_statuses: Vec<ContainerStatus>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "container_statuses", skip_serializing_if = "is_default")]
     pub init_container_statuses: Vec<ContainerStatus>,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub resource_claim_statuses: Vec<ClaimStatus>,
@@ -307,6 +329,14 @@ pub struct PodStatus {
     /// The pod-level resources that are in effect.
     #[serde(default, skip_serializing_if = "is_default")]
     pub resources: Option<ContainerResources>,
+}
+
+impl PodStatus {
+    /// Returns when the pod started, or when one of its containers was last restarted.
+    pub fn last_start_time(&self) -> Option<Timestamp> {
+        let statuses = self.container_statuses.iter().chain(&self.init_container_statuses);
+        statuses.filter_map(|status| status.state.running.started_at).max().or(self.start_time)
+    }
 }
 
 /// One of a pod's `status.conditions`.
@@ -342,7 +372,16 @@ fn conditions<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<PodCondi
     Ok(conditions)
 }
 
-/// The resources allocated to a container. They differ from its requests during an in-place resize.
+/// Deserializes the statuses of containers, and retains the start time only of those that were restarted.
+fn container_statuses<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<ContainerStatus>, D::Error> {
+    let mut statuses: Vec<ContainerStatus> = or_default(deserializer)?;
+    for status in statuses.iter_mut().filter(|status| status.restart_count == 0) {
+        status.state = ContainerState::default();
+    }
+    Ok(statuses)
+}
+
+/// The status of a container. Its resources differ from its requests during an in-place resize.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ContainerStatus {
@@ -351,4 +390,23 @@ pub struct ContainerStatus {
     pub allocated_resources: Option<Resources>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub resources: Option<ContainerResources>,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub restart_count: i32,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub state: ContainerState,
+}
+
+/// `state` of a container.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContainerState {
+    #[serde(default, deserialize_with = "or_default")]
+    pub running: Running,
+}
+
+/// `state.running` of a container.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Running {
+    #[serde(default)]
+    pub started_at: Option<Timestamp>,
 }

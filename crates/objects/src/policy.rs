@@ -19,6 +19,11 @@ pub struct PodDisruptionBudget {
 }
 
 impl PodDisruptionBudget {
+    /// Returns whether the disruption controller reports that it cannot count the budget's pods.
+    pub fn has_failed_to_sync(&self) -> bool {
+        self.status.conditions.iter().any(|condition| condition.reason == "SyncFailed")
+    }
+
     /// Returns the operator that opens the budget during a drain.
     pub fn operator(&self) -> Option<Operator> {
         let selected = self.spec.selector.iter().flat_map(|selector| selector.match_labels.keys());

@@ -210,6 +210,9 @@ pub struct CsiDriver {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CsiDriverSpec {
+    /// Whether the driver's volumes are attached to nodes. `None` means true.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub attach_required: Option<bool>,
     /// If true, the driver's volumes can only be used on nodes that run the driver.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub prevent_pod_scheduling_if_missing: bool,

@@ -57,6 +57,9 @@ pub struct ForecastHeader {
     /// The pods whose eviction a busy rule holds. `None` if no busy rules were evaluated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub busy_pods: Option<Vec<BusyVerdict>>,
+    /// Whether the snapshot's pods have their security contexts. Version 0.2.0 omits them.
+    #[serde(default)]
+    pub has_security_contexts: bool,
 }
 
 /// A pod whose eviction a busy rule holds.

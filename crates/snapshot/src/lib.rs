@@ -70,6 +70,8 @@ pub use self::warnings::InputWarning;
 /// Everything that was read about a cluster, except its objects.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct InputInfo {
+    /// Describes the cluster or the files for the user. Empty unless the caller sets it.
+    pub name: String,
     /// The header of the newest snapshot in the input, if any.
     pub header: Option<Header>,
     /// Belay's own configurations.
@@ -194,7 +196,15 @@ impl Cluster {
             ..
         } = collector;
         input_warnings.extend(findings.into_warnings());
-        let info = InputInfo { header, configurations, kinds, conflict, input_warnings, autoscaler_status };
+        let info = InputInfo {
+            name: String::new(),
+            header,
+            configurations,
+            kinds,
+            conflict,
+            input_warnings,
+            autoscaler_status,
+        };
         Self { info, related, objects: store }
     }
 

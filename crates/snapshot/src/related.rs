@@ -23,6 +23,8 @@ pub struct Related {
     pub header: ForecastHeader,
     /// Whether the input includes a snapshot that was written without related objects and `preStop` hooks.
     pub has_old_snapshot: bool,
+    /// Whether the input includes a snapshot that was written without security contexts.
+    pub lacks_security_contexts: bool,
     /// Whether the related objects were requested. Otherwise they are ignored like any unknown kind.
     pub(crate) is_enabled: bool,
     pub(crate) store: Store<RelatedKind>,
@@ -57,7 +59,8 @@ impl Related {
             return;
         }
         self.has_old_snapshot |= header.is_none();
-        let ForecastHeader { read, unread, busy_pods } = header.unwrap_or_default();
+        let ForecastHeader { read, unread, busy_pods, has_security_contexts } = header.unwrap_or_default();
+        self.lacks_security_contexts |= !has_security_contexts;
         let merged = &mut self.header;
         merged.read.extend(read);
         // The last snapshot wins, so that repeating a header cannot grow the lists.
@@ -67,7 +70,8 @@ impl Related {
 
     /// Returns the `forecast` field for a new snapshot, or `None` if that snapshot will lack what a forecast needs.
     pub(crate) fn snapshot_header(&self) -> Option<ForecastHeader> {
-        (self.is_enabled && !self.has_old_snapshot).then(|| self.header.clone())
+        (self.is_enabled && !self.has_old_snapshot)
+            .then(|| ForecastHeader { has_security_contexts: !self.lacks_security_contexts, ..self.header.clone() })
     }
 }
 

@@ -54,7 +54,7 @@ pub async fn read_with_related(
     let params = ListParams::default();
     let requests = RelatedKind::ALL.iter().map(|kind| list_kind(client, kind.group(), kind.name(), &params, progress));
     let results = join_all(requests).await;
-    let mut forecast = ForecastHeader::default();
+    let mut forecast = ForecastHeader { has_security_contexts: true, ..ForecastHeader::default() };
     for (kind, result) in RelatedKind::ALL.into_iter().zip(results) {
         let kind = kind.name().to_owned();
         match result.and_then(|list| lists.add(list).map_err(invalid_response)) {

@@ -199,24 +199,19 @@ fn one_of_each(request: &RecordedRequest) -> Reply {
     list(&[objects])
 }
 
+/// The kinds that are listed for eviction holds.
+const ALL: &[&str] =
+    &["pods", "nodes", "replicasets", "deployments", "evictionholds", "handoverpolicies", "horizontalpodautoscalers"];
+// If ScaledObjects are not served, readiness still waits for discovery to confirm that.
+const SCALED: (&str, &str) = ("scaledobject.keda.sh", "scaledobjects");
+const OBSTACLES: [&str; 2] = ["persistentvolumeclaims", "statefulsets"];
+const TERMINATIONS: [&str; 2] = ["spot interruptions", "nodeclaim.karpenter.sh for node terminations"];
+const COSTS: &[&str] = &["poddisruptionbudgets", "nodeclaims", "nodepools"];
+const RANKED: &[&str] = &["pods", "nodes", "replicasets"];
+const BUSY: &[&str] = &["pods", "evictionholds"];
+
 #[tokio::test]
 async fn each_needed_kind_is_listed_exactly_once() {
-    const ALL: &[&str] = &[
-        "pods",
-        "nodes",
-        "replicasets",
-        "deployments",
-        "evictionholds",
-        "handoverpolicies",
-        "horizontalpodautoscalers",
-    ];
-    // If ScaledObjects are not served, readiness still waits for discovery to confirm that.
-    const SCALED: (&str, &str) = ("scaledobject.keda.sh", "scaledobjects");
-    const OBSTACLES: [&str; 2] = ["persistentvolumeclaims", "statefulsets"];
-    const TERMINATIONS: [&str; 2] = ["spot interruptions", "nodeclaim.karpenter.sh for node terminations"];
-    const COSTS: &[&str] = &["poddisruptionbudgets", "nodeclaims", "nodepools"];
-    const RANKED: &[&str] = &["pods", "nodes", "replicasets"];
-    const BUSY: &[&str] = &["pods", "evictionholds"];
     // Columns: [eviction hold, busy hints, deletion costs], the listed kinds, and the kinds that decisions wait for.
     let table: [([bool; 3], &[&str], &[&str]); 8] = [
         // The webhook still responds and becomes ready.

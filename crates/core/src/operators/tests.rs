@@ -13,6 +13,7 @@ fn operator_is_recognized_from_its_budget() {
         ("rook-ceph-osd-zone-a", "app", Some(Operator::Rook)),
         ("rook-ceph-mon-pdb", "app", None),
         ("events-kafka", "strimzi.io/cluster", Some(Operator::Strimzi)),
+        ("events-connect", "strimzi.io/cluster", None),
     ];
     for (name, label, expected) in cases {
         let budget = BudgetIdentity { name, label_keys: vec![label], owner_api_versions: Vec::new() };

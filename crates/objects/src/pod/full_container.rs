@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{Container, ContainerResources, Lifecycle, Port, RestartRule};
+use super::{Container, ContainerResources, Lifecycle, Port, RestartRule, SecurityContext};
 use crate::autoscaler_flags::{CommandLine, EnvFlag};
 use crate::or_default;
 
@@ -29,6 +29,8 @@ pub(super) struct FullContainer {
     env: Vec<Option<EnvFlag>>,
     #[serde(default, deserialize_with = "or_default")]
     lifecycle: Lifecycle,
+    #[serde(default, deserialize_with = "super::security::unless_empty")]
+    security_context: Option<Box<SecurityContext>>,
 }
 
 impl From<FullContainer> for Container {
@@ -41,7 +43,16 @@ impl From<FullContainer> for Container {
             env: &full.env,
         };
         let (image, args) = command_line.autoscaler().unwrap_or_default();
-        let FullContainer { name, resources, ports, restart_policy, restart_policy_rules, lifecycle, .. } = full;
-        Self { name, resources, ports, restart_policy, restart_policy_rules, image, args, lifecycle }
+        let FullContainer {
+            name,
+            resources,
+            ports,
+            restart_policy,
+            restart_policy_rules,
+            lifecycle,
+            security_context,
+            ..
+        } = full;
+        Self { name, resources, ports, restart_policy, restart_policy_rules, image, args, lifecycle, security_context }
     }
 }

@@ -13,6 +13,7 @@ use super::{Rename, autoscaler, quota};
 const KEYWORD_FIELDS: &[&str] = &[
     "accessModes",
     "action",
+    "add",
     "attacher",
     "capacity",
     "consolidateAfter",
@@ -21,6 +22,7 @@ const KEYWORD_FIELDS: &[&str] = &[
     "declaredFeatures",
     "deletionTimestamp",
     "driver",
+    "drop",
     "duration",
     "effect",
     "image",
@@ -48,6 +50,7 @@ const KEYWORD_FIELDS: &[&str] = &[
     "scopeName",
     "scopes",
     "startTime",
+    "startedAt",
     "status",
     "terminationGracePeriod",
     "type",
@@ -58,9 +61,16 @@ const KEYWORD_FIELDS: &[&str] = &[
     "group",
 ];
 
-/// Fields that contain keys of labels, taints or scheduling gates.
-const KEY_FIELDS: [&str; 6] =
-    ["key", "topologyKey", "matchLabelKeys", "mismatchLabelKeys", "schedulingGates", "extendedResourceName"];
+/// Fields that contain finalizers, or keys of labels, taints or scheduling gates.
+const KEY_FIELDS: [&str; 7] = [
+    "finalizers",
+    "key",
+    "topologyKey",
+    "matchLabelKeys",
+    "mismatchLabelKeys",
+    "schedulingGates",
+    "extendedResourceName",
+];
 
 /// Fields that are maps of labels or annotations.
 const LABEL_FIELDS: [&str; 4] = ["annotations", "labels", "matchLabels", "nodeSelector"];
@@ -104,7 +114,7 @@ const DEVICE_CLASS_PREFIX: &str = "deviceclass.resource.kubernetes.io/";
 const SYSTEM_PRIORITIES: [&str; 2] = ["system-cluster-critical", "system-node-critical"];
 
 /// Domains of public projects, whose keys are not sensitive.
-const PUBLIC_DOMAINS: [&str; 32] = [
+const PUBLIC_DOMAINS: [&str; 34] = [
     "amazon.com",
     "amazonaws.com",
     "amd.com",
@@ -117,9 +127,11 @@ const PUBLIC_DOMAINS: [&str; 32] = [
     "cilium.io",
     "digitalocean.com",
     "eksctl.io",
+    "fluxcd.io",
     "gardener.cloud",
     "gke.io",
     "google.com",
+    "helm.sh",
     "intel.com",
     "istio.io",
     "k8s.aws",
@@ -143,8 +155,13 @@ const PUBLIC_DOMAINS: [&str; 32] = [
 const DOTTED_KEY_PREFIXES: [&str; 4] =
     ["attachable-volumes-", "hugepages-", "metadata.name", Annotations::TEMPLATE_GENERATION];
 
-/// Labels whose values show that a node is a control plane node, a virtual node or in an AKS system pool.
-const ROLE_LABELS: [(&str, &str); 5] = [
+/// Labels whose values show that a node is a control plane node, a virtual node or in an AKS system pool, and
+/// what a workload is or who manages it.
+const ROLE_LABELS: [(&str, &str); 9] = [
+    ("addonmanager.kubernetes.io/mode", "Reconcile"),
+    ("app.kubernetes.io/managed-by", "Helm"),
+    ("app.kubernetes.io/part-of", "belay"),
+    ("k8s-app", "kube-dns"),
     ("eks.amazonaws.com/compute-type", "fargate"),
     ("kubernetes.azure.com/mode", "system"),
     ("kubernetes.azure.com/mode", "System"),
@@ -154,7 +171,7 @@ const ROLE_LABELS: [(&str, &str); 5] = [
 
 /// Key prefixes of labels and annotations that describe a node or volume: zones, instance types, architectures, prices
 /// and feature flags. Their values are preserved.
-const PROPERTY_PREFIXES: [&str; 27] = [
+const PROPERTY_PREFIXES: [&str; 28] = [
     "beta.kubernetes.io/",
     "cloud.google.com/gke-provisioning",
     "cloud.google.com/gke-spot",
@@ -181,6 +198,7 @@ const PROPERTY_PREFIXES: [&str; 27] = [
     "node.kubernetes.io/instance-type",
     "node.kubernetes.io/windows-build",
     "nvidia.com/",
+    "pod-security.kubernetes.io/",
     "pv.kubernetes.io/",
 ];
 

@@ -10,13 +10,23 @@ use crate::related_kind::RelatedKind;
 use crate::store::{Entry, Store};
 
 /// Fields of related objects whose values are keywords or numbers.
-const KEYWORD_FIELDS: [&str; 7] =
-    ["failurePolicy", "handover", "maxSurge", "observedGeneration", "onFailure", "podManagementPolicy", "trigger"];
+const KEYWORD_FIELDS: [&str; 10] = [
+    "externalTrafficPolicy",
+    "failurePolicy",
+    "handover",
+    "maxSurge",
+    "observedGeneration",
+    "onBlocked",
+    "onFailure",
+    "podManagementPolicy",
+    "rules",
+    "trigger",
+];
 
 /// The JSON pointer to the annotation `belay.dev/handover`.
 const OPT_IN: &str = "/metadata/annotations/belay.dev~1handover";
 
-const OPT_IN_VALUES: [&str; 4] = ["Auto", "Off", "Restart", "Scale"];
+const OPT_IN_VALUES: [&str; 5] = ["Auto", "Detach", "Off", "Restart", "Scale"];
 
 /// The domain of Belay's webhooks, whose names show that Belay is installed.
 const BELAY_DOMAIN: &str = ".belay.dev";
@@ -41,7 +51,7 @@ pub(super) fn renamed(related: &Related, names: &mut dyn Rename) -> Result<Relat
             *name = names.name(name);
         }
     }
-    Ok(Related { header, store, has_old_snapshot: related.has_old_snapshot, is_enabled: related.is_enabled })
+    Ok(Related { header, store, ..*related })
 }
 
 fn rename(kind: RelatedKind, object: &mut Value, names: &mut dyn Rename) {

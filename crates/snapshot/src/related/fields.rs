@@ -3,7 +3,9 @@
 //! A path passes through lists, and retains everything below its last key. A path that ends with a dot retains only the
 //! presence of an object.
 
-use serde_json::Value;
+use belay_objects::PodSpec;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
 
 use crate::related_kind::RelatedKind;
 
@@ -17,9 +19,21 @@ const OWNERS: &[&str] = &[
     "metadata.ownerReferences.controller",
 ];
 
+/// With [`OWNERS`], the fields that show who manages a workload.
+const MANAGER: &[&str] = &[
+    "metadata.labels",
+    "metadata.annotations.argocd.argoproj.io/tracking-id",
+    "metadata.annotations.configmanagement.gke.io/managed",
+    "metadata.annotations.meta.helm.sh/release-name",
+];
+
+const CONDITIONS: &[&str] = &["status.conditions.type", "status.conditions.status", "status.conditions.reason"];
+
+/// The fields of a StatefulSet that decide from which template a pod is recreated.
+const UPDATE: &[&str] = &["spec.template.spec", "spec.updateStrategy.rollingUpdate.partition", "status.updateRevision"];
+
 /// The fields of Deployments, Rollouts and ReplicaSets that identify a revision.
 const REVISION: &[&str] = &[
-    "metadata.labels",
     "metadata.annotations.deployment.kubernetes.io/revision",
     "metadata.annotations.rollout.argoproj.io/revision",
     "spec.template.metadata.annotations.belay.dev/restart",
@@ -32,6 +46,7 @@ const HANDOVER: &[&str] = &[
     "metadata.generation",
     "metadata.annotations.belay.dev/handover",
     "spec.paused",
+    "spec.progressDeadlineSeconds",
     "spec.selector",
     "spec.strategy.type",
     "spec.strategy.rollingUpdate.maxSurge",
@@ -45,7 +60,9 @@ const HANDOVER: &[&str] = &[
     "spec.template.spec.nodeName",
     "spec.template.spec.nodeSelector",
     "spec.template.spec.readinessGates.",
+    "spec.template.spec.terminationGracePeriodSeconds",
     "spec.template.spec.tolerations",
+    "spec.template.spec.topologySpreadConstraints",
     "spec.template.spec.volumes.persistentVolumeClaim.claimName",
     "status.observedGeneration",
     "status.replicas",
@@ -67,12 +84,14 @@ const AUTOSCALER: &[&str] = &[
     "spec.maxReplicaCount",
 ];
 
-const SERVICE: &[&str] = &["spec.selector"];
+const SERVICE: &[&str] = &["spec.selector", "spec.type", "spec.externalTrafficPolicy"];
 
 const WEBHOOKS: &[&str] = &[
     "webhooks.name",
     "webhooks.failurePolicy",
     "webhooks.namespaceSelector",
+    "webhooks.objectSelector",
+    "webhooks.rules",
     "webhooks.matchConditions.",
     "webhooks.clientConfig.service.namespace",
     "webhooks.clientConfig.service.name",
@@ -86,6 +105,8 @@ const POLICY: &[&str] = &[
     "spec.trigger",
     "spec.surgeReplicas",
     "spec.readinessDeadlineSeconds",
+    "spec.maxDetachedPods",
+    "spec.onBlocked",
     "spec.onFailure",
     "spec.ignoreEvictors",
 ];
@@ -93,18 +114,61 @@ const POLICY: &[&str] = &[
 /// Removes the fields that a forecast does not read.
 pub(super) fn reduce(kind: RelatedKind, object: &mut Value) {
     let groups: &[&[&str]] = match kind {
-        RelatedKind::Deployment | RelatedKind::Rollout => &[IDENTITY, SCALE, REVISION, HANDOVER],
-        RelatedKind::ReplicaSet => &[IDENTITY, OWNERS, SCALE, REVISION],
-        RelatedKind::StatefulSet | RelatedKind::ReplicationController => &[IDENTITY, SCALE],
+        RelatedKind::Deployment | RelatedKind::Rollout => {
+            &[IDENTITY, OWNERS, MANAGER, SCALE, REVISION, HANDOVER, CONDITIONS]
+        }
+        RelatedKind::ReplicaSet => &[IDENTITY, OWNERS, MANAGER, SCALE, REVISION, CONDITIONS],
+        RelatedKind::StatefulSet if reduce_updated_template(object) => &[IDENTITY, OWNERS, MANAGER, SCALE, UPDATE],
+        RelatedKind::StatefulSet | RelatedKind::ReplicationController => &[IDENTITY, OWNERS, MANAGER, SCALE],
         RelatedKind::HorizontalPodAutoscaler | RelatedKind::ScaledObject => &[IDENTITY, OWNERS, AUTOSCALER],
         RelatedKind::Service => &[IDENTITY, SERVICE],
         RelatedKind::ValidatingWebhookConfiguration | RelatedKind::MutatingWebhookConfiguration => {
+            let webhooks = object.get_mut("webhooks").and_then(Value::as_array_mut);
+            webhooks.into_iter().flatten().filter_map(|webhook| webhook.get_mut("rules")).for_each(reduce_rules);
             &[IDENTITY, WEBHOOKS]
         }
         RelatedKind::HandoverPolicy => &[IDENTITY, POLICY],
         RelatedKind::EvictionHold => &[IDENTITY],
     };
     retain(object, &groups.concat());
+}
+
+/// Reduces the template of a StatefulSet to the fields that are read from a pod. Returns false if no pod can be from an
+/// older template.
+fn reduce_updated_template(set: &mut Value) -> bool {
+    if set["status"]["currentRevision"] == set["status"]["updateRevision"] {
+        return false;
+    }
+    let Some(spec) = set.pointer_mut("/spec/template/spec") else { return false };
+    let reduced = PodSpec::deserialize(&*spec).and_then(serde_json::to_value);
+    // An invalid template is still reported as changed.
+    *spec = reduced.unwrap_or_else(|_| json!({}));
+    true
+}
+
+/// Replaces a webhook's rules by one that lists which of `pods`, `pods/eviction` and `pods/*` they match for `CREATE`.
+fn reduce_rules(rules: &mut Value) {
+    let lists = |list: &Value, names: &[&str]| {
+        list.as_array()
+            .map_or(std::slice::from_ref(list), Vec::as_slice)
+            .iter()
+            .any(|it| names.iter().any(|name| it == name))
+    };
+    let creates = |rule: &&Value| {
+        lists(&rule["operations"], &["CREATE", "*"])
+            && lists(&rule["apiGroups"], &["", "*"])
+            && rule["scope"] != "Cluster"
+    };
+    let matches = |names: &[&str]| {
+        rules.as_array().into_iter().flatten().filter(creates).any(|rule| lists(&rule["resources"], names))
+    };
+    let resources = [
+        ("pods", matches(&["pods", "pods/*", "*", "*/*"])),
+        ("pods/eviction", matches(&["pods/eviction", "*/eviction"])),
+        ("pods/*", matches(&["pods/*", "*/*"])),
+    ];
+    let names: Vec<&str> = resources.into_iter().filter_map(|(name, is_matched)| is_matched.then_some(name)).collect();
+    *rules = json!([{"apiGroups": [""], "operations": ["CREATE"], "resources": names}]);
 }
 
 /// Removes everything from `value` that is not on one of the paths. Returns false if `value` is a scalar.
