@@ -2,43 +2,54 @@
 
 pub(crate) mod busy;
 mod claims;
+mod control_plane;
 mod controllers;
 mod defects;
 mod evictor;
 mod handovers;
 pub(crate) mod installation;
 mod parse;
+mod security;
 mod services;
+mod terminations;
 #[cfg(test)]
 mod tests;
+mod updates;
 mod warnings;
+mod webhooks;
 mod workloads;
 
 use std::collections::{BTreeSet, HashMap};
 
 use belay_core::PodPhase;
+use belay_core::eviction::Controller;
 use belay_decide::policy::evictor_matches;
-use belay_forecast::{BelayState, BusyHold, EvictionClient, Facts, PodFacts};
+use belay_forecast::{BelayState, BusyHold, EvictionClient, Facts, PodFacts, Storage, Termination};
 use belay_objects::{Object, Pod};
 use belay_plan_types::Warning;
 use belay_simulate::Builder;
-use belay_snapshot::{BusyVerdict, Cluster, Related};
+use belay_snapshot::{BusyVerdict, Cluster, PART_OF_LABEL, Related};
 use jiff::Timestamp;
 
 use self::claims::Claims;
+use self::control_plane::ControlPlanes;
 use self::controllers::Controllers;
 use self::defects::Defects;
 use self::handovers::Handovers;
 use self::installation::Installation;
 use self::parse::Parser;
+use self::security::PodSecurity;
 use self::services::Services;
+use self::terminations::Terminations;
+use self::updates::Updates;
+use self::webhooks::Webhooks;
 use self::workloads::Workloads;
 use crate::input::{Input, add_warnings};
 
 /// The default of `terminationGracePeriodSeconds`.
 const DEFAULT_GRACE_SECONDS: u32 = 30;
 
-/// A pod that became ready later than this after its start has probably restarted or failed a probe since.
+/// A pod that became ready later than this after its start has probably failed a probe since.
 const MAX_STARTUP_SECONDS: u32 = 30 * 60;
 
 /// A pod that is `Pending` for longer than this is treated as stuck, for example on an image pull or a volume mount.
@@ -52,14 +63,21 @@ pub(crate) struct ForecastInput {
 
 impl ForecastInput {
     /// Prepares a cluster that was read with its related objects. `client` is `None` for an outage, which has no holds.
+    /// `at` overrides the time of the input.
     pub(crate) fn from_cluster(
         mut cluster: Cluster,
         installation: Installation,
         client: Option<EvictionClient>,
+        at: Option<Timestamp>,
     ) -> anyhow::Result<Self> {
         let mut builder = FactsBuilder::new(std::mem::take(&mut cluster.related), installation, client);
-        let input = Input::with_builder(Builder::for_drains(), cluster, &mut |object| builder.add_object(object))?;
-        let mut facts = builder.finish(input.now);
+        let mut input = Input::with_builder(Builder::for_drains(), cluster, &mut |object| builder.add_object(object))?;
+        input.now = at.unwrap_or(input.now);
+        for pod in builder.updates.take_pods().into_iter().chain(std::mem::take(&mut builder.finalizing)) {
+            input.builder.add_object(Object::Pod(Box::new(pod)));
+        }
+        let is_time_known = at.is_some() || input.about.header.as_ref().is_some_and(|header| header.taken_at.is_some());
+        let mut facts = builder.finish(input.now, is_time_known);
         facts.warnings.extend(warnings::anonymised(&input.about));
         add_warnings(&mut facts.warnings, input.about.input_warnings());
         Ok(Self { input, facts })
@@ -71,11 +89,18 @@ struct FactsBuilder {
     installation: Installation,
     workloads: Workloads,
     claims: Claims,
+    control_planes: ControlPlanes,
+    security: PodSecurity,
+    terminations: Terminations,
+    updates: Updates,
+    webhooks: Webhooks,
     handovers: Handovers,
     busy_pods: Vec<BusyVerdict>,
     /// Whether a pod without a `preStop` hook in the input really has none.
     shows_hooks: bool,
     pods: Vec<PodFacts>,
+    /// The finished pods that a finalizer holds. They have the phase `Running`, so that the model includes them.
+    finalizing: Vec<Pod>,
     /// The position and start time of each `Pending` pod.
     pending_since: Vec<(usize, Timestamp)>,
     defects: Defects,
@@ -86,7 +111,9 @@ impl FactsBuilder {
     fn new(related: Related, mut installation: Installation, client: Option<EvictionClient>) -> Self {
         let mut parser = Parser::new(&related);
         let (controllers, views) = Controllers::parse(&mut parser);
+        let webhooks = Webhooks::new(&related);
         let workloads = Workloads::new(controllers, Services::new(&related));
+        let updates = Updates::new(&mut parser);
         // Holds do not apply to an outage.
         let handovers = if client.is_some() { Handovers::new(views, &mut parser) } else { Handovers::default() };
         let mut warnings = warnings::missing_input(&related, &installation);
@@ -103,15 +130,22 @@ impl FactsBuilder {
             }
         }
         let shows_hooks = !related.has_old_snapshot;
+        let security = PodSecurity::new(!related.lacks_security_contexts);
         let busy_pods = related.header.busy_pods.unwrap_or_default();
         Self {
             installation,
             workloads,
             claims: Claims::default(),
+            control_planes: ControlPlanes::default(),
+            security,
+            terminations: Terminations::default(),
+            updates,
+            webhooks,
             handovers,
             busy_pods,
             shows_hooks,
             pods: Vec::new(),
+            finalizing: Vec::new(),
             pending_since: Vec::new(),
             defects: Defects::default(),
             warnings,
@@ -120,11 +154,26 @@ impl FactsBuilder {
 
     fn add_object(&mut self, object: &Object) {
         self.defects.add_object(object);
+        self.claims.add_object(object);
         match object {
             Object::Pod(pod) if !PodPhase::parse(Some(&pod.status.phase)).is_finished() => self.add_pod(pod),
-            Object::Namespace(namespace) => self.installation.add_namespace(&namespace.metadata),
+            // The kubelet sets a final phase once the containers have stopped, but a drain still waits for the pod.
+            Object::Pod(pod) if terminations::is_finalizing(pod) => {
+                let mut pod = Pod::clone(pod);
+                "Running".clone_into(&mut pod.status.phase);
+                self.add_pod(&pod);
+                self.finalizing.push(pod);
+            }
+            Object::Namespace(namespace) => {
+                self.installation.add_namespace(&namespace.metadata);
+                self.security.add_namespace(&namespace.metadata);
+                self.webhooks.add_namespace(&namespace.metadata);
+            }
+            Object::Node(node) => {
+                self.control_planes.add_node(node);
+                self.terminations.add_node(node);
+            }
             Object::PodDisruptionBudget(budget) => self.workloads.add_budget(budget),
-            Object::PersistentVolumeClaim(claim) => self.claims.add_claim(claim),
             _ => {}
         }
     }
@@ -132,10 +181,13 @@ impl FactsBuilder {
     fn add_pod(&mut self, pod: &Pod) {
         let (position, tracked) = self.workloads.add_pod(pod);
         let ready = pod.status.conditions.iter().find(|one| one.type_ == "Ready" && one.status == "True");
-        let startup = ready.and_then(|ready| Some(ready.last_transition_time?.duration_since(pod.status.start_time?)));
+        let startup =
+            ready.and_then(|ready| Some(ready.last_transition_time?.duration_since(pod.status.last_start_time()?)));
         let grace = pod.spec.termination_grace_period_seconds;
         let has_hook = pod.spec.containers.iter().any(|container| container.lifecycle.pre_stop.is_some());
         let mut empty_dirs = pod.spec.volumes.iter().filter_map(|volume| volume.empty_dir.as_ref());
+        // Belay delays its own shutdown without a hook.
+        let is_belay = pod.metadata.label(PART_OF_LABEL.0) == Some(PART_OF_LABEL.1);
         let facts = PodFacts {
             name: pod.metadata.name.clone(),
             workload: position,
@@ -148,7 +200,12 @@ impl FactsBuilder {
                 .and_then(|startup| u32::try_from(startup.as_secs()).ok())
                 .filter(|seconds| *seconds <= MAX_STARTUP_SECONDS),
             has_local_data: empty_dirs.any(|dir| dir.medium != "Memory"),
-            lacks_pre_stop: self.shows_hooks && tracked.has_service && !has_hook,
+            storage: Storage::None,
+            termination: Termination::Normal,
+            is_task: pod.spec.runs_to_completion() && pod.metadata.pod_controller() == Controller::Custom,
+            security_violation: None,
+            update: self.updates.add_pod(pod, &tracked.workload, ready.is_some()),
+            lacks_pre_stop: self.shows_hooks && tracked.workload.has_service && !has_hook && !is_belay,
             busy: None,
             handover: None,
         };
@@ -157,16 +214,27 @@ impl FactsBuilder {
         {
             self.pending_since.push((self.pods.len(), since));
         }
-        self.claims.add_pod(pod, position, &tracked.workload);
-        self.handovers.add_pod(pod, self.pods.len(), &facts, &tracked.workload);
+        let index = self.pods.len();
+        self.claims.add_pod(pod, index, position, &tracked.workload);
+        self.control_planes.add_pod(pod);
+        self.security.add_pod(pod, index);
+        self.terminations.add_pod(pod, index);
+        self.webhooks.add_pod(&pod.metadata, position, &tracked.services);
+        self.handovers.add_pod(pod, index, &facts, &tracked.workload);
         self.pods.push(facts);
     }
 
-    fn finish(self, now: Timestamp) -> Facts {
+    /// Unless `is_time_known`, the input can be older than `now`.
+    fn finish(self, now: Timestamp, is_time_known: bool) -> Facts {
         let Self {
             installation,
             workloads,
             claims,
+            control_planes,
+            security,
+            terminations,
+            updates,
+            webhooks,
             handovers,
             busy_pods,
             mut pods,
@@ -180,10 +248,16 @@ impl FactsBuilder {
         }
         warnings.extend(defects.into_warnings());
         warnings.extend(warnings::missing_pods(workloads.without_pods()));
-        let mut workloads = workloads.finish();
-        claims.mark_exclusive(&mut workloads);
+        let workloads = workloads.finish();
         warnings.extend(warnings::inferred_replicas(&workloads));
-        let mut facts = Facts { belay: installation.state, workloads, pods, warnings };
+        let control_plane = control_planes.finish();
+        let mut facts =
+            Facts { belay: installation.state, workloads, pods, warnings, control_plane, ..Facts::default() };
+        claims.apply(&mut facts);
+        security.apply(&mut facts);
+        terminations.apply(now, is_time_known, &mut facts);
+        updates.apply(&mut facts);
+        webhooks.apply(&mut facts);
         handovers.decide(&installation, &claims, now, &mut facts);
         // The verdicts are those for an unknown client.
         let is_ignored = evictor_matches(&installation.settings.rules.ignore_evictors, &installation.evictor);

@@ -65,6 +65,23 @@ impl ConnectArgs {
         Ok(client::for_cli(&self.config().await?, &ProxyEnvironment::from_process())?)
     }
 
+    /// Like [`Self::connect`]. Also returns the context that the user selected, or else the API server's host.
+    pub(super) async fn connect_and_describe(&self) -> anyhow::Result<(Client, String)> {
+        let config = self.config().await?;
+        let name = match &self.context {
+            Some(context) => format!("context {context}"),
+            None => format!("the cluster at {}", config.kube.cluster_url.host().unwrap_or_default()),
+        };
+        Ok((client::for_cli(&config, &ProxyEnvironment::from_process())?, name))
+    }
+
+    /// Returns the flags that select the same cluster for kubectl, each quoted for a shell and preceded by a space.
+    pub(super) fn kubectl_flags(&self) -> String {
+        let kubeconfig = self.kubeconfig.as_deref().map(Path::to_string_lossy);
+        let flags = [("kubeconfig", kubeconfig.as_deref()), ("context", self.context.as_deref())];
+        flags.into_iter().filter_map(|(flag, value)| Some(format!(" --{flag}={}", shell_word(value?)))).collect()
+    }
+
     /// Returns the context's namespace, or `default` if there is no context. Reading files does not need a context.
     pub(super) async fn namespace(&self) -> String {
         self.config().await.map_or_else(|_| "default".to_owned(), |config| config.kube.default_namespace)
@@ -126,7 +143,16 @@ async fn load_kubeconfig(file: Option<&Path>, context: Option<&str>) -> anyhow::
 }
 
 /// Parses a timeout as kubectl does: a duration with a unit, or `0`.
-fn timeout(text: &str) -> Result<Duration, String> {
+/// Quotes text for a POSIX shell, unless that is not needed. A control character would split the line of a command.
+fn shell_word(text: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:@".contains(letter);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace(char::is_control, "?").replace('\'', r"'\''"))
+}
+
+pub(super) fn timeout(text: &str) -> Result<Duration, String> {
     if text == "0" { Ok(Duration::ZERO) } else { parse_duration(text) }
 }
 

@@ -27,7 +27,8 @@ const HAS_FINDING: u8 = 4;
 pub(super) const HELP: &str = "Examples:
   belay forecast node-1 node-2
   belay forecast --node-pool general --evictor eks
-  belay forecast --all --surge 1 --output html > forecast.html
+  belay forecast --all --parallel 3 --surge 33% --timeout 20m
+  belay forecast --all --output html > forecast.html
   belay forecast --outage zone
   belay forecast --all --from cluster.json.gz --fail-on downtime
 
@@ -71,15 +72,17 @@ async fn compute(args: &ForecastArgs) -> anyhow::Result<Forecast> {
     let query = args.query();
     let client = if let Query::Drain(drain) = &query { Some(drain.client) } else { None };
     let read = args.input.read_for_forecast(&args.connect, &args.belay, args.config.as_deref(), client);
-    let ForecastInput { input: Input { builder, now, options, about }, facts } = Box::pin(read).await?;
+    let ForecastInput { input: Input { builder, now, options, about }, mut facts } = Box::pin(read).await?;
     // Otherwise a failed dump would pass the check.
     anyhow::ensure!(
         args.fail_on.is_none() || args.input.source.is_live() || !facts.pods.is_empty(),
         "the input has no pods, so --fail-on cannot check it; add the pods to the dump, or run `belay snapshot`"
     );
+    facts.kubectl_flags = args.connect.kubectl_flags();
     let result = belay_forecast::forecast(builder, now, options, facts, &query);
     // Incomplete input can be the reason why a node is not found.
-    Ok(result.inspect_err(|_| print_warnings(&about))?)
+    let forecast = result.inspect_err(|_| print_warnings(&about))?;
+    Ok(Forecast { source: about.name, ..forecast })
 }
 
 fn exit_code(args: &ForecastArgs, forecast: &Forecast) -> anyhow::Result<u8> {

@@ -91,7 +91,7 @@ impl InputArgs {
     ) -> anyhow::Result<ForecastInput> {
         let types = self.load_before_cluster()?;
         let (cluster, installation) = self.source.read_with_related(connect, belay, config).await?;
-        let ForecastInput { input, facts } = ForecastInput::from_cluster(cluster, installation, client)?;
+        let ForecastInput { input, facts } = ForecastInput::from_cluster(cluster, installation, client, self.at)?;
         Ok(ForecastInput { input: self.apply(input, types), facts })
     }
 

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use belay_cluster::live::snapshot::add_karpenter_metrics;
+use belay_core::wording::abbreviated_list;
 use clap::{Args, ValueHint};
 use kube::Client;
 
@@ -68,19 +69,21 @@ impl SourceArgs {
     ) -> anyhow::Result<(Cluster, Option<Client>)> {
         let metrics = self.karpenter_metrics.as_deref().map(karpenter_metrics::load).transpose()?;
         let (mut cluster, client) = if self.is_live() {
-            let client = connect.connect().await?;
+            let (client, name) = connect.connect_and_describe().await?;
             let mut cluster = read_live_cluster(&client, &belay.belay_namespace, kinds).await?;
             if metrics.is_none() {
                 add_karpenter_metrics(&mut cluster, &client).await;
             }
+            cluster.info.name = name;
             (cluster, Some(client))
         } else {
             let sources: Vec<Source> = self.from.iter().cloned().map(Source::from).collect();
             let line = ProgressLine::on_stderr("Reading the input");
-            let cluster = match kinds {
+            let mut cluster = match kinds {
                 Kinds::Scheduling => Cluster::read_with_progress(&sources, &line.progress)?,
                 Kinds::WithRelated => Cluster::read_with_related(&sources, &line.progress)?,
             };
+            cluster.info.name = self.file_names();
             (cluster, None)
         };
         if let Some(metrics) = metrics {
@@ -88,6 +91,14 @@ impl SourceArgs {
         }
         cluster.info.warnings().for_each(super::output::write_err);
         Ok((cluster, client))
+    }
+
+    fn file_names(&self) -> String {
+        let name = |path: &PathBuf| match Source::from(path.clone()) {
+            Source::Stdin => "standard input".to_owned(),
+            Source::Path(_) => path.file_name().unwrap_or(path.as_os_str()).to_string_lossy().into_owned(),
+        };
+        abbreviated_list(&self.from.iter().map(name).collect::<Vec<_>>())
     }
 
     /// Returns whether the input is the live cluster.

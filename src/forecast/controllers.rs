@@ -4,11 +4,12 @@ use std::collections::HashMap;
 
 use belay_cluster::project;
 use belay_cluster::watch::subset::{DeploymentSubset, ReplicaSetSubset};
-use belay_decide::view::{DeploymentView, ReplicaSetView};
+use belay_core::managers::Manager;
+use belay_decide::view::{DeploymentView, ReplicaSetView, Strategy};
 use belay_forecast::WorkloadKind;
 use belay_objects::{Meta, Owner};
 use belay_snapshot::RelatedKind;
-use kube::api::DynamicObject;
+use kube::api::{DynamicObject, ObjectMeta};
 use serde::Deserialize;
 
 use super::parse::Parser;
@@ -61,6 +62,15 @@ fn group_of(api_version: &str) -> &str {
     api_version.split_once('/').map_or("", |(group, _)| group)
 }
 
+fn manager(metadata: &ObjectMeta) -> Option<Manager> {
+    let value_of = |key: &str| {
+        [&metadata.annotations, &metadata.labels].into_iter().flatten().find_map(|map| map.get(key)).map(String::as_str)
+    };
+    let owner = metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
+    let namespace = metadata.namespace.as_deref().unwrap_or_default();
+    Manager::find(namespace, value_of, owner.map(|owner| (owner.kind.as_str(), owner.name.as_str())))
+}
+
 /// Returns the owner that controls the object.
 pub(super) fn controller_of(metadata: &Meta) -> Option<&Owner> {
     metadata.owner_references.iter().find(|owner| owner.controller)
@@ -72,6 +82,9 @@ pub(super) struct Spec {
     /// Zero for the kinds that have no handovers.
     pub(super) min_ready_seconds: u32,
     is_parallel: bool,
+    /// The strategy is `Recreate`.
+    pub(super) is_recreated: bool,
+    pub(super) manager: Option<Manager>,
 }
 
 /// A StatefulSet or a ReplicationController, for which the webhook has no view.
@@ -111,18 +124,24 @@ impl Controllers {
         let mut all = Self::default();
         let mut views = Views::default();
         parser.try_for_each(RelatedKind::Deployment, |one: DeploymentSubset| {
-            all.add_workload(RelatedKind::Deployment, project::deployment(&one), &mut views)
+            all.add_workload(RelatedKind::Deployment, project::deployment(&one), &one.metadata, &mut views)
         });
         parser.try_for_each(RelatedKind::Rollout, |one: DynamicObject| {
             // The projection would replace an invalid count with the default.
             Option::<u32>::deserialize(&one.data["spec"]["replicas"]).ok()?;
-            all.add_workload(RelatedKind::Rollout, project::rollout::rollout(&one).0, &mut views)
+            all.add_workload(RelatedKind::Rollout, project::rollout::rollout(&one).0, &one.metadata, &mut views)
         });
         parser.try_for_each(RelatedKind::ReplicaSet, |one: ReplicaSetSubset| all.add_set(&one, &mut views));
         for kind in [RelatedKind::StatefulSet, RelatedKind::ReplicationController] {
             parser.for_each(kind, |PlainController { metadata, spec }| {
                 let is_parallel = spec.pod_management_policy.as_deref() == Some("Parallel");
-                let spec = Spec { replicas: spec.replicas.unwrap_or(1), min_ready_seconds: 0, is_parallel };
+                let spec = Spec {
+                    replicas: spec.replicas.unwrap_or(1),
+                    min_ready_seconds: 0,
+                    is_parallel,
+                    is_recreated: false,
+                    manager: metadata.manager(),
+                };
                 all.specs.insert(Key::from_kind(kind, &metadata.namespace, &metadata.name), spec);
             });
         }
@@ -130,10 +149,17 @@ impl Controllers {
     }
 
     /// Returns `None` for a negative number.
-    fn add_workload(&mut self, kind: RelatedKind, view: DeploymentView, views: &mut Views) -> Option<()> {
+    fn add_workload(
+        &mut self,
+        kind: RelatedKind,
+        view: DeploymentView,
+        metadata: &ObjectMeta,
+        views: &mut Views,
+    ) -> Option<()> {
         let replicas = u32::try_from(view.replicas).ok()?;
         let min_ready_seconds = u32::try_from(view.min_ready_seconds).ok()?;
-        let spec = Spec { replicas, min_ready_seconds, is_parallel: false };
+        let is_recreated = view.strategy == Strategy::Recreate;
+        let spec = Spec { replicas, min_ready_seconds, is_parallel: false, is_recreated, manager: manager(metadata) };
         self.specs.insert(Key::from_kind(kind, &view.namespace, &view.name), spec);
         views.workloads.push(view);
         Some(())
@@ -149,7 +175,16 @@ impl Controllers {
         if let Some(owner) = owner.filter(|owner| owner.is(RelatedKind::Deployment) || owner.is(RelatedKind::Rollout)) {
             self.set_owners.insert(key, owner);
         } else {
-            self.specs.insert(key, Spec { replicas, min_ready_seconds: 0, is_parallel: false });
+            self.specs.insert(
+                key,
+                Spec {
+                    replicas,
+                    min_ready_seconds: 0,
+                    is_parallel: false,
+                    is_recreated: false,
+                    manager: manager(&set.metadata),
+                },
+            );
         }
         views.sets.push(view);
         Some(())

@@ -128,8 +128,12 @@ impl Handovers {
         }
     }
 
-    /// Sets [`PodFacts::handover`] and [`Workload::can_opt_in`].
+    /// Sets [`PodFacts::handover`], [`Workload::is_autoscaled`] and [`Workload::can_opt_in`].
     pub(super) fn decide(&self, installation: &Installation, claims: &Claims, now: Timestamp, facts: &mut Facts) {
+        for workload in &mut facts.workloads {
+            let key = key_of(workload).unwrap_or_else(|| (workload.namespace.clone(), workload.name.clone()));
+            workload.is_autoscaled = self.autoscalers.contains_key(&key);
+        }
         if !installation.settings.hold_enabled {
             return;
         }

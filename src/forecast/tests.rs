@@ -64,7 +64,7 @@ fn facts_of(cluster: Cluster, config: Option<&str>) -> Facts {
 fn facts_for(cluster: Cluster, config: Option<&str>, client: Option<EvictionClient>) -> Facts {
     let config = config.map(|text| installation::parse_config(Path::new("test"), text).unwrap());
     let installation = Installation::find(&cluster, config, "belay-system").unwrap();
-    ForecastInput::from_cluster(cluster, installation, client).unwrap().facts
+    ForecastInput::from_cluster(cluster, installation, client, None).unwrap().facts
 }
 
 fn warns(facts: &Facts, text: &str) -> bool {
@@ -361,7 +361,7 @@ fn pending_pod_is_starting_only_for_a_limited_time() {
         let installation = Installation::find(&input, None, "belay-system").unwrap();
         let mut builder = FactsBuilder::new(std::mem::take(&mut input.related), installation, None);
         builder.add_object(&Object::Pod(serde_json::from_value(member.clone()).unwrap()));
-        assert_eq!(builder.finish(now).pods[0].is_starting, expected, "{member}");
+        assert_eq!(builder.finish(now, true).pods[0].is_starting, expected, "{member}");
     }
 }
 

@@ -20,6 +20,12 @@ pub(super) fn missing_input(related: &Related, installation: &Installation) -> V
              or preStop hooks, and does not show whether Belay is installed. Run `belay snapshot` again.",
         ));
     } else {
+        if related.lacks_security_contexts {
+            warnings.push(partial(
+                "The snapshot is from an older version of Belay, so it has no finalizers, security contexts or webhook \
+                 rules, and does not show who manages a workload. Run `belay snapshot` again.",
+            ));
+        }
         if !related.has_read(RelatedKind::Service) {
             warnings
                 .push(partial("The input has no Services, so NoPreStop and WebhookLosesBackends are not reported."));

@@ -1,9 +1,10 @@
 //! Groups pods into workloads by their owner chain, and determines each workload's replica count.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 
 use belay_cluster::cache::index::derive_workload_name;
 use belay_cluster::project::busy::MIRROR_ANNOTATION;
+use belay_core::managers::{Manager, ManagerKind};
 use belay_decide::node_affinity::TEMPLATE_HASH_LABEL;
 use belay_forecast::{Workload, WorkloadKind};
 use belay_objects::{Expression, LabelSelector, Meta, Pod, PodDisruptionBudget};
@@ -12,13 +13,17 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 use kube::core::{Selector, SelectorExt as _};
 
 use super::controllers::{Controllers, Key, Spec, controller_of};
-use super::services::Services;
+use super::services::{ServiceName, Services};
+
+/// The labels of the cluster's DNS pods, from kubeadm and the managed providers, and from CoreDNS's chart.
+const DNS_LABELS: [(&str, &str); 3] =
+    [("k8s-app", "kube-dns"), ("k8s-app", "coredns"), ("app.kubernetes.io/name", "coredns")];
 
 /// A workload whose pods are being counted.
 pub(super) struct Tracked {
     pub(super) workload: Workload,
-    /// Whether a Service selects the workload's first pod.
-    pub(super) has_service: bool,
+    /// The Services that select the workload's first pod.
+    pub(super) services: Vec<ServiceName>,
     /// The labels of the first pod, if the controller is of a custom kind.
     custom_labels: Option<BTreeMap<String, String>>,
 }
@@ -96,7 +101,11 @@ impl Workloads {
         let has_scale =
             !matches!(kind, WorkloadKind::Job | WorkloadKind::DaemonSet | WorkloadKind::Static | WorkloadKind::Pod);
         let services = self.services.selecting(first_pod);
-        let webhooks: BTreeSet<&String> = services.iter().flat_map(|service| &service.fail_closed_webhooks).collect();
+        // The input has no custom controllers, but their pods show the namespace and often the labels.
+        let of_pod = || Manager::find(&key.namespace, |label| first_pod.label(label), None);
+        let manager = spec
+            .and_then(|spec| spec.manager.clone())
+            .or_else(|| of_pod().filter(|it| spec.is_none() || it.kind == ManagerKind::Platform));
         let custom_labels = matches!(kind, WorkloadKind::Other { .. }).then(|| first_pod.labels.clone());
         let workload = Workload {
             kind,
@@ -106,16 +115,19 @@ impl Workloads {
             replicas: has_scale.then(|| spec.map_or(0, |spec| spec.replicas)),
             is_inferred: has_scale && spec.is_none(),
             min_ready_seconds: spec.map_or(0, |spec| spec.min_ready_seconds),
-            fail_closed_webhooks: webhooks.into_iter().cloned().collect(),
-            exclusive_claim: None,
-            can_opt_in: false,
+            manager,
+            has_service: !services.is_empty(),
+            local_load_balancer: services.iter().find(|it| it.is_local_load_balancer).map(|it| it.name.1.clone()),
+            is_cluster_dns: DNS_LABELS.iter().any(|(label, value)| first_pod.label(label) == Some(value)),
+            is_recreated: spec.is_some_and(|spec| spec.is_recreated),
+            ..Workload::default()
         };
-        Tracked { workload, has_service: !services.is_empty(), custom_labels }
+        Tracked { workload, services: services.iter().map(|service| service.name.clone()).collect(), custom_labels }
     }
 
     /// Records a budget that Kubernetes cannot count, which shows that a custom controller has no scale subresource.
     pub(super) fn add_budget(&mut self, budget: &PodDisruptionBudget) {
-        if budget.status.conditions.iter().any(|condition| condition.reason == "SyncFailed")
+        if budget.has_failed_to_sync()
             && let Some(selector) = budget.spec.selector.as_ref().and_then(compile)
         {
             self.failed_budgets.entry(budget.metadata.namespace.clone()).or_default().push(selector);

@@ -73,7 +73,7 @@ impl Dump {
         let cluster = self.read();
         let installation = Installation::find(&cluster, None, "belay-system").unwrap();
         let client = if let Query::Drain(drain) = query { Some(drain.client) } else { None };
-        let ForecastInput { input, facts } = ForecastInput::from_cluster(cluster, installation, client).unwrap();
+        let ForecastInput { input, facts } = ForecastInput::from_cluster(cluster, installation, client, None).unwrap();
         belay_forecast::forecast(input.builder, input.now, input.options, facts, query).unwrap()
     }
 
@@ -81,7 +81,9 @@ impl Dump {
     fn drain(&self, client: EvictionClient) -> (Verdict, Option<FindingReason>) {
         let nodes = NodeSelection::Named(vec![NODE.to_owned()]);
         let forecast = self.forecast(&Query::Drain(Drain { nodes, client, ..Drain::default() }));
-        let mut reasons = forecast.findings.iter().map(|finding| finding.reason);
+        // `explain` and `plan` decide whether a pod is evicted, and not whether it finishes terminating.
+        let reasons = forecast.findings.iter().map(|finding| finding.reason);
+        let mut reasons = reasons.filter(|reason| *reason != FindingReason::PodNeverTerminates);
         let reason = reasons
             .find(|reason| reason.severity() == Severity::Blocked || *reason == FindingReason::BudgetManagedByOperator);
         let row = row(&forecast);

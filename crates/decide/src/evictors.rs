@@ -16,7 +16,7 @@ mod recognize;
 mod table;
 
 pub use client::EvictionClient;
-pub use evictor::{Evictor, Predictor, RetryLimit, Rollout, User, format_duration};
+pub use evictor::{Cordons, Evictor, Predictor, RetryLimit, Rollout, StuckPods, Upgrade, User, format_duration};
 pub use recognize::recognize;
 
 /// Returns all known eviction clients, in a fixed order.

@@ -3,18 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::labels::ZONE;
+use belay_decide::evictors::Upgrade;
 use belay_objects::Options;
 use belay_plan_types::{Warning, WarningReason};
 use belay_simulate::Builder;
 use belay_simulate::drain::{Model, NodeIndex, NotFound, Targets};
 use jiff::Timestamp;
 
-use crate::facts::Facts;
+use crate::facts::{Facts, Storage};
 use crate::inventory::Inventory;
-use crate::node_pools;
+use crate::messages::workload_name;
 use crate::query::{Drain, NodeSelection, Outage, OutageScope, Query};
-use crate::report::{ClientSettings, Forecast, ForecastResult, NodeResult};
+use crate::report::{Forecast, ForecastResult, NodeResult};
 use crate::run::{Afterward, Run};
+use crate::{fixes, harm, node_pools};
 
 /// Forecasts the drains or outages of a query. `builder` must be from [`Builder::for_drains`].
 ///
@@ -23,20 +25,25 @@ pub fn forecast(
     builder: Builder,
     now: Timestamp,
     options: Options,
-    facts: Facts,
+    mut facts: Facts,
     query: &Query,
 ) -> Result<Forecast, NotFound> {
     let (has_surge, scale_up) = match query {
-        Query::Drain(drain) => (client_settings(drain).surge > 0, drain.scale_up),
+        Query::Drain(drain) => (drain.has_surge(), drain.scale_up),
         Query::Outage(outage) => (false, outage.scale_up),
     };
     let model = Model::new(builder, now, options, targets(query), has_surge)?;
-    let Facts { belay, workloads, pods, warnings } = facts;
-    let inventory = Inventory::new(&model, belay, workloads, pods);
+    let warnings = std::mem::take(&mut facts.warnings);
+    let lacks_managers = facts.lacks_managers;
+    let inventory = Inventory::new(&model, facts);
     let mut forecast = match query {
         Query::Drain(drain) => forecast_drains(&inventory, drain),
         Query::Outage(outage) => forecast_outages(&inventory, outage)?,
     };
+    for finding in forecast.findings.iter_mut().filter(|_| lacks_managers) {
+        finding.fix = fixes::without_commands(&finding.fix);
+    }
+    harm::sort(&mut forecast.findings);
     forecast.warnings.extend(warnings);
     forecast.warnings.extend(model.warnings());
     if has_surge || scale_up {
@@ -47,11 +54,6 @@ pub fn forecast(
     forecast.warnings.sort();
     forecast.warnings.dedup();
     Ok(forecast)
-}
-
-fn client_settings(drain: &Drain) -> ClientSettings {
-    let defaults = ClientSettings::from(drain.client);
-    ClientSettings { surge: drain.surge.unwrap_or(defaults.surge), ..defaults }
 }
 
 fn targets(query: &Query) -> Targets<'_> {
@@ -71,23 +73,29 @@ fn targets(query: &Query) -> Targets<'_> {
 }
 
 fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain) -> Forecast {
-    let client = client_settings(drain);
+    let client = drain.settings(inventory.model);
     let afterward = match drain.nodes {
+        _ if client.surge > 0 && drain.client.rollout.upgrade == Upgrade::Reimage => Afterward::Returns,
         _ if client.surge > 0 => Afterward::Deleted,
         NodeSelection::Named(_) => Afterward::Cordoned,
         _ => Afterward::Returns,
     };
     let mut run = Run::new(inventory, drain.scale_up);
-    let seconds = run.drain_targets(&client, afterward);
+    let (seconds, longest_wait) = run.drain_targets(&client, afterward, matches!(drain.nodes, NodeSelection::Named(_)));
     let (mut nodes, mut findings) = run.finish(None);
     let mut warnings = Vec::new();
     if drain.client.rollout.uses_node_pools {
         warnings = node_pools::block_nodes(inventory.model, &mut nodes, &mut findings);
     }
+    if client.surge > 0 && afterward == Afterward::Returns {
+        warnings.extend(zone_of_surge_node(inventory));
+    }
     let is_blocked = nodes.iter().any(|node| node.result == NodeResult::Blocked);
     Forecast {
         result: if is_blocked { ForecastResult::Blocked } else { ForecastResult::Completes },
         estimated_seconds: (!is_blocked).then_some(seconds),
+        longest_wait,
+        source: String::new(),
         evictor: Some(client),
         belay: inventory.belay,
         nodes,
@@ -95,6 +103,24 @@ fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain) -> Forecast {
         warnings,
         is_input_incomplete: inventory.model.is_input_incomplete(),
     }
+}
+
+/// Returns the warning that a pool with several zones can get its surge node in any of them (Azure/AKS#3292).
+fn zone_of_surge_node(inventory: &Inventory<'_>) -> Option<Warning> {
+    let model = inventory.model;
+    let targets: BTreeSet<NodeIndex> = model.targets().iter().copied().collect();
+    let zones: BTreeSet<&str> = targets.iter().filter_map(|node| model.zone(*node)).collect();
+    let attached = inventory.pods().filter(|pod| {
+        inventory.pod(*pod).storage == Storage::Attached
+            && model.initial_node(*pod).is_some_and(|node| targets.contains(&node))
+    });
+    let names: BTreeSet<String> = attached.map(|pod| workload_name(inventory.workload_of(pod))).collect();
+    let first = names.first().filter(|_| zones.len() > 1)?;
+    let message = format!(
+        "The surge node is assumed to be in the zone of the first drained node, but it can be in any zone. A pod with a \
+         zonal volume, such as one of {first}, then needs free capacity in its own zone."
+    );
+    Some(Warning::new(WarningReason::AssumedSetting, message).with_objects(names))
 }
 
 fn forecast_outages(inventory: &Inventory<'_>, outage: &Outage) -> Result<Forecast, NotFound> {
@@ -137,6 +163,8 @@ fn forecast_outages(inventory: &Inventory<'_>, outage: &Outage) -> Result<Foreca
     Ok(Forecast {
         result,
         estimated_seconds: None,
+        longest_wait: None,
+        source: String::new(),
         evictor: None,
         belay: inventory.belay,
         nodes,

@@ -1,5 +1,6 @@
 //! The input that scheduling does not need: workloads, readiness, Services and the webhook's decisions.
 
+use belay_core::managers::Manager;
 use belay_decide::policy::Mode;
 use belay_plan_types::Warning;
 
@@ -19,9 +20,37 @@ pub struct Facts {
     pub pods: Vec<PodFacts>,
     /// What the input lacks, and what was assumed instead.
     pub warnings: Vec<Warning>,
+    /// The admission webhooks that the creation or the eviction of a pod depends on, except Belay's.
+    pub webhooks: Vec<Webhook>,
+    pub control_plane: ControlPlane,
+    /// The flags that make kubectl select the user's cluster, each quoted for a shell and preceded by a space.
+    pub kubectl_flags: String,
+    /// The input does not show who manages an object, so no command is known to be safe.
+    pub lacks_managers: bool,
+}
+
+/// An admission webhook.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Webhook {
+    pub name: String,
+    /// The workloads behind its Service, as indexes into [`Facts::workloads`].
+    pub backends: Vec<usize>,
+    pub fails_closed: bool,
+    /// A rule names evictions. Policy engines often match them only with a wildcard, and then allow them.
+    pub names_evictions: bool,
+}
+
+/// The names of the nodes that run the control plane. Both lists are empty if the provider hosts it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ControlPlane {
+    pub etcd_members: Vec<String>,
+    pub api_servers: Vec<String>,
+    /// The input has no pods of the control plane, so each control plane node is assumed to run both.
+    pub is_inferred: bool,
 }
 
 /// The top-level controller of a set of pods, or a pod without a controller.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent, and most combinations occur")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Workload {
     pub kind: WorkloadKind,
@@ -40,6 +69,26 @@ pub struct Workload {
     pub exclusive_claim: Option<String>,
     /// The webhook does not hold the workload's pods, but would if its handover annotation were [`OPT_IN`].
     pub can_opt_in: bool,
+    pub manager: Option<Manager>,
+    /// A Service selects the workload's pods.
+    pub has_service: bool,
+    /// A `LoadBalancer` Service with `externalTrafficPolicy: Local` that selects the workload's pods.
+    pub local_load_balancer: Option<String>,
+    pub is_cluster_dns: bool,
+    /// The strategy is `Recreate`, which indicates that two pods must not run together.
+    pub is_recreated: bool,
+    /// An autoscaler sets the replica count.
+    pub is_autoscaled: bool,
+    /// The webhooks that fail closed and must admit each new pod, as indexes into [`Facts::webhooks`].
+    pub creation_webhooks: Vec<usize>,
+    /// The webhooks that receive the evictions of the workload's pods, as indexes into [`Facts::webhooks`].
+    pub eviction_webhooks: Vec<usize>,
+}
+
+impl Workload {
+    pub fn is_stateful_set(&self) -> bool {
+        matches!(self.kind, WorkloadKind::StatefulSet { .. })
+    }
 }
 
 /// The kind of a [`Workload`].
@@ -91,12 +140,66 @@ pub struct PodFacts {
     pub startup_seconds: Option<u32>,
     /// The pod has an `emptyDir` volume on disk.
     pub has_local_data: bool,
+    pub storage: Storage,
+    pub termination: Termination,
+    /// The pod runs a task for a custom controller, which is not assumed to run it again.
+    pub is_task: bool,
+    /// Why Pod Security admission rejects the pod's replacement, as a clause.
+    pub security_violation: Option<String>,
+    /// Set if the pod's replacement is created from a newer template.
+    pub update: Option<Update>,
     /// A Service selects the pod, and no container has a `preStop` hook. False if the input does not show hooks.
     pub lacks_pre_stop: bool,
     /// Set if a busy rule holds the pod's eviction.
     pub busy: Option<BusyHold>,
     /// Set if a policy holds the pod's eviction once no busy rule does.
     pub handover: Option<Handover>,
+}
+
+/// The persistent data of a pod. If it has several volumes, the last variant that applies counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Storage {
+    #[default]
+    None,
+    /// A PersistentVolumeClaim that another node can mount without delay.
+    Shared,
+    /// A `hostPath` volume, which may or may not contain data.
+    HostPath,
+    /// A volume that must be detached from its node before another node can attach it.
+    Attached,
+    /// A PersistentVolume on the node's own disk.
+    Local,
+}
+
+/// What can keep a deleted pod from disappearing. It does not apply to the pod's replacements.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Termination {
+    #[default]
+    Normal,
+    /// The pod has this finalizer, whose controller is not known.
+    Finalizer(String),
+    /// This finalizer already holds the pod, or another pod, long after its grace period.
+    StuckFinalizer(String),
+    /// The pod has no finalizer, but is still terminating long after its grace period.
+    Overdue,
+    /// The pod's node is unreachable, so no kubelet confirms the deletion.
+    Unreachable,
+}
+
+impl Termination {
+    /// Returns whether the pod is expected to remain until someone intervenes.
+    pub fn is_stuck(&self) -> bool {
+        !matches!(self, Self::Normal | Self::Finalizer(_))
+    }
+}
+
+/// A StatefulSet's template that differs from the one of a pod.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Update {
+    /// The name of a pending pod in the model that has the new template and the old pod's volumes.
+    pub pod: String,
+    /// The StatefulSet has pods from the new template, and none of them is ready.
+    pub has_failed: bool,
 }
 
 /// The webhook's decision to hold a busy pod.

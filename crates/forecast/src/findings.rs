@@ -2,24 +2,36 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_simulate::drain::{NodeIndex, Obstacle, Rejection, State};
+use belay_simulate::drain::{BudgetIndex, NodeIndex, Obstacle, Rejection, State};
 
-use crate::facts::WorkloadKind;
+use crate::facts::Storage;
 use crate::inventory::Inventory;
 use crate::query::OutageScope;
-use crate::report::{Finding, FindingReason};
+use crate::report::{Finding, FindingReason, Impact, ReadyPods, Severity};
 use crate::{fixes, messages};
 
 /// The index of a workload, and a reason.
 pub(crate) type Key = (usize, FindingReason);
 
+/// The reasons for too few ready pods. Each says more than the ones after it.
+pub(crate) const SHORTAGES: [FindingReason; 4] = [
+    FindingReason::WebhookLosesBackends,
+    FindingReason::NoReplicaLeft,
+    FindingReason::QuorumLost,
+    FindingReason::BelowBudget,
+];
+
 #[derive(Default)]
 struct Entry {
     nodes: BTreeSet<NodeIndex>,
     is_certain: bool,
+    /// The worst severity of an occurrence.
+    severity: Option<Severity>,
     /// The message and the fix, if they depend on the state at the first occurrence.
     text: Option<(String, String)>,
-    /// The longest time without a ready pod.
+    /// The budget that the finding is about.
+    budget: Option<BudgetIndex>,
+    /// The longest time with too few ready pods.
     down_seconds: u64,
     never_recovers: bool,
     /// The downtime lasts until a drained node returns.
@@ -27,9 +39,12 @@ struct Entry {
 }
 
 /// The findings of a forecast so far.
-#[derive(Default)]
 pub(crate) struct Findings {
     entries: BTreeMap<Key, Entry>,
+    /// The findings that are not about a workload.
+    pub(crate) others: Vec<Finding>,
+    /// The lowest number of ready pods of each workload.
+    pub(crate) fewest_ready: Vec<u32>,
     /// For each workload with a replacement pod that found no other node, the first cause.
     obstacles: BTreeMap<usize, Obstacle>,
     /// For each workload with downtime, why the API server would reject an additional pod.
@@ -37,11 +52,23 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
+    /// `ready` has the number of ready pods of each workload in the input.
+    pub(crate) fn new(ready: Vec<u32>) -> Self {
+        Self {
+            entries: BTreeMap::new(),
+            others: Vec::new(),
+            fewest_ready: ready,
+            obstacles: BTreeMap::new(),
+            rejections: BTreeMap::new(),
+        }
+    }
+
     /// Records an occurrence. A finding is certain if any occurrence is.
-    pub(crate) fn add(&mut self, key: Key, node: NodeIndex, is_certain: bool) {
+    pub(crate) fn add(&mut self, key: Key, node: NodeIndex, severity: Severity, is_certain: bool) {
         let entry = self.entries.entry(key).or_default();
         entry.nodes.insert(node);
         entry.is_certain |= is_certain;
+        entry.severity = Some(entry.severity.map_or(severity, |other| other.min(severity)));
     }
 
     pub(crate) fn is_described(&self, key: Key) -> bool {
@@ -53,7 +80,12 @@ impl Findings {
         self.entries.entry(key).or_default().text.get_or_insert_with(text);
     }
 
-    /// Records how long a workload had no ready pod. `None` means that no pod became ready again.
+    /// Records the budget that a finding is about, unless it already has one.
+    pub(crate) fn set_budget(&mut self, key: Key, budget: BudgetIndex) {
+        self.entries.entry(key).or_default().budget.get_or_insert(budget);
+    }
+
+    /// Records how long a workload had too few ready pods. `None` means that this did not end.
     pub(crate) fn add_downtime(&mut self, key: Key, seconds: Option<u64>) {
         let entry = self.entries.entry(key).or_default();
         match seconds {
@@ -78,28 +110,53 @@ impl Findings {
         }
     }
 
-    /// Returns the findings, sorted by severity, reason and workload. `outage` is `None` for drains.
+    /// Returns the findings in any order. `outage` is `None` for drains.
     pub(crate) fn finish(
-        &self,
+        mut self,
         inventory: &Inventory<'_>,
         state: &State<'_>,
         outage: Option<OutageScope>,
     ) -> Vec<Finding> {
-        let mut findings = Vec::with_capacity(self.entries.len());
-        for (&(index, reason), entry) in &self.entries {
+        let mut findings = std::mem::take(&mut self.others);
+        for (&(index, reason), entry) in self.entries.iter().filter(|(key, entry)| !self.is_implied(**key, entry)) {
             let workload = &inventory.workloads[index];
+            let ready = ReadyPods { fewest: self.fewest_ready[index], of: inventory.desired_pods(index) };
             let (mut message, fix) =
-                entry.text.clone().unwrap_or_else(|| self.final_text(inventory, (index, reason), entry, outage));
-            if outage.is_some() && matches!(workload.kind, WorkloadKind::StatefulSet { .. }) {
-                message.push_str(messages::STATEFUL_SET_OUTAGE);
+                entry.text.clone().unwrap_or_else(|| self.final_text(inventory, (index, reason), entry, ready, outage));
+            if outage.is_some() && SHORTAGES.contains(&reason) && !entry.never_recovers {
+                let is_attached =
+                    inventory.members(index).iter().any(|pod| inventory.pod(*pod).storage == Storage::Attached);
+                message.extend(workload.is_stateful_set().then_some(messages::STATEFUL_SET_OUTAGE));
+                message.extend(is_attached.then_some(messages::VOLUME_DETACH));
             }
             let mut nodes: Vec<String> = entry.nodes.iter().map(|node| state.node_name(*node)).collect();
             nodes.sort_unstable();
-            let (severity, workload) = (reason.severity(), messages::workload_name(workload));
-            findings.push(Finding { severity, reason, workload, nodes, certain: entry.is_certain, message, fix });
+            let severity = entry.severity.unwrap_or(reason.severity());
+            let of_budget = entry.budget.filter(|_| severity == Severity::Blocked);
+            let manager = of_budget.and_then(|budget| inventory.budget(budget).object.metadata.manager());
+            let fix = match (&manager, &workload.manager) {
+                (Some(manager), _) => fixes::through_manager(manager, "budget", fix),
+                (None, Some(manager)) if of_budget.is_none() => fixes::through_manager(manager, "workload", fix),
+                (None, _) => fix,
+            };
+            let downtime = (!entry.never_recovers).then_some(entry.down_seconds);
+            findings.push(Finding {
+                severity,
+                certain: entry.is_certain,
+                ready: Some(ready),
+                managed_by: manager.or_else(|| workload.manager.clone()).map(|manager| manager.name),
+                impact: Impact::of_workload(workload, reason, severity, downtime),
+                ..Finding::new(reason, messages::workload_name(workload), nodes, message, fix)
+            });
         }
-        findings.sort_by(|a, b| (a.severity, a.reason, &a.workload).cmp(&(b.severity, b.reason, &b.workload)));
         findings
+    }
+
+    /// Returns whether a shortage follows from a worse one that is no less certain and ends no earlier.
+    fn is_implied(&self, (workload, reason): Key, entry: &Entry) -> bool {
+        let Some(position) = SHORTAGES.iter().position(|other| *other == reason) else { return false };
+        let mut worse = SHORTAGES[..position].iter().filter_map(|other| self.entries.get(&(workload, *other)));
+        worse.any(|other| (other.is_certain || !entry.is_certain) && (other.never_recovers || !entry.never_recovers))
     }
 
     /// Returns the message and the fix of a finding that was not described when it occurred.
@@ -108,21 +165,40 @@ impl Findings {
         inventory: &Inventory<'_>,
         (index, reason): Key,
         entry: &Entry,
+        ready: ReadyPods,
         outage: Option<OutageScope>,
     ) -> (String, String) {
         let workload = &inventory.workloads[index];
         let (message, fix) = match reason {
             FindingReason::LocalDataLost => (messages::LOCAL_DATA_LOST, fixes::LOCAL_DATA_LOST),
-            FindingReason::ToleratesCordon => (messages::TOLERATES_CORDON, fixes::TOLERATES_CORDON),
+            FindingReason::NodeDataLost => (messages::NODE_DATA_LOST, fixes::NODE_DATA_LOST),
             FindingReason::NoPreStop => (messages::NO_PRE_STOP, fixes::NO_PRE_STOP),
-            FindingReason::UnmanagedPod => return (messages::UNMANAGED_POD.to_owned(), fixes::unmanaged_pod(workload)),
-            FindingReason::JobInterrupted => {
-                return (messages::JOB_INTERRUPTED.to_owned(), fixes::job_interrupted(workload, outage.is_some()));
+            FindingReason::UnmanagedPod => (messages::UNMANAGED_POD, fixes::UNMANAGED_POD),
+            FindingReason::TemplateChanged => (messages::TEMPLATE_CHANGED, fixes::TEMPLATE_CHANGED),
+            FindingReason::SpreadCountsLostNodes => {
+                (messages::SPREAD_COUNTS_LOST_NODES, fixes::SPREAD_COUNTS_LOST_NODES)
             }
-            // Only downtime remains, whose duration is not known when it starts.
+            FindingReason::LocalTrafficPolicy => {
+                return (messages::local_traffic_policy(workload), fixes::LOCAL_TRAFFIC_POLICY.to_owned());
+            }
+            FindingReason::JobInterrupted => {
+                return (
+                    messages::job_interrupted(workload),
+                    fixes::job_interrupted(inventory, workload, outage.is_some()),
+                );
+            }
+            // Only shortages remain, whose duration is not known when they start.
             _ => {
                 let seconds = (!entry.never_recovers).then_some(entry.down_seconds);
-                let message = messages::downtime(workload, seconds, entry.is_certain, entry.awaits_node);
+                let shortage = messages::Shortage {
+                    reason,
+                    ready,
+                    seconds,
+                    is_certain: entry.is_certain,
+                    awaits_node: entry.awaits_node,
+                    budget: entry.budget,
+                };
+                let message = shortage.describe(inventory, index);
                 // The usual fixes add a pod.
                 if let Some(rejection) = self.rejections.get(&index) {
                     return (

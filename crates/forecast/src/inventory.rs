@@ -2,10 +2,9 @@
 
 use belay_core::eviction::Controller;
 use belay_core::operators::{Operator, Requirement, spans_deployments};
-use belay_objects::IntOrText;
 use belay_simulate::drain::{Budget, BudgetCounts, BudgetIndex, Model, PodIndex, Scale};
 
-use crate::facts::{PodFacts, Workload, WorkloadKind};
+use crate::facts::{ControlPlane, Facts, PodFacts, Webhook, Workload, WorkloadKind};
 use crate::report::{BelayState, FindingReason};
 
 /// The assumed startup time if no pod of the workload shows one.
@@ -16,6 +15,10 @@ pub(crate) struct Inventory<'a> {
     pub(crate) model: &'a Model,
     pub(crate) belay: BelayState,
     pub(crate) workloads: Vec<Workload>,
+    pub(crate) webhooks: Vec<Webhook>,
+    pub(crate) control_plane: ControlPlane,
+    /// The start of every suggested command.
+    pub(crate) kubectl: String,
     /// Indexed by [`PodIndex`]. A pod without facts has a default entry.
     pods: Vec<PodFacts>,
     has_facts: Vec<bool>,
@@ -30,7 +33,8 @@ pub(crate) struct Inventory<'a> {
 
 impl<'a> Inventory<'a> {
     /// Skips the pods that either the model or the facts lack.
-    pub(crate) fn new(model: &'a Model, belay: BelayState, workloads: Vec<Workload>, facts: Vec<PodFacts>) -> Self {
+    pub(crate) fn new(model: &'a Model, facts: Facts) -> Self {
+        let Facts { belay, workloads, pods: facts, webhooks, control_plane, kubectl_flags, .. } = facts;
         let mut pods = vec![PodFacts::default(); model.pod_count()];
         let mut has_facts = vec![false; model.pod_count()];
         let mut members: Vec<Vec<PodIndex>> = vec![Vec::new(); workloads.len()];
@@ -46,7 +50,20 @@ impl<'a> Inventory<'a> {
         }
         let startups = members.iter().map(|list| median_startup(&pods, list)).collect();
         let (counts, operators) = (Vec::new(), Vec::new());
-        let mut inventory = Self { model, belay, workloads, pods, has_facts, members, startups, counts, operators };
+        let mut inventory = Self {
+            model,
+            belay,
+            workloads,
+            webhooks,
+            control_plane,
+            kubectl: format!("kubectl{kubectl_flags}"),
+            pods,
+            has_facts,
+            members,
+            startups,
+            counts,
+            operators,
+        };
         inventory.counts = model.budgets().iter().map(|budget| budget.counts(&|pod| inventory.scale(pod))).collect();
         inventory.operators = model.budgets().iter().map(|budget| inventory.active_operator(budget)).collect();
         inventory
@@ -96,7 +113,7 @@ impl<'a> Inventory<'a> {
 
     /// Returns whether a controller replaces the pod on another node.
     pub(crate) fn is_replaced(&self, pod: PodIndex) -> bool {
-        self.controller(pod).replacement().is_some()
+        self.controller(pod).replacement().is_some() && !self.pod(pod).is_task
     }
 
     /// Returns whether the pod's controller creates it only once all lower ordinals are ready.
@@ -107,7 +124,29 @@ impl<'a> Inventory<'a> {
     /// Returns false for a pod that runs without being ready, because its replacement is assumed to fail too.
     pub(crate) fn becomes_ready(&self, pod: PodIndex) -> bool {
         let facts = self.pod(pod);
-        facts.is_ready || facts.is_pending || facts.is_terminating
+        (facts.is_ready || facts.is_pending || facts.is_terminating)
+            && !facts.update.as_ref().is_some_and(|update| update.has_failed)
+    }
+
+    /// Returns the pending pod that stands for the newer template of the pod's replacement, if there is one.
+    pub(crate) fn updated(&self, pod: PodIndex) -> Option<PodIndex> {
+        self.model.find_pod(&self.workload_of(pod).namespace, &self.pod(pod).update.as_ref()?.pod)
+    }
+
+    /// Returns the number of pods that the workload should have.
+    pub(crate) fn desired_pods(&self, workload: usize) -> u32 {
+        self.workloads[workload].replicas.unwrap_or(self.members[workload].len() as u32)
+    }
+
+    /// Returns the majority of a StatefulSet of three or more pods, which may need it as a quorum.
+    pub(crate) fn majority(&self, workload: usize) -> Option<u32> {
+        let desired = self.desired_pods(workload);
+        (desired >= 3 && self.workloads[workload].is_stateful_set()).then_some(desired / 2 + 1)
+    }
+
+    /// Returns `NAMESPACE/NAME`.
+    pub(crate) fn pod_name(&self, pod: PodIndex) -> String {
+        format!("{}/{}", self.workload_of(pod).namespace, self.pod(pod).name)
     }
 
     pub(crate) fn startup_seconds(&self, pod: PodIndex) -> u64 {
@@ -121,17 +160,18 @@ impl<'a> Inventory<'a> {
         if !workload.fail_closed_webhooks.is_empty() {
             return Some(FindingReason::WebhookLosesBackends);
         }
-        let is_service = matches!(
-            workload.kind,
-            WorkloadKind::Deployment | WorkloadKind::Rollout | WorkloadKind::StatefulSet { .. }
-        );
-        let is_managed = self.operator_of(pod).is_some()
-            || self
-                .model
-                .budgets_of(pod)
-                .iter()
-                .any(|budget| spans_deployments(&self.budget(*budget).object.metadata.name));
-        (is_service && !is_managed).then_some(FindingReason::NoReplicaLeft)
+        let runs_continuously = match &workload.kind {
+            WorkloadKind::Deployment
+            | WorkloadKind::Rollout
+            | WorkloadKind::StatefulSet { .. }
+            | WorkloadKind::ReplicationController => true,
+            WorkloadKind::Other { kind, .. } if kind == "CloneSet" => true,
+            WorkloadKind::ReplicaSet | WorkloadKind::Other { .. } => workload.has_service && self.is_replaced(pod),
+            WorkloadKind::Job | WorkloadKind::DaemonSet | WorkloadKind::Static | WorkloadKind::Pod => false,
+        };
+        let mut budgets = self.model.budgets_of(pod).iter();
+        let is_replica = budgets.any(|budget| spans_deployments(&self.budget(*budget).object.metadata.name));
+        (runs_continuously && !is_replica).then_some(FindingReason::NoReplicaLeft)
     }
 
     pub(crate) fn budget(&self, budget: BudgetIndex) -> &'a Budget {
@@ -154,8 +194,7 @@ impl<'a> Inventory<'a> {
 
     /// Returns whether the budget's limit is relative to the replica counts of its controllers.
     pub(crate) fn uses_scale(&self, budget: BudgetIndex) -> bool {
-        let spec = &self.budget(budget).object.spec;
-        spec.max_unavailable.is_some() || matches!(spec.min_available, Some(IntOrText::Text(_)))
+        self.budget(budget).uses_scale()
     }
 
     /// Returns whether the budget's decisions depend on a replica count that is not in the input.
@@ -185,7 +224,7 @@ impl<'a> Inventory<'a> {
                 && self.members(self.pod(*primary).workload).iter().any(|pod| pod != primary && self.pod(*pod).is_ready)
         };
         budget.object.operator().filter(|operator| match operator.profile().requirement {
-            Requirement::None => true,
+            Requirement::None | Requirement::ReadyElsewhere => true,
             Requirement::ReadyStandby => budget.pods.iter().any(has_standby),
             Requirement::Workload(name) => self.workloads.iter().any(|workload| workload.name.contains(name)),
         })

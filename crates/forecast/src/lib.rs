@@ -11,6 +11,7 @@ mod engine;
 mod facts;
 mod findings;
 mod fixes;
+mod harm;
 mod inventory;
 mod messages;
 mod node_pools;
@@ -23,9 +24,12 @@ mod tests;
 pub use belay_decide::evictors::{EvictionClient, format_duration as duration};
 pub use belay_simulate::drain::NotFound;
 pub use engine::forecast;
-pub use facts::{BusyHold, Facts, Handover, OPT_IN, PodFacts, Workload, WorkloadKind};
+pub use facts::{
+    BusyHold, ControlPlane, Facts, Handover, OPT_IN, PodFacts, Storage, Termination, Update, Webhook, Workload,
+    WorkloadKind,
+};
 pub use query::{Drain, NodeSelection, Outage, OutageScope, Query};
 pub use report::{
-    BelayState, ClientSettings, Finding, FindingReason, Forecast, ForecastResult, NodeForecast, NodeResult,
-    PodForecast, PodOutcome, Severity,
+    BelayState, ClientSettings, Finding, FindingReason, Fold, Forecast, ForecastResult, Harm, Impact, LongestWait,
+    NodeForecast, NodeResult, PodForecast, PodOutcome, ReadyPods, Severity,
 };

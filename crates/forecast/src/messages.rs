@@ -1,20 +1,30 @@
 //! The wording of findings.
 
 use belay_core::eviction::Marker;
+use belay_core::operators::Operator;
+use belay_core::wording::abbreviated_list;
 use belay_decide::evictors::format_duration;
+use belay_decide::policy::Mode;
 use belay_simulate::drain::{BudgetIndex, PodIndex, Rejection};
 
-use crate::facts::{Workload, WorkloadKind};
+use crate::facts::{Termination, Workload, WorkloadKind};
 use crate::inventory::Inventory;
+use crate::report::{FindingReason, ReadyPods};
 
 /// Added to the findings of a StatefulSet in an outage.
 pub(crate) const STATEFUL_SET_OUTAGE: &str = " A StatefulSet's pod is not replaced until its Node is deleted.";
 
+/// Added to the findings of a workload with an attached volume in an outage.
+pub(crate) const VOLUME_DETACH: &str = " This includes 6 min in which Kubernetes does not detach the volume from the lost \
+    node, unless the Node has the taint node.kubernetes.io/out-of-service.";
+
 pub(crate) const UNMANAGED_POD: &str = "The pod has no controller, so nothing recreates it.";
-pub(crate) const JOB_INTERRUPTED: &str = "A running pod of the Job is terminated, and its work is lost.";
+pub(crate) const NODE_DATA_LOST: &str = "The node is deleted with any data in the pod's local or hostPath volumes.";
+pub(crate) const TEMPLATE_CHANGED: &str = "The pod is recreated from the StatefulSet's newer template, so the drain also \
+    deploys that change. The forecast cannot tell whether the new pod becomes ready.";
+pub(crate) const SPREAD_COUNTS_LOST_NODES: &str = "The required topology spread counts the failed Nodes for as long as \
+    they exist. The replacement pods remain Pending until those Nodes are deleted.";
 pub(crate) const LOCAL_DATA_LOST: &str = "The data in the pod's emptyDir volumes is deleted.";
-pub(crate) const TOLERATES_CORDON: &str =
-    "The pod tolerates the cordon, so its replacement can be scheduled on the node that is being drained.";
 pub(crate) const NO_PRE_STOP: &str = "A Service selects the pod, and no container has a preStop hook. Requests can \
                                       fail until the pod's endpoint is removed.";
 pub(crate) const LOWER_ORDINAL: &str =
@@ -51,8 +61,10 @@ pub(crate) fn multiple_budgets(inventory: &Inventory<'_>, pod: PodIndex, budgets
     let names: Vec<&str> =
         budgets.iter().map(|budget| inventory.budget(*budget).object.metadata.name.as_str()).collect();
     let handover = match inventory.pod(pod).handover {
-        Some(_) => " Belay replaces the pod, but the drain fails if the client retries just before the pod terminates.",
-        None => "",
+        Some(handover) if handover.mode != Mode::Detach => {
+            " Belay replaces the pod, but the drain fails if the client retries just before the pod terminates."
+        }
+        _ => "",
     };
     format!(
         "Several PodDisruptionBudgets select the pod ({}), so the API server rejects its eviction.{handover}",
@@ -62,7 +74,10 @@ pub(crate) fn multiple_budgets(inventory: &Inventory<'_>, pod: PodIndex, budgets
 
 pub(crate) fn allows_none(inventory: &Inventory<'_>, budget: BudgetIndex) -> String {
     let cause = match inventory.counts(budget) {
-        None => "because Kubernetes cannot compute its expected number of pods (SyncFailed)",
+        None => {
+            "because Kubernetes cannot count its pods (SyncFailed). It selects a pod whose controller has no scale \
+            subresource, such as a running or finished pod of a Job"
+        }
         Some(counts) if counts.expected == 0 => "because its expected number of pods is 0",
         Some(_) => "even if all its pods are healthy",
     };
@@ -118,18 +133,136 @@ pub(crate) fn hold_outlasts(busy_rule: Option<&str>, limit: u64, timeout: u64) -
     )
 }
 
-/// `seconds` is `None` if no pod becomes ready again. It excludes the time in which a drained node is upgraded.
-pub(crate) fn downtime(workload: &Workload, seconds: Option<u64>, is_certain: bool, awaits_node: bool) -> String {
-    let upgrade =
-        if awaits_node { ", plus the node's upgrade time, because the replacement waits for the node" } else { "" };
-    let outage = match seconds.map(format_duration) {
-        Some(time) if is_certain => format!("No pod is ready for about {time}{upgrade}."),
-        Some(time) => format!("Depending on timing and scheduling, no pod is ready for about {time}{upgrade}."),
-        None => "No pod remains ready, and no replacement becomes ready.".to_owned(),
+pub(crate) fn job_interrupted(workload: &Workload) -> String {
+    let consequence = match workload.kind {
+        WorkloadKind::Job => "This counts against the Job's backoffLimit, unless a podFailurePolicy ignores it",
+        _ => "The run fails, unless its controller is configured to retry",
     };
-    if workload.fail_closed_webhooks.is_empty() {
-        return outage;
+    format!("A running pod is terminated, and its work is lost. {consequence}.")
+}
+
+pub(crate) fn tolerates_cordon(is_blocking: bool) -> String {
+    let consequence = if is_blocking {
+        " The eviction client waits until the node is empty, so the drain may never finish."
+    } else {
+        ""
+    };
+    format!(
+        "The pod tolerates the cordon, so its replacement can be scheduled on the node that is being drained.{consequence}"
+    )
+}
+
+pub(crate) fn local_traffic_policy(workload: &Workload) -> String {
+    let service = workload.local_load_balancer.as_deref().unwrap_or_default();
+    format!(
+        "Service {service} has externalTrafficPolicy: Local. If its load balancer targets nodes, requests to the drained \
+         node fail from the pod's exit until the health check fails."
+    )
+}
+
+pub(crate) fn held_by_operator(inventory: &Inventory<'_>, budget: BudgetIndex, operator: Operator) -> String {
+    let (title, name) = (budget_title(inventory, budget), operator.profile().name);
+    format!(
+        "{title} denies the eviction. {name} does not open it, because a pod on another node is Pending or not ready."
+    )
+}
+
+/// Describes what delays or prevents the end of a pod's termination.
+pub(crate) fn termination(pod: &str, termination: &Termination) -> String {
+    match termination {
+        Termination::Finalizer(name) => format!(
+            "Pod {pod} has the finalizer {name}, so the drain waits until a controller removes it. The forecast assumes \
+             that this happens within the grace period."
+        ),
+        Termination::StuckFinalizer(name) => format!(
+            "Pod {pod} has the finalizer {name}, which already holds a terminating pod long after its grace period."
+        ),
+        Termination::Unreachable => {
+            format!("Pod {pod} is on an unreachable node, so no kubelet confirms its deletion.")
+        }
+        Termination::Normal | Termination::Overdue => {
+            format!("Pod {pod} is still terminating, long after its grace period ended.")
+        }
     }
-    let webhooks = workload.fail_closed_webhooks.join(", ");
-    format!("{outage} Meanwhile, the API server rejects the requests for admission webhook {webhooks}.")
+}
+
+pub(crate) fn grace_outlasts(pod: &str, grace: u64, timeout: u64, forces: bool) -> String {
+    let (grace, timeout) = (format_duration(grace), format_duration(timeout));
+    let consequence = if forces { "removes the node under the pod" } else { "gives up" };
+    format!(
+        "Pod {pod} has a grace period of {grace}. If it is still terminating {timeout} after the drain started, the \
+         eviction client {consequence}."
+    )
+}
+
+pub(crate) fn budget_outlasts(inventory: &Inventory<'_>, budget: BudgetIndex, timeout: u64) -> String {
+    let (title, timeout) = (budget_title(inventory, budget), format_duration(timeout));
+    format!("Under {title}, the pods are replaced too slowly for the eviction client, which waits only {timeout}.")
+}
+
+pub(crate) fn eviction_webhook(name: &str) -> String {
+    format!(
+        "Admission webhook {name} receives evictions, and the forecast does not call it. If it denies one, the drain \
+         waits or fails. Some clients, such as AKS, do not retry such a denial."
+    )
+}
+
+pub(crate) fn failed_eviction_webhook(name: &str) -> String {
+    format!("Admission webhook {name} fails closed and has no ready pod when a drain starts, so the evictions fail.")
+}
+
+/// A time in which a workload has too few ready pods.
+pub(crate) struct Shortage {
+    pub(crate) reason: FindingReason,
+    pub(crate) ready: ReadyPods,
+    /// `None` if it does not end. It excludes the time in which a drained node is upgraded.
+    pub(crate) seconds: Option<u64>,
+    pub(crate) is_certain: bool,
+    pub(crate) awaits_node: bool,
+    pub(crate) budget: Option<BudgetIndex>,
+}
+
+impl Shortage {
+    pub(crate) fn describe(&self, inventory: &Inventory<'_>, index: usize) -> String {
+        let workload = &inventory.workloads[index];
+        let ReadyPods { fewest, of } = self.ready;
+        let limit = match (self.reason, self.budget) {
+            (FindingReason::QuorumLost, _) => Some("its majority, which it may need as a quorum".to_owned()),
+            (FindingReason::BelowBudget, Some(budget)) => Some(budget_title(inventory, budget)),
+            _ => None,
+        };
+        let upgrade = if self.awaits_node {
+            ", plus the node's upgrade time, because the replacement waits for the node"
+        } else {
+            ""
+        };
+        let time = self.seconds.map(|seconds| format!("for at most {}{upgrade}", format_duration(seconds)));
+        let mut message = match (limit, time) {
+            (Some(limit), Some(time)) => {
+                format!("The workload falls below {limit}: {fewest} of {of} pods are ready {time}.")
+            }
+            (Some(limit), None) => {
+                format!("The workload stays below {limit}. As few as {fewest} of {of} pods are ready.")
+            }
+            (None, Some(time)) => format!("No pod is ready {time}."),
+            (None, None) => "No pod remains ready, and no replacement becomes ready.".to_owned(),
+        };
+        if !self.is_certain {
+            message.push_str(" This depends on timing and scheduling.");
+        }
+        if fewest == 0
+            && inventory.majority(index).is_some()
+            && workload.kind == (WorkloadKind::StatefulSet { is_ordered: true })
+        {
+            message.push_str(
+                " With podManagementPolicy OrderedReady, it does not recover if a pod needs a quorum to become ready.",
+            );
+        }
+        if self.reason == FindingReason::WebhookLosesBackends {
+            let webhooks = abbreviated_list(&workload.fail_closed_webhooks);
+            message =
+                format!("{message} Meanwhile, the API server rejects the requests for admission webhook {webhooks}.");
+        }
+        message
+    }
 }

@@ -6,6 +6,7 @@ use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_plan_types::{Warning, WarningReason};
 use belay_simulate::drain::{ClosedPool, Closure, Model};
 
+use crate::fixes::comment;
 use crate::report::{Finding, FindingReason, NodeForecast, NodeResult};
 
 /// Marks the nodes that Karpenter never replaces as blocked, and returns the warnings about the other NodePools.
@@ -15,18 +16,11 @@ pub(crate) fn block_nodes(model: &Model, nodes: &mut [NodeForecast], findings: &
     let warnings = apply_budgets(model, nodes, findings);
     for (_, node) in model.targets().iter().zip(nodes).filter(|(id, _)| model.is_do_not_disrupt(**id)) {
         block(node);
-        let reason = FindingReason::DoNotDisrupt;
-        findings.push(Finding {
-            severity: reason.severity(),
-            reason,
-            workload: format!("Node/{}", node.name),
-            nodes: vec![node.name.clone()],
-            certain: true,
-            message: format!("The node has the annotation {DO_NOT_DISRUPT}, so Karpenter does not replace it."),
-            fix: format!("# If the node can be replaced, remove its annotation {DO_NOT_DISRUPT}."),
-        });
+        let message = format!("The node has the annotation {DO_NOT_DISRUPT}, so Karpenter does not replace it.");
+        let fix = comment(&format!("If the node can be replaced, remove its annotation {DO_NOT_DISRUPT}."));
+        let subject = format!("Node/{}", node.name);
+        findings.push(Finding::new(FindingReason::DoNotDisrupt, subject, vec![node.name.clone()], message, fix));
     }
-    findings.sort_by_key(|finding| (finding.severity, finding.reason));
     warnings
 }
 
@@ -61,19 +55,13 @@ fn apply_budgets(model: &Model, nodes: &mut [NodeForecast], findings: &mut Vec<F
                 names.sort_unstable();
                 let reason = FindingReason::NodePoolBudgetAllowsNone;
                 let fix = fix.unwrap_or_else(|| format!("Raise spec.disruption.budgets of NodePool {name}"));
-                findings.push(Finding {
-                    severity: reason.severity(),
-                    reason,
-                    workload: format!("NodePool/{name}"),
-                    nodes: names,
-                    certain: !is_used_by_nodes,
-                    message: format!(
-                        "The NodePool's disruption budgets allow no disruption for the reason Drifted, so Karpenter \
-                         replaces none of its nodes: {because}."
-                    ),
-                    // A name in a dump can contain a line break, which would end the comment.
-                    fix: format!("# {}.", fix.replace(char::is_control, " ")),
-                });
+                let message = format!(
+                    "The NodePool's disruption budgets allow no disruption for the reason Drifted, so Karpenter \
+                     replaces none of its nodes: {because}."
+                );
+                let finding =
+                    Finding::new(reason, format!("NodePool/{name}"), names, message, comment(&format!("{fix}.")));
+                findings.push(Finding { certain: !is_used_by_nodes, ..finding });
             }
         }
     }

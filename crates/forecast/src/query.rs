@@ -1,5 +1,6 @@
 //! The question that a forecast answers.
 
+use belay_core::IntOrPercent;
 use belay_decide::evictors::EvictionClient;
 
 /// What to forecast.
@@ -9,13 +10,17 @@ pub enum Query {
     Outage(Outage),
 }
 
-/// Drains nodes one after the other.
+/// Drains nodes. Percentages are of the selected nodes, rounded up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Drain {
     pub nodes: NodeSelection,
     pub client: EvictionClient,
     /// The number of new nodes that join before the nodes that they replace are drained. `None` uses the client's default.
-    pub surge: Option<u32>,
+    pub surge: Option<IntOrPercent>,
+    /// The number of nodes that are drained concurrently. `None` uses the client's default.
+    pub parallel: Option<IntOrPercent>,
+    /// How long the client waits for one node. `None` uses the client's default, and 0 waits indefinitely.
+    pub timeout_seconds: Option<u64>,
     /// An autoscaler adds nodes for pods that fit on no existing node.
     pub scale_up: bool,
 }

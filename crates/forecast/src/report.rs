@@ -1,9 +1,13 @@
 //! The result of a forecast, which `belay forecast -o json` prints.
 
+mod impact;
+
 use belay_decide::evictors::EvictionClient;
 use belay_plan_types::Warning;
 use schemars::JsonSchema;
 use serde::Serialize;
+
+pub use self::impact::{Fold, Harm, Impact};
 
 /// What happens if the nodes are drained or lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -11,9 +15,12 @@ use serde::Serialize;
 pub struct Forecast {
     /// The overall result.
     pub result: ForecastResult,
-    /// Estimated duration of all drains. Omitted if a drain is blocked, and for an outage.
+    /// Duration of all drains if every pod uses its whole grace period. Omitted if a drain is blocked, and for an outage.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub estimated_seconds: Option<u64>,
+    /// The pod that a drain waits for longest. Omitted if no drain waits for more than 5 minutes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub longest_wait: Option<LongestWait>,
     /// The eviction client that was assumed. Omitted for an outage.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub evictor: Option<ClientSettings>,
@@ -21,13 +28,25 @@ pub struct Forecast {
     pub belay: BelayState,
     /// One entry per drained node, in drain order. For an outage, one entry per scenario.
     pub nodes: Vec<NodeForecast>,
-    /// One finding per workload and reason, the most severe first.
+    /// One finding per workload and reason, sorted by severity and then by harm.
     pub findings: Vec<Finding>,
     /// Everything that makes the forecast less certain.
     pub warnings: Vec<Warning>,
     /// A list of nodes, pods or PodDisruptionBudgets failed, or a file is truncated.
     #[serde(skip)]
     pub is_input_incomplete: bool,
+    /// Describes the cluster or the files that were read. Empty if the caller does not set it.
+    #[serde(skip)]
+    pub source: String,
+}
+
+/// The pod that a drain waits for longest.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct LongestWait {
+    /// `NAMESPACE/NAME` of the pod.
+    pub pod: String,
+    /// Seconds from the start of the drain until the pod's grace period ends.
+    pub seconds: u64,
 }
 
 impl Forecast {
@@ -46,7 +65,7 @@ pub enum ForecastResult {
     Blocked,
     /// In every outage scenario, every replacement pod finds a node.
     Recovers,
-    /// In at least one outage scenario, a replacement pod is rejected or finds no node.
+    /// In at least one outage scenario, a replacement pod is not created or finds no node.
     Degraded,
 }
 
@@ -73,6 +92,8 @@ pub struct ClientSettings {
     pub title: String,
     /// Number of new nodes that join before the nodes that they replace are drained.
     pub surge: u32,
+    /// Number of nodes that are drained concurrently.
+    pub parallel: u32,
     /// How long the client waits for one node. Omitted if it waits indefinitely.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout_seconds: Option<u64>,
@@ -102,13 +123,13 @@ pub struct NodeForecast {
 pub enum NodeResult {
     /// All pods are evicted.
     Drained,
-    /// At least one eviction is denied for as long as the eviction client retries, or the drain never starts.
+    /// The drain never starts, a pod is never evicted or never terminates, or the eviction client gives up.
     Blocked,
     /// The eviction client removes the remaining pods after its timeout.
     Forced,
     /// Every replacement pod finds a node, possibly after downtime.
     Recovers,
-    /// At least one replacement pod is rejected or finds no node.
+    /// At least one replacement pod is not created or finds no node.
     Degraded,
 }
 
@@ -149,7 +170,7 @@ pub enum PodOutcome {
     Pending,
     /// The pod is removed, and nothing recreates it.
     Lost,
-    /// The pod's eviction is denied for as long as the eviction client retries.
+    /// The pod is still on its node when the eviction client gives up or forces its removal.
     Blocked,
 }
 
@@ -161,28 +182,70 @@ pub struct Finding {
     pub severity: Severity,
     /// Machine-readable reason, such as `BudgetAllowsNone`.
     pub reason: FindingReason,
-    /// `KIND/NAMESPACE/NAME` of the workload, `NodePool/NAME` or `Node/NAME`.
+    /// `KIND/NAMESPACE/NAME` of the workload, `NodePool/NAME`, `Node/NAME`, `Webhook/NAME` or `ControlPlane/NAME`.
     pub workload: String,
     /// Names of the nodes whose drain or loss causes the problem.
     pub nodes: Vec<String>,
-    /// False if the finding depends on which node kube-scheduler picks, or on timing.
+    /// False if the finding depends on which node kube-scheduler picks, on timing, or on something that is not modeled.
     pub certain: bool,
+    /// How many pods of the workload remain ready. Omitted if the finding is not about a workload.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ready: Option<ReadyPods>,
+    /// The Helm release, Argo CD Application, Flux object, operator or provider that owns the object. Omitted if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub managed_by: Option<String>,
     /// Human-readable explanation.
     pub message: String,
-    /// A command or a few lines of YAML that remove the finding.
+    /// Commands, a few lines of YAML, or advice in comments. A line that starts with `kubectl` is safe to run.
     pub fix: String,
+    #[serde(skip)]
+    pub impact: Impact,
+}
+
+impl Finding {
+    /// Creates a finding that is not about a workload.
+    pub(crate) fn new(
+        reason: FindingReason,
+        subject: String,
+        nodes: Vec<String>,
+        message: String,
+        fix: String,
+    ) -> Self {
+        let (severity, impact) = (reason.severity(), Impact::default());
+        Self {
+            severity,
+            reason,
+            workload: subject,
+            nodes,
+            certain: true,
+            ready: None,
+            managed_by: None,
+            message,
+            fix,
+            impact,
+        }
+    }
+}
+
+/// The availability of a workload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct ReadyPods {
+    /// The lowest number of ready pods at any time and in any scenario.
+    pub fewest: u32,
+    /// The desired number of pods.
+    pub of: u32,
 }
 
 /// The severity of a finding. The most severe value sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, JsonSchema)]
 pub enum Severity {
-    /// An eviction is denied, so the drain does not finish unless the eviction client forces it.
+    /// The drain does not finish, unless the eviction client forces it.
     Blocked,
-    /// A workload has no ready pod for some time, or a replacement pod is rejected or finds no node.
+    /// A workload has too few ready pods for some time, or a replacement pod is rejected or finds no node.
     Downtime,
-    /// A pod or the work of a Job is lost.
+    /// A pod, the work of a Job, or the data on a node is lost.
     DataLoss,
-    /// The drain can have a side effect that is often acceptable.
+    /// The drain has a side effect that is often acceptable, or depends on something that is not modeled.
     Warning,
 }
 
@@ -201,34 +264,58 @@ pub enum FindingReason {
     BudgetUsedByUnhealthyPods,
     /// The replacement of an evicted pod is rejected or has no node, which uses up a PodDisruptionBudget.
     BudgetUsedByPendingPods,
-    /// For some time, no pod of a Deployment, Rollout or StatefulSet is ready.
+    /// An operator opens a budget only while the other pods are healthy, and they are not.
+    BudgetHeldByOperator,
+    /// A pod does not finish terminating, because of a finalizer or an unreachable node.
+    PodNeverTerminates,
+    /// A pod's grace period, or the wait for a budget, can exceed the eviction client's timeout.
+    DrainOutlastsEvictor,
+    /// An outage leaves etcd without its quorum, or leaves no API server.
+    ControlPlaneLost,
+    /// For some time, no pod of a workload that runs continuously is ready.
     NoReplicaLeft,
     /// For some time, no pod behind an admission webhook that fails closed is ready.
     WebhookLosesBackends,
-    /// The API server rejects a replacement pod, for example because of a ResourceQuota or a deleted PriorityClass.
+    /// For some time, a StatefulSet of three or more pods has fewer ready pods than its majority.
+    QuorumLost,
+    /// For some time, a workload has fewer ready pods than its PodDisruptionBudget requires.
+    BelowBudget,
+    /// The API server rejects a replacement pod, for example because of a ResourceQuota, Pod Security or a webhook.
     ReplacementRejected,
-    /// A replacement pod remains Pending.
+    /// A replacement pod remains Pending. A `Warning` in an outage if only its own spread or volume causes that, and enough pods remain.
     NoNodeForReplacement,
     /// A pod has no controller, so nothing recreates it.
     UnmanagedPod,
-    /// A running Job loses its work.
+    /// A running Job or task loses its work.
     JobInterrupted,
+    /// The eviction client deletes a node that has the pod's local PersistentVolume or `hostPath` volume.
+    NodeDataLost,
     /// kube-scheduler preempts a pod for a replacement with a higher priority. Other findings report any downtime.
     Preempted,
     /// A budget allows no eviction now, but its operator is known to allow it once the node is cordoned.
     BudgetManagedByOperator,
     /// An `emptyDir` volume is deleted.
     LocalDataLost,
-    /// A replacement pod can be scheduled on the cordoned node.
+    /// A replacement pod can be scheduled on the cordoned node. `Blocked` if the client waits until the node is empty.
     ToleratesCordon,
     /// A pod behind a Service stops without a delay, so requests can fail.
     NoPreStop,
     /// Belay can hold a pod for longer than the eviction client waits.
     HoldOutlastsEvictor,
+    /// A pod has a finalizer, so the drain waits for a controller that is not modeled.
+    UnknownFinalizer,
+    /// An admission webhook other than Belay's can deny evictions. `Blocked` if it fails closed and has no ready pod.
+    EvictionWebhook,
+    /// A StatefulSet recreates a pod from a newer template, which may not become ready.
+    TemplateChanged,
+    /// A required topology spread keeps replacement pods Pending until the failed Nodes are deleted.
+    SpreadCountsLostNodes,
+    /// A load balancer sends requests to the drained node until its health check fails.
+    LocalTrafficPolicy,
 }
 
 impl FindingReason {
-    /// Returns the severity of every finding with this reason.
+    /// Returns the usual severity of a finding with this reason.
     pub fn severity(self) -> Severity {
         match self {
             Self::NodePoolBudgetAllowsNone
@@ -236,18 +323,42 @@ impl FindingReason {
             | Self::MultipleBudgets
             | Self::BudgetAllowsNone
             | Self::BudgetUsedByUnhealthyPods
-            | Self::BudgetUsedByPendingPods => Severity::Blocked,
-            Self::NoReplicaLeft
+            | Self::BudgetUsedByPendingPods
+            | Self::BudgetHeldByOperator
+            | Self::PodNeverTerminates
+            | Self::DrainOutlastsEvictor => Severity::Blocked,
+            Self::ControlPlaneLost
+            | Self::NoReplicaLeft
+            | Self::QuorumLost
+            | Self::BelowBudget
             | Self::WebhookLosesBackends
             | Self::ReplacementRejected
             | Self::NoNodeForReplacement => Severity::Downtime,
-            Self::UnmanagedPod | Self::JobInterrupted => Severity::DataLoss,
+            Self::UnmanagedPod | Self::JobInterrupted | Self::NodeDataLost => Severity::DataLoss,
             Self::Preempted
             | Self::BudgetManagedByOperator
             | Self::LocalDataLost
             | Self::ToleratesCordon
             | Self::NoPreStop
-            | Self::HoldOutlastsEvictor => Severity::Warning,
+            | Self::HoldOutlastsEvictor
+            | Self::UnknownFinalizer
+            | Self::EvictionWebhook
+            | Self::TemplateChanged
+            | Self::SpreadCountsLostNodes
+            | Self::LocalTrafficPolicy => Severity::Warning,
         }
+    }
+
+    /// Returns whether the forecast had to assume that the step succeeds.
+    pub fn is_assumption(self) -> bool {
+        matches!(
+            self,
+            Self::BudgetManagedByOperator
+                | Self::HoldOutlastsEvictor
+                | Self::UnknownFinalizer
+                | Self::EvictionWebhook
+                | Self::TemplateChanged
+                | Self::SpreadCountsLostNodes
+        )
     }
 }

@@ -8,26 +8,32 @@ mod eviction;
 mod handover;
 mod health;
 mod markers;
+mod operators;
 mod outage;
 mod preemption;
 mod queue;
 mod replacement;
+mod side_effects;
+mod termination;
+mod webhooks;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use admission::Rejected;
 use belay_simulate::drain::{Admission, NodeIndex, PodIndex, State};
 use downtime::FastClock;
+use drain::ActiveDrain;
 pub(crate) use drain::Afterward;
-use eviction::Evictions;
+use eviction::Denials;
 use health::{Health, Replica, Row};
+use operators::Operators;
 use queue::{Event, EventKind, Queue};
 
 use crate::findings::{Findings, Key};
 use crate::inventory::Inventory;
 use crate::messages::workload_name;
 use crate::query::OutageScope;
-use crate::report::{Finding, FindingReason, NodeForecast, NodeResult, PodForecast, PodOutcome};
+use crate::report::{Finding, FindingReason, LongestWait, NodeForecast, NodeResult, PodForecast, PodOutcome, Severity};
 
 /// The changing state of a forecast.
 pub(crate) struct Run<'a> {
@@ -40,8 +46,22 @@ pub(crate) struct Run<'a> {
     /// Seconds since the start of the first drain, or of the outage scenario.
     now: u64,
     fast_clock: FastClock,
-    evictions: Evictions,
-    /// The replacements of the current drain or scenario that have no node.
+    /// The drains in progress.
+    drains: BTreeMap<NodeIndex, ActiveDrain>,
+    /// Several nodes are drained concurrently, so the order of their events is not known.
+    is_racing: bool,
+    /// A drain was blocked, and its pods are assumed to be deleted.
+    has_assumed_deletion: bool,
+    /// The current outage scenario leaves nothing that could create a pod.
+    is_control_plane_lost: bool,
+    denied: Denials,
+    /// The pods that are terminating, with their nodes. A pod and its replacement can terminate concurrently.
+    terminating: HashSet<(PodIndex, NodeIndex)>,
+    operators: Operators,
+    /// For each webhook that had no backend when it received evictions, the nodes of those evictions.
+    failed_webhooks: BTreeMap<usize, BTreeSet<String>>,
+    longest_wait: Option<LongestWait>,
+    /// The replacements of the current drains or scenario that have no node.
     unplaced: Vec<PodIndex>,
     /// The other pods without a node. They are retried only between drains.
     backlog: Vec<PodIndex>,
@@ -49,31 +69,41 @@ pub(crate) struct Run<'a> {
     uncreated: BTreeSet<PodIndex>,
     /// The pods that were preempted, which an outage scenario must restore.
     victims: Vec<PodIndex>,
-    /// For each workload without a ready pod, its finding and the start of the downtime.
-    down_since: BTreeMap<usize, (FindingReason, u64)>,
+    /// For each current shortage of ready pods, the pod whose removal started it, and when.
+    shortages: BTreeMap<Key, (PodIndex, u64)>,
     nodes: Vec<NodeForecast>,
     findings: Findings,
 }
 
 impl<'a> Run<'a> {
     pub(crate) fn new(inventory: &'a Inventory<'a>, scale_up: bool) -> Self {
+        let health = Health::new(inventory);
+        let findings = Findings::new((0..inventory.workloads.len()).map(|index| health.ready_pods(index)).collect());
         Self {
             inventory,
             state: State::new(inventory.model, scale_up),
             admission: Admission::new(inventory.model),
             rejected: Rejected::default(),
-            health: Health::new(inventory),
+            health,
             queue: Queue::default(),
             now: 0,
             fast_clock: FastClock::default(),
-            evictions: Evictions::default(),
+            drains: BTreeMap::new(),
+            is_racing: false,
+            has_assumed_deletion: false,
+            is_control_plane_lost: false,
+            denied: Denials::default(),
+            terminating: HashSet::new(),
+            operators: Operators::default(),
+            failed_webhooks: BTreeMap::new(),
+            longest_wait: None,
             unplaced: Vec::new(),
             backlog: Vec::new(),
             uncreated: BTreeSet::new(),
             victims: Vec::new(),
-            down_since: BTreeMap::new(),
+            shortages: BTreeMap::new(),
             nodes: Vec::new(),
-            findings: Findings::default(),
+            findings,
         }
     }
 
@@ -105,9 +135,13 @@ impl<'a> Run<'a> {
         let mut limit = until;
         let mut has_advanced = false;
         while let Some((second, event)) = self.queue.pop_until(limit) {
-            // A pod terminates even if its replacement is preempted in the meantime.
-            let is_termination = matches!(event.kind, EventKind::Gone | EventKind::VictimGone);
-            if is_termination || event.generation == self.replica(event.pod).generation {
+            // A pod terminates even if its replacement is removed in the meantime.
+            let is_current = match event.kind {
+                EventKind::Gone(node) => self.terminating.contains(&(event.pod, node)),
+                EventKind::VictimGone => true,
+                _ => event.generation == self.replica(event.pod).generation,
+            };
+            if is_current {
                 (self.now, limit, has_advanced) = (second, second, true);
                 self.handle(event);
             }
@@ -125,13 +159,14 @@ impl<'a> Run<'a> {
 
     fn handle(&mut self, Event { pod, kind, .. }: Event) {
         match kind {
-            EventKind::Gone => self.finish_termination(pod),
+            EventKind::Gone(node) => self.finish_termination(pod, node),
             EventKind::VictimGone => self.finish_preemption(pod),
             EventKind::Ready => self.become_ready(pod),
             EventKind::Retry => self.check_budgets(pod),
             EventKind::ProtectionEnds => self.request_eviction(pod),
+            EventKind::Expires => self.expire(pod),
             EventKind::BusyHoldEnds => self.check_policy(pod),
-            EventKind::OperatorAllows => self.evict(pod),
+            EventKind::OperatorReacts => self.let_operator_react(pod),
             EventKind::SurgeAvailable => self.complete_handover(pod),
             EventKind::HandoverExpires => self.expire_handover(pod),
             EventKind::RejectionLasts => self.release_if_rejected(pod),
@@ -143,9 +178,8 @@ impl<'a> Run<'a> {
     fn add_entry(&mut self, name: String, result: NodeResult, nodes: &[NodeIndex]) -> Vec<PodIndex> {
         let inventory = self.inventory;
         let on_nodes = nodes.iter().flat_map(|node| self.state.pods_on(*node));
-        let full_name = |pod: PodIndex| format!("{}/{}", inventory.workload_of(pod).namespace, inventory.pod(pod).name);
         let mut named: Vec<(String, PodIndex)> =
-            on_nodes.filter(|pod| inventory.is_evictable(*pod)).map(|pod| (full_name(pod), pod)).collect();
+            on_nodes.filter(|pod| inventory.is_evictable(*pod)).map(|pod| (inventory.pod_name(pod), pod)).collect();
         named.sort_unstable();
         let pods = named.iter().map(|(_, pod)| *pod).collect();
         let entry = self.nodes.len();
@@ -184,8 +218,19 @@ impl<'a> Run<'a> {
 
     /// Records an occurrence of a finding, and shows its reason in the pod's latest row.
     fn report(&mut self, pod: PodIndex, reason: FindingReason, node: NodeIndex, is_certain: bool) {
-        let key = self.key(pod, reason);
-        self.findings.add(key, node, is_certain);
+        self.report_as(reason.severity(), pod, reason, node, is_certain);
+    }
+
+    /// Like [`Self::report`], for a reason whose severity depends on the situation.
+    fn report_as(
+        &mut self,
+        severity: Severity,
+        pod: PodIndex,
+        reason: FindingReason,
+        node: NodeIndex,
+        is_certain: bool,
+    ) {
+        self.findings.add(self.key(pod, reason), node, severity, is_certain);
         self.update_row(self.replica(pod).row, |row, _| {
             row.reason = Some(row.reason.map_or(reason, |other| other.min(reason)));
         });

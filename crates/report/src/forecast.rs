@@ -1,4 +1,4 @@
-//! Text output of `belay forecast`: the verdict, the warnings, the findings with their fixes, and the assumptions.
+//! Text output of `belay forecast`: the verdict, the findings with their fixes, the warnings, and the assumptions.
 
 pub(crate) mod findings;
 #[cfg(test)]
@@ -31,8 +31,13 @@ pub fn write_wide(page: &mut Page, forecast: &Forecast) {
 
 fn write_findings(page: &mut Page, forecast: &Forecast, detail: Detail) {
     let result = format!("{:?}", forecast.result);
-    page.verdict("Forecast:", &result, summary::tone(forecast), &format!(". {}", summary::headline(forecast)));
-    words::warnings(page, &forecast.warnings);
+    page.verdict_paragraph(
+        "Forecast:",
+        &result,
+        summary::tone(forecast),
+        &format!(". {}", summary::headline(forecast)),
+    );
+    page.paragraph(0, &summary::overview(forecast));
     for section in findings::sections(&forecast.findings, detail) {
         page.gap();
         page.heading(section.title, "");
@@ -49,6 +54,7 @@ fn write_findings(page: &mut Page, forecast: &Forecast, detail: Detail) {
             }
         }
     }
+    words::warnings(page, &forecast.warnings);
 }
 
 fn write_assumptions(page: &mut Page, forecast: &Forecast) {

@@ -101,6 +101,18 @@ impl Page {
         self.push(&format!("{title} {verdict}{}", escape_invisible(rest)));
     }
 
+    /// Like [`Self::verdict`], but wrapped like a paragraph.
+    pub fn verdict_paragraph(&mut self, title: &str, verdict: &str, tone: Tone, rest: &str) {
+        let start = format!("{title} {verdict}");
+        let max_width = self.width.map_or(TEXT_WIDTH, |width| width.min(TEXT_WIDTH));
+        for (index, line) in wrap(&format!("{start}{}", escape_invisible(rest)), Some(max_width)).iter().enumerate() {
+            match line.strip_prefix(&start).filter(|_| index == 0) {
+                Some(rest) => self.verdict(title, verdict, tone, rest),
+                None => self.push(line),
+            }
+        }
+    }
+
     /// Writes an indented line.
     pub fn line(&mut self, indent: usize, text: &str) {
         self.wrapped(indent, text, None);

@@ -15,7 +15,7 @@ mod targets;
 mod tests;
 mod warnings;
 
-pub use admission::{Admission, Rejection};
+pub use admission::{Admission, RejectedBy, Rejection};
 pub use budget::{Budget, BudgetCounts, Scale};
 pub use drift::{ClosedPool, Closure};
 pub use index::{BudgetIndex, NodeIndex, PodIndex};

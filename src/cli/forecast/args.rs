@@ -1,14 +1,16 @@
 //! The flags of `belay forecast`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
+use belay_core::IntOrPercent;
 use belay_forecast::{Drain, EvictionClient, NodeSelection, Outage, OutageScope, Query, Severity};
 use belay_simulate::drain::{NotFound, check_selector};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args, ColorChoice, ValueEnum, ValueHint};
 
 use crate::cli::LogArgs;
-use crate::cli::connect::{BelayNamespace, ConnectArgs};
+use crate::cli::connect::{BelayNamespace, ConnectArgs, timeout as parse_timeout};
 use crate::cli::input::InputArgs;
 
 #[derive(Debug, Args)]
@@ -32,9 +34,17 @@ pub(in crate::cli) struct ForecastArgs {
     /// Eviction client to assume. It determines the surge, the timeout, and whether pods are removed after the timeout.
     #[arg(long, value_name = "CLIENT", default_value = "kubectl", value_parser = client_parser())]
     evictor: EvictionClient,
-    /// Number of new nodes that join before the nodes that they replace are drained. Defaults to the surge of --evictor.
-    #[arg(long, value_name = "NODES")]
-    surge: Option<u32>,
+    /// Number of new nodes that join before the nodes that they replace are drained. Can be a percentage of the selected
+    /// nodes. Defaults to the surge of --evictor.
+    #[arg(long, value_name = "NODES", value_parser = parse_count)]
+    surge: Option<IntOrPercent>,
+    /// Number of nodes that are drained concurrently. Can be a percentage of the selected nodes. Defaults to 1, and for
+    /// Karpenter to what the NodePool's budgets allow.
+    #[arg(long, value_name = "NODES", value_parser = parse_positive_count, conflicts_with = "outage")]
+    parallel: Option<IntOrPercent>,
+    /// How long the eviction client waits for one node, such as 20m. 0 waits indefinitely. Defaults to the timeout of --evictor.
+    #[arg(long, value_name = "DURATION", value_parser = parse_timeout, conflicts_with = "outage")]
+    timeout: Option<Duration>,
     /// Assume that an autoscaler adds nodes for pods that fit on no existing node.
     #[arg(long)]
     scale_up: bool,
@@ -109,6 +119,15 @@ fn parse_selector(text: &str) -> Result<String, NotFound> {
     check_selector(text).map(|()| text.to_owned())
 }
 
+fn parse_count(text: &str) -> Result<IntOrPercent, &'static str> {
+    let count = IntOrPercent::parse(text).filter(|count| !matches!(count, IntOrPercent::Percent(101..)));
+    count.ok_or("expected a number of nodes or a percentage up to 100%, such as 3 or 33%")
+}
+
+fn parse_positive_count(text: &str) -> Result<IntOrPercent, &'static str> {
+    Some(parse_count(text)?).filter(|count| !count.is_zero()).ok_or("at least one node must be drained at a time")
+}
+
 fn client_parser() -> impl TypedValueParser<Value = EvictionClient> {
     PossibleValuesParser::new(EvictionClient::all().map(EvictionClient::flag))
         .try_map(|flag: String| EvictionClient::from_flag(&flag).ok_or("unknown eviction client"))
@@ -121,7 +140,16 @@ impl ForecastArgs {
             Some(Scope::Node) => OutageScope::Node,
             Some(Scope::Zone) => OutageScope::Zone,
             None => {
-                return Query::Drain(Drain { nodes: self.nodes(), client: self.evictor, surge: self.surge, scale_up });
+                return Query::Drain(Drain {
+                    nodes: self.nodes(),
+                    client: self.evictor,
+                    surge: self.surge,
+                    parallel: self.parallel,
+                    timeout_seconds: self
+                        .timeout
+                        .map(|timeout| timeout.as_secs() + u64::from(timeout.subsec_nanos() > 0)),
+                    scale_up,
+                });
             }
         };
         let names = if scope == OutageScope::Node { self.node_names() } else { self.names.clone() };

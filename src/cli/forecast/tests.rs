@@ -1,5 +1,6 @@
 use std::path::Path;
 
+use belay_core::IntOrPercent;
 use belay_forecast::{Drain, EvictionClient, FindingReason, NodeSelection, Outage, OutageScope, Query};
 use clap::Parser;
 use clap::error::ErrorKind;
@@ -44,7 +45,9 @@ fn flags_become_the_query() {
     let tuned = Drain {
         nodes: NodeSelection::All,
         client: EvictionClient::from_flag("cluster-api").unwrap(),
-        surge: Some(0),
+        surge: Some(IntOrPercent::Int(0)),
+        parallel: Some(IntOrPercent::Percent(33)),
+        timeout_seconds: Some(1200),
         scale_up: true,
     };
     let table = [
@@ -52,7 +55,7 @@ fn flags_become_the_query() {
         ("--node-pool a,b --node-pool c", drain(NodeSelection::Pools(names(&["a", "b", "c"])))),
         ("-l a=b,c!=d", drain(NodeSelection::Selector("a=b,c!=d".to_owned()))),
         ("--all", drain(NodeSelection::All)),
-        ("--all --evictor cluster-api --surge 0 --scale-up", Query::Drain(tuned)),
+        ("--all --evictor cluster-api --surge 0 --parallel 33% --timeout 20m --scale-up", Query::Drain(tuned)),
         ("--outage zone --scale-up", outage(OutageScope::Zone, Vec::new(), true)),
         ("--outage node a node/b", outage(OutageScope::Node, names(&["a", "b"]), false)),
     ];
@@ -75,6 +78,10 @@ fn invalid_arguments_are_rejected() {
         ("--outage zone --surge 1", ErrorKind::ArgumentConflict),
         ("--selector a==(", ErrorKind::ValueValidation),
         ("--selector=", ErrorKind::ValueValidation),
+        ("--all --parallel 0", ErrorKind::ValueValidation),
+        ("--all --surge 101%", ErrorKind::ValueValidation),
+        ("--all --timeout soon", ErrorKind::ValueValidation),
+        ("--outage node --parallel 2", ErrorKind::ArgumentConflict),
         ("--outage region", ErrorKind::InvalidValue),
         ("--all --evictor other", ErrorKind::InvalidValue),
         ("--all --fail-on never", ErrorKind::InvalidValue),

@@ -56,6 +56,42 @@ pub struct Rollout {
     pub forces: bool,
     /// The client follows the settings of Karpenter's NodePools and NodeClaims.
     pub uses_node_pools: bool,
+    pub cordons: Cordons,
+    /// What happens to a drained node if there are surge nodes.
+    pub upgrade: Upgrade,
+    pub stuck_pods: StuckPods,
+    /// The client lists the node's pods again after the evictions, so a pod that returns to the node blocks it.
+    pub waits_until_empty: bool,
+}
+
+/// When a client cordons the nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cordons {
+    /// Each node before its own drain.
+    OneByOne,
+    /// All nodes that one command names, before the first drain (kubernetes/kubectl `pkg/cmd/drain/drain.go`).
+    NamedFirst,
+    /// All old nodes, once a new node has joined in each zone.
+    AfterSurge,
+}
+
+/// How a client with surge nodes upgrades a drained node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Upgrade {
+    /// It deletes the node.
+    Replace,
+    /// It reinstalls the node, which then returns.
+    Reimage,
+}
+
+/// What a client does about a pod that does not finish terminating.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StuckPods {
+    Waits,
+    /// Cluster API, `SkipWaitForDeleteTimeoutSeconds` in `core/reconcilers/machine`.
+    SkipsOnUnreachableNodes,
+    /// Karpenter, `IsStuckTerminating` in `pkg/utils/pod/scheduling.go`.
+    Skips,
 }
 
 /// A pattern that matches an eviction client's user name.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use belay_core::eviction::{ClientRules, Marker};
 
-use super::evictor::{Evictor, Predictor, RetryLimit, Rollout, User};
+use super::evictor::{Cordons, Evictor, Predictor, RetryLimit, Rollout, StuckPods, Upgrade, User};
 
 const fn minutes(minutes: u64, setting: Option<&'static str>) -> RetryLimit {
     RetryLimit::Fixed { limit: Duration::from_mins(minutes), setting }
@@ -29,7 +29,16 @@ const DEFAULT: Evictor = Evictor {
 
 /// A client that drains a node and then returns it to service.
 const fn in_place(flag: &'static str) -> Rollout {
-    Rollout { flag, surge: 0, forces: false, uses_node_pools: false }
+    Rollout {
+        flag,
+        surge: 0,
+        forces: false,
+        uses_node_pools: false,
+        cordons: Cordons::OneByOne,
+        upgrade: Upgrade::Replace,
+        stuck_pods: StuckPods::Waits,
+        waits_until_empty: false,
+    }
 }
 
 /// A client that adds one new node before it drains an old one.
@@ -37,7 +46,7 @@ const fn replacing(flag: &'static str) -> Rollout {
     Rollout { surge: 1, ..in_place(flag) }
 }
 
-pub(super) const KUBECTL_ROLLOUT: Rollout = in_place("kubectl");
+pub(super) const KUBECTL_ROLLOUT: Rollout = Rollout { cordons: Cordons::NamedFirst, ..in_place("kubectl") };
 
 /// Cluster Autoscaler. On GCE it runs alongside the API server as the user `cluster-autoscaler`.
 pub(super) const CLUSTER_AUTOSCALER: Evictor = Evictor {
@@ -68,7 +77,12 @@ pub(super) const KARPENTER: Evictor = Evictor {
              aws/karpenter-provider-aws charts/karpenter, Azure/karpenter-provider-azure README.md",
     rules: ClientRules::KARPENTER,
     explain: Some(Predictor::Karpenter),
-    forecast: Some(Rollout { uses_node_pools: true, ..replacing("karpenter") }),
+    forecast: Some(Rollout {
+        forces: true,
+        uses_node_pools: true,
+        stuck_pods: StuckPods::Skips,
+        ..replacing("karpenter")
+    }),
     ..DEFAULT
 };
 
@@ -93,7 +107,7 @@ pub(super) const EKS_NODE_GROUP: Evictor = Evictor {
     source: "Amazon EKS user guide, managed-node-update-behavior and delete-managed-node-group; user: AWS Knowledge \
              Center, eks-managed-node-group-update",
     explain: Some(Predictor::Drain),
-    forecast: Some(replacing("eks")),
+    forecast: Some(Rollout { cordons: Cordons::AfterSurge, waits_until_empty: true, ..replacing("eks") }),
     ..DEFAULT
 };
 
@@ -104,7 +118,7 @@ pub(super) const AKS_UPGRADE: Evictor = Evictor {
     when_denied: "retries, then fails the upgrade and handles the node according to undrainableNodeBehavior",
     source: "Azure REST API, AgentPoolUpgradeSettings.drainTimeoutInMinutes; Azure/AKS#4306",
     explain: Some(Predictor::Drain),
-    forecast: Some(replacing("aks")),
+    forecast: Some(Rollout { upgrade: Upgrade::Reimage, ..replacing("aks") }),
     ..DEFAULT
 };
 
@@ -164,7 +178,12 @@ pub(super) const CLUSTER_API: Evictor = Evictor {
     source: "kubernetes-sigs/cluster-api core/reconcilers/machine/drain; util/kubeconfig/kubeconfig.go",
     rules: ClientRules { markers: &[Marker::DrainLabel], ..ClientRules::DRAIN },
     explain: Some(Predictor::Drain),
-    forecast: Some(replacing("cluster-api")),
+    forecast: Some(Rollout {
+        forces: true,
+        stuck_pods: StuckPods::SkipsOnUnreachableNodes,
+        waits_until_empty: true,
+        ..replacing("cluster-api")
+    }),
     ..DEFAULT
 };
 
@@ -193,10 +212,10 @@ pub(super) const KNOWN: &[Evictor] = &[
     Evictor {
         name: "Talos upgrade",
         limit: minutes(5, None),
-        when_denied: "retries every 5 s, then logs a warning and continues the upgrade",
-        source: "siderolabs/talos pkg/kubernetes/kubernetes.go",
+        when_denied: "retries every 5 s, then fails the upgrade; before Talos 1.13, the upgrade continues",
+        source: "siderolabs/talos cmd/talosctl/cmd/talos/upgrade.go, pkg/kubernetes/kubernetes.go",
         explain: Some(Predictor::Drain),
-        forecast: Some(Rollout { forces: true, ..in_place("talos") }),
+        forecast: Some(in_place("talos")),
         ..DEFAULT
     },
     CAST_AI,

@@ -10,7 +10,7 @@ fn clients_have_their_surge_timeout_and_force() {
         ("karpenter", 1, None, false),
         ("cluster-api", 1, None, false),
         ("kured", 0, None, false),
-        ("talos", 0, Some(300), true),
+        ("talos", 0, Some(300), false),
     ];
     assert_eq!(EvictionClient::all().next(), EvictionClient::from_flag("kubectl"));
     assert_eq!(EvictionClient::all().count(), expected.len());

@@ -1,8 +1,9 @@
-//! Replacement pods that the API server rejects. Their controllers retry when a pod of the namespace is gone.
+//! Replacement pods that the API server rejects. Their controllers retry when a pod of the namespace is gone, or a
+//! webhook has a backend again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use belay_simulate::drain::{PodIndex, Rejection};
+use belay_simulate::drain::{PodIndex, RejectedBy, Rejection};
 
 use super::Run;
 use super::health::{Cause, Stage};
@@ -20,7 +21,7 @@ struct Group {
 pub(super) struct Rejected<'a> {
     /// By namespace, then by template.
     groups: BTreeMap<&'a str, BTreeMap<Option<usize>, Group>>,
-    /// The namespaces in which quota was freed since the last retry.
+    /// The namespaces in which quota was freed, or a webhook recovered, since the last retry.
     freed: BTreeSet<&'a str>,
 }
 
@@ -30,13 +31,47 @@ impl<'a> Run<'a> {
         if self.is_assumed(pod) {
             return self.enqueue(pod);
         }
-        let Err(latest) = self.admission.create(pod) else { return self.enqueue(pod) };
+        let Err(latest) = self.create_pod(pod) else { return self.enqueue(pod) };
         self.replica_mut(pod).stage = Stage::Rejected;
         let groups = self.rejected.groups.entry(self.namespace(pod)).or_default();
         let template = self.inventory.model.template_of(pod);
         let mut pods = groups.remove(&template).map(|group| group.pods).unwrap_or_default();
         pods.push_back(pod);
         groups.insert(template, Group { pods, latest });
+    }
+
+    /// Runs all admission steps for a pod's replacement, and counts it against the quotas.
+    pub(super) fn create_pod(&mut self, pod: PodIndex) -> Result<(), Rejection> {
+        self.rejection_before_quota(pod).map_or_else(|| self.admission.create(pod), Err)
+    }
+
+    /// Returns why [`Self::create_pod`] would fail.
+    pub(super) fn dry_run(&mut self, pod: PodIndex) -> Option<Rejection> {
+        self.rejection_before_quota(pod).or_else(|| self.admission.dry_run(pod))
+    }
+
+    /// None of these rejections is certain. Pod Security can have exemptions, a terminating backend can still respond,
+    /// and a template lacks the changes of mutating webhooks.
+    fn rejection_before_quota(&mut self, pod: PodIndex) -> Option<Rejection> {
+        let inventory = self.inventory;
+        let uncertain = |reason, message| Some(Rejection { reason, message, is_certain: false });
+        if let Some(violation) = &inventory.pod(pod).security_violation {
+            return uncertain(RejectedBy::PodSecurity, violation.clone());
+        }
+        let mut webhooks = inventory.workload_of(pod).creation_webhooks.iter().map(|index| &inventory.webhooks[*index]);
+        if let Some(down) = webhooks.find(|webhook| self.has_failed(webhook)) {
+            return uncertain(
+                RejectedBy::Webhook,
+                format!("admission webhook {} fails closed and has no ready pod", down.name),
+            );
+        }
+        let rejection = self.admission.dry_run(inventory.updated(pod)?)?;
+        uncertain(rejection.reason, rejection.message)
+    }
+
+    /// Lets all rejected pods try again.
+    pub(super) fn restore_webhook(&mut self) {
+        self.rejected.freed.extend(self.rejected.groups.keys());
     }
 
     /// Frees the quota of a pod that is gone.
@@ -64,7 +99,7 @@ impl<'a> Run<'a> {
     /// Returns whether a pod of the group is still rejected.
     fn retry_group(&mut self, group: &mut Group) -> bool {
         while let Some(&pod) = group.pods.front() {
-            if let Err(rejection) = self.admission.create(pod) {
+            if let Err(rejection) = self.create_pod(pod) {
                 group.latest = rejection;
                 return true;
             }

@@ -19,6 +19,8 @@ struct Usage {
     /// The replacements that are not healthy only because a pod has no node.
     pending: u32,
     first_pending: Option<PodIndex>,
+    /// The replacements that will be healthy once the old pod has terminated and they have started.
+    starting: u32,
     /// The number of healthy pods depends on timing or on kube-scheduler's choices.
     is_unsettled: bool,
     /// The number of pods or the expected number is uncertain.
@@ -28,13 +30,14 @@ struct Usage {
 impl Run<'_> {
     /// Reports each pod that a marker protects, or whose eviction a budget denies. A pod that Belay still holds already
     /// has a finding.
-    pub(super) fn report_denials(&mut self, node: NodeIndex) {
+    pub(super) fn report_denials(&mut self, node: NodeIndex, denied: &[(PodIndex, Denial)]) {
         let mut by_budget = Vec::new();
-        for (pod, denial) in self.evictions.denied.clone() {
+        for &(pod, denial) in denied {
             match denial {
                 Denial::Protected(protection) => self.report_protection(pod, node, protection),
                 Denial::Budget { .. } => by_budget.push(pod),
-                Denial::Busy | Denial::Handover { .. } | Denial::Operator => {}
+                Denial::Operator { gate, .. } => self.report_stalled_operator(pod, node, gate),
+                Denial::Busy | Denial::Handover { .. } => {}
             }
         }
         self.report_budgets(by_budget, node);
@@ -73,6 +76,9 @@ impl Run<'_> {
                 budgets => self.describe_multiple_budgets(pod, budgets),
             };
             let is_certain = is_certain && self.replica(pod).is_certain;
+            if let Some(budget) = model.budgets_of(pod).first() {
+                self.findings.set_budget(self.key(pod, reason), *budget);
+            }
             self.report(pod, reason, node, is_certain);
         }
     }
@@ -80,8 +86,9 @@ impl Run<'_> {
     fn describe_multiple_budgets(&mut self, pod: PodIndex, budgets: &[BudgetIndex]) -> (FindingReason, bool) {
         let inventory = self.inventory;
         let key = self.key(pod, FindingReason::MultipleBudgets);
-        let open = budgets.iter().find(|budget| inventory.allows(**budget, self.health.healthy_pods(**budget), true));
-        if let Some(kept) = open.or(budgets.first()) {
+        let open = budgets.iter().filter(|budget| inventory.allows(**budget, self.health.healthy_pods(**budget), true));
+        let strictest = open.rev().max_by_key(|budget| inventory.counts(**budget).map(|counts| counts.desired_healthy));
+        if let Some(kept) = strictest.or(budgets.first()) {
             self.findings.describe(key, || {
                 (messages::multiple_budgets(inventory, pod, budgets), fixes::multiple_budgets(inventory, pod, *kept))
             });
@@ -95,7 +102,7 @@ impl Run<'_> {
         let expected = inventory.counts(budget).filter(|_| inventory.uses_scale(budget)).map(|counts| counts.expected);
         if !inventory.allows(budget, usage.pods.max(expected.unwrap_or(0)), true) {
             let key = self.key(pod, FindingReason::BudgetAllowsNone);
-            let fits = self.state.fits_alongside(pod) && self.admission.dry_run(pod).is_none();
+            let fits = self.state.fits_alongside(pod) && self.dry_run(pod).is_none();
             self.findings.describe(key, || {
                 (messages::allows_none(inventory, budget), fixes::allows_none(inventory, pod, budget, usage.pods, fits))
             });
@@ -104,12 +111,20 @@ impl Run<'_> {
         let healthy = self.health.healthy_pods(budget);
         let is_certain = !usage.is_unsettled && !usage.is_size_uncertain;
         let is_ready = self.replica(pod).is_ready;
+        let timeout = self.drain_of(pod).and_then(|drain| drain.timeout);
+        if let Some(timeout) = timeout.filter(|_| inventory.allows(budget, healthy + usage.starting, is_ready)) {
+            let key = self.key(pod, FindingReason::DrainOutlastsEvictor);
+            self.findings.describe(key, || {
+                (messages::budget_outlasts(inventory, budget, timeout), fixes::RAISE_TIMEOUT.to_owned())
+            });
+            return (key.1, false);
+        }
         let Some(pending) = usage.first_pending.filter(|_| inventory.allows(budget, healthy + usage.pending, is_ready))
         else {
             let key = self.key(pod, FindingReason::BudgetUsedByUnhealthyPods);
             let blocks_ready_pod = healthy > 0 && !inventory.allows(budget, healthy, true);
             self.findings.describe(key, || {
-                let fix = fixes::used_by_unhealthy(inventory, budget, healthy, blocks_ready_pod);
+                let fix = fixes::used_by_unhealthy(inventory, budget, blocks_ready_pod);
                 (messages::used_by_unhealthy(inventory, budget, healthy), fix)
             });
             return (key.1, is_certain && usage.first_pending.is_none());
@@ -125,9 +140,9 @@ impl Run<'_> {
                 rejection.is_certain,
             )
         } else {
-            let refusal = self.state.explain(pending);
+            let refusal = self.explain(pending);
             let message = messages::used_by_pending(inventory, budget, &refusal.message);
-            (message, fixes::used_by_pending(inventory, budget), refusal.is_certain)
+            (message, fixes::USED_BY_PENDING.to_owned(), refusal.is_certain)
         };
         self.findings.describe(key, || (message, fix));
         // Workloads that share a budget race for it.
@@ -142,6 +157,12 @@ impl Run<'_> {
             let (replica, facts) = (self.replica(pod), inventory.pod(pod));
             let is_replacement = replica.removal.is_some();
             usage.pods += u32::from(replica.stage != Stage::Absent);
+            let is_under_way = match replica.stage {
+                Stage::Bound(_) => is_replacement && !replica.is_ready,
+                Stage::Uncreated => is_replacement && replica.terminating_on.is_some(),
+                Stage::Rejected | Stage::Unplaced | Stage::Absent => false,
+            };
+            usage.starting += u32::from(is_under_way && inventory.becomes_ready(pod));
             match replica.stage {
                 Stage::Absent => usage.is_size_uncertain |= !facts.is_terminating,
                 Stage::Unplaced | Stage::Rejected if is_replacement => {

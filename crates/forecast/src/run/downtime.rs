@@ -1,10 +1,14 @@
-//! Detects workloads without a ready pod, and replacements that never find a node.
+//! Detects workloads with too few ready pods, and replacements that never find a node.
 
-use belay_simulate::drain::{Admission, NodeIndex, PodIndex};
+use std::collections::{BTreeMap, BTreeSet};
+
+use belay_core::operators::spans_deployments;
+use belay_simulate::drain::{Admission, BudgetIndex, NodeIndex, Obstacle, PodIndex};
 
 use super::Run;
 use super::health::{Cause, Stage};
-use crate::report::{FindingReason, PodOutcome};
+use crate::findings::{Key, SHORTAGES};
+use crate::report::{FindingReason, PodOutcome, Severity};
 use crate::{fixes, messages};
 
 /// The time that would have passed if every pod had stopped immediately.
@@ -40,58 +44,122 @@ impl FastClock {
 }
 
 impl Run<'_> {
-    /// Reports downtime if the removal of a ready pod left its workload without one, or could have.
+    /// Reports the shortages that the removal of a ready pod causes.
     pub(super) fn check_downtime(&mut self, pod: PodIndex) {
+        let inventory = self.inventory;
+        let workload = inventory.pod(pod).workload;
+        let Some(removal) = self.replica(pod).removal.filter(|_| !self.follows_assumed_deletion(workload)) else {
+            return;
+        };
+        let ready = self.health.ready_pods(workload);
+        self.findings.fewest_ready[workload] = self.findings.fewest_ready[workload].min(ready);
+        self.check_last_pod(pod);
+        if let Some(majority) = inventory.majority(workload).filter(|majority| ready < *majority) {
+            self.shortages.entry((workload, FindingReason::QuorumLost)).or_insert((pod, self.now));
+            self.report_removals(pod, FindingReason::QuorumLost, self.is_certainly_below(pod, majority));
+        }
+        // An eviction never takes a workload below its budget.
+        if let Some(budget) = self.violated_budget(pod).filter(|_| removal.cause != Cause::Evicted) {
+            let key = (workload, FindingReason::BelowBudget);
+            self.shortages.entry(key).or_insert((pod, self.now));
+            self.findings.set_budget(key, budget);
+            let is_certain = removal.cause == Cause::NodeDeleted
+                && removal.is_certain
+                && !inventory.depends_on_inferred_scale(budget);
+            self.report(pod, key.1, removal.node, is_certain);
+        }
+    }
+
+    /// Reports downtime if the removal left the workload without a ready pod, or could have.
+    fn check_last_pod(&mut self, pod: PodIndex) {
         let inventory = self.inventory;
         let workload = inventory.pod(pod).workload;
         let Some(reason) = inventory.downtime_reason(pod) else { return };
         let is_down = self.health.ready_pods(workload) == 0;
-        let overlap = if is_down { None } else { self.possible_overlap(pod) };
-        if (!is_down && overlap.is_none()) || self.follows_assumed_deletion(workload) {
-            return;
-        }
         if is_down {
-            self.down_since.insert(workload, (reason, self.now));
+            self.shortages.insert((workload, reason), (pod, self.now));
+        } else if let Some(overlap) = self.possible_overlap(pod) {
+            self.findings.add_downtime((workload, reason), Some(overlap));
+            self.findings.fewest_ready[workload] = 0;
         } else {
-            self.findings.add_downtime((workload, reason), overlap);
+            return;
         }
         // The fixes add a pod before the drain, when no replacement uses the quota yet.
         self.findings.add_rejection(workload, || Admission::new(inventory.model).dry_run(pod));
-        let is_certain = is_down && self.is_downtime_certain(pod);
-        for member in inventory.members(workload) {
+        self.report_removals(pod, reason, is_down && self.is_certainly_below(pod, 1));
+    }
+
+    /// Reports a shortage for each removed pod of the workload.
+    fn report_removals(&mut self, pod: PodIndex, reason: FindingReason, is_certain: bool) {
+        let inventory = self.inventory;
+        for member in inventory.members(inventory.pod(pod).workload) {
             if let Some(removal) = self.replica(*member).removal {
                 self.report(*member, reason, removal.node, is_certain);
             }
         }
     }
 
-    pub(super) fn end_downtime(&mut self, workload: usize) {
-        if let Some((reason, since)) = self.down_since.remove(&workload) {
-            self.findings.add_downtime((workload, reason), Some(self.now - since));
+    /// Returns a budget of the pod that has fewer healthy pods than it requires. An operator's budget is not a measure
+    /// of availability.
+    fn violated_budget(&self, pod: PodIndex) -> Option<BudgetIndex> {
+        let inventory = self.inventory;
+        inventory.model.budgets_of(pod).iter().copied().find(|budget| {
+            let object = &inventory.budget(*budget).object;
+            inventory.counts(*budget).is_some_and(|counts| self.health.healthy_pods(*budget) < counts.desired_healthy)
+                && object.operator().is_none()
+                && !spans_deployments(&object.metadata.name)
+        })
+    }
+
+    /// Returns whether a shortage that the removal of `pod` started is over.
+    fn has_recovered(&self, (workload, reason): Key, pod: PodIndex) -> bool {
+        let ready = self.health.ready_pods(workload);
+        match reason {
+            FindingReason::QuorumLost => self.inventory.majority(workload).is_none_or(|majority| ready >= majority),
+            FindingReason::BelowBudget => self.violated_budget(pod).is_none(),
+            _ => ready > 0,
+        }
+    }
+
+    pub(super) fn end_shortages(&mut self, workload: usize) {
+        for key in SHORTAGES.map(|reason| (workload, reason)) {
+            if let Some(&(_, since)) = self.shortages.get(&key).filter(|(pod, _)| self.has_recovered(key, *pod)) {
+                self.shortages.remove(&key);
+                self.findings.add_downtime(key, Some(self.now - since));
+            }
         }
     }
 
     /// Marks the downtimes that can only end on a node that has just returned. `waiting` had no node until then.
-    pub(super) fn mark_awaiting_node(&mut self, waiting: &[PodIndex], node: NodeIndex) {
+    pub(super) fn mark_awaiting_node(&mut self, waiting: &[PodIndex], returned: &BTreeSet<NodeIndex>) {
         let inventory = self.inventory;
         for pod in waiting {
             let workload = inventory.pod(*pod).workload;
-            let Some(&(reason, _)) = self.down_since.get(&workload) else { continue };
-            let starts_elsewhere = inventory.members(workload).iter().any(|member| {
-                inventory.becomes_ready(*member)
-                    && matches!(self.replica(*member).stage, Stage::Bound(other) if other != node)
-            });
-            if self.replica(*pod).stage == Stage::Bound(node) && !starts_elsewhere {
-                self.findings.mark_awaiting_node((workload, reason));
+            let mut keys = SHORTAGES.into_iter().map(|reason| (workload, reason));
+            let Some(key) = keys.find(|key| self.shortages.contains_key(key)) else { continue };
+            let starts_elsewhere = || {
+                inventory.members(workload).iter().any(|member| {
+                    inventory.becomes_ready(*member)
+                        && matches!(self.replica(*member).stage, Stage::Bound(node) if !returned.contains(&node))
+                })
+            };
+            if matches!(self.replica(*pod).stage, Stage::Bound(node) if returned.contains(&node)) && !starts_elsewhere()
+            {
+                self.findings.mark_awaiting_node(key);
             }
         }
     }
 
     /// Reports what has not recovered after the last event. Returns whether a replacement is rejected or lacks a node.
     pub(super) fn report_unrecovered(&mut self, is_outage: bool) -> bool {
-        for (workload, (reason, _)) in std::mem::take(&mut self.down_since) {
-            self.findings.add_downtime((workload, reason), None);
+        let mut still_short = BTreeSet::new();
+        for (key, (pod, since)) in std::mem::take(&mut self.shortages) {
+            // A pod of another workload can have ended the shortage of a shared budget.
+            let seconds = self.has_recovered(key, pod).then(|| self.now - since);
+            self.findings.add_downtime(key, seconds);
+            still_short.extend(seconds.is_none().then_some(key.0));
         }
+        let mut obstacles: BTreeMap<usize, Obstacle> = BTreeMap::new();
         let mut pods = std::mem::take(&mut self.backlog);
         pods.append(&mut self.unplaced);
         pods.extend(std::mem::take(&mut self.uncreated));
@@ -107,20 +175,31 @@ impl Run<'_> {
                 }
             });
             let mut is_certain = false;
+            let obstacle = (replica.stage != Stage::Uncreated)
+                .then(|| *obstacles.entry(key.0).or_insert_with(|| self.state.obstacle(pod)));
             if replica.stage == Stage::Uncreated {
                 if self.follows_assumed_deletion(key.0) {
                     continue;
                 }
                 self.findings.describe(key, || (messages::LOWER_ORDINAL.to_owned(), fixes::LOWER_ORDINAL.to_owned()));
-            } else if !self.findings.is_described(key) {
-                let refusal = self.state.explain(pod);
-                let obstacle = self.state.obstacle(pod);
+            } else if let Some(obstacle) = obstacle.filter(|_| !self.findings.is_described(key)) {
+                let refusal = self.explain(pod);
                 self.findings.add_obstacle(key.0, || obstacle);
                 let fix = fixes::no_node(obstacle, is_outage);
                 self.findings.describe(key, || (messages::no_node(&refusal.message), fix));
                 is_certain = refusal.is_certain && removal.is_certain;
             }
-            self.report(pod, FindingReason::NoNodeForReplacement, removal.node, is_certain);
+            // A workload that is spread across failure domains is designed to run without one of them.
+            let is_by_design = is_outage
+                && matches!(obstacle, None | Some(Obstacle::Volume | Obstacle::Topology))
+                && !still_short.contains(&key.0);
+            self.report_as(
+                if is_by_design { Severity::Warning } else { Severity::Downtime },
+                pod,
+                key.1,
+                removal.node,
+                is_certain,
+            );
         }
         is_degraded
     }
@@ -145,25 +224,26 @@ impl Run<'_> {
 
     /// Returns whether a pod of the workload is unready only because the forecast continued after a blocked drain.
     fn follows_assumed_deletion(&self, workload: usize) -> bool {
-        self.inventory
-            .members(workload)
-            .iter()
-            .map(|pod| self.replica(*pod))
-            .any(|replica| !replica.is_ready && replica.removal.is_some_and(|removal| removal.cause == Cause::Assumed))
+        self.has_assumed_deletion
+            && self.inventory.members(workload).iter().map(|pod| self.replica(*pod)).any(|replica| {
+                !replica.is_ready && replica.removal.is_some_and(|removal| removal.cause == Cause::Assumed)
+            })
     }
 
-    /// Returns whether all pods of the workload are certainly removed together with `last`.
-    fn is_downtime_certain(&self, last: PodIndex) -> bool {
+    /// Returns whether the pods that are certainly removed together with `last` leave fewer than `required` ready pods.
+    fn is_certainly_below(&self, last: PodIndex, required: u32) -> bool {
         let inventory = self.inventory;
         let Some(latest) = self.replica(last).removal else { return false };
         let is_outage = latest.cause == Cause::NodeDeleted;
         let members = inventory.members(inventory.pod(last).workload);
-        let are_together = members.iter().all(|pod| match self.replica(*pod).removal {
+        let is_certainly_gone = |pod: &PodIndex| match self.replica(*pod).removal {
+            _ if self.replica(*pod).is_ready => false,
             Some(removal) => {
                 removal.is_certain && removal.second == latest.second && (is_outage || removal.node == latest.node)
             }
             None => inventory.pod(*pod).is_terminating,
-        });
+        };
+        let are_together = members.iter().filter(|pod| !is_certainly_gone(pod)).count() < required as usize;
         // Workloads that share a budget race for it.
         let is_predictable = inventory.model.budgets_of(last).iter().all(|budget| {
             inventory.budget(*budget).pods.len() <= members.len() && !inventory.depends_on_inferred_scale(*budget)

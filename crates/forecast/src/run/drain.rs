@@ -1,11 +1,16 @@
-//! Drains the target nodes one after the other.
+//! Drains the target nodes, one or several at a time.
 
+use std::collections::BTreeSet;
+
+use belay_core::eviction::{BudgetCheck, ClientRules};
+use belay_decide::evictors::{Cordons, Rollout};
 use belay_simulate::drain::{NodeIndex, PodIndex};
 
 use super::Run;
+use super::eviction::Denial;
 use super::health::{Cause, Stage};
 use super::queue::EventKind;
-use crate::report::{ClientSettings, NodeResult, PodOutcome};
+use crate::report::{ClientSettings, LongestWait, NodeResult, PodOutcome};
 
 /// What happens to a node after its drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,14 +22,98 @@ pub(crate) enum Afterward {
     Deleted,
 }
 
+/// A drain in progress.
+pub(super) struct ActiveDrain {
+    /// The position in the forecast's nodes.
+    entry: usize,
+    pub(super) start: u64,
+    pods: Vec<PodIndex>,
+    /// The pods that are still on the node.
+    pub(super) remaining: BTreeSet<PodIndex>,
+    pub(super) rules: ClientRules,
+    pub(super) rollout: Rollout,
+    /// How long the client waits for the node to be empty.
+    pub(super) timeout: Option<u64>,
+    pub(super) forces: bool,
+    /// The client deletes or reinstalls the node afterward.
+    pub(super) erases_node: bool,
+    /// An eviction can still be denied.
+    is_evicting: bool,
+    result: NodeResult,
+}
+
+impl ActiveDrain {
+    fn deadline(&self) -> Option<u64> {
+        self.timeout.filter(|_| self.is_evicting).map(|seconds| self.start.saturating_add(seconds))
+    }
+
+    /// Records that a pod does not leave in time.
+    pub(super) fn fail(&mut self) {
+        if self.result != NodeResult::Blocked {
+            self.result = if self.forces { NodeResult::Forced } else { NodeResult::Blocked };
+        }
+    }
+}
+
 impl Run<'_> {
-    /// Drains all targets. Returns the second in which the last drain ends.
-    pub(crate) fn drain_targets(&mut self, client: &ClientSettings, afterward: Afterward) -> u64 {
+    /// Drains all targets. Returns the second in which the last drain ends, and the pod with the longest wait.
+    pub(crate) fn drain_targets(
+        &mut self,
+        client: &ClientSettings,
+        afterward: Afterward,
+        are_named: bool,
+    ) -> (u64, Option<LongestWait>) {
+        let model = self.inventory.model;
+        self.is_racing = client.parallel > 1;
+        self.continue_input();
+        let mut surge_nodes = model.targets().iter().filter_map(|node| model.surge_node(*node));
+        for surge_node in surge_nodes.by_ref().take(client.surge as usize) {
+            self.state.join(surge_node);
+        }
+        self.cordon_in_advance(client, afterward, are_named);
+        let mut waiting = model.targets().iter().copied();
+        loop {
+            let starting: Vec<NodeIndex> =
+                waiting.by_ref().take(client.parallel as usize - self.drains.len()).collect();
+            if client.surge > 0 {
+                self.retry_backlog(true);
+            }
+            self.start_drains(&starting, client);
+            if self.drains.is_empty() {
+                break;
+            }
+            let ended = self.run_until_a_drain_ends();
+            for node in &ended {
+                self.finish_drain(*node);
+            }
+            self.release_nodes(&ended, afterward);
+            for surge_node in surge_nodes.by_ref().take(if afterward == Afterward::Deleted { ended.len() } else { 0 }) {
+                self.state.join(surge_node);
+            }
+        }
+        let end = self.now;
+        self.run_until(u64::MAX);
+        self.report_unrecovered(false);
+        self.report_eviction_webhooks();
+        (end, self.longest_wait.take())
+    }
+
+    /// Returns the drain of the node that the pod, or its latest replacement, runs on.
+    pub(super) fn drain_of(&self, pod: PodIndex) -> Option<&ActiveDrain> {
+        let Stage::Bound(node) = self.replica(pod).stage else { return None };
+        self.drains.get(&node)
+    }
+
+    /// Schedules the events of the pods that are starting or terminating in the input.
+    fn continue_input(&mut self) {
         let inventory = self.inventory;
         for pod in inventory.pods().filter(|pod| inventory.is_evictable(*pod)) {
             let replica = self.replica(pod);
-            if replica.terminating_on.is_some() {
-                self.schedule(u64::from(inventory.pod(pod).grace_seconds), pod, EventKind::Gone);
+            if let Some(node) = replica.terminating_on {
+                self.terminating.insert((pod, node));
+                if !inventory.pod(pod).termination.is_stuck() {
+                    self.schedule(u64::from(inventory.pod(pod).grace_seconds), pod, EventKind::Gone(node));
+                }
             } else if replica.stage == Stage::Unplaced {
                 self.backlog.push(pod);
             } else if inventory.pod(pod).is_starting && matches!(replica.stage, Stage::Bound(_)) {
@@ -35,69 +124,171 @@ impl Run<'_> {
                 self.schedule(startup, pod, EventKind::Ready);
             }
         }
-        let targets = inventory.model.targets();
-        let mut surge_nodes = targets.iter().filter_map(|node| inventory.model.surge_node(*node));
-        for (position, node) in targets.iter().enumerate() {
-            let joining = if position == 0 { client.surge as usize } else { 1 };
-            for surge_node in surge_nodes.by_ref().take(joining) {
-                self.state.join(surge_node);
-            }
-            if afterward == Afterward::Deleted {
-                self.retry_backlog(true);
-            }
-            self.drain_node(*node, client);
-            self.release_node(*node, afterward);
-        }
-        let end = self.now;
-        self.run_until(u64::MAX);
-        self.report_unrecovered(false);
-        end
     }
 
-    fn drain_node(&mut self, node: NodeIndex, client: &ClientSettings) {
-        self.state.cordon(node);
+    fn cordon_in_advance(&mut self, client: &ClientSettings, afterward: Afterward, are_named: bool) {
+        let model = self.inventory.model;
+        match (client.name.rollout.cordons, afterward) {
+            (Cordons::NamedFirst, Afterward::Cordoned | Afterward::Deleted) if are_named => {}
+            (Cordons::AfterSurge, Afterward::Deleted) => {
+                let mut zones = BTreeSet::new();
+                let first_of_zones = model.targets().iter().filter(|node| zones.insert(model.zone(**node)));
+                first_of_zones.filter_map(|node| model.surge_node(*node)).for_each(|node| self.state.join(node));
+            }
+            _ => return,
+        }
+        model.targets().iter().for_each(|node| self.state.cordon(*node));
+    }
+
+    /// Cordons the nodes, and then requests the eviction of all their pods.
+    fn start_drains(&mut self, nodes: &[NodeIndex], client: &ClientSettings) {
+        for node in nodes {
+            self.state.cordon(*node);
+            // A replacement of a held pod on another node is evicted like any other pod.
+            for pod in self.state.pods_on(*node) {
+                if self.lose_surge_pod(pod, *node) {
+                    self.state.remove(pod, *node);
+                }
+            }
+        }
         self.run_until(self.now);
-        let start = self.now;
-        self.fast_clock.skip_to(start);
-        let name = self.node_name(node);
-        let pods = self.add_entry(name, NodeResult::Drained, &[node]);
-        let client = &self.start_evictions(node, &pods, client);
-        for pod in &pods {
-            self.request_eviction(*pod);
+        self.fast_clock.skip_to(self.now);
+        let mut evicted = Vec::new();
+        for node in nodes {
+            let drain = self.new_drain(*node, client);
+            evicted.extend(drain.pods.iter().map(|pod| (*pod, *node)));
+            self.drains.insert(*node, drain);
+        }
+        // All requests are sent before any of them can stop a webhook's backend.
+        for (pod, node) in &evicted {
+            self.check_eviction_webhooks(*pod, *node);
+        }
+        for (pod, node) in evicted {
+            if self.terminating.contains(&(pod, node)) {
+                self.await_terminating(pod, node);
+            } else {
+                self.request_eviction(pod);
+            }
         }
         self.place_replacements();
+    }
 
-        // The timeout applies only to denied evictions, because a grace period is an upper bound.
-        let mut deadline = client.timeout_seconds.map(|timeout| start + timeout);
-        self.retry_evictions(deadline);
-        if !client.forces && self.evictions.has_hold() {
-            // A hold can end long before its limit, so it causes `HoldOutlastsEvictor` and does not block the drain.
-            deadline = None;
-            self.retry_evictions(deadline);
-        }
-        let has_blocking_daemon = self.report_blocking_daemons(node);
-        let result = if self.evictions.denied.is_empty() && !has_blocking_daemon {
-            NodeResult::Drained
-        } else {
-            self.now = deadline.unwrap_or(self.now);
-            self.delete_denied_pods(node, client.forces)
+    /// If the NodeClaim has a `terminationGracePeriod`, Karpenter drains the node without checking budgets first, and
+    /// deletes the remaining pods early enough for them to terminate within that period
+    /// (`pkg/controllers/node/termination/terminator/terminator.go`, `DeleteExpiringPods`).
+    fn new_drain(&mut self, node: NodeIndex, client: &ClientSettings) -> ActiveDrain {
+        let inventory = self.inventory;
+        let pods = self.add_entry(self.node_name(node), NodeResult::Drained, &[node]);
+        let rollout = *client.name.rollout;
+        let mut drain = ActiveDrain {
+            entry: self.nodes.len() - 1,
+            start: self.now,
+            remaining: pods.iter().copied().collect(),
+            pods,
+            rules: client.name.evictor.rules,
+            rollout,
+            timeout: client.timeout_seconds,
+            forces: client.forces,
+            erases_node: client.surge > 0,
+            is_evicting: true,
+            result: NodeResult::Drained,
         };
-        while !self.evictions.remaining.is_empty() && self.step(u64::MAX) {}
-
-        self.mark_race_winners(&pods);
-        if !pods.is_empty() {
-            self.fast_clock.finish_drain();
+        let period =
+            inventory.model.termination_grace_period(node).map(|period| period.as_secs().max(0).unsigned_abs());
+        if let Some(period) = client.timeout_seconds.or(period).filter(|_| rollout.uses_node_pools) {
+            for pod in &drain.pods {
+                let retries_for = period.saturating_sub(inventory.pod(*pod).grace_seconds.into());
+                self.schedule(self.now.saturating_add(retries_for), *pod, EventKind::Expires);
+            }
+            drain.timeout = Some(period);
+            drain.forces = true;
+            drain.rules.budget_check = BudgetCheck::EvictionApi;
         }
-        let seconds = self.now - start;
-        if let Some(entry) = self.nodes.last_mut() {
-            entry.result = result;
-            entry.estimated_seconds = (result != NodeResult::Blocked).then_some(seconds);
+        drain
+    }
+
+    /// Returns the nodes that have no pods left.
+    fn run_until_a_drain_ends(&mut self) -> Vec<NodeIndex> {
+        loop {
+            let evicting: Vec<NodeIndex> =
+                self.drains.iter().filter(|(_, drain)| drain.is_evicting).map(|(node, _)| *node).collect();
+            for node in evicting {
+                self.check_evictions(node, false);
+            }
+            let ended = self.drains.iter().filter(|(_, drain)| !drain.is_evicting && drain.remaining.is_empty());
+            let ended: Vec<NodeIndex> = ended.map(|(node, _)| *node).collect();
+            if !ended.is_empty() {
+                return ended;
+            }
+            let deadline = self.drains.values().filter_map(ActiveDrain::deadline).min();
+            if self.step(deadline.unwrap_or(u64::MAX)) {
+                continue;
+            }
+            let evicting = self.drains.iter().filter(|(_, drain)| drain.is_evicting);
+            match (deadline, evicting.min_by_key(|(_, drain)| drain.entry).map(|(node, _)| *node)) {
+                (Some(deadline), _) => self.now = self.now.max(deadline),
+                // Nothing can change anymore. The other drains may continue once the oldest one is resolved.
+                (None, Some(oldest)) => self.check_evictions(oldest, true),
+                (None, None) => return self.drains.keys().copied().collect(),
+            }
         }
     }
 
-    /// Handles events until no eviction is denied, no event remains, or the deadline has passed.
-    fn retry_evictions(&mut self, deadline: Option<u64>) {
-        while !self.evictions.denied.is_empty() && self.step(deadline.unwrap_or(u64::MAX)) {}
+    /// Deletes a pod whose eviction is still denied when only its grace period is left.
+    pub(super) fn expire(&mut self, pod: PodIndex) {
+        let (Some(denial), Stage::Bound(node)) = (self.denied.get(pod), self.replica(pod).stage) else { return };
+        self.report_denials(node, &[(pod, denial)]);
+        self.drains.entry(node).and_modify(ActiveDrain::fail);
+        self.delete_denied(pod, Cause::Forced);
+    }
+
+    fn delete_denied(&mut self, pod: PodIndex, cause: Cause) {
+        self.cancel_handover(pod);
+        self.remove(pod, cause);
+        self.set_outcome(pod, PodOutcome::Blocked);
+    }
+
+    /// Ends the evictions of a drain if none is denied, if its deadline has passed, or if it `is_stalled`.
+    fn check_evictions(&mut self, node: NodeIndex, is_stalled: bool) {
+        let Some(drain) = self.drains.get(&node) else { return };
+        let on_node = drain.remaining.iter().filter(|pod| self.replica(**pod).stage == Stage::Bound(node));
+        let denied: Vec<(PodIndex, Denial)> = on_node.filter_map(|pod| Some((*pod, self.denied.get(*pod)?))).collect();
+        if !denied.is_empty() && !is_stalled && drain.deadline().is_none_or(|deadline| deadline > self.now) {
+            return;
+        }
+        let forces = drain.forces;
+        if !forces && !is_stalled && denied.iter().any(|(_, denial)| denial.is_temporary()) {
+            // A hold can end long before its limit, so it causes `HoldOutlastsEvictor` and does not block the drain.
+            self.drains.entry(node).and_modify(|drain| drain.timeout = None);
+            return;
+        }
+        let has_failed = self.report_blocking_daemons(node) || !denied.is_empty();
+        self.report_denials(node, &denied);
+        if let Some(drain) = self.drains.get_mut(&node) {
+            drain.is_evicting = false;
+            if has_failed {
+                drain.fail();
+            }
+        }
+        self.has_assumed_deletion |= !forces && !denied.is_empty();
+        for (pod, _) in &denied {
+            self.delete_denied(*pod, if forces { Cause::Forced } else { Cause::Assumed });
+        }
+        if !denied.is_empty() {
+            self.place_replacements();
+        }
+    }
+
+    fn finish_drain(&mut self, node: NodeIndex) {
+        let Some(drain) = self.drains.remove(&node) else { return };
+        self.mark_race_winners(&drain.pods);
+        // Concurrent drains can all notice in the same second that their pods are gone.
+        if !drain.pods.is_empty() && !self.is_racing {
+            self.fast_clock.finish_drain();
+        }
+        let entry = &mut self.nodes[drain.entry];
+        entry.result = drain.result;
+        entry.estimated_seconds = (drain.result != NodeResult::Blocked).then_some(self.now - drain.start);
     }
 
     /// Marks the placed replacements as uncertain if a replacement of another workload could have taken their capacity.
@@ -112,32 +303,20 @@ impl Run<'_> {
         }
     }
 
-    /// Reports the pods whose eviction is still denied, and deletes them.
-    fn delete_denied_pods(&mut self, node: NodeIndex, is_forced: bool) -> NodeResult {
-        self.report_denials(node);
-        let (cause, result) =
-            if is_forced { (Cause::Forced, NodeResult::Forced) } else { (Cause::Assumed, NodeResult::Blocked) };
-        let pods: Vec<PodIndex> = self.evictions.denied.iter().map(|(pod, _)| *pod).collect();
-        for pod in pods {
-            self.cancel_handover(pod);
-            self.remove(pod, cause);
-            self.set_outcome(pod, PodOutcome::Blocked);
-        }
-        self.place_replacements();
-        result
-    }
-
     fn release_node(&mut self, node: NodeIndex, afterward: Afterward) {
         // A replacement that tolerates the cordon is on the node again if no other node accepts it.
         let mut returned = self.state.pods_on(node);
         returned.retain(|pod| self.inventory.is_evictable(*pod) && self.replica(*pod).stage == Stage::Bound(node));
-        for pod in self.unplaced.iter().chain(&returned) {
+        for pod in &returned {
             self.findings.add_obstacle(self.inventory.pod(*pod).workload, || self.state.obstacle(*pod));
         }
         match afterward {
             Afterward::Cordoned => {}
             Afterward::Returns => self.state.uncordon(node),
             Afterward::Deleted => {
+                for pod in self.state.pods_on(node) {
+                    self.lose_surge_pod(pod, node);
+                }
                 self.state.delete_node(node);
                 for pod in returned {
                     self.replica_mut(pod).is_certain = false;
@@ -145,12 +324,29 @@ impl Run<'_> {
                 }
             }
         }
+    }
+
+    /// Uncordons or deletes the drained nodes, and retries the replacements that have no node.
+    fn release_nodes(&mut self, nodes: &[NodeIndex], afterward: Afterward) {
+        for pod in &self.unplaced {
+            self.findings.add_obstacle(self.inventory.pod(*pod).workload, || self.state.obstacle(*pod));
+        }
+        for node in nodes {
+            self.release_node(*node, afterward);
+        }
         self.retry_rejected();
         self.backlog.append(&mut self.unplaced);
         let waiting = self.backlog.clone();
         self.retry_backlog(afterward == Afterward::Returns);
         if afterward == Afterward::Returns {
-            self.mark_awaiting_node(&waiting, node);
+            self.mark_awaiting_node(&waiting, &nodes.iter().copied().collect());
         }
+        // The replacements of the other drains are retried after every event.
+        let (current, earlier) = std::mem::take(&mut self.backlog)
+            .into_iter()
+            .partition(|pod| self.replica(*pod).removal.is_some_and(|removal| self.drains.contains_key(&removal.node)));
+        self.backlog = earlier;
+        self.unplaced.extend::<Vec<PodIndex>>(current);
+        self.retry_operators();
     }
 }

@@ -1,6 +1,6 @@
 //! The checks of one eviction request: Belay's webhook first, and then the API server's budgets.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use belay_core::PodPhase;
 use belay_core::eviction::{ClientRules, PodState, Protection, Readiness};
@@ -8,15 +8,13 @@ use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
 
 use super::Run;
 use super::health::{Cause, Stage};
+use super::operators::Gate;
 use super::queue::EventKind;
 use crate::report::{FindingReason, PodOutcome};
 use crate::{fixes, messages};
 
 /// The interval at which `kubectl drain` retries.
 const RETRY_SECONDS: u64 = 5;
-
-/// The assumed time until an operator lets the drain continue.
-const OPERATOR_SECONDS: u64 = 30;
 
 /// What denies an eviction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,39 +30,47 @@ pub(super) enum Denial {
     Budget {
         is_retry_scheduled: bool,
     },
-    Operator,
+    /// `is_stalled` if the operator cannot open the budget until something else changes.
+    Operator {
+        gate: Gate,
+        is_stalled: bool,
+    },
 }
 
-/// The evictions of the current drain.
+impl Denial {
+    /// Returns whether the eviction is denied only for a limited time.
+    pub(super) fn is_temporary(self) -> bool {
+        matches!(self, Self::Busy | Self::Handover { .. } | Self::Operator { is_stalled: false, .. })
+    }
+}
+
+/// The pods of all current drains that have not started to terminate.
 #[derive(Default)]
-pub(super) struct Evictions {
-    start: u64,
-    timeout: Option<u64>,
-    pub(super) rules: ClientRules,
-    /// The pods that have not started to terminate, in the order of their first denial.
-    pub(super) denied: Vec<(PodIndex, Denial)>,
-    /// The pods that are still on the node.
-    pub(super) remaining: BTreeSet<PodIndex>,
-}
+pub(super) struct Denials(BTreeMap<PodIndex, Denial>);
 
-impl Evictions {
-    pub(super) fn new(start: u64, timeout: Option<u64>, rules: ClientRules, pods: &[PodIndex]) -> Self {
-        Self { start, timeout, rules, denied: Vec::new(), remaining: pods.iter().copied().collect() }
+impl Denials {
+    pub(super) fn get(&self, pod: PodIndex) -> Option<Denial> {
+        self.0.get(&pod).copied()
     }
 
-    pub(super) fn denial(&self, pod: PodIndex) -> Option<Denial> {
-        self.denied.iter().find(|(other, _)| *other == pod).map(|(_, denial)| *denial)
+    pub(super) fn set(&mut self, pod: PodIndex, denial: Denial) {
+        self.0.insert(pod, denial);
     }
 
-    /// Returns whether an eviction is denied only for a limited time.
-    pub(super) fn has_hold(&self) -> bool {
-        self.denied.iter().any(|(_, denial)| !matches!(denial, Denial::Budget { .. } | Denial::Protected(_)))
+    pub(super) fn remove(&mut self, pod: PodIndex) {
+        self.0.remove(&pod);
     }
 
-    pub(super) fn deny(&mut self, pod: PodIndex, denial: Denial) {
-        match self.denied.iter_mut().find(|(other, _)| *other == pod) {
-            Some(entry) => entry.1 = denial,
-            None => self.denied.push((pod, denial)),
+    pub(super) fn iter(&self) -> impl Iterator<Item = (PodIndex, Denial)> {
+        self.0.iter().map(|(pod, denial)| (*pod, *denial))
+    }
+
+    /// Returns the denials of `pods`. `contains` must be true exactly for them, so that the shorter list can be read.
+    pub(super) fn among(&self, pods: &[PodIndex], contains: impl Fn(PodIndex) -> bool) -> Vec<(PodIndex, Denial)> {
+        if pods.len() < self.0.len() {
+            pods.iter().filter_map(|pod| Some((*pod, self.get(*pod)?))).collect()
+        } else {
+            self.iter().filter(|(pod, _)| contains(*pod)).collect()
         }
     }
 }
@@ -73,10 +79,6 @@ impl Run<'_> {
     /// Handles the first eviction request for a pod.
     pub(super) fn request_eviction(&mut self, pod: PodIndex) {
         let replica = self.replica(pod);
-        if let Some(node) = replica.terminating_on {
-            self.record_terminating(pod, node, Cause::Evicted);
-            return;
-        }
         if self.apply_markers(pod) {
             return;
         }
@@ -111,24 +113,14 @@ impl Run<'_> {
 
     /// Continues a request that the webhook allows.
     pub(super) fn check_budgets(&mut self, pod: PodIndex) {
-        let inventory = self.inventory;
-        let replica = self.replica(pod);
-        let Stage::Bound(node) = replica.stage else { return };
-        let budgets = inventory.model.budgets_of(pod);
-        if !self.is_denied_by_budgets(pod) {
-            self.evict(pod);
-        } else if let (Some(operator), [budget]) = (inventory.operator_of(pod), budgets) {
-            let key = self.key(pod, FindingReason::BudgetManagedByOperator);
-            self.findings.describe(key, || {
-                let message = messages::managed_by_operator(inventory, *budget, operator.profile().reaction);
-                (message, format!("# {}.", operator.profile().precondition))
-            });
-            self.report(pod, FindingReason::BudgetManagedByOperator, node, false);
-            self.replica_mut(pod).is_certain = false;
-            self.wait(pod, Denial::Operator);
-            self.schedule(self.now + OPERATOR_SECONDS, pod, EventKind::OperatorAllows);
-        } else {
+        let Stage::Bound(node) = self.replica(pod).stage else { return };
+        if self.check_operator(pod, node) {
+            return;
+        }
+        if self.is_denied_by_budgets(pod) {
             self.wait(pod, Denial::Budget { is_retry_scheduled: false });
+        } else {
+            self.evict(pod);
         }
     }
 
@@ -144,7 +136,7 @@ impl Run<'_> {
             inventory.budget(*budget).status(inventory.counts(*budget), self.health.healthy_pods(*budget) + added)
         };
         let budgets = inventory.model.budgets_of(pod).iter().map(status);
-        self.eviction_state(pod).budget_denial(self.evictions.rules.budget_check, budgets).is_some()
+        self.eviction_state(pod).budget_denial(self.rules(pod).budget_check, budgets).is_some()
     }
 
     /// Returns the state of the pod, or of its latest replacement, at this time.
@@ -165,6 +157,11 @@ impl Run<'_> {
         }
     }
 
+    /// Returns the rules of the client that drains the pod's node.
+    pub(super) fn rules(&self, pod: PodIndex) -> ClientRules {
+        self.drain_of(pod).map(|drain| drain.rules).unwrap_or_default()
+    }
+
     pub(super) fn evict(&mut self, pod: PodIndex) {
         self.remove(pod, Cause::Evicted);
     }
@@ -172,26 +169,29 @@ impl Run<'_> {
     /// Schedules a retry of the denied evictions that share a budget with a pod that became ready.
     pub(super) fn schedule_retries(&mut self, ready: PodIndex) {
         let model = self.inventory.model;
-        let changed = model.budgets_of(ready);
-        let second = self.evictions.start + (self.now - self.evictions.start).next_multiple_of(RETRY_SECONDS);
-        let mut retried = Vec::new();
-        for (pod, denial) in &mut self.evictions.denied {
-            if matches!(*denial, Denial::Budget { is_retry_scheduled: false })
-                && model.budgets_of(*pod).iter().any(|budget| changed.contains(budget))
-            {
-                *denial = Denial::Budget { is_retry_scheduled: true };
-                retried.push(*pod);
+        for budget in model.budgets_of(ready) {
+            let is_selected = |pod| model.budgets_of(pod).contains(budget);
+            for (pod, denial) in self.denied.among(&self.inventory.budget(*budget).pods, is_selected) {
+                let Some(start) = self.drain_of(pod).map(|drain| drain.start) else { continue };
+                if denial == (Denial::Budget { is_retry_scheduled: false }) {
+                    self.denied.set(pod, Denial::Budget { is_retry_scheduled: true });
+                    self.schedule(start + (self.now - start).next_multiple_of(RETRY_SECONDS), pod, EventKind::Retry);
+                }
             }
-        }
-        for pod in retried {
-            self.schedule(second, pod, EventKind::Retry);
         }
     }
 
     /// Reports a hold that starts now and can last beyond the client's timeout. `busy_rule` is `None` for a handover.
     pub(super) fn check_hold_limit(&mut self, pod: PodIndex, busy_rule: Option<&str>, limit: u64) {
-        let total = self.now - self.evictions.start + limit;
-        let Some(timeout) = self.evictions.timeout.filter(|timeout| total > *timeout) else { return };
+        let Some(drain) = self.drain_of(pod) else { return };
+        let total = self.now - drain.start + limit;
+        // Karpenter deletes a pod early enough for its grace period.
+        let reserved = if drain.rollout.uses_node_pools { u64::from(self.inventory.pod(pod).grace_seconds) } else { 0 };
+        let Some(timeout) =
+            drain.timeout.map(|timeout| timeout.saturating_sub(reserved)).filter(|timeout| total > *timeout)
+        else {
+            return;
+        };
         let Stage::Bound(node) = self.replica(pod).stage else { return };
         let key = self.key(pod, FindingReason::HoldOutlastsEvictor);
         self.findings.describe(key, || {
@@ -201,7 +201,7 @@ impl Run<'_> {
     }
 
     pub(super) fn wait(&mut self, pod: PodIndex, denial: Denial) {
-        self.evictions.deny(pod, denial);
+        self.denied.set(pod, denial);
         self.set_outcome(pod, PodOutcome::Waits);
     }
 }

@@ -2,7 +2,7 @@
 
 use belay_decide::handover::blocked::{REJECTED_WAIT, UNSCHEDULABLE_WAIT};
 use belay_decide::policy::Mode;
-use belay_simulate::drain::PodIndex;
+use belay_simulate::drain::{NodeIndex, PodIndex};
 
 use super::Run;
 use super::eviction::Denial;
@@ -23,7 +23,7 @@ impl Run<'_> {
     /// Holds a pod for at most `limit` seconds. [`Self::place_surge_pods`] creates its replacement.
     pub(super) fn start_handover(&mut self, pod: PodIndex, limit: u64) {
         let deadline = self.now + limit;
-        self.evictions.deny(pod, Denial::Handover { deadline, surge: None });
+        self.denied.set(pod, Denial::Handover { deadline, surge: None });
         self.schedule(deadline, pod, EventKind::HandoverExpires);
         self.schedule_blocked_checks(pod);
         self.check_hold_limit(pod, None, limit);
@@ -39,14 +39,14 @@ impl Run<'_> {
 
     /// Returns whether it is the held pod's turn, and its replacement has no node.
     fn lacks_replacement(&self, pod: PodIndex) -> bool {
-        matches!(self.evictions.denial(pod), Some(Denial::Handover { surge: None, .. })) && self.has_surge_slot(pod)
+        matches!(self.denied.get(pod), Some(Denial::Handover { surge: None, .. })) && self.has_surge_slot(pod)
     }
 
     pub(super) fn release_if_rejected(&mut self, pod: PodIndex) {
         if !self.lacks_replacement(pod) {
             return;
         }
-        if self.admission.create(pod).is_ok() {
+        if self.create_pod(pod).is_ok() {
             self.admission.cancel(pod);
             return;
         }
@@ -69,13 +69,13 @@ impl Run<'_> {
     /// Places the replacements of held pods, as far as `surgeReplicas`, admission and capacity allow.
     pub(super) fn place_surge_pods(&mut self) {
         let inventory = self.inventory;
-        let is_waiting = |(_, denial): &&(PodIndex, Denial)| matches!(denial, Denial::Handover { surge: None, .. });
-        let waiting: Vec<PodIndex> = self.evictions.denied.iter().filter(is_waiting).map(|(pod, _)| *pod).collect();
+        let waiting = self.denied.iter().filter(|(_, denial)| matches!(denial, Denial::Handover { surge: None, .. }));
+        let waiting: Vec<PodIndex> = waiting.map(|(pod, _)| pod).collect();
         for pod in waiting {
             // An earlier replacement can have preempted the pod.
-            let Some(Denial::Handover { deadline, .. }) = self.evictions.denial(pod) else { continue };
+            let Some(Denial::Handover { deadline, .. }) = self.denied.get(pod) else { continue };
             let Stage::Bound(origin) = self.replica(pod).stage else { continue };
-            if !self.has_surge_slot(pod) || self.admission.create(pod).is_err() {
+            if !self.has_surge_slot(pod) || self.create_pod(pod).is_err() {
                 continue;
             }
             if inventory.pod(pod).handover.is_some_and(|handover| handover.is_excluded_from_spread) {
@@ -86,7 +86,7 @@ impl Run<'_> {
                 self.admission.cancel(pod);
                 continue;
             };
-            self.evictions.deny(pod, Denial::Handover { deadline, surge: Some(placed.node) });
+            self.denied.set(pod, Denial::Handover { deadline, surge: Some(placed.node) });
             self.replica_mut(pod).is_certain &= placed.is_only_choice;
             // Belay ignores a replacement on the node that is being drained.
             if inventory.becomes_ready(pod) && placed.node != origin {
@@ -96,12 +96,22 @@ impl Run<'_> {
         }
     }
 
-    /// Removes a held pod. A rollout or scale-down does not check its budgets, but the eviction of a detached pod does.
+    /// Removes a held pod. A rollout or scale-down does not check its budgets, but an eviction does.
     pub(super) fn complete_handover(&mut self, pod: PodIndex) {
-        let Some(Denial::Handover { surge: Some(node), .. }) = self.evictions.denial(pod) else { return };
+        let Some(Denial::Handover { surge: Some(node), .. }) = self.denied.get(pod) else { return };
         let inventory = self.inventory;
-        let is_detached = inventory.pod(pod).handover.is_some_and(|handover| handover.mode == Mode::Detach);
-        if is_detached && self.is_denied_by_budgets_with(pod, 1) {
+        let is_denied = match inventory.pod(pod).handover.map(|handover| handover.mode) {
+            Some(Mode::Detach) => self.is_denied_by_budgets_with(pod, 1),
+            // A scale-down would remove the unready pod instead. The surge also raises the count that a budget expects.
+            Some(Mode::Scale)
+                if inventory.members(inventory.pod(pod).workload).iter().any(|it| !inventory.becomes_ready(*it)) =>
+            {
+                let is_relative = inventory.model.budgets_of(pod).iter().any(|budget| inventory.uses_scale(*budget));
+                self.is_denied_by_budgets_with(pod, u32::from(!is_relative))
+            }
+            _ => false,
+        };
+        if is_denied {
             return self.release_handover(pod);
         }
         self.start_termination(pod, Cause::HandedOver);
@@ -110,7 +120,9 @@ impl Run<'_> {
         self.health.set_ready(inventory, pod, true);
         let (name, delay) = (self.node_name(node), self.availability_delay(pod));
         self.update_row(self.replica(pod).row, |row, seconds| {
-            row.outcome = PodOutcome::HandedOver;
+            if row.outcome != PodOutcome::Blocked {
+                row.outcome = PodOutcome::HandedOver;
+            }
             row.to = Some(name);
             row.ready_seconds = Some(seconds.saturating_sub(delay));
         });
@@ -119,7 +131,7 @@ impl Run<'_> {
 
     /// Releases a held pod at its deadline, so that the eviction continues with the budgets.
     pub(super) fn expire_handover(&mut self, pod: PodIndex) {
-        let Some(Denial::Handover { deadline, .. }) = self.evictions.denial(pod) else { return };
+        let Some(Denial::Handover { deadline, .. }) = self.denied.get(pod) else { return };
         if deadline > self.now {
             self.schedule(deadline, pod, EventKind::HandoverExpires);
             return;
@@ -135,7 +147,7 @@ impl Run<'_> {
 
     /// Removes the replacement of a held pod, if it has one. The pod is replaced as usual after its removal.
     pub(super) fn cancel_handover(&mut self, pod: PodIndex) {
-        if let Some(Denial::Handover { surge, .. }) = self.evictions.denial(pod) {
+        if let Some(Denial::Handover { surge, .. }) = self.denied.get(pod) {
             self.replica_mut(pod).is_certain = false;
             if let Some(node) = surge {
                 self.state.remove(pod, node);
@@ -144,13 +156,27 @@ impl Run<'_> {
         }
     }
 
+    /// Lets a held pod wait for another replacement if its current one is on `node`. Returns whether it is.
+    pub(super) fn lose_surge_pod(&mut self, pod: PodIndex, node: NodeIndex) -> bool {
+        let Some(Denial::Handover { deadline, surge }) = self.denied.get(pod) else { return false };
+        if surge == Some(node) {
+            self.denied.set(pod, Denial::Handover { deadline, surge: None });
+            self.replica_mut(pod).is_certain = false;
+            self.release_surge_quota(pod);
+        }
+        surge == Some(node)
+    }
+
+    /// Returns the denials of the pods of a workload.
+    fn denials_of(&self, workload: usize) -> Vec<(PodIndex, Denial)> {
+        self.denied.among(self.inventory.members(workload), |pod| self.inventory.pod(pod).workload == workload)
+    }
+
     fn has_surge_slot(&self, pod: PodIndex) -> bool {
         let facts = self.inventory.pod(pod);
         let Some(handover) = facts.handover.filter(|handover| handover.mode != Mode::Restart) else { return true };
-        let surging = self.evictions.denied.iter().filter(|(other, denial)| {
-            matches!(denial, Denial::Handover { surge: Some(_), .. })
-                && self.inventory.pod(*other).workload == facts.workload
-        });
+        let denials = self.denials_of(facts.workload).into_iter();
+        let surging = denials.filter(|(_, denial)| matches!(denial, Denial::Handover { surge: Some(_), .. }));
         surging.count() < handover.surge_replicas.max(1) as usize
     }
 
@@ -166,18 +192,12 @@ impl Run<'_> {
         let facts = inventory.pod(handed_over);
         let Some(handover) = facts.handover else { return };
         let limit = u64::from(handover.limit_seconds) + TURN_SECONDS;
-        let mut waiting = Vec::new();
-        for (pod, denial) in &mut self.evictions.denied {
-            if let Denial::Handover { deadline, surge: None } = denial
-                && inventory.pod(*pod).workload == facts.workload
-            {
-                *deadline = self.now + limit;
-                waiting.push(*pod);
+        for (pod, denial) in self.denials_of(facts.workload) {
+            if let Denial::Handover { surge: None, .. } = denial {
+                self.denied.set(pod, Denial::Handover { deadline: self.now + limit, surge: None });
+                self.schedule_blocked_checks(pod);
+                self.check_hold_limit(pod, None, limit);
             }
-        }
-        for pod in waiting {
-            self.schedule_blocked_checks(pod);
-            self.check_hold_limit(pod, None, limit);
         }
     }
 }

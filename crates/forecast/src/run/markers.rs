@@ -1,44 +1,18 @@
 //! The annotations, labels and tolerations that make an eviction client wait for a pod, or skip it.
 
 use belay_core::do_not_disrupt::DoNotDisrupt;
-use belay_core::eviction::{BudgetCheck, ClientRules, Protection, Treatment};
+use belay_core::eviction::{Protection, Treatment};
 use belay_simulate::drain::{NodeIndex, PodIndex};
 use jiff::{SignedDuration, Timestamp};
 
 use super::Run;
-use super::eviction::{Denial, Evictions};
+use super::eviction::Denial;
 use super::health::Cause;
 use super::queue::EventKind;
-use crate::report::{ClientSettings, FindingReason};
+use crate::report::FindingReason;
 use crate::{fixes, messages};
 
 impl Run<'_> {
-    /// Starts the evictions of a node's `pods`, and returns the client's settings for this node.
-    ///
-    /// If the NodeClaim has a `terminationGracePeriod`, Karpenter drains the node without checking budgets first, and
-    /// deletes the remaining pods early enough for them to terminate within that period
-    /// (`pkg/controllers/node/termination/terminator/terminator.go`, `DeleteExpiringPods`).
-    pub(super) fn start_evictions(
-        &mut self,
-        node: NodeIndex,
-        pods: &[PodIndex],
-        client: &ClientSettings,
-    ) -> ClientSettings {
-        let inventory = self.inventory;
-        let mut client = client.clone();
-        let mut rules = client.name.evictor.rules;
-        if let Some(period) =
-            inventory.model.termination_grace_period(node).filter(|_| client.name.rollout.uses_node_pools)
-        {
-            let longest_grace = pods.iter().map(|pod| inventory.pod(*pod).grace_seconds).max().unwrap_or(0);
-            client.timeout_seconds = Some(u64::try_from(period.as_secs() - i64::from(longest_grace)).unwrap_or(0));
-            client.forces = true;
-            rules = ClientRules { budget_check: BudgetCheck::EvictionApi, ..rules };
-        }
-        self.evictions = Evictions::new(self.now, client.timeout_seconds, rules, pods);
-        client
-    }
-
     /// Applies the pod's markers. Returns false if the client requests an eviction.
     pub(super) fn apply_markers(&mut self, pod: PodIndex) -> bool {
         match self.treatment(pod) {
@@ -71,7 +45,7 @@ impl Run<'_> {
         if self.inventory.pod(pod).busy.is_some() {
             state.do_not_disrupt = None;
         }
-        state.treatment(self.evictions.rules, self.time())
+        state.treatment(self.rules(pod), self.time())
     }
 
     fn time(&self) -> Timestamp {

@@ -3,7 +3,6 @@
 use belay_simulate::drain::{NodeIndex, Placed, PodIndex};
 
 use super::Run;
-use super::eviction::Denial;
 use super::health::{Cause, Stage};
 use crate::report::FindingReason;
 use crate::{fixes, messages};
@@ -30,10 +29,10 @@ impl Run<'_> {
         for victim in victims.iter().copied().filter(|victim| inventory.has_facts(*victim)) {
             if self.replica(victim).stage != Stage::Bound(node) {
                 // The victim is already terminating, or is the replacement in a handover.
-                self.preempt_surge_pod(victim, node);
+                self.lose_surge_pod(victim, node);
                 continue;
             }
-            if self.evictions.denial(victim).is_none() {
+            if self.denied.get(victim).is_none() {
                 // The row is that of an earlier eviction.
                 self.replica_mut(victim).row = None;
             }
@@ -50,20 +49,13 @@ impl Run<'_> {
     fn remove_victim(&mut self, victim: PodIndex, origin: NodeIndex) {
         self.cancel_handover(victim);
         self.replica_mut(victim).is_certain = false;
-        if self.replica(victim).terminating_on.is_none() {
-            self.evictions.remaining.remove(&victim);
+        if let Stage::Bound(node) = self.replica(victim).stage
+            && !self.terminating.contains(&(victim, node))
+            && let Some(drain) = self.drains.get_mut(&node)
+        {
+            drain.remaining.remove(&victim);
         }
         self.victims.push(victim);
         self.remove(victim, Cause::Preempted { origin });
-    }
-
-    fn preempt_surge_pod(&mut self, pod: PodIndex, node: NodeIndex) {
-        if let Some(Denial::Handover { deadline, surge }) = self.evictions.denial(pod)
-            && surge == Some(node)
-        {
-            self.evictions.deny(pod, Denial::Handover { deadline, surge: None });
-            self.replica_mut(pod).is_certain = false;
-            self.release_surge_quota(pod);
-        }
     }
 }

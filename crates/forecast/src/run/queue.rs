@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use belay_simulate::drain::PodIndex;
+use belay_simulate::drain::{NodeIndex, PodIndex};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Event {
@@ -14,8 +14,8 @@ pub(super) struct Event {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum EventKind {
-    /// The grace period of the terminating pod ends.
-    Gone,
+    /// The pod finishes terminating on this node.
+    Gone(NodeIndex),
     /// The grace period of a preempted pod ends.
     VictimGone,
     Ready,
@@ -24,7 +24,9 @@ pub(super) enum EventKind {
     /// The duration of `do-not-disrupt` has elapsed.
     ProtectionEnds,
     BusyHoldEnds,
-    OperatorAllows,
+    /// Karpenter deletes the pod now, so that it terminates within the node's `terminationGracePeriod`.
+    Expires,
+    OperatorReacts,
     /// The replacement pod of a handover is available.
     SurgeAvailable,
     HandoverExpires,

@@ -2,17 +2,21 @@
 
 use std::cmp::Reverse;
 
-use belay_core::eviction::{Controller, Timing};
-use belay_simulate::drain::{NodeIndex, Placed, PodIndex};
+use belay_core::eviction::Timing;
+use belay_simulate::drain::{NodeIndex, Placed, PodIndex, Refusal};
 
 use super::Run;
-use super::eviction::Denial;
 use super::health::{Cause, Removal, Stage};
 use super::queue::EventKind;
-use crate::report::{FindingReason, PodOutcome};
+use crate::facts::Storage;
+use crate::report::PodOutcome;
 
 /// The assumed time until a node from an autoscaler accepts pods.
 const LAUNCH_SECONDS: u64 = 90;
+
+/// How long Kubernetes waits before it detaches a volume from a node that has not unmounted it
+/// (`pkg/controller/volume/attachdetach`, `ReconcilerMaxWaitForUnmountDuration`).
+const DETACH_SECONDS: u64 = 6 * 60;
 
 impl Run<'_> {
     /// Removes a pod whose replacement does not exist yet.
@@ -25,7 +29,11 @@ impl Run<'_> {
             self.check_downtime(pod);
         }
         if !inventory.is_replaced(pod) {
-            self.set_outcome(pod, PodOutcome::Lost);
+            self.update_row(self.replica(pod).row, |row, _| {
+                if row.outcome != PodOutcome::Blocked {
+                    row.outcome = PodOutcome::Lost;
+                }
+            });
         }
         self.replica_mut(pod).stage = if inventory.is_replaced(pod) { Stage::Uncreated } else { Stage::Absent };
         let waits_for_termination = cause == Cause::Recreated
@@ -43,29 +51,31 @@ impl Run<'_> {
         let before = self.replica(pod);
         let Stage::Bound(node) = before.stage else { return };
         let node = if let Cause::Preempted { origin } = cause { origin } else { node };
-        let is_certain = before.is_certain && cause != Cause::Assumed;
+        // Concurrent drains race for a budget.
+        let races = self.is_racing && !self.inventory.model.budgets_of(pod).is_empty();
+        let is_certain = before.is_certain && cause != Cause::Assumed && !races;
         self.report_side_effects(pod, node, cause, is_certain);
-        self.evictions.denied.retain(|(other, _)| *other != pod);
+        self.denied.remove(pod);
         let row = before.row.filter(|_| cause != Cause::Assumed);
         self.update_row(row, |row, seconds| row.evicted_seconds = row.evicted_seconds.or(Some(seconds)));
         let second = self.now;
         if !matches!(cause, Cause::Assumed | Cause::Preempted { .. }) {
             self.fast_clock.advance_to(second);
         }
-        let replica = self.replica_mut(pod);
-        replica.generation += 1;
-        replica.is_certain = is_certain;
-        replica.removal = Some(Removal { node, second, cause, is_certain, row });
-        let gone = second + u64::from(self.inventory.pod(pod).grace_seconds);
+        self.replica_mut(pod).is_certain = is_certain;
+        let grace_ends = second + u64::from(self.inventory.pod(pod).grace_seconds);
         match cause {
             Cause::NodeDeleted => {}
             // The victim's capacity is already reserved for the preempting pod.
-            Cause::Preempted { .. } => self.schedule(gone, pod, EventKind::VictimGone),
+            Cause::Preempted { .. } => self.schedule(grace_ends, pod, EventKind::VictimGone),
             _ => {
                 self.replica_mut(pod).terminating_on = Some(node);
-                self.schedule(gone, pod, EventKind::Gone);
+                self.schedule_termination(pod, node, cause, grace_ends);
             }
         }
+        let replica = self.replica_mut(pod);
+        replica.generation += 1;
+        replica.removal = Some(Removal { node, second, cause, is_certain, row });
     }
 
     /// Fills the row of a pod that is already terminating in the input.
@@ -75,15 +85,6 @@ impl Run<'_> {
         self.update_row(row, |row, seconds| row.evicted_seconds = Some(seconds));
         if !self.inventory.is_replaced(pod) {
             self.set_outcome(pod, PodOutcome::Lost);
-        }
-    }
-
-    pub(super) fn finish_termination(&mut self, pod: PodIndex) {
-        if let Some(node) = self.replica_mut(pod).terminating_on.take() {
-            self.state.remove(pod, node);
-            self.release_quota(pod);
-            self.evictions.remaining.remove(&pod);
-            self.create(pod);
         }
     }
 
@@ -98,8 +99,12 @@ impl Run<'_> {
         self.health.set_ready(inventory, pod, true);
         let row = self.replica(pod).removal.and_then(|removal| removal.row);
         self.update_row(row, |row, seconds| row.ready_seconds = Some(seconds));
-        self.end_downtime(workload);
+        self.end_shortages(workload);
         self.schedule_retries(pod);
+        self.retry_operators();
+        if !inventory.workloads[workload].fail_closed_webhooks.is_empty() {
+            self.restore_webhook();
+        }
         if inventory.is_ordered(pod)
             && let Some(next) = inventory.members(workload).iter().find(|member| self.uncreated.contains(*member))
         {
@@ -137,11 +142,13 @@ impl Run<'_> {
     }
 
     /// Creates a replacement that does not exist yet, unless it must wait for a lower ordinal.
-    fn create(&mut self, pod: PodIndex) {
+    pub(super) fn create(&mut self, pod: PodIndex) {
         if self.replica(pod).stage != Stage::Uncreated {
             return;
         }
-        if self.waits_for_lower_ordinal(pod) {
+        if self.is_control_plane_lost {
+            self.set_outcome(pod, PodOutcome::Pending);
+        } else if self.waits_for_lower_ordinal(pod) {
             self.uncreated.insert(pod);
         } else {
             self.uncreated.remove(&pod);
@@ -158,7 +165,8 @@ impl Run<'_> {
         // A pod that terminates on a node that is not involved is assumed to be replaced in time.
         lower.any(|member| {
             let replica = self.replica(*member);
-            !replica.is_ready && (replica.removal.is_some() || !inventory.pod(*member).is_terminating)
+            let facts = inventory.pod(*member);
+            !replica.is_ready && (replica.removal.is_some() || !facts.is_terminating || facts.termination.is_stuck())
         })
     }
 
@@ -178,6 +186,9 @@ impl Run<'_> {
     }
 
     fn place(&mut self, pod: PodIndex, preempts: bool) -> bool {
+        if self.unfit_template(pod).is_some() {
+            return false;
+        }
         // An assumed deletion must harm no other pod.
         let placed = match self.replica(pod).removal.filter(|removal| preempts && removal.cause != Cause::Assumed) {
             Some(removal) => {
@@ -187,11 +198,13 @@ impl Run<'_> {
             None => self.state.place(pod).map(|placed| (placed, 0)),
         };
         let Some((placed, victims_gone)) = placed else { return false };
-        let startup = victims_gone + self.startup_seconds(pod, placed);
-        let fast_ready = self.fast_clock.now() + startup;
+        let is_lost = self.replica(pod).removal.is_some_and(|removal| removal.cause == Cause::NodeDeleted);
+        let detach = if is_lost && self.inventory.pod(pod).storage == Storage::Attached { DETACH_SECONDS } else { 0 };
+        let startup = victims_gone.max(detach) + self.startup_seconds(pod, placed);
+        let (fast_ready, is_racing) = (self.fast_clock.now() + startup, self.is_racing);
         let replica = self.replica_mut(pod);
         replica.stage = Stage::Bound(placed.node);
-        replica.is_certain &= placed.is_only_choice;
+        replica.is_certain &= placed.is_only_choice && !is_racing;
         replica.fast_ready = fast_ready;
         let row = replica.removal.and_then(|removal| removal.row);
         let name = self.node_name(placed.node);
@@ -202,33 +215,15 @@ impl Run<'_> {
         true
     }
 
-    fn report_side_effects(&mut self, pod: PodIndex, node: NodeIndex, cause: Cause, is_certain: bool) {
-        let inventory = self.inventory;
-        let facts = inventory.pod(pod);
-        let controller = inventory.controller(pod);
-        let is_real = cause != Cause::Assumed;
-        let is_drain = !matches!(cause, Cause::NodeDeleted | Cause::Preempted { .. });
-        // A busy hold lets the job finish, unless the pod is deleted during the hold.
-        let is_job_over = facts.busy.is_some()
-            && is_drain
-            && !(cause == Cause::Forced && matches!(self.evictions.denial(pod), None | Some(Denial::Busy)));
-        let is_running_job = controller == Controller::Job && !facts.is_pending && !is_job_over;
-        let effects = [
-            (FindingReason::UnmanagedPod, is_real && controller == Controller::None),
-            (FindingReason::LocalDataLost, facts.has_local_data),
-            (FindingReason::NoPreStop, is_drain && facts.lacks_pre_stop && self.replica(pod).is_ready),
-        ];
-        for (reason, applies) in effects {
-            if applies {
-                self.report(pod, reason, node, is_certain);
-            }
-        }
-        if is_real && is_running_job {
-            // The Job can finish during earlier drains, or while its eviction is denied.
-            self.report(pod, FindingReason::JobInterrupted, node, is_certain && self.now == 0);
-        }
-        if is_drain && inventory.is_replaced(pod) && inventory.model.tolerates_cordon(pod) {
-            self.report(pod, FindingReason::ToleratesCordon, node, false);
-        }
+    /// Returns the pod that stands for the replacement's newer template, if that fits on no node.
+    fn unfit_template(&mut self, pod: PodIndex) -> Option<PodIndex> {
+        self.inventory.updated(pod).filter(|updated| !self.state.fits_alongside(*updated))
+    }
+
+    /// Explains why a replacement has no node.
+    pub(super) fn explain(&mut self, pod: PodIndex) -> Refusal {
+        let Some(updated) = self.unfit_template(pod) else { return self.state.explain(pod) };
+        let cause = self.state.explain(updated).message;
+        Refusal { message: format!("with the StatefulSet's newer template, {cause}"), is_certain: false }
     }
 }

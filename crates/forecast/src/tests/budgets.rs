@@ -116,7 +116,7 @@ fn instance_manager_without_a_budget_is_lost_only_for_longhorn() {
 
 #[test]
 fn fix_is_the_opt_in_if_there_is_one() {
-    let patch = r#"kubectl -n shop patch pdb web --type=merge -p '{"spec":{"minAvailable":null,"maxUnavailable":1}}'"#;
+    let patch = r#"kubectl -n shop patch pdb web --type=merge -p '{"spec":{"maxUnavailable":1}}'"#;
     let annotate = "kubectl annotate deployment web -n shop belay.dev/handover=Auto --overwrite";
     let install = format!("# Install Belay first\n{annotate}");
     let cases = [
@@ -125,7 +125,7 @@ fn fix_is_the_opt_in_if_there_is_one() {
         (BelayState::NotInstalled, true, install.as_str()),
     ];
     for (belay, can_opt_in, expected) in cases {
-        let cluster = Cluster::new(2).web(&[1]).max_unavailable(0).with(|facts| {
+        let cluster = Cluster::new(2).web(&[1, 2]).max_unavailable(0).with(|facts| {
             facts.belay = belay;
             facts.workloads[0].can_opt_in = can_opt_in;
         });

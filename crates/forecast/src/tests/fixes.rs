@@ -65,3 +65,14 @@ fn opt_in_is_suggested_only_if_the_replacement_fits() {
         }
     }
 }
+
+#[test]
+fn outage_fix_spreads_at_least_two_replicas() {
+    for (kind, nodes, ending) in
+        [(Deployment, &[1][..], "[pod-template-hash]}]}}"), (PARALLEL, &[1, 1, 2], "[controller-revision-hash]}]}}")]
+    {
+        let fix = downtime_fix(Cluster::new(3).workload(kind, "web", nodes), &outage(OutageScope::Zone));
+        assert_eq!(fix.contains("\nreplicas: 2\n"), nodes.len() == 1, "{fix}");
+        assert!(fix.contains(ZONE) && fix.ends_with(ending), "{fix}");
+    }
+}

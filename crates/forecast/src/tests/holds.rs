@@ -98,3 +98,11 @@ fn long_hold_is_blocked_only_with_a_blocked_finding() {
         assert_eq!(forecast.findings.last().unwrap().fix.lines().last(), Some("maxBusy: 450s"));
     }
 }
+
+#[test]
+fn budget_applies_to_a_surge_if_a_scale_down_would_remove_an_unready_pod() {
+    for (mode, expected) in [(Mode::Scale, Blocked), (Mode::Detach, HandedOver)] {
+        let cluster = Cluster::new(2).web(&[1, 2]).max_unavailable(1).with(|facts| facts.pods[1].is_ready = false);
+        assert_eq!(rows(&protect(cluster, Handover { mode, ..SCALE }).drain(&["n1"]))[0].0, expected);
+    }
+}

@@ -11,7 +11,7 @@ fn outage(scope: OutageScope, names: &[&str]) -> Query {
 #[test]
 fn every_scenario_starts_from_the_input() {
     // Three nodes have 12 CPUs for 6 pods, so the cluster survives the loss of one node but not of two.
-    let cluster = Cluster::new(3).web(&[1, 1, 2, 2, 3, 3]).max_unavailable(0);
+    let cluster = Cluster::new(3).web(&[1, 1, 2, 2, 3, 3]);
     let cases = [
         (outage(OutageScope::Node, &[]), vec![("n1", Recovers, 2), ("n2", Recovers, 2), ("n3", Recovers, 2)]),
         (outage(OutageScope::Zone, &[]), vec![("a", Degraded, 4), ("b", Recovers, 2)]),

@@ -1,21 +1,23 @@
 //! Groups the findings of a forecast into sections and entries.
 
-use belay_forecast::{Finding, Severity};
+use belay_forecast::{Finding, FindingReason, Fold, Harm, Severity, duration};
 
 use crate::words::{abbreviated_list, counted, grouped};
 
-/// The number of findings that the summary lists individually.
-const MAX_LISTED: usize = 4;
+/// The number of workloads that have their own line in the summary.
+const MAX_LISTED: usize = 18;
 
-/// The number of entries that have a message and a fix in the summary. Each takes about five lines, and the summary
-/// must fit on one screen.
-const MAX_EXPLAINED: usize = 5;
+/// The number of lines for the findings of the summary. Their messages and fixes get those that the titles leave.
+const MAX_LINES: usize = 44;
+
+/// The number of lines that a message and a fix usually take.
+const EXPLANATION_LINES: usize = 8;
 
 /// How many findings get their own entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Detail {
-    /// The most severe findings. All others, and those with the severity `Warning`, share one entry per reason.
-    /// Only the first entries have a message and a fix.
+    /// One entry for each of the most harmful workloads. The others share entries, and only the first entries have a
+    /// message and a fix.
     Collapsed,
     /// All findings.
     Full,
@@ -27,7 +29,7 @@ pub(crate) struct Section<'a> {
     pub(crate) entries: Vec<Entry<'a>>,
 }
 
-/// One finding, or the first of several findings with the same reason.
+/// One finding, or the first of several.
 pub(crate) struct Entry<'a> {
     pub(crate) title: String,
     /// Empty if the entry consists only of its title.
@@ -36,50 +38,119 @@ pub(crate) struct Entry<'a> {
     pub(crate) fix: Vec<&'a str>,
 }
 
+/// What the findings of one entry in the summary have in common.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Group {
+    /// The position of a workload in the summary.
+    Listed(usize),
+    Reason(FindingReason),
+    Folded(Fold),
+}
+
 /// Returns one section per severity. `findings` must be sorted by severity.
 pub(crate) fn sections(findings: &[Finding], detail: Detail) -> Vec<Section<'_>> {
-    let groups = grouped(findings.iter().enumerate(), |(index, finding)| {
-        let is_listed = detail == Detail::Full || (*index < MAX_LISTED && finding.severity != Severity::Warning);
-        (finding.reason, is_listed.then_some(*index))
-    });
-    let entries = groups.into_iter().enumerate().filter_map(|(position, (_, group))| {
-        let &(_, first) = group.first()?;
-        let mut shown = entry(first, group.len() - 1);
-        if detail == Detail::Collapsed && position >= MAX_EXPLAINED {
-            shown.message.clear();
-            shown.fix.clear();
+    let mut listed = 0;
+    let section = |(severity, findings): (Severity, Vec<_>)| {
+        let entries = match detail {
+            Detail::Full => findings.into_iter().map(|finding| single(finding, true)).collect(),
+            Detail::Collapsed => collapse(severity, findings, &mut listed),
+        };
+        Section { title: title(severity), entries }
+    };
+    let mut sections: Vec<Section<'_>> =
+        grouped(findings, |finding| finding.severity).into_iter().map(section).collect();
+    if detail == Detail::Collapsed {
+        let titles: usize = sections.iter().map(|section| 2 + section.entries.len()).sum();
+        let explained = (MAX_LINES.saturating_sub(titles) / EXPLANATION_LINES).max(2);
+        for entry in sections.iter_mut().flat_map(|section| &mut section.entries).skip(explained) {
+            entry.message.clear();
+            entry.fix.clear();
         }
-        Some((first.severity, shown))
+    }
+    sections
+}
+
+/// Returns the entries of one section of the summary. `listed` counts the workloads that have their own line.
+fn collapse<'a>(severity: Severity, findings: Vec<&'a Finding>, listed: &mut usize) -> Vec<Entry<'a>> {
+    let is_short = findings.len() <= 3;
+    // A workload with several causes of downtime is listed once, with the most harmful one.
+    let distinct = grouped(findings, |finding| {
+        (&finding.workload, (severity != Severity::Downtime || is_short).then_some(finding.reason))
     });
-    grouped(entries, |(severity, _)| *severity)
-        .into_iter()
-        .map(|(severity, group)| Section {
-            title: title(severity),
-            entries: group.into_iter().map(|(_, entry)| entry).collect(),
+    let mut group_of = |finding: &Finding| match finding.impact.fold {
+        _ if severity == Severity::Warning => Group::Reason(finding.reason),
+        fold @ (Fold::ShortRestart | Fold::Platform) if !is_short => Group::Folded(fold),
+        fold if *listed < MAX_LISTED || fold == Fold::Never => {
+            *listed += 1;
+            Group::Listed(*listed)
+        }
+        _ => Group::Reason(finding.reason),
+    };
+    let firsts = distinct.into_iter().filter_map(|(_, group)| group.first().copied());
+    let mut groups = grouped(firsts.map(|finding| (group_of(finding), finding)), |(group, _)| *group);
+    groups.sort_by_key(|(group, _)| !matches!(group, Group::Listed(_)));
+    let entry = |(group, members): (Group, Vec<(Group, _)>)| {
+        let members: Vec<&Finding> = members.into_iter().map(|(_, finding)| finding).collect();
+        let count = counted(members.len(), "workload");
+        let first = *members.first()?;
+        Some(match group {
+            Group::Folded(Fold::Platform) => {
+                titled(format!("Downtime of {count} of the platform, such as {}", name(first)))
+            }
+            Group::Folded(_) => titled(format!("Short restarts of {count} without a Service, such as {}", name(first))),
+            _ if members.len() == 1 => single(first, false),
+            Group::Listed(_) | Group::Reason(_) => {
+                let doubt = if first.certain { "" } else { " (uncertain)" };
+                let title = format!(
+                    "{:?}: {}{doubt} and {}",
+                    first.reason,
+                    first.workload,
+                    counted(members.len() - 1, "more workload")
+                );
+                Entry {
+                    title,
+                    message: format!("For the first workload: {}", first.message),
+                    fix: first.fix.lines().collect(),
+                }
+            }
         })
-        .collect()
+    };
+    groups.into_iter().filter_map(entry).collect()
 }
 
 fn title(severity: Severity) -> &'static str {
     match severity {
-        Severity::Blocked => "Blocked evictions",
+        Severity::Blocked => "Blocked or forced drains",
         Severity::Downtime => "Downtime",
         Severity::DataLoss => "Data loss",
-        Severity::Warning => "Side effects (severity Warning)",
+        Severity::Warning => "Side effects and assumptions (severity Warning)",
     }
 }
 
-/// Describes a finding. `others` is the number of further findings that the entry stands for.
-fn entry(finding: &Finding, others: usize) -> Entry<'_> {
-    let Finding { reason, workload, nodes, certain, message, fix, .. } = finding;
-    let doubt = if *certain { "" } else { " (uncertain)" };
-    let (title, message) = if others > 0 {
-        let title = format!("{reason:?}: {workload}{doubt} and {}", counted(others, "more workload"));
-        (title, format!("For the first workload: {message}"))
-    } else {
-        let names = abbreviated_list(nodes.iter().map(String::as_str).collect());
-        let location = if names.is_empty() { "" } else { " on " };
-        (format!("{reason:?}: {workload}{location}{names}{doubt}"), message.clone())
+/// Returns the workload without its kind.
+fn name(finding: &Finding) -> &str {
+    finding.workload.split_once('/').map_or(&finding.workload, |(_, name)| name)
+}
+
+fn titled<'a>(title: String) -> Entry<'a> {
+    Entry { title, message: String::new(), fix: Vec::new() }
+}
+
+/// Describes one finding. The summary omits the nodes from the title, which must also make sense without the message.
+fn single(finding: &Finding, has_nodes_in_title: bool) -> Entry<'_> {
+    let Finding { reason, workload, nodes, certain, message, fix, impact, .. } = finding;
+    let names = abbreviated_list(nodes.iter().map(String::as_str).collect());
+    let extent = match impact.seconds {
+        _ if impact.harm == Harm::Endless => Some("does not recover".to_owned()),
+        0 => None,
+        seconds => Some(format!("at most {}", duration(seconds))),
     };
-    Entry { title, message, fix: fix.lines().collect() }
+    let notes: Vec<String> = extent.into_iter().chain((!certain).then(|| "uncertain".to_owned())).collect();
+    let notes = if notes.is_empty() { String::new() } else { format!(" ({})", notes.join(", ")) };
+    let (location, message) = match (names.is_empty(), has_nodes_in_title) {
+        (true, _) => (String::new(), message.clone()),
+        (false, true) => (format!(" on {names}"), message.clone()),
+        (false, false) => (String::new(), format!("On {names}: {message}")),
+    };
+    Entry { title: format!("{reason:?}: {workload}{location}{notes}"), message, fix: fix.lines().collect() }
 }

@@ -1,7 +1,7 @@
 //! Forecasts for tests.
 
 use belay_forecast::{
-    BelayState, ClientSettings, EvictionClient, Finding, FindingReason, Forecast, ForecastResult, NodeForecast,
+    BelayState, ClientSettings, EvictionClient, Finding, FindingReason, Forecast, ForecastResult, Impact, NodeForecast,
     NodeResult, PodForecast, PodOutcome, Severity,
 };
 use belay_plan_types::{Warning, WarningReason};
@@ -13,6 +13,9 @@ pub(crate) fn finding(severity: Severity, reason: FindingReason, name: &str) -> 
         workload: format!("Deployment/shop/{name}"),
         nodes: vec![format!("{name}-node")],
         certain: true,
+        ready: None,
+        managed_by: None,
+        impact: Impact::default(),
         message: format!("Message for {name}."),
         fix: format!("# Comment\nkubectl scale deployment {name}"),
     }
@@ -44,6 +47,7 @@ pub(crate) fn blocked(prefix: &str) -> Forecast {
             name: EvictionClient::default(),
             title: named("kubectl"),
             surge: 0,
+            parallel: 1,
             timeout_seconds: None,
             forces: false,
         }),
@@ -59,10 +63,15 @@ pub(crate) fn blocked(prefix: &str) -> Forecast {
             },
         ],
         findings: vec![
-            finding(Severity::Blocked, FindingReason::BudgetAllowsNone, &named("db")),
+            Finding {
+                nodes: vec![named("n2")],
+                ..finding(Severity::Blocked, FindingReason::BudgetAllowsNone, &named("db"))
+            },
             Finding { certain: false, ..finding(Severity::Downtime, FindingReason::NoReplicaLeft, &named("web")) },
         ],
         warnings: vec![Warning::new(WarningReason::PartialInput, named("The input is incomplete."))],
         is_input_incomplete: false,
+        longest_wait: None,
+        source: named("cluster.json"),
     }
 }

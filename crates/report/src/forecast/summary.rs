@@ -1,7 +1,11 @@
 //! The sentences and formats that the text and the HTML page of a forecast share.
 
+use std::collections::HashSet;
+
 pub(crate) use belay_forecast::duration;
-use belay_forecast::{BelayState, ClientSettings, Forecast, ForecastResult, NodeResult, PodForecast, Severity};
+use belay_forecast::{
+    BelayState, ClientSettings, FindingReason, Forecast, ForecastResult, NodeResult, PodForecast, Severity,
+};
 use belay_plan_types::WarningReason;
 
 use crate::page::Tone;
@@ -12,13 +16,18 @@ pub(crate) fn is_outage(forecast: &Forecast) -> bool {
 }
 
 fn has_partial_input(forecast: &Forecast) -> bool {
-    forecast.is_input_incomplete || forecast.warnings.iter().any(|one| one.reason == WarningReason::PartialInput)
+    forecast.is_input_incomplete
+        || forecast
+            .warnings
+            .iter()
+            .any(|one| matches!(one.reason, WarningReason::PartialInput | WarningReason::UnreadableObject))
 }
 
-/// Returns the color of the result. A drain that completes with downtime, or on partial input, is not shown as good.
+/// Returns the color of the result. A drain that completes with downtime, on partial input or with an assumption, is not shown as good.
 pub(super) fn tone(forecast: &Forecast) -> Tone {
-    let has_problem =
-        has_partial_input(forecast) || forecast.findings.iter().any(|finding| finding.severity != Severity::Warning);
+    let has_problem = has_partial_input(forecast)
+        || has_assumption(forecast)
+        || forecast.findings.iter().any(|finding| finding.severity != Severity::Warning);
     match forecast.result {
         ForecastResult::Blocked | ForecastResult::Degraded => Tone::Bad,
         ForecastResult::Completes | ForecastResult::Recovers if has_problem => Tone::Waiting,
@@ -26,14 +35,33 @@ pub(super) fn tone(forecast: &Forecast) -> Tone {
     }
 }
 
-/// Explains the result, and counts the findings of each severity.
+/// Explains the result.
 pub(crate) fn headline(forecast: &Forecast) -> String {
-    let groups = grouped(&forecast.findings, |finding| finding.severity);
-    let counts: Vec<String> = groups.iter().map(|(severity, group)| format!("{} {severity:?}", group.len())).collect();
-    let findings =
-        if counts.is_empty() { "No findings".to_owned() } else { format!("Findings: {}", counts.join(", ")) };
     let doubt = if has_partial_input(forecast) { "The input looks incomplete, so this may be wrong. " } else { "" };
-    format!("{doubt}{}. {findings}.", explanation(forecast))
+    format!("{doubt}{}.", explanation(forecast))
+}
+
+/// Counts the workloads by their most severe finding, and specifies the input and the pod that causes a long drain.
+pub(crate) fn overview(forecast: &Forecast) -> String {
+    let workloads = grouped(&forecast.findings, |finding| &finding.workload);
+    let severities =
+        grouped(workloads.iter().filter_map(|(_, group)| Some(group.first()?.severity)), |severity| *severity);
+    let counts: Vec<String> =
+        severities.iter().map(|(severity, group)| format!("{} {severity:?}", group.len())).collect();
+    let mut sentences =
+        vec![if counts.is_empty() { "No findings.".to_owned() } else { format!("Workloads: {}.", counts.join(", ")) }];
+    if !forecast.source.is_empty() {
+        sentences.push(format!("Input: {}.", forecast.source));
+    }
+    let longest = forecast.longest_wait.as_ref().filter(|_| forecast.result == ForecastResult::Completes);
+    sentences
+        .extend(longest.map(|wait| format!("A drain waits at most {} for pod {}.", duration(wait.seconds), wait.pod)));
+    sentences.join(" ")
+}
+
+/// Returns whether the result depends on something that is not modeled.
+fn has_assumption(forecast: &Forecast) -> bool {
+    forecast.findings.iter().any(|finding| finding.reason.is_assumption())
 }
 
 fn explanation(forecast: &Forecast) -> String {
@@ -43,23 +71,35 @@ fn explanation(forecast: &Forecast) -> String {
     let total = counted(forecast.nodes.len(), if is_outage(forecast) { "scenario" } else { "node" });
     match forecast.result {
         ForecastResult::Completes => {
-            let time = forecast.estimated_seconds.map(|seconds| format!(" in about {}", duration(seconds)));
+            let time = forecast.estimated_seconds.map(|seconds| format!(" in at most {}", duration(seconds)));
             let forced = match names(NodeResult::Forced).len() {
                 0 => String::new(),
                 count => format!(", {count} by force"),
             };
-            format!("{total} will drain{}{forced}", time.unwrap_or_default())
+            let verb = if has_assumption(forecast) { "should" } else { "will" };
+            format!("{total} {verb} drain{}{forced}", time.unwrap_or_default())
         }
         ForecastResult::Blocked => {
-            let is_certain = forecast.findings.iter().any(|one| one.severity == Severity::Blocked && one.certain);
-            let verb = if is_certain { "will" } else { "may" };
-            format!("{} of {total} {verb} not drain", names(NodeResult::Blocked).len())
+            let certain = forecast.findings.iter().filter(|one| one.severity == Severity::Blocked && one.certain);
+            let certain: HashSet<&str> = certain.flat_map(|finding| &finding.nodes).map(String::as_str).collect();
+            let blocked = names(NodeResult::Blocked);
+            match blocked.iter().filter(|name| certain.contains(*name)).count() {
+                0 => format!("{} of {total} may not drain", blocked.len()),
+                count if count == blocked.len() => format!("{count} of {total} will not drain"),
+                count => format!("{count} of {total} will not drain, and {} more may not", blocked.len() - count),
+            }
         }
-        ForecastResult::Recovers => format!("Every replacement pod finds a node in {total}"),
+        ForecastResult::Recovers => {
+            let verb = if has_assumption(forecast) { "should find" } else { "finds" };
+            format!("Every replacement pod {verb} a node in {total}")
+        }
         ForecastResult::Degraded => {
             let degraded = names(NodeResult::Degraded);
             let count = degraded.len();
-            format!("Pods remain Pending in {count} of {total}: {}", abbreviated_list(degraded))
+            let is_stopped = forecast.findings.iter().any(|finding| finding.reason == FindingReason::ControlPlaneLost);
+            let problem =
+                if is_stopped { "The control plane stops, or pods remain Pending," } else { "Pods remain Pending" };
+            format!("{problem} in {count} of {total}: {}", abbreviated_list(degraded))
         }
     }
 }
@@ -92,7 +132,9 @@ fn describe_client(client: &ClientSettings) -> String {
         (Some(time), true) => format!("removes the remaining pods after {time}"),
         (Some(time), false) => format!("gives up after {time}"),
     };
-    format!("Assumed eviction client (--evictor): {}. It adds {surge} and {timeout}.", client.title)
+    let parallel =
+        if client.parallel > 1 { format!(", drains {} nodes at a time,", client.parallel) } else { String::new() };
+    format!("Assumed eviction client (--evictor): {}. It adds {surge}{parallel} and {timeout}.", client.title)
 }
 
 /// Formats a table cell with a duration, or `-` if there is none.

@@ -14,26 +14,27 @@ fn complete() -> Forecast {
 }
 
 #[test]
-fn screen_shows_verdict_warnings_findings_and_assumptions_in_order() {
+fn screen_shows_verdict_findings_warnings_and_assumptions_in_order() {
     let expected = "\
-Forecast: Blocked. The input looks incomplete, so this may be wrong. 1 of 2 nodes will not drain. Findings: 1 Blocked, 1 Downtime.
+Forecast: Blocked. The input looks incomplete, so this may be wrong. 1 of 2 nodes will not drain.
+Workloads: 1 Blocked, 1 Downtime. Input: cluster.json.
 
-Warnings
-  - The input is incomplete.
-
-Blocked evictions
-  - BudgetAllowsNone: Deployment/shop/db on db-node
-    Message for db.
+Blocked or forced drains
+  - BudgetAllowsNone: Deployment/shop/db
+    On n2: Message for db.
     Fix:
       # Comment
       kubectl scale deployment db
 
 Downtime
-  - NoReplicaLeft: Deployment/shop/web on web-node (uncertain)
-    Message for web.
+  - NoReplicaLeft: Deployment/shop/web (uncertain)
+    On web-node: Message for web.
     Fix:
       # Comment
       kubectl scale deployment web
+
+Warnings
+  - The input is incomplete.
 
 Assumed eviction client (--evictor): kubectl. It adds no surge nodes and waits indefinitely.
 Belay is installed, so its policies and busy rules apply.
@@ -45,8 +46,8 @@ Use -o wide for every finding, fix and pod, or -o html for a timeline.
 #[test]
 fn headline_explains_each_result() {
     let table = [
-        (ForecastResult::Completes, NodeResult::Drained, "1 node will drain in about 1 min 30 s"),
-        (ForecastResult::Completes, NodeResult::Forced, "1 node will drain in about 1 min 30 s, 1 by force"),
+        (ForecastResult::Completes, NodeResult::Drained, "1 node will drain in at most 1 min 30 s"),
+        (ForecastResult::Completes, NodeResult::Forced, "1 node will drain in at most 1 min 30 s, 1 by force"),
         (ForecastResult::Blocked, NodeResult::Blocked, "1 of 1 node may not drain"),
         (ForecastResult::Recovers, NodeResult::Recovers, "Every replacement pod finds a node in 1 scenario"),
         (ForecastResult::Degraded, NodeResult::Degraded, "Pods remain Pending in 1 of 1 scenario: a"),
@@ -54,7 +55,7 @@ fn headline_explains_each_result() {
     for (result, node_result, expected) in table {
         let nodes = vec![node("a", node_result, 0, None)];
         let forecast = Forecast { result, nodes, estimated_seconds: Some(90), findings: Vec::new(), ..complete() };
-        assert_eq!(summary::headline(&forecast), format!("{expected}. No findings."));
+        assert_eq!(summary::headline(&forecast), format!("{expected}."));
     }
 }
 
@@ -106,14 +107,15 @@ fn screen_collapses_findings_but_shows_every_reason() {
     let forecast = Forecast { findings: findings.collect(), ..blocked("") };
     let screen = rendered(write_screen, &forecast, None);
     for expected in [
-        "- BudgetAllowsNone: Deployment/shop/w3 on w3-node\n",
-        "- BudgetAllowsNone: Deployment/shop/w4 and 15 more workloads\n    For the first workload: Message for w4.\n",
-        "- UnmanagedPod: Deployment/shop/w0 on w0-node\n",
+        "- BudgetAllowsNone: Deployment/shop/w1\n    On w1-node: Message for w1.\n",
+        "- BudgetAllowsNone: Deployment/shop/w17\n",
+        "- BudgetAllowsNone: Deployment/shop/w18 and 1 more workload\n",
+        "- UnmanagedPod: Deployment/shop/w0\n",
         "- NoPreStop: Deployment/shop/w0 and 2 more workloads\n\n",
     ] {
         assert!(screen.contains(expected), "{expected}\n{screen}");
     }
-    assert_eq!(screen.matches("Fix:").count(), 5);
+    assert_eq!(screen.matches("Fix:").count(), 2);
     assert_eq!(rendered(write_wide, &forecast, None).matches("Fix:").count(), 24);
 }
 

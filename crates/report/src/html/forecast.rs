@@ -1,4 +1,4 @@
-//! Renders a forecast as a self-contained HTML page: the same sections as the text, and a timeline per node.
+//! Renders a forecast as a self-contained HTML page: a summary, a timeline per node, and all findings.
 
 #[cfg(test)]
 mod tests;
@@ -25,6 +25,9 @@ struct Page<'a> {
     style_digest: String,
     verdict: String,
     headline: String,
+    overview: String,
+    /// The sections of the text output, of which the page shows only the titles.
+    summary: Vec<Section<'a>>,
     warnings: &'a [Warning],
     assumptions: Vec<String>,
     sections: Vec<Section<'a>>,
@@ -41,6 +44,8 @@ pub fn forecast_page(forecast: &Forecast) -> askama::Result<String> {
         style_digest: sha256(style),
         verdict: format!("{:?}", forecast.result),
         headline: summary::headline(forecast),
+        overview: summary::overview(forecast),
+        summary: findings::sections(&forecast.findings, Detail::Collapsed),
         warnings: &forecast.warnings,
         assumptions: summary::assumptions(forecast),
         sections: findings::sections(&forecast.findings, Detail::Full),

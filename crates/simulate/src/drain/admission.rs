@@ -11,10 +11,20 @@ use crate::builder::{Quotas, Replacement};
 /// Why the API server rejects a replacement pod.
 #[derive(Clone, Debug)]
 pub struct Rejection {
-    pub reason: Reason,
+    pub reason: RejectedBy,
     pub message: String,
     /// The result depends neither on a race for quota nor on fields that the pod's template may not have.
     pub is_certain: bool,
+}
+
+/// The admission step that rejects a pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RejectedBy {
+    /// One of the plugins that [`Admission`] runs.
+    Plugin(Reason),
+    PodSecurity,
+    /// A webhook that fails closed and has no ready backend.
+    Webhook,
 }
 
 /// The API server's admission during a drain or an outage. It is independent of where pods run.
@@ -77,7 +87,7 @@ impl<'a> Admission<'a> {
             Reason::LimitRange => false,
             _ => true,
         };
-        Err(Rejection { reason, message, is_certain })
+        Err(Rejection { reason: RejectedBy::Plugin(reason), message, is_certain })
     }
 
     /// Returns a pod's template, and loads the quotas of its namespace.

@@ -42,6 +42,28 @@ impl Model {
     /// Returns the NodePools of the targets whose budgets allow no disruption for the reason `Drifted`, by name.
     pub fn closed_pools(&self) -> Vec<ClosedPool> {
         let cluster = &self.cluster;
+        let closed = self.targets_by_pool().into_iter().filter_map(|(pool, nodes)| {
+            Some(ClosedPool { name: cluster.pool_name(pool).to_owned(), nodes, closure: self.closure(pool)? })
+        });
+        closed.collect()
+    }
+
+    /// Returns the highest number of nodes that the budgets of one of the targets' NodePools allow to drift at once.
+    pub fn concurrent_drifts(&self) -> u32 {
+        let allowed = self.targets_by_pool().into_iter().filter_map(|(pool, nodes)| {
+            let limit = PoolBudgets::new(&self.cluster, pool)?.limit(
+                DRIFTED,
+                Horizon::Eventually,
+                &self.count(pool, Horizon::Eventually),
+            );
+            let count = nodes.len() as u32;
+            Some(limit.map_or(count, |limit| count.min(limit.left)))
+        });
+        allowed.max().unwrap_or(0)
+    }
+
+    fn targets_by_pool(&self) -> BTreeMap<PoolId, Vec<NodeIndex>> {
+        let cluster = &self.cluster;
         let mut by_pool: BTreeMap<PoolId, Vec<NodeIndex>> = BTreeMap::new();
         for target in self.targets() {
             let node = &cluster.nodes[target.id()];
@@ -50,26 +72,27 @@ impl Model {
                 by_pool.entry(pool).or_default().push(*target);
             }
         }
-        let closed = by_pool.into_iter().filter_map(|(pool, nodes)| {
-            Some(ClosedPool { name: cluster.pool_name(pool).to_owned(), nodes, closure: self.closure(pool)? })
-        });
-        closed.collect()
+        by_pool
+    }
+
+    fn count(&self, pool: PoolId, horizon: Horizon) -> Count {
+        let cluster = &self.cluster;
+        let mut count = Count::default();
+        for (id, node) in cluster.nodes.iter_enumerated() {
+            // The model shows surge nodes and starting nodes as initialized.
+            let exists = !self.initial.surge_nodes.contains(id) && !node.is_predicted;
+            if exists && counting_pool(cluster, node) == Some(pool) {
+                count.add(cluster, id, horizon);
+            }
+        }
+        count
     }
 
     fn closure(&self, pool: PoolId) -> Option<Closure> {
         let cluster = &self.cluster;
         let Some(budgets) = PoolBudgets::new(cluster, pool) else { return Some(Closure::Unknown) };
-        let exhausted = |horizon| {
-            let mut count = Count::default();
-            for (id, node) in cluster.nodes.iter_enumerated() {
-                // The model shows surge nodes and starting nodes as initialized.
-                let exists = !self.initial.surge_nodes.contains(id) && !node.is_predicted;
-                if exists && counting_pool(cluster, node) == Some(pool) {
-                    count.add(cluster, id, horizon);
-                }
-            }
-            budgets.limit(DRIFTED, horizon, &count).filter(|limit| limit.left == 0)
-        };
+        let exhausted =
+            |horizon| budgets.limit(DRIFTED, horizon, &self.count(pool, horizon)).filter(|limit| limit.left == 0);
         let now = exhausted(Horizon::Now)?;
         Some(match exhausted(Horizon::Eventually) {
             None => Closure::Temporary { because: now.because(cluster) },

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use belay_core::eviction::PodState;
-use belay_objects::Options;
+use belay_objects::{Node, Options};
 use belay_plan_types::Warning;
 use jiff::{SignedDuration, Timestamp};
 
@@ -32,6 +32,7 @@ pub struct Model {
     budgets: Vec<Budget>,
     budgets_by_shape: Vec<Box<[BudgetIndex]>>,
     grace_periods: HashMap<NodeId, SignedDuration>,
+    zones: HashMap<NodeId, String>,
 }
 
 impl Model {
@@ -50,6 +51,8 @@ impl Model {
         let selected = select(&builder, &options, targets)?;
         let budget_objects = builder.budget_objects();
         let grace_periods = builder.termination_grace_periods();
+        let zone_of = |(name, node): (&String, &Node)| Some((name.clone(), node.metadata.zone()?.to_owned()));
+        let zones: Vec<(String, String)> = builder.node_objects().iter().filter_map(zone_of).collect();
         let cordoned = builder.take_cordons();
         let replacements = builder.review_replacements();
         let pairs = if surge { builder.add_surge_nodes(&selected, now) } else { Vec::new() };
@@ -70,6 +73,7 @@ impl Model {
             initial.cordoned.insert(node);
         }
         let grace_periods = grace_periods.iter().filter_map(|(node, period)| Some((find(node)?, *period))).collect();
+        let zones = zones.into_iter().filter_map(|(node, zone)| Some((find(&node)?, zone))).collect();
         let pairs: Vec<(NodeId, NodeId)> =
             pairs.iter().filter_map(|(node, surge_node)| find(node).zip(find(surge_node))).collect();
         let mut surge_nodes = HashMap::new();
@@ -101,6 +105,7 @@ impl Model {
             budgets,
             budgets_by_shape,
             grace_periods,
+            zones,
         })
     }
 
@@ -114,9 +119,9 @@ impl Model {
         self.surge_nodes.get(&node).copied()
     }
 
-    /// Returns a node's zone. A launched node has none.
+    /// Returns the zone of a node of the input.
     pub fn zone(&self, node: NodeIndex) -> Option<&str> {
-        self.cluster.nodes.get(node.id())?.zone.map(|zone| self.cluster.text(zone))
+        self.zones.get(&node.id()).map(String::as_str)
     }
 
     /// Returns the number of pod indexes. It includes DaemonSet and static pods that do not exist yet.
@@ -138,6 +143,18 @@ impl Model {
     /// Returns whether a pod can be scheduled on a cordoned node.
     pub fn tolerates_cordon(&self, pod: PodIndex) -> bool {
         self.initial.tolerates_cordon(&self.cluster, pod.id())
+    }
+
+    /// Returns whether a pod has a required topology spread over this node label.
+    pub fn has_required_spread(&self, pod: PodIndex, topology_key: &str) -> bool {
+        let shape = self.cluster.shape(&self.cluster.pods[pod.id()]);
+        shape.spread.iter().any(|spread| spread.is_required && self.cluster.text(spread.key) == topology_key)
+    }
+
+    /// Returns whether a pod has a required topology spread that also counts tainted nodes, such as unreachable ones.
+    pub fn spread_counts_tainted_nodes(&self, pod: PodIndex) -> bool {
+        let shape = self.cluster.shape(&self.cluster.pods[pod.id()]);
+        shape.spread.iter().any(|spread| spread.is_required && !spread.honors_taints)
     }
 
     /// Returns the state that decides whether a pod is evicted and recreated, as in the input.

@@ -79,6 +79,10 @@ impl<'a> State<'a> {
         pods
     }
 
+    pub fn is_cordoned(&self, node: NodeIndex) -> bool {
+        self.existing(node).is_some_and(|id| self.placer.is_cordoned(id))
+    }
+
     pub fn cordon(&mut self, node: NodeIndex) {
         if let Some(id) = self.existing(node) {
             self.placer.cordon(id);

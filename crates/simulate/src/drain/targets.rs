@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_core::labels::ZONE;
 use belay_core::wording::abbreviated_list;
 use belay_objects::{Node, Options};
 
@@ -37,7 +36,7 @@ pub(super) fn select(builder: &Builder, options: &Options, targets: Targets<'_>)
         Targets::Pools(pools) => members(builder.pools_by_node(options), pools, "NodePool or node group")?,
         Targets::Selector(text) => matching(nodes, text)?,
         Targets::Zones(zones) => {
-            let zone_of = |(name, node): (&String, &Node)| Some((name.clone(), node.metadata.label(ZONE)?.to_owned()));
+            let zone_of = |(name, node): (&String, &Node)| Some((name.clone(), node.metadata.zone()?.to_owned()));
             members(nodes.iter().filter_map(zone_of).collect(), zones, "zone")?
         }
         Targets::All => nodes.keys().cloned().collect(),

@@ -67,8 +67,7 @@ fn unavailable_nodes(cluster: &Cluster, initial: &InitialState) -> Option<Warnin
     let mut names: Vec<&str> = unavailable.map(|(_, node)| cluster.text(node.name)).collect();
     names.sort_unstable();
     let message = format!(
-        "Nodes that are NotReady or are being removed are assumed to remain in that state: {}. Pods on an unreachable \
-         node do not finish terminating, so a real drain of such a node can hang.",
+        "Nodes that are NotReady or are being removed are assumed to remain in that state: {}.",
         abbreviated_list(&names)
     );
     (!names.is_empty()).then(|| Warning::new(WarningReason::NodeNotReady, message).with_objects(names))

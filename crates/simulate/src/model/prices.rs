@@ -4,6 +4,7 @@ pub mod list;
 
 use std::collections::BTreeSet;
 
+use belay_core::labels::LEGACY_ZONE;
 use belay_core::labels::{INSTANCE_TYPE, ZONE};
 
 pub const REGION: &str = "topology.kubernetes.io/region";
@@ -37,7 +38,7 @@ pub struct Location<'a> {
 impl<'a> Location<'a> {
     /// Reads a node's labels, or their deprecated forms.
     pub fn from_labels(label: impl Fn(&str) -> Option<&'a str>) -> Self {
-        let zone = label(ZONE).or_else(|| label("failure-domain.beta.kubernetes.io/zone"));
+        let zone = label(ZONE).or_else(|| label(LEGACY_ZONE));
         let region = label(REGION).or_else(|| label("failure-domain.beta.kubernetes.io/region"));
         Self { zone, region: region.or_else(|| region_of(zone?)) }
     }

@@ -1,5 +1,6 @@
 //! Computes the [`Offers`] of a cluster from its pools and instance types.
 
+use belay_core::labels::LEGACY_ZONE;
 use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
 use belay_objects as objects;
 use belay_objects::InstanceType;
@@ -19,7 +20,7 @@ const NORMALIZED: [(&str, &str); 8] = [
     ("topology.ebs.csi.aws.com/zone", ZONE),
     (AZURE_DISK_ZONE, ZONE),
     ("topology.gke.io/zone", ZONE),
-    ("failure-domain.beta.kubernetes.io/zone", ZONE),
+    (LEGACY_ZONE, ZONE),
     ("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"),
     ("beta.kubernetes.io/arch", "kubernetes.io/arch"),
     ("beta.kubernetes.io/os", "kubernetes.io/os"),

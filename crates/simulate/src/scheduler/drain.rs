@@ -119,6 +119,10 @@ impl<'a> Placer<'a> {
         self.occupants[node].iter().map(|occupant| occupant.pod).collect()
     }
 
+    pub(crate) fn is_cordoned(&self, node: NodeId) -> bool {
+        self.cordoned.contains(node)
+    }
+
     pub(crate) fn cordon(&mut self, node: NodeId) {
         self.cordoned.insert(node);
         self.forget_failures();

@@ -2,6 +2,7 @@
 
 use belay_core::wording::MAX_SHOWN;
 use belay_objects::Kind;
+use belay_plan_types::Reason;
 
 use super::Placer;
 use super::occupancy::Origin;
@@ -21,7 +22,9 @@ pub enum Obstacle {
     NodeConstraints,
     /// No matching node can access the pod's volumes.
     Volume,
-    /// Any other cause, such as resource requests or pod anti-affinity.
+    /// Topology spread, pod affinity or pod anti-affinity excludes every other node.
+    Topology,
+    /// Any other cause, such as resource requests.
     Capacity,
 }
 
@@ -39,7 +42,9 @@ impl Placer<'_> {
             schedulable.subtract(&self.cordoned);
         }
         let groups = self.groups_that_honor_cordons(pod);
-        let refusals = self.excluding_cordoned(&groups, |scheduler| scheduler.refusals_among(pod, schedulable));
+        let mut refusals = self.excluding_cordoned(&groups, |scheduler| scheduler.refusals_among(pod, schedulable));
+        // The nodes of other pools were never candidates, so they are not the cause.
+        refusals.sort_by_key(|because| matches!(because.reason, Reason::NodeAffinity | Reason::Taints));
         let mut clauses: Vec<String> = refusals.into_iter().map(|because| because.message).collect();
         // If there is no node at all, this clause reports that.
         if !cordoned.is_empty() || clauses.is_empty() {
@@ -62,7 +67,7 @@ impl Placer<'_> {
     }
 
     /// Classifies why no uncordoned node accepts a pod.
-    pub(crate) fn obstacle(&self, pod: PodId) -> Obstacle {
+    pub(crate) fn obstacle(&mut self, pod: PodId) -> Obstacle {
         let levels = self.scheduler.state.levels();
         let cycle = self.scheduler.cycle(pod, levels.required(pod));
         let mut nodes = cycle.state.present().clone();
@@ -75,7 +80,16 @@ impl Placer<'_> {
             return Obstacle::NodeConstraints;
         }
         Filter::VolumeAffinity.narrow(&cycle, &mut nodes);
-        if nodes.iter().next().is_none() { Obstacle::Volume } else { Obstacle::Capacity }
+        if nodes.iter().next().is_none() {
+            return Obstacle::Volume;
+        }
+        let required = levels.required(pod);
+        let mut is_open = |groups| {
+            let mut open = self.feasible(pod, required, groups);
+            open.subtract(&self.cordoned);
+            open.iter().next().is_some()
+        };
+        if is_open(&[]) && !is_open(&required.groups) { Obstacle::Topology } else { Obstacle::Capacity }
     }
 
     /// Returns whether a pod for which [`Self::place`] just failed would also find no node in the real cluster.

@@ -1,0 +1,45 @@
+//! Orders findings by the harm that they do, and decides which of them a summary can fold.
+
+use std::cmp::Reverse;
+
+use belay_core::managers::ManagerKind;
+
+use crate::facts::Workload;
+use crate::report::{Finding, FindingReason, Fold, Harm, Impact, Severity};
+
+/// The longest downtime that counts as a short restart.
+const SHORT_RESTART_SECONDS: u64 = 60;
+
+impl Impact {
+    /// `downtime` is `None` if the workload never has enough ready pods again.
+    pub(crate) fn of_workload(
+        workload: &Workload,
+        reason: FindingReason,
+        severity: Severity,
+        downtime: Option<u64>,
+    ) -> Self {
+        let harm = match reason {
+            _ if downtime.is_none() => Harm::Endless,
+            FindingReason::WebhookLosesBackends => Harm::Webhook,
+            FindingReason::QuorumLost => Harm::Service,
+            _ if workload.has_service => Harm::Service,
+            _ => Harm::Other,
+        };
+        let seconds = downtime.unwrap_or(0);
+        let is_platform = workload.manager.as_ref().is_some_and(|manager| manager.kind == ManagerKind::Platform);
+        let is_short =
+            harm == Harm::Other && reason == FindingReason::NoReplicaLeft && seconds <= SHORT_RESTART_SECONDS;
+        let fold = match severity {
+            Severity::Blocked | Severity::Downtime if workload.is_cluster_dns => Fold::Never,
+            Severity::Downtime if is_platform && harm != Harm::Endless => Fold::Platform,
+            Severity::Downtime if is_short => Fold::ShortRestart,
+            _ => Fold::IfCrowded,
+        };
+        Self { harm, seconds, fold }
+    }
+}
+
+pub(crate) fn sort(findings: &mut [Finding]) {
+    let key = |one: &Finding| (one.severity, one.impact.harm, Reverse(one.impact.seconds), one.reason);
+    findings.sort_by(|a, b| key(a).cmp(&key(b)).then_with(|| a.workload.cmp(&b.workload)));
+}

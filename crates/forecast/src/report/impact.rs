@@ -1,0 +1,38 @@
+//! The properties of a finding that decide its position and its place in a summary.
+
+/// How much a finding matters among those of its severity.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Impact {
+    pub harm: Harm,
+    /// The longest time with too few ready pods. 0 if the finding is not about downtime, or if that never ends.
+    pub seconds: u64,
+    pub fold: Fold,
+}
+
+/// The kind of harm. The worst sorts first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Harm {
+    ControlPlane,
+    /// The workload does not recover.
+    Endless,
+    /// An admission webhook that fails closed has no backend.
+    Webhook,
+    /// A quorum is lost, or a Service selects the workload.
+    Service,
+    #[default]
+    Other,
+}
+
+/// How a summary shows a finding.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Fold {
+    /// It always has its own line.
+    Never,
+    /// It has its own line if there is room.
+    #[default]
+    IfCrowded,
+    /// It shares a line with the other short restarts of workloads without a Service.
+    ShortRestart,
+    /// It shares a line with the other findings of the platform's own workloads.
+    Platform,
+}

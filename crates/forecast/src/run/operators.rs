@@ -1,0 +1,112 @@
+//! Operators that keep a budget closed until they have reacted to a drain, which they do only if they can.
+
+use std::collections::BTreeMap;
+
+use belay_core::operators::{Operator, Requirement};
+use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
+
+use super::Run;
+use super::eviction::Denial;
+use super::health::Stage;
+use super::queue::EventKind;
+use crate::report::FindingReason;
+use crate::{fixes, messages};
+
+/// The assumed time until an operator lets the drain continue.
+const OPERATOR_SECONDS: u64 = 30;
+
+/// An operator and the budget that it opens.
+pub(super) type Gate = (Operator, BudgetIndex);
+
+/// What the operators have done so far.
+#[derive(Default)]
+pub(super) struct Operators {
+    /// For each workload that had a switchover, its current primary and the budget that now selects that pod.
+    primaries: BTreeMap<usize, (PodIndex, Gate)>,
+    /// The pods whose operator could not open the budget.
+    stalled: Vec<PodIndex>,
+}
+
+impl Run<'_> {
+    /// Decides the eviction of a pod whose budget an operator manages. Returns false for any other pod.
+    pub(super) fn check_operator(&mut self, pod: PodIndex, node: NodeIndex) -> bool {
+        let inventory = self.inventory;
+        let own = inventory.operator_of(pod).zip(inventory.model.budgets_of(pod).first().copied());
+        let gate = match (self.operators.primaries.get(&inventory.pod(pod).workload), own) {
+            (Some(&(primary, gate)), _) if primary == pod => Some(gate),
+            // The former primary no longer has the label that the budget selects.
+            (Some(_), Some(_)) => None,
+            (None, Some(gate)) => self.is_denied_by_budgets(pod).then_some(gate),
+            (_, None) => return false,
+        };
+        let Some(gate) = gate else {
+            self.evict(pod);
+            return true;
+        };
+        let (key, profile) = (self.key(pod, FindingReason::BudgetManagedByOperator), gate.0.profile());
+        self.findings.describe(key, || {
+            let message = messages::managed_by_operator(inventory, gate.1, profile.reaction);
+            (message, fixes::comment(&format!("{}.", profile.precondition)))
+        });
+        self.report(pod, key.1, node, false);
+        self.replica_mut(pod).is_certain = false;
+        self.wait(pod, Denial::Operator { gate, is_stalled: false });
+        self.schedule(self.now + OPERATOR_SECONDS, pod, EventKind::OperatorReacts);
+        true
+    }
+
+    /// Evicts the pod if its operator can open the budget now.
+    pub(super) fn let_operator_react(&mut self, pod: PodIndex) {
+        let (Some(Denial::Operator { gate, .. }), Stage::Bound(node)) = (self.denied.get(pod), self.replica(pod).stage)
+        else {
+            return;
+        };
+        let can_open = match gate.0.profile().requirement {
+            Requirement::None => true,
+            Requirement::ReadyStandby => self.promote_standby(pod, gate),
+            Requirement::ReadyElsewhere | Requirement::Workload(_) => self.inventory.budget_pods(gate.1).all(|other| {
+                let replica = self.replica(other);
+                replica.is_ready
+                    || replica.stage == Stage::Bound(node)
+                    || replica.removal.is_some_and(|it| it.node == node)
+            }),
+        };
+        if can_open {
+            self.evict(pod);
+        } else {
+            self.denied.set(pod, Denial::Operator { gate, is_stalled: true });
+            self.operators.stalled.push(pod);
+        }
+    }
+
+    /// Lets the stalled operators try again, because a pod became ready or a node returned.
+    pub(super) fn retry_operators(&mut self) {
+        for pod in std::mem::take(&mut self.operators.stalled) {
+            self.schedule(self.now + OPERATOR_SECONDS, pod, EventKind::OperatorReacts);
+        }
+    }
+
+    pub(super) fn report_stalled_operator(&mut self, pod: PodIndex, node: NodeIndex, (operator, budget): Gate) {
+        let inventory = self.inventory;
+        let key = self.key(pod, FindingReason::BudgetHeldByOperator);
+        self.findings.describe(key, || {
+            let fix = fixes::comment(&format!("{}, also after the earlier drains.", operator.profile().precondition));
+            (messages::held_by_operator(inventory, budget, operator), fix)
+        });
+        self.report(pod, key.1, node, false);
+    }
+
+    /// CloudNativePG promotes only a ready standby on a schedulable node, and waits while an instance runs without being
+    /// ready (`internal/controller/replicas.go`).
+    fn promote_standby(&mut self, primary: PodIndex, gate: Gate) -> bool {
+        let workload = self.inventory.pod(primary).workload;
+        let others = self.inventory.members(workload).iter().copied().filter(|pod| *pod != primary);
+        let running = others
+            .filter_map(|pod| if let Stage::Bound(node) = self.replica(pod).stage { Some((pod, node)) } else { None });
+        let is_settled = running.clone().all(|(pod, _)| self.replica(pod).is_ready);
+        let standby =
+            running.filter(|(_, node)| is_settled && !self.state.is_cordoned(*node)).map(|(pod, _)| pod).next();
+        self.operators.primaries.extend(standby.map(|standby| (workload, (standby, gate))));
+        standby.is_some()
+    }
+}
