@@ -6,6 +6,7 @@
 #![expect(clippy::expect_used, reason = "a panic in a helper fails the calling test")]
 
 mod deadlines;
+mod drift;
 mod empty;
 mod give_way;
 mod plan;

@@ -4,17 +4,19 @@ mod fixes;
 mod totals;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
+use belay_e2e::clock;
 use belay_e2e::world::{Cluster, Namespace, test_alone};
 use futures::StreamExt as _;
 use serde_json::json;
 
 use self::fixes::apply_fixes;
 use self::totals::Totals;
-use super::generate::{HOSTNAME, Order, SPREAD, Scenario};
+use super::generate::{HOSTNAME, LIMITED, Order, SPREAD, Scenario, URGENT, zone};
 use super::observe::{LiveCluster, Occurrence, Settled, app};
-use super::output::{Finding, Forecast, workload_name};
+use super::output::{Finding, Forecast, forecast_of, workload_name};
 use crate::support::number_from_env;
 
 /// Environment variable for the minimum number of drains.
@@ -37,6 +39,9 @@ fn forecasts_match_real_drains() {
             None => scenarios_for(number_from_env(DRAINS)?.unwrap_or(DEFAULT_DRAINS) as usize),
         };
         let (with_belay, without_belay): (Vec<_>, Vec<_>) = scenarios.into_iter().partition(Scenario::has_belay);
+        for (name, value) in [(URGENT, 100), (LIMITED, 0)] {
+            ns.kubectl(["create", "priorityclass", name, &format!("--value={value}")]).ok().await?;
+        }
         let mut totals = Totals::default();
         run_all(ns.cluster(), &without_belay, &mut totals).await;
         if !with_belay.is_empty() {
@@ -76,7 +81,9 @@ async fn run(cluster: &Cluster, scenario: &Scenario) -> Totals {
     let result = match cluster.namespace(&format!("seed{}", scenario.seed)).await {
         Ok(ns) => {
             let result = match scenario.order {
-                Order::Outage => Box::pin(compare_outage(&ns, scenario, &mut totals, &mut log)).await,
+                Order::Outage | Order::ZoneOutage => {
+                    Box::pin(compare_outage(&ns, scenario, &mut totals, &mut log)).await
+                }
                 _ => Box::pin(compare_drains(&ns, scenario, &mut totals, &mut log)).await,
             };
             ns.clean_up().await;
@@ -93,7 +100,7 @@ async fn run(cluster: &Cluster, scenario: &Scenario) -> Totals {
     totals
 }
 
-/// Loses the first node. The findings must match exactly, because no placement is unknown before the outage.
+/// Loses the first node or zone. The findings must match exactly, because no placement is unknown before the outage.
 async fn compare_outage(
     ns: &Namespace,
     scenario: &Scenario,
@@ -101,18 +108,57 @@ async fn compare_outage(
     log: &mut Vec<String>,
 ) -> anyhow::Result<()> {
     let mut live = Box::pin(LiveCluster::create(ns, scenario)).await?;
-    let node = live.nodes[0].clone();
-    let forecast = run_forecast(&live, std::slice::from_ref(&node), log).await?;
-    let occurrences = Box::pin(live.lose_node(&node)).await?;
-    let is_degraded = occurrences.iter().any(|occurrence| occurrence.reason == "NoNodeForReplacement");
-    totals.count("degraded node outages", is_degraded);
-    totals.count("recovered node outages", !is_degraded);
+    let count = if scenario.order == Order::ZoneOutage { scenario.nodes } else { 1 };
+    let nodes: Vec<String> = live.nodes[..count].iter().step_by(2).cloned().collect();
+    let mut forecast = run_forecast(&live, &nodes, log).await?;
+    // The test deletes the Nodes, so this finding does not apply.
+    forecast.findings.retain(|finding| finding.reason != "SpreadCountsLostNodes");
+    let occurrences = Box::pin(live.lose_nodes(&nodes)).await?;
+    let is_degraded =
+        occurrences.iter().any(|one| matches!(one.reason, "NoNodeForReplacement" | "ReplacementRejected"));
+    totals.count("degraded outages", is_degraded);
+    totals.count("recovered outages", !is_degraded);
+    totals.count("zone outages", scenario.order == Order::ZoneOutage);
     let occurred: BTreeSet<(&str, &str)> = occurrences.iter().map(|one| (one.workload.as_str(), one.reason)).collect();
     let expected: BTreeSet<(&str, &str)> =
         forecast.findings.iter().map(|finding| (workload_name(&finding.workload), finding.reason.as_str())).collect();
-    ensure!(occurred == expected, "the loss of {node} caused {occurred:?}, but the forecast has {expected:?}");
+    let (occurred, expected) = (without_implied(&occurred), without_implied(&expected));
+    ensure!(occurred == expected, "the loss of {nodes:?} caused {occurred:?}, but the forecast has {expected:?}");
     let result = if is_degraded { "Degraded" } else { "Recovers" };
     ensure!(forecast.result == result, "the result is {result}, but the forecast is {}", forecast.result);
+    Ok(())
+}
+
+/// Returns the shortages that make one with this reason redundant in a forecast.
+fn worse_shortages(reason: &str) -> &'static [&'static str] {
+    match reason {
+        "QuorumLost" => &["NoReplicaLeft"],
+        "BelowBudget" => &["NoReplicaLeft", "QuorumLost"],
+        _ => &[],
+    }
+}
+
+fn without_implied<'a>(all: &BTreeSet<(&'a str, &'a str)>) -> BTreeSet<(&'a str, &'a str)> {
+    let is_implied = |(workload, reason): &(&str, &str)| {
+        worse_shortages(reason).iter().any(|worse| all.contains(&(*workload, *worse)))
+    };
+    all.iter().copied().filter(|one| !is_implied(one)).collect()
+}
+
+/// Checks that a pod that a finalizer has held for some minutes blocks its drain, and then releases the pod.
+async fn check_stuck_pods(live: &LiveCluster<'_>, totals: &mut Totals) -> anyhow::Result<()> {
+    for pod in live.settle().await?.stuck {
+        let later = clock::now() + Duration::from_mins(10);
+        let forecast = forecast_of(live.ns, &[pod.node.clone(), format!("--at={later}")]).await?;
+        let is_named =
+            forecast.findings.iter().any(|finding| finding.reason == "PodNeverTerminates" && finding.certain);
+        ensure!(forecast.result == "Blocked" && is_named, "{} is stuck, but the forecast is {forecast:?}", pod.name);
+        live.ns
+            .kubectl(["patch", "pod", &pod.name, "--type=merge", "--patch", r#"{"metadata":{"finalizers":null}}"#])
+            .ok()
+            .await?;
+        totals.count("stuck pods", 1_usize);
+    }
     Ok(())
 }
 
@@ -130,7 +176,13 @@ async fn compare_drains(
     totals.count("clusters without a runnable fix", scenario.applies_fixes() && !is_fixed);
     let mut forecasts = vec![run_forecast(&live, &targets, log).await?];
     let mut occurred: BTreeSet<(String, &str)> = BTreeSet::new();
-    for (index, node) in targets.iter().enumerate() {
+    let is_one_step = matches!(scenario.order, Order::BackToBack | Order::Concurrent);
+    // `kubectl drain` cordons all its nodes first.
+    for node in targets.iter().filter(|_| scenario.order == Order::Named) {
+        live.set_cordon(node, true).await?;
+    }
+    for (index, nodes) in targets.chunks(if is_one_step { targets.len() } else { 1 }).enumerate() {
+        let node = &nodes[0];
         let state = live.settle().await?;
         // With two nodes, and before the first drain, kube-scheduler has had no choice.
         if index > 0 && live.nodes.len() > 2 && forecasts.last().is_some_and(|last| !has_same_pods(last, &state, node))
@@ -142,24 +194,41 @@ async fn compare_drains(
         let handed_over: BTreeSet<&str> =
             expected.filter(|pod| pod.outcome == "HandedOver").map(|pod| workload_name(&pod.workload)).collect();
         let is_held = |app| handed_over.contains(app) || (live.scenario.has_belay() && state.is_opted_in(app));
-        for pod in state.pods_on(node).filter(|pod| is_held(app(pod))) {
+        for pod in nodes.iter().flat_map(|node| state.pods_on(node)).filter(|pod| is_held(app(pod))) {
             live.wait_for_hold(&pod.name).await?;
         }
-        let occurrences = Box::pin(live.drain(node)).await?;
-        log.push(format!("drain of {node}: {occurrences:?}"));
+        let occurrences = Box::pin(live.drain(nodes)).await?;
+        Box::pin(check_stuck_pods(&live, totals)).await?;
+        log.push(format!("drain of {nodes:?}: {occurrences:?}"));
         let is_blocked = occurrences.iter().any(|occurrence| occurrence.is_blocking);
-        totals.drains += 1;
+        totals.drains += nodes.len();
+        let moves = |name: &str| nodes.iter().flat_map(|node| state.pods_on(node)).any(|pod| app(pod) == name);
+        totals.count("concurrent drains", scenario.order == Order::Concurrent);
+        totals.count("back-to-back drains", scenario.order == Order::BackToBack);
+        totals.count("drains of zonal volumes", moves("zonal"));
+        totals.count("drains of pods with a zone spread", moves("zones"));
+        totals.count(
+            "drains with Detach",
+            scenario.has_belay() && scenario.workloads.iter().any(|one| one.is_detached() && moves(&one.name)),
+        );
         totals.count("drains with surge", scenario.order == Order::Surge);
         totals.count("drains of spread pods", state.pods_on(node).any(|pod| app(pod) == SPREAD));
         totals.count("blocked drains", is_blocked);
         let with_reason = |reason: &str| occurrences.iter().filter(|occurrence| occurrence.reason == reason).count();
         totals.count("interrupted Jobs", with_reason("JobInterrupted"));
+        totals.count("lost quorums", with_reason("QuorumLost"));
+        totals.count("preemptions", with_reason("Preempted"));
+        totals.count("rejected replacements", with_reason("ReplacementRejected"));
         totals.count("workload outages", with_reason("NoReplicaLeft"));
         if is_fixed && is_blocked {
             totals.disagreements.push(format!("{node} was blocked after the fixes"));
         }
-        for Occurrence { workload, reason, .. } in occurrences.iter().filter(|one| is_missed(one, node, &forecasts)) {
+        for Occurrence { workload, reason, .. } in occurrences.iter().filter(|one| is_missed(one, nodes, &forecasts)) {
             totals.disagreements.push(format!("{reason} for {workload} on {node} was not forecast"));
+        }
+        // A forecast that starts after the rejection has no pod to attribute the used budget to.
+        if occurrences.iter().any(|one| one.workload == LIMITED && one.is_blocking) && forecasts.len() > 1 {
+            occurred.insert((LIMITED.to_owned(), "BudgetUsedByUnhealthyPods"));
         }
         occurred.extend(occurrences.into_iter().map(|occurrence| (occurrence.workload, occurrence.reason)));
     }
@@ -194,12 +263,12 @@ fn has_same_pods(forecast: &Forecast, state: &Settled, node: &str) -> bool {
 }
 
 /// Returns whether an occurrence that is worse than a warning has no finding in any of the forecasts.
-fn is_missed(occurrence: &Occurrence, node: &str, forecasts: &[Forecast]) -> bool {
+fn is_missed(occurrence: &Occurrence, nodes: &[String], forecasts: &[Forecast]) -> bool {
     let describes = |finding: &Finding| {
         if occurrence.is_blocking {
-            finding.severity == "Blocked" && finding.nodes.iter().any(|name| name == node)
+            finding.severity == "Blocked" && finding.nodes.iter().any(|name| nodes.contains(name))
         } else {
-            finding.reason == occurrence.reason
+            finding.reason == occurrence.reason || worse_shortages(occurrence.reason).contains(&finding.reason.as_str())
         }
     };
     let findings = forecasts.iter().flat_map(|forecast| &forecast.findings);
@@ -210,17 +279,14 @@ fn is_missed(occurrence: &Occurrence, node: &str, forecasts: &[Forecast]) -> boo
 /// Forecasts the drains or the loss of these nodes. Omits the findings of other generated clusters.
 async fn run_forecast(live: &LiveCluster<'_>, nodes: &[String], log: &mut Vec<String>) -> anyhow::Result<Forecast> {
     let selection = match live.scenario.order {
-        Order::Named => nodes.to_vec(),
+        Order::Named | Order::BackToBack => nodes.to_vec(),
+        Order::Concurrent => [nodes, &["--parallel=100%".to_owned()]].concat(),
+        Order::ZoneOutage => vec![zone(live.ns.name(), 0), "--outage=zone".to_owned()],
         Order::Surge => [nodes, &["--surge=1".to_owned()]].concat(),
         Order::Outage => [nodes, &["--outage=node".to_owned()]].concat(),
         Order::Rolling => vec![format!("--selector={HOSTNAME} in ({})", nodes.join(","))],
     };
-    let cluster = live.ns.cluster();
-    let binary = cluster.belay_binary().await?;
-    let args = ["forecast", "-o", "json"].into_iter().chain(selection.iter().map(String::as_str));
-    let exit = cluster.tool(&binary, args).output().await?;
-    ensure!(exit.success(), "{exit}");
-    let mut forecast: Forecast = serde_json::from_str(&exit.stdout()).with_context(|| exit.to_string())?;
+    let mut forecast = forecast_of(live.ns, &selection).await?;
     ensure!((forecast.belay == "Installed") == live.scenario.has_belay(), "Belay is reported as {}", forecast.belay);
     forecast.findings.retain(|finding| finding.workload.split('/').nth(1) == Some(live.ns.name()));
     log.push(format!("forecast of {selection:?}: {}, {:?}", forecast.result, forecast.nodes));

@@ -1,6 +1,6 @@
 //! Generates a small cluster and a sequence of drains from a seed.
 //!
-//! Workloads never compete for capacity, because a race would decide which of them loses. A Deployment that Belay can
+//! Workloads compete for capacity only by priority, because a race would decide which of them loses. A Deployment that Belay can
 //! hand over always finds a node, because its hold would otherwise last until the deadline.
 
 use belay_e2e::node_agent::{IDLE_IMAGE, READY_AFTER};
@@ -9,6 +9,8 @@ use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};
 
 pub(super) const HOSTNAME: &str = "kubernetes.io/hostname";
+
+pub(super) const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// The annotation that opts a Deployment in to handovers.
 pub(super) const HANDOVER: &str = "belay.dev/handover";
@@ -22,6 +24,13 @@ pub(super) const NODE_CPUS: &str = "4";
 /// The name of the workload with [`Placement::Spread`].
 pub(super) const SPREAD: &str = "spread";
 
+/// The names of the workloads with [`Placement::Urgent`] and [`Placement::Expendable`]. The first is also a PriorityClass.
+pub(super) const URGENT: &str = "urgent";
+pub(super) const VICTIM: &str = "victim";
+
+/// The name of the workload with [`Extra::OverQuota`], and of the PriorityClass that its quota is scoped to.
+pub(super) const LIMITED: &str = "limited";
+
 /// One generated cluster and its drains.
 #[derive(Debug)]
 pub(super) struct Scenario {
@@ -33,14 +42,37 @@ pub(super) struct Scenario {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
-    /// Drains all nodes except the last. They remain cordoned.
+    /// Drains all nodes except the last. They are all cordoned first, and remain so.
     Named,
+    /// Like [`Self::Named`], but one command drains the nodes without a pause.
+    BackToBack,
+    /// Like [`Self::Named`], but the nodes are drained concurrently.
+    Concurrent,
     /// Drains every node, and uncordons it before the next drain.
     Rolling,
     /// Drains two nodes. A new node joins before each drain, and the drained node is then deleted.
     Surge,
     /// Deletes the first node and its pods without evictions.
     Outage,
+    /// Like [`Self::Outage`], for all nodes of the first zone.
+    ZoneOutage,
+}
+
+impl Order {
+    pub(super) fn is_outage(self) -> bool {
+        matches!(self, Self::Outage | Self::ZoneOutage)
+    }
+}
+
+/// A node, and the pods that count for one workload's placement on it.
+pub(super) struct Occupancy {
+    pub(super) is_first_node: bool,
+    pub(super) is_in_first_zone: bool,
+    pub(super) has_urgent_pod: bool,
+    /// The workload's pods on the node, and the lowest number on any node.
+    pub(super) on_node: (usize, usize),
+    /// The same for zones.
+    pub(super) in_zone: (usize, usize),
 }
 
 #[derive(Debug)]
@@ -49,7 +81,7 @@ pub(super) struct Workload {
     pub(super) name: String,
     pub(super) kind: Kind,
     pub(super) placement: Placement,
-    replicas: usize,
+    pub(super) replicas: usize,
     budget: Budget,
     extra: Extra,
 }
@@ -76,6 +108,14 @@ pub(super) enum Placement {
     Large,
     /// A required topology spread constraint over the hostname, with `maxSkew: 1`. It also counts cordoned nodes.
     Spread,
+    /// The same over the zone.
+    ZoneSpread,
+    /// The pods mount a volume in the first zone.
+    ZonalVolume,
+    /// The pod starts on the first node, and fits on another only by preempting a pod that is [`Self::Expendable`].
+    Urgent,
+    /// One pod on each of the other nodes.
+    Expendable,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -97,6 +137,12 @@ enum Extra {
     EmptyDir,
     /// Has the handover annotation, which has no effect without Belay.
     OptedIn,
+    /// Like [`Self::OptedIn`], with the method `Detach`.
+    Detached,
+    /// A ResourceQuota allows one pod less than the workload has.
+    OverQuota,
+    /// Nothing removes the pod's finalizer.
+    Finalizer,
 }
 
 impl Scenario {
@@ -107,11 +153,15 @@ impl Scenario {
         // The seed selects the rarer cases directly, so that a short run covers them.
         let order = match seed % 5 {
             0 => Order::Surge,
+            2 if seed % 10 == 7 => Order::ZoneOutage,
             2 => Order::Outage,
+            3 if seed % 10 == 3 => Order::Concurrent,
+            3 => Order::BackToBack,
             _ => without_surge,
         };
+        let nodes = if matches!(order, Order::Concurrent | Order::BackToBack) { 3 } else { nodes };
         let mut scenario = Self { seed, nodes, order, workloads: Vec::new() };
-        if seed.is_multiple_of(3) {
+        if seed.is_multiple_of(3) && order != Order::BackToBack {
             // The budget blocks the first drain, so there is always a fix to apply. An outage must ignore the budget.
             let replicas = 1 + rng.below(2);
             scenario.workloads.push(Workload {
@@ -139,7 +189,7 @@ impl Scenario {
                 extra: Extra::Plain,
             });
         }
-        if seed % 7 == 4 {
+        if seed % 7 == 4 && order != Order::BackToBack {
             // With more replicas than nodes, the order of the evictions would decide whether a replacement fits.
             scenario.workloads.push(Workload {
                 name: SPREAD.to_owned(),
@@ -160,7 +210,45 @@ impl Scenario {
                 extra: Extra::Plain,
             });
         }
+        if !scenario.applies_fixes() && order != Order::BackToBack {
+            scenario.add_obstacle(&mut rng);
+        }
         scenario
+    }
+
+    /// Adds a workload whose replacement depends on a volume, a zone, a quota, preemption or a finalizer.
+    fn add_obstacle(&mut self, rng: &mut SeededRng) {
+        let budget = rng.choose(&[Budget::Absent, Budget::MaxUnavailable(1)]);
+        let workload = |name: &str, kind, placement, replicas, budget, extra| Workload {
+            name: name.to_owned(),
+            kind,
+            placement,
+            replicas,
+            budget,
+            extra,
+        };
+        let can_hang = matches!(self.order, Order::Named | Order::Rolling | Order::Concurrent);
+        let added = match self.seed % 11 {
+            0 | 2 | 6 => {
+                workload("zonal", Kind::StatefulSet, Placement::ZonalVolume, 1 + rng.below(2), budget, Extra::Plain)
+            }
+            1 | 8 => workload(LIMITED, Kind::Deployment, Placement::Anywhere, 2, budget, Extra::OverQuota),
+            4 | 9 if can_hang => workload("held", Kind::Pod, Placement::Stacked, 1, Budget::Absent, Extra::Finalizer),
+            3 | 5 => {
+                self.workloads.retain(|other| other.placement != Placement::Large);
+                self.workloads.push(workload(
+                    URGENT,
+                    Kind::Deployment,
+                    Placement::Urgent,
+                    1,
+                    Budget::Absent,
+                    Extra::Plain,
+                ));
+                workload(VICTIM, Kind::Deployment, Placement::Expendable, self.nodes - 1, Budget::Absent, Extra::Plain)
+            }
+            _ => workload("zones", Kind::StatefulSet, Placement::ZoneSpread, 2, budget, Extra::Plain),
+        };
+        self.workloads.push(added);
     }
 
     /// Returns whether the drains run with Belay installed.
@@ -170,15 +258,15 @@ impl Scenario {
 
     /// Returns whether the suggested fixes are applied before the first drain.
     pub(super) fn applies_fixes(&self) -> bool {
-        self.seed.is_multiple_of(3) && self.order != Order::Outage
+        self.seed.is_multiple_of(3) && !self.order.is_outage() && self.order != Order::BackToBack
     }
 
     pub(super) fn drains(&self) -> usize {
         match self.order {
-            Order::Named => self.nodes - 1,
+            Order::Named | Order::BackToBack | Order::Concurrent => self.nodes - 1,
             Order::Rolling => self.nodes,
             Order::Surge => 2,
-            Order::Outage => 0,
+            Order::Outage | Order::ZoneOutage => 0,
         }
     }
 
@@ -207,20 +295,37 @@ impl Scenario {
             (_, _, 10) => Budget::MaxUnavailable(rng.choose(&[0, 2])),
             _ => Budget::Overlapping,
         };
+        // kubectl would not reach the second node after a blocked drain.
+        let (placement, budget, extra) = match (self.order, extra) {
+            (Order::BackToBack, Extra::NeverReady) => (free, Budget::Absent, extra),
+            (Order::BackToBack, _) if matches!(budget, Budget::MaxUnavailable(1)) => (free, budget, extra),
+            (Order::BackToBack, _) => (free, Budget::Absent, extra),
+            // A budget that allows no eviction also denies that of a detached pod.
+            (_, Extra::OptedIn)
+                if matches!(budget, Budget::Absent | Budget::MinAvailable(1) | Budget::MaxUnavailable(1))
+                    && self.seed % 4 == 1 =>
+            {
+                (placement, budget, Extra::Detached)
+            }
+            _ => (placement, budget, extra),
+        };
         Workload { name: format!("app{}", self.workloads.len()), kind, placement, replicas, budget, extra }
     }
 }
 
 impl Workload {
-    /// Returns whether a node that already runs `present` of the workload's pods accepts another one.
-    /// `fewest` is the lowest number of those pods on any node.
-    pub(super) fn fits(&self, is_first_node: bool, present: usize, fewest: usize) -> bool {
+    /// Returns whether a node accepts another pod of the workload.
+    pub(super) fn fits(&self, node: &Occupancy) -> bool {
+        let (present, fewest) = node.on_node;
         match self.placement {
-            Placement::Anywhere | Placement::Stacked => true,
-            Placement::Pinned => is_first_node,
+            Placement::Anywhere | Placement::Stacked | Placement::Urgent => true,
+            Placement::Pinned => node.is_first_node,
             Placement::OnePerNode => present == 0,
             Placement::Large => present < 2,
             Placement::Spread => present == fewest,
+            Placement::ZoneSpread => node.in_zone.0 == node.in_zone.1,
+            Placement::ZonalVolume => node.is_in_first_zone,
+            Placement::Expendable => present == 0 && !node.has_urgent_pod,
         }
     }
 
@@ -243,6 +348,9 @@ impl Workload {
                 let mode = if self.replicas == 1 { "Restart" } else { "Scale" };
                 object["metadata"]["annotations"] = json!({HANDOVER: mode});
             }
+            Kind::Deployment if self.extra == Extra::Detached => {
+                object["metadata"]["annotations"] = json!({HANDOVER: "Detach"});
+            }
             Kind::Deployment => {}
             Kind::StatefulSet => {
                 // An unschedulable pod would stop an ordered StatefulSet from creating the pods after it.
@@ -254,6 +362,9 @@ impl Workload {
             Kind::Pod => {
                 object = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": self.name}});
                 merge(&mut object, &template);
+                if self.extra == Extra::Finalizer {
+                    object["metadata"]["finalizers"] = json!(["test.belay.dev/never"]);
+                }
             }
             Kind::Job => {
                 // The Job does not retry, because its back-off starts at 10 seconds and doubles with each eviction.
@@ -275,12 +386,45 @@ impl Workload {
             json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
                 "metadata": {"name": format!("{}-{index}", self.name)}, "spec": spec})
         });
-        std::iter::once(object).chain(budgets).collect()
+        let volume = (self.placement == Placement::ZonalVolume).then(|| zonal_volume(namespace));
+        volume.into_iter().flatten().chain([object]).chain(budgets).collect()
+    }
+
+    /// Returns the ResourceQuota to create once the pods run.
+    pub(super) fn quota(&self) -> Option<Value> {
+        let scope = json!({"scopeName": "PriorityClass", "operator": "In", "values": [LIMITED]});
+        let quota = json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": LIMITED},
+            "spec": {"hard": {"pods": self.replicas - 1}, "scopeSelector": {"matchExpressions": [scope]}}});
+        (self.extra == Extra::OverQuota).then_some(quota)
+    }
+
+    /// Returns the number of ready pods that the workload's budget requires.
+    pub(super) fn required_pods(&self) -> usize {
+        match self.budget {
+            Budget::Absent => 0,
+            Budget::MaxUnavailable(count) => self.replicas.saturating_sub(count),
+            Budget::MinAvailable(count) => count,
+            Budget::MinAvailablePercent(percent) => (self.replicas * percent).div_ceil(100),
+            Budget::AlwaysAllow | Budget::Overlapping => self.replicas - 1,
+        }
+    }
+
+    pub(super) fn is_detached(&self) -> bool {
+        self.extra == Extra::Detached
+    }
+
+    pub(super) fn starts_on_first_node(&self) -> bool {
+        matches!(self.placement, Placement::Stacked | Placement::Urgent)
     }
 
     fn template(&self, namespace: &str, first_node: &str) -> Value {
         let labels = json!({"app": self.name});
-        let cpu = if self.placement == Placement::Large { "1500m" } else { "10m" };
+        let cpu = match self.placement {
+            Placement::Large => "1500m",
+            Placement::Urgent => "3",
+            Placement::Expendable => "2100m",
+            _ => "10m",
+        };
         let mut spec = json!({
             "terminationGracePeriodSeconds": 2,
             "nodeSelector": {OWNER: namespace},
@@ -295,8 +439,15 @@ impl Workload {
             let term = json!({"topologyKey": HOSTNAME, "labelSelector": {"matchLabels": labels}});
             spec["affinity"] = json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}});
         }
-        if self.placement == Placement::Spread {
-            spec["topologySpreadConstraints"] = json!([{"topologyKey": HOSTNAME, "maxSkew": 1,
+        if self.placement == Placement::ZonalVolume {
+            spec["volumes"] = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
+        }
+        if self.placement == Placement::Urgent || self.extra == Extra::OverQuota {
+            spec["priorityClassName"] = json!(self.name);
+        }
+        if matches!(self.placement, Placement::Spread | Placement::ZoneSpread) {
+            let key = if self.placement == Placement::Spread { HOSTNAME } else { ZONE };
+            spec["topologySpreadConstraints"] = json!([{"topologyKey": key, "maxSkew": 1,
                 "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": labels}}]);
         }
         if self.has_empty_dir() {
@@ -306,4 +457,21 @@ impl Workload {
         let ready_after = if self.becomes_ready() { "3s" } else { "never" };
         json!({"metadata": {"labels": labels, "annotations": {READY_AFTER: ready_after}}, "spec": spec})
     }
+}
+
+/// Returns the zone of the node at `index`. The first and the third node share one.
+pub(super) fn zone(namespace: &str, index: usize) -> String {
+    format!("{namespace}-{}", index % 2)
+}
+
+/// Returns a PersistentVolume in the first zone, and the claim `data` that is bound to it.
+fn zonal_volume(namespace: &str) -> [Value; 2] {
+    let in_zone = json!({"matchExpressions": [{"key": ZONE, "operator": "In", "values": [zone(namespace, 0)]}]});
+    let volume = json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": namespace},
+        "spec": {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteMany"], "nfs": {"server": "nfs.invalid", "path": "/"},
+            "claimRef": {"namespace": namespace, "name": "data"}, "nodeAffinity": {"required": {"nodeSelectorTerms": [in_zone]}}}});
+    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
+        "metadata": {"name": "data"},
+        "spec": {"accessModes": ["ReadWriteMany"], "volumeName": namespace, "resources": {"requests": {"storage": "1Gi"}}}});
+    [volume, claim]
 }

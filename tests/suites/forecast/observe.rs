@@ -12,7 +12,7 @@ use belay_e2e::watching::{Change, changes};
 use belay_e2e::world::{Namespace, PodInfo, eventually};
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::{Node, Pod};
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
+use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::client::Body;
 use kube::runtime::watcher;
 use kube::{Api, ResourceExt as _};
@@ -21,7 +21,9 @@ use serde_json::{Value, json};
 use tokio::time::MissedTickBehavior;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::generate::{HANDOVER, HOSTNAME, Kind, NODE_CPUS, Order, Placement, Scenario, Workload};
+use super::generate::{
+    HANDOVER, HOSTNAME, Kind, LIMITED, NODE_CPUS, Occupancy, Order, Scenario, URGENT, VICTIM, Workload, ZONE, zone,
+};
 
 /// Timeout for one drain. It exceeds the 2 minutes for which a budget can list a recreated pod as disrupted.
 const TIMEOUT: Duration = Duration::from_mins(3);
@@ -46,8 +48,10 @@ pub(super) struct LiveCluster<'a> {
     pub(super) scenario: &'a Scenario,
     /// All nodes in the order of their creation, including deleted nodes.
     pub(super) nodes: Vec<String>,
+    zones: BTreeMap<String, String>,
     cordoned: BTreeSet<String>,
     deleted: BTreeSet<String>,
+    has_quota: bool,
     history: Arc<Mutex<History>>,
     _watch: AbortOnDropHandle<()>,
 }
@@ -59,8 +63,8 @@ struct History {
     versions: BTreeMap<String, Option<String>>,
     /// The workload of each pod that is ready and not terminating, by UID.
     ready: BTreeMap<String, String>,
-    /// The workloads that lost their last ready pod.
-    outages: BTreeSet<String>,
+    /// The lowest number of ready pods of each workload that lost one.
+    fewest_ready: BTreeMap<String, usize>,
 }
 
 impl History {
@@ -84,10 +88,10 @@ impl History {
     }
 
     fn mark_unready(&mut self, uid: &str) {
-        if let Some(workload) = self.ready.remove(uid)
-            && !self.ready.values().any(|other| *other == workload)
-        {
-            self.outages.insert(workload);
+        if let Some(workload) = self.ready.remove(uid) {
+            let ready = self.ready.values().filter(|other| **other == workload).count();
+            let fewest = self.fewest_ready.entry(workload).or_insert(ready);
+            *fewest = ready.min(*fewest);
         }
     }
 
@@ -100,6 +104,8 @@ impl History {
 /// The objects of a cluster in which no controller has work left.
 pub(super) struct Settled {
     pods: Vec<PodInfo>,
+    /// The pods that have terminated, but have a finalizer.
+    pub(super) stuck: Vec<PodInfo>,
     controllers: Vec<Value>,
     budgets: Vec<Value>,
 }
@@ -107,6 +113,10 @@ pub(super) struct Settled {
 impl Settled {
     pub(super) fn pods_on<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a PodInfo> {
         self.pods.iter().filter(move |pod| pod.node == node)
+    }
+
+    fn count(&self, workload: &str) -> usize {
+        self.pods.iter().filter(|pod| app(pod) == workload).count()
     }
 
     fn unscheduled(&self, workload: &str) -> usize {
@@ -121,11 +131,14 @@ impl Settled {
     /// Returns why the budgets deny the evictions of a workload, and the HTTP status of such a denial.
     fn blocking_reason(&self, workload: &str) -> anyhow::Result<(&'static str, u16)> {
         let budgets: Vec<&Value> = self.budgets.iter().filter(|budget| budget_app(budget) == workload).collect();
-        let replicas = self.pods.iter().filter(|pod| app(pod) == workload).count();
+        let controller = self.controllers.iter().find(|object| object["metadata"]["name"] == *workload);
+        let replicas = controller.map_or(0, |object| count(&object["spec"]["replicas"]));
         Ok(match budgets.as_slice() {
             [] => bail!("{workload} has no budget, and is not evicted yet"),
             [budget] if count(&budget["status"]["desiredHealthy"]) >= replicas => ("BudgetAllowsNone", 429),
-            [_] if self.unscheduled(workload) > 0 => ("BudgetUsedByPendingPods", 429),
+            [_] if self.unscheduled(workload) > 0 || self.count(workload) < replicas => {
+                ("BudgetUsedByPendingPods", 429)
+            }
             [_] => ("BudgetUsedByUnhealthyPods", 429),
             _ => ("MultipleBudgets", 500),
         })
@@ -142,20 +155,46 @@ impl<'a> LiveCluster<'a> {
                 shared_history.lock().apply(change);
             }
         }));
-        let machine = json!({"status": {"capacity": {"cpu": NODE_CPUS, "memory": "16Gi", "pods": "110"}}});
-        let nodes = ns.nodes_with(1, &machine).await?;
-        let mut live =
-            Self { ns, scenario, nodes, cordoned: BTreeSet::new(), deleted: BTreeSet::new(), history, _watch: watch };
+        let machine = |index| {
+            json!({"metadata": {"labels": {ZONE: zone(ns.name(), index)}},
+                "status": {"capacity": {"cpu": NODE_CPUS, "memory": "16Gi", "pods": "110"}}})
+        };
+        let mut live = Self {
+            ns,
+            scenario,
+            nodes: Vec::new(),
+            zones: BTreeMap::new(),
+            cordoned: BTreeSet::new(),
+            deleted: BTreeSet::new(),
+            has_quota: false,
+            history,
+            _watch: watch,
+        };
+        live.add_node(&machine(0)).await?;
         live.create_workloads(true).await?;
-        live.nodes.extend(ns.nodes_with(scenario.nodes - 1, &machine).await?);
+        for index in 1..scenario.nodes {
+            live.add_node(&machine(index)).await?;
+        }
         live.create_workloads(false).await?;
+        if let Some(quota) = scenario.workloads.iter().find_map(Workload::quota) {
+            ns.kubectl(["create", "-f", "-"]).stdin(&quota.to_string()).ok().await?;
+            poll("the quota to be counted", async || {
+                ensure!(
+                    ns.get("resourcequotas", LIMITED).await?["status"]["used"]["pods"].is_string(),
+                    "it has no status"
+                );
+                Ok(())
+            })
+            .await?;
+            live.has_quota = true;
+        }
         Ok(live)
     }
 
     /// Creates the workloads that start on the first node, or all others.
     async fn create_workloads(&self, are_stacked: bool) -> anyhow::Result<()> {
         let workloads = self.scenario.workloads.iter();
-        let selected = workloads.filter(|workload| (workload.placement == Placement::Stacked) == are_stacked);
+        let selected = workloads.filter(|workload| workload.starts_on_first_node() == are_stacked);
         let objects: Vec<Value> =
             selected.flat_map(|workload| workload.objects(self.ns.name(), &self.nodes[0])).collect();
         if !objects.is_empty() {
@@ -181,55 +220,70 @@ impl<'a> LiveCluster<'a> {
         .await
     }
 
-    /// Drains a node, and returns what happened. Deletes the pods that block the drain, as the forecast assumes.
-    pub(super) async fn drain(&mut self, node: &str) -> anyhow::Result<BTreeSet<Occurrence>> {
-        if self.scenario.order == Order::Surge {
-            self.add_surge_node(node).await?;
+    /// Drains nodes, and returns what happened. Deletes the pods that block a drain, as the forecast assumes.
+    pub(super) async fn drain(&mut self, nodes: &[String]) -> anyhow::Result<BTreeSet<Occurrence>> {
+        for node in nodes {
+            if self.scenario.order == Order::Surge {
+                self.add_surge_node(node).await?;
+            }
+            // Cordon first, so that kube-scheduler does not race with the evictions.
+            self.set_cordon(node, true).await?;
         }
-        // Cordon first, so that kube-scheduler does not race with the evictions.
-        self.set_cordon(node, true).await?;
         let before = self.settle().await?;
-        self.history.lock().outages.clear();
-        let kubectl = self.ns.drain(node, &["--force"]).await?;
-        let after = poll("the drain to complete or be blocked", async || self.ended(node, &kubectl).await).await;
-        let after = after.with_context(|| {
-            let lines: Vec<String> = kubectl.lines().into_iter().map(|line| line.text).collect();
-            format!("kubectl drain {node} printed:\n{}", lines.join("\n"))
-        })?;
-        kubectl.kill();
-        kubectl.exit(TIMEOUT).await?;
-        let mut occurrences = self.occurrences(node, &before, &after)?;
+        self.history.lock().fewest_ready.clear();
+        let mut commands = Vec::new();
+        for group in nodes.chunks(if self.scenario.order == Order::BackToBack { nodes.len() } else { 1 }) {
+            let args: Vec<&str> = group[1..].iter().map(String::as_str).chain(["--force"]).collect();
+            commands.push((group, self.ns.drain(&group[0], &args).await?));
+        }
+        let after = poll("the drains to complete or be blocked", async || self.ended(&commands).await).await;
+        let output: Vec<String> =
+            commands.iter().flat_map(|(_, kubectl)| kubectl.lines()).map(|line| line.text).collect();
+        let after = after.with_context(|| format!("kubectl drain {nodes:?} printed:\n{}", output.join("\n")))?;
+        for (_, kubectl) in &commands {
+            kubectl.kill();
+            kubectl.exit(TIMEOUT).await?;
+        }
+        let mut occurrences = self.occurrences(nodes, &before, &after)?;
         // This error fails the drain even if Belay removes the pod afterward.
-        for line in kubectl.lines().iter().filter(|line| line.text.contains(MULTIPLE_BUDGETS)) {
-            for pod in before.pods_on(node).filter(|pod| line.text.contains(&format!("pods/{:?}", pod.name))) {
+        for line in output.iter().filter(|line| line.contains(MULTIPLE_BUDGETS)) {
+            for pod in before.pods.iter().filter(|pod| line.contains(&format!("pods/{:?}", pod.name))) {
                 let workload = app(pod).to_owned();
                 occurrences.insert(Occurrence { workload, reason: "MultipleBudgets", is_blocking: true });
             }
         }
-        for pod in after.pods_on(node) {
-            self.ns.api::<Pod>().delete(&pod.name, &DeleteParams::default()).await?;
-        }
-        if self.scenario.order == Order::Rolling {
-            self.settle().await?;
-            self.set_cordon(node, false).await?;
-        } else if self.scenario.order == Order::Surge {
-            self.settle().await?;
-            self.delete_node(node).await?;
+        for node in nodes {
+            for pod in after.pods_on(node) {
+                self.ns.api::<Pod>().delete(&pod.name, &DeleteParams::default()).await?;
+            }
+            if self.scenario.order == Order::Rolling {
+                self.settle().await?;
+                self.set_cordon(node, false).await?;
+            } else if self.scenario.order == Order::Surge {
+                self.settle().await?;
+                self.delete_node(node).await?;
+            }
         }
         Ok(occurrences)
     }
 
-    /// Deletes a node and its pods without evictions, and returns what happened.
-    pub(super) async fn lose_node(&mut self, node: &str) -> anyhow::Result<BTreeSet<Occurrence>> {
-        // Cordon first, so that kube-scheduler does not bind a replacement pod to the deleted node.
-        self.set_cordon(node, true).await?;
+    /// Deletes nodes and their pods without evictions, and returns what happened.
+    pub(super) async fn lose_nodes(&mut self, nodes: &[String]) -> anyhow::Result<BTreeSet<Occurrence>> {
+        // Cordon first, so that kube-scheduler does not bind a replacement pod to a deleted node.
+        for node in nodes {
+            self.set_cordon(node, true).await?;
+        }
         let before = self.settle().await?;
-        self.history.lock().outages.clear();
-        self.delete_node(node).await?;
-        let on_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
-        self.ns.api::<Pod>().delete_collection(&DeleteParams::default().grace_period(0), &on_node).await?;
+        self.history.lock().fewest_ready.clear();
+        for node in nodes {
+            self.delete_node(node).await?;
+        }
+        let pods = self.ns.api::<Pod>();
+        let (at_once, lost) =
+            (DeleteParams::default().grace_period(0), nodes.iter().flat_map(|node| before.pods_on(node)));
+        futures::future::try_join_all(lost.map(|pod| pods.delete(&pod.name, &at_once))).await?;
         let after = self.settle().await?;
-        self.occurrences(node, &before, &after)
+        self.occurrences(nodes, &before, &after)
     }
 
     /// Adds a node with the capacity and labels of `replaced`, except for the hostname.
@@ -239,7 +293,15 @@ impl<'a> LiveCluster<'a> {
         labels.remove(HOSTNAME);
         let capacity = node.status.and_then(|status| status.capacity);
         let machine = json!({"metadata": {"labels": labels}, "status": {"capacity": capacity}});
-        self.nodes.extend(self.ns.nodes_with(1, &machine).await?);
+        self.add_node(&machine).await
+    }
+
+    async fn add_node(&mut self, machine: &Value) -> anyhow::Result<()> {
+        for node in self.ns.nodes_with(1, machine).await? {
+            self.zones
+                .insert(node.clone(), machine["metadata"]["labels"][ZONE].as_str().unwrap_or_default().to_owned());
+            self.nodes.push(node);
+        }
         Ok(())
     }
 
@@ -250,19 +312,35 @@ impl<'a> LiveCluster<'a> {
         Ok(())
     }
 
-    fn occurrences(&self, node: &str, before: &Settled, after: &Settled) -> anyhow::Result<BTreeSet<Occurrence>> {
-        let outages = self.history.lock().outages.clone();
+    fn occurrences(&self, nodes: &[String], before: &Settled, after: &Settled) -> anyhow::Result<BTreeSet<Occurrence>> {
+        let fewest_ready = self.history.lock().fewest_ready.clone();
         let mut occurrences = BTreeSet::new();
         for workload in &self.scenario.workloads {
             let name = workload.name.as_str();
-            let was_on_node = before.pods_on(node).any(|pod| app(pod) == name);
-            let is_lost = was_on_node && after.pods.iter().all(|pod| app(pod) != name);
+            let is_on_nodes =
+                |state: &Settled| state.pods.iter().any(|pod| app(pod) == name && nodes.contains(&pod.node));
+            let was_on_node = is_on_nodes(before);
+            let is_lost = was_on_node && after.count(name) == 0;
             // In a rolling upgrade, the drained node returns and accepts the pods that found no other node.
             let remains_pending =
                 self.scenario.order != Order::Rolling && after.unscheduled(name) > before.unscheduled(name);
+            let runs_continuously = !matches!(workload.kind, Kind::Pod | Kind::Job);
+            let fell_below =
+                |required: usize| runs_continuously && fewest_ready.get(name).is_some_and(|fewest| *fewest < required);
+            let has_quorum = workload.kind == Kind::StatefulSet && workload.replicas >= 3;
+            let mut bystanders =
+                before.pods.iter().filter(|pod| app(pod) == name && !pod.node.is_empty() && !nodes.contains(&pod.node));
             let reasons = [
-                ("NoReplicaLeft", !matches!(workload.kind, Kind::Pod | Kind::Job) && outages.contains(name)),
+                ("NoReplicaLeft", fell_below(1)),
+                ("QuorumLost", has_quorum && fell_below(workload.replicas / 2 + 1)),
+                ("BelowBudget", self.scenario.order.is_outage() && fell_below(workload.required_pods())),
                 ("NoNodeForReplacement", remains_pending),
+                ("ReplacementRejected", name == LIMITED && after.count(name) < before.count(name)),
+                (
+                    "Preempted",
+                    name == VICTIM && bystanders.any(|pod| after.pods.iter().all(|other| other.uid != pod.uid)),
+                ),
+                ("UnknownFinalizer", after.stuck.iter().any(|pod| app(pod) == name)),
                 ("UnmanagedPod", workload.kind == Kind::Pod && is_lost),
                 ("JobInterrupted", workload.kind == Kind::Job && is_lost),
                 ("LocalDataLost", was_on_node && workload.has_empty_dir()),
@@ -270,7 +348,7 @@ impl<'a> LiveCluster<'a> {
             for (reason, _) in reasons.into_iter().filter(|(_, has_occurred)| *has_occurred) {
                 occurrences.insert(Occurrence { workload: name.to_owned(), reason, is_blocking: false });
             }
-            if after.pods_on(node).any(|pod| app(pod) == name) {
+            if is_on_nodes(after) {
                 let (reason, _) = after.blocking_reason(name)?;
                 occurrences.insert(Occurrence { workload: name.to_owned(), reason, is_blocking: true });
             }
@@ -278,30 +356,43 @@ impl<'a> LiveCluster<'a> {
         Ok(occurrences)
     }
 
-    /// Returns the final state of a drain. Pods remain on the node only if the drain is blocked.
-    async fn ended(&self, node: &str, kubectl: &Running) -> anyhow::Result<Settled> {
+    /// Returns the final state of the drains. Pods remain on a node only if its drain is blocked.
+    async fn ended(&self, commands: &[(&[String], Running)]) -> anyhow::Result<Settled> {
         let state = self.settled().await?;
-        if state.pods_on(node).next().is_none() {
-            ensure!(!kubectl.is_running(), "the node is empty, but kubectl is still running");
-            let exit = kubectl.exit(TIMEOUT).await?;
-            ensure!(exit.success() || exit.to_string().contains(MULTIPLE_BUDGETS), "{exit}");
-            return Ok(state);
+        let mut is_denied = false;
+        for (nodes, kubectl) in commands {
+            let remaining: Vec<&PodInfo> = nodes.iter().flat_map(|node| state.pods_on(node)).collect();
+            if remaining.is_empty() && state.stuck.iter().all(|pod| !nodes.contains(&pod.node)) {
+                ensure!(!kubectl.is_running(), "the node is empty, but kubectl is still running");
+                let exit = kubectl.exit(TIMEOUT).await?;
+                ensure!(exit.success() || exit.to_string().contains(MULTIPLE_BUDGETS), "{exit}");
+            }
+            for pod in remaining {
+                ensure!(
+                    !(self.scenario.has_belay() && state.is_opted_in(app(pod))),
+                    "{} is not handed over yet",
+                    pod.name
+                );
+                let (_, denial) = state.blocking_reason(app(pod))?;
+                let (status, _) = self.dry_run_eviction(&pod.name).await?;
+                ensure!(status == denial, "a dry run of the eviction of {} returns {status}", pod.name);
+                is_denied = true;
+            }
         }
-        for pod in state.pods_on(node) {
-            ensure!(!(self.scenario.has_belay() && state.is_opted_in(app(pod))), "{} is not handed over yet", pod.name);
-            let (_, denial) = state.blocking_reason(app(pod))?;
-            let (status, _) = self.dry_run_eviction(&pod.name).await?;
-            ensure!(status == denial, "a dry run of the eviction of {} returns {status}", pod.name);
+        if is_denied {
+            // An eviction that succeeded in the meantime would explain the denials.
+            let again = self.settled().await?;
+            let pods = [state.pods.clone(), state.stuck.clone()].concat();
+            ensure!(self.history.lock().is_at(&pods) && again.budgets == state.budgets, "the cluster changed");
         }
-        // An eviction that succeeded in the meantime would explain the denials.
-        let again = self.settled().await?;
-        ensure!(self.history.lock().is_at(&state.pods) && again.budgets == state.budgets, "the cluster changed");
         Ok(state)
     }
 
     /// Returns the cluster's objects, or an error that describes the work that a controller has left.
     async fn settled(&self) -> anyhow::Result<Settled> {
-        let pods = self.ns.pods("").await?;
+        let all = self.ns.pods("").await?;
+        let is_stuck = |pod: &PodInfo| pod.pod.metadata.deletion_grace_period_seconds == Some(0) && app(pod) == "held";
+        let (stuck, pods): (Vec<PodInfo>, Vec<PodInfo>) = all.iter().cloned().partition(is_stuck);
         for pod in &pods {
             self.ensure_pod_settled(pod, &pods)?;
         }
@@ -310,6 +401,9 @@ impl<'a> LiveCluster<'a> {
             let name = object["metadata"]["name"].as_str().unwrap_or_default();
             let (replicas, status) = (count(&object["spec"]["replicas"]), &object["status"]);
             let present = pods.iter().filter(|pod| app(pod) == name).count();
+            // After the first eviction, the quota keeps one pod from being created.
+            let replicas =
+                if name == LIMITED && self.has_quota && present + 1 == replicas { present } else { replicas };
             ensure!(is_observed(object) && present == replicas, "{name} has {present} of {replicas} pods");
             ensure!(object["metadata"]["annotations"]["belay.dev/surge"].is_null(), "{name} has surge replicas");
             let is_rolled_out = count(&status["updatedReplicas"]) == replicas && count(&status["replicas"]) == replicas;
@@ -332,8 +426,8 @@ impl<'a> LiveCluster<'a> {
             let is_current = is_observed(budget) && count(&status["currentHealthy"]) == ready && !has_disruptions;
             ensure!(is_current, "{name} has {ready} ready pods, but the status of its budget is {status}");
         }
-        ensure!(self.history.lock().is_at(&pods), "the watch and the list of the pods differ");
-        Ok(Settled { pods, controllers, budgets })
+        ensure!(self.history.lock().is_at(&all), "the watch and the list of the pods differ");
+        Ok(Settled { pods, stuck, controllers, budgets })
     }
 
     fn ensure_pod_settled(&self, pod: &PodInfo, pods: &[PodInfo]) -> anyhow::Result<()> {
@@ -354,14 +448,24 @@ impl<'a> LiveCluster<'a> {
     }
 
     fn has_capacity(&self, workload: &Workload, pods: &[PodInfo]) -> bool {
-        let present = |node: &String| pods.iter().filter(|pod| pod.node == *node && app(pod) == workload.name).count();
-        let fewest = self.nodes.iter().filter(|node| !self.deleted.contains(*node)).map(present).min().unwrap_or(0);
-        let mut nodes = self.nodes.iter().enumerate();
-        nodes.any(|(index, node)| !self.cordoned.contains(node) && workload.fits(index == 0, present(node), fewest))
+        let of_workload = || pods.iter().filter(|pod| app(pod) == workload.name);
+        let on_node = |node: &String| of_workload().filter(|pod| pod.node == *node).count();
+        let in_zone =
+            |node: &String| of_workload().filter(|pod| self.zones.get(&pod.node) == self.zones.get(node)).count();
+        let existing = || self.nodes.iter().filter(|node| !self.deleted.contains(*node));
+        existing().filter(|node| !self.cordoned.contains(*node)).any(|node| {
+            workload.fits(&Occupancy {
+                is_first_node: *node == self.nodes[0],
+                is_in_first_zone: self.zones[node] == self.zones[&self.nodes[0]],
+                has_urgent_pod: pods.iter().any(|pod| pod.node == *node && app(pod) == URGENT),
+                on_node: (on_node(node), existing().map(on_node).min().unwrap_or(0)),
+                in_zone: (in_zone(node), existing().map(in_zone).min().unwrap_or(0)),
+            })
+        })
     }
 
     /// Cordons or uncordons a node, and waits until its taint matches.
-    async fn set_cordon(&mut self, name: &str, is_cordoned: bool) -> anyhow::Result<()> {
+    pub(super) async fn set_cordon(&mut self, name: &str, is_cordoned: bool) -> anyhow::Result<()> {
         if is_cordoned {
             self.cordoned.insert(name.to_owned());
         } else {

@@ -1,46 +1,57 @@
 //! The fields of `belay forecast -o json` that the tests read.
 
+use anyhow::{Context as _, ensure};
+use belay_e2e::world::Namespace;
 use serde::Deserialize;
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Forecast {
-    pub(super) result: String,
-    pub(super) belay: String,
-    pub(super) nodes: Vec<NodeForecast>,
-    pub(super) findings: Vec<Finding>,
+pub(crate) struct Forecast {
+    pub(crate) result: String,
+    pub(crate) belay: String,
+    pub(crate) nodes: Vec<NodeForecast>,
+    pub(crate) findings: Vec<Finding>,
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct NodeForecast {
-    pub(super) name: String,
-    pub(super) pods: Vec<PodForecast>,
+pub(crate) struct NodeForecast {
+    pub(crate) name: String,
+    pub(crate) pods: Vec<PodForecast>,
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct PodForecast {
-    pub(super) workload: String,
-    pub(super) outcome: String,
+pub(crate) struct PodForecast {
+    pub(crate) workload: String,
+    pub(crate) outcome: String,
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Finding {
-    pub(super) severity: String,
-    pub(super) reason: String,
-    pub(super) workload: String,
-    pub(super) nodes: Vec<String>,
-    pub(super) certain: bool,
-    pub(super) message: String,
-    pub(super) fix: String,
+pub(crate) struct Finding {
+    pub(crate) severity: String,
+    pub(crate) reason: String,
+    pub(crate) workload: String,
+    pub(crate) nodes: Vec<String>,
+    pub(crate) certain: bool,
+    pub(crate) message: String,
+    pub(crate) fix: String,
 }
 
 impl Forecast {
     /// Returns the pods that the forecast expects on a node when its drain starts.
-    pub(super) fn pods_on<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a PodForecast> {
+    pub(crate) fn pods_on<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a PodForecast> {
         self.nodes.iter().filter(move |entry| entry.name == node).flat_map(|entry| &entry.pods)
     }
 }
 
 /// Returns the last part of `KIND/NAMESPACE/NAME`.
-pub(super) fn workload_name(workload: &str) -> &str {
+pub(crate) fn workload_name(workload: &str) -> &str {
     workload.rsplit('/').next().unwrap_or(workload)
+}
+
+/// Runs `belay forecast` against the namespace's cluster.
+pub(crate) async fn forecast_of(ns: &Namespace, args: &[String]) -> anyhow::Result<Forecast> {
+    let binary = ns.cluster().belay_binary().await?;
+    let args = ["forecast", "-o", "json"].into_iter().chain(args.iter().map(String::as_str));
+    let exit = ns.cluster().tool(&binary, args).output().await?;
+    ensure!(exit.success(), "{exit}");
+    serde_json::from_str(&exit.stdout()).with_context(|| exit.to_string())
 }
