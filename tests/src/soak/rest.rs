@@ -9,8 +9,9 @@ use super::judge::{Finding, Invariant};
 use crate::audit::{self, Write};
 use crate::world::{BELAY_USER_PREFIX, Belay, Cluster, eventually, resident_memory};
 
-/// Time without writes that counts as steady state. Events and status updates follow a change within seconds.
-const QUIET: Duration = Duration::from_secs(8);
+/// Time without writes that counts as steady state. Events and status updates follow a change within seconds. It
+/// must exceed the 10 seconds after which a failed self-probe is repeated, because the last fault can still affect that.
+const QUIET: Duration = Duration::from_secs(12);
 
 /// Timeout for reaching steady state.
 const QUIET_WITHIN: Duration = Duration::from_mins(3);
