@@ -4,17 +4,20 @@ use std::collections::BTreeMap;
 
 use belay_core::PodPhase;
 use belay_core::eviction::{ClientRules, PodState, Protection, Readiness};
+use belay_core::operators::Operator;
 use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
 
 use super::Run;
 use super::health::{Cause, Stage};
-use super::operators::Gate;
 use super::queue::EventKind;
 use crate::report::{FindingReason, PodOutcome};
 use crate::{fixes, messages};
 
 /// The interval at which `kubectl drain` retries.
 const RETRY_SECONDS: u64 = 5;
+
+/// An operator and the budget that it opens.
+pub(super) type Gate = (Operator, BudgetIndex);
 
 /// What denies an eviction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use belay_core::operators::{Operator, Requirement};
-use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
+use belay_core::operators::Requirement;
+use belay_simulate::drain::{NodeIndex, PodIndex};
 
 use super::Run;
-use super::eviction::Denial;
+use super::eviction::{Denial, Gate};
 use super::health::Stage;
 use super::queue::EventKind;
 use crate::report::FindingReason;
@@ -14,9 +14,6 @@ use crate::{fixes, messages};
 
 /// The assumed time until an operator lets the drain continue.
 const OPERATOR_SECONDS: u64 = 30;
-
-/// An operator and the budget that it opens.
-pub(super) type Gate = (Operator, BudgetIndex);
 
 /// What the operators have done so far.
 #[derive(Default)]
