@@ -155,10 +155,28 @@ items:
   spec:
     nodeName: node-2
     containers: [{name: db, resources: {requests: {cpu: 500m, memory: 1Gi}}, lifecycle: {preStop: {sleep: {seconds: 5}}}}]
+    volumes: [{name: data, persistentVolumeClaim: {claimName: data-db-0}}]
   status:
     phase: Running
     startTime: "2026-03-02T09:00:00Z"
     conditions: [{type: Ready, status: "True", lastTransitionTime: "2026-03-02T09:00:20Z"}]
+- apiVersion: v1
+  kind: PersistentVolumeClaim
+  metadata: {name: data-db-0, namespace: shop, annotations: {pv.kubernetes.io/bind-completed: "yes"}}
+  spec: {accessModes: [ReadWriteOnce], volumeName: db}
+  status: {phase: Bound}
+- apiVersion: v1
+  kind: PersistentVolume
+  metadata: {name: db}
+  spec: {accessModes: [ReadWriteOnce], nfs: {server: files.example.com, path: /db}}
+- apiVersion: storage.k8s.io/v1
+  kind: StorageClass
+  metadata: {name: files}
+  provisioner: example.com/files
+- apiVersion: storage.k8s.io/v1
+  kind: CSINode
+  metadata: {name: node-2}
+  spec: {drivers: []}
 - apiVersion: policy/v1
   kind: PodDisruptionBudget
   metadata: {name: web, namespace: shop}
