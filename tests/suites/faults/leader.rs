@@ -132,7 +132,10 @@ fn paused_leader_writes_nothing_after_losing_its_lease() {
         // A Lease renewal that was in flight when the process was paused fails with a conflict.
         let is_lease_conflict =
             |write: &Value| write["objectRef"]["resource"] == "leases" && write["responseStatus"]["code"] == 409;
-        ensure!(new_writes.iter().all(is_lease_conflict), "the stale leader wrote {new_writes:#?}");
+        // A self-probe that became due during the pause is a dry run, which changes nothing.
+        let is_dry_run = |write: &Value| write["requestURI"].as_str().is_some_and(|uri| uri.contains("dryRun=All"));
+        let is_harmless = |write| is_lease_conflict(write) || is_dry_run(write);
+        ensure!(new_writes.iter().all(is_harmless), "the stale leader wrote {new_writes:#?}");
         ensure!(belay.leader().await?.name == new_leader.name, "the leader has changed again");
         Ok(())
     });
