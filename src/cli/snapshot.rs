@@ -40,7 +40,7 @@ pub(super) struct SnapshotArgs {
     /// values of karpenter.sh/do-not-disrupt are kept. The keys of labels, taints and scheduling gates are kept unless
     /// they start with your own domain; in that case, pass the new key to --group-label. CEL device selectors are kept,
     /// along with everything they can read: drivers, attributes (including serial numbers and addresses), capacities
-    /// and counters.
+    /// and counters. Well-known condition types and reasons, and the node class kinds of public providers, are kept.
     #[arg(long)]
     anonymise: bool,
     #[command(flatten)]

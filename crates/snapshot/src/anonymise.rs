@@ -6,6 +6,7 @@
 
 mod autoscaler;
 mod claims;
+mod conditions;
 mod configuration;
 mod fields;
 mod quota;

@@ -7,7 +7,7 @@ use belay_core::{node_group, node_pool};
 use belay_objects::{Annotations, Kind};
 use serde_json::{Map, Value};
 
-use super::{Rename, autoscaler, quota};
+use super::{Rename, autoscaler, conditions, quota};
 
 /// Fields whose values are times, quantities or Kubernetes keywords. A field that is in no list here contains a name.
 const KEYWORD_FIELDS: &[&str] = &[
@@ -217,21 +217,10 @@ pub(super) fn rename(kind: Kind, object: &mut Value, names: &mut dyn Rename) {
         Kind::Pod => static_pod_name(object, names).map(Value::from),
         _ => None,
     };
-    if kind == Kind::Pod {
-        remove_condition_messages(object);
-    }
     let preserved: &[&str] = if kind.group() == Kind::ResourceSlice.group() { &PRESERVED_DEVICE_FIELDS } else { &[] };
     rename_value(object, "", preserved, names);
     if let Some(name) = name {
         object["metadata"]["name"] = name;
-    }
-}
-
-/// Removes the scheduler's message from a pod. It is free text that can contain any name.
-fn remove_condition_messages(pod: &mut Value) {
-    let conditions = pod.pointer_mut("/status/conditions").and_then(Value::as_array_mut).into_iter().flatten();
-    for condition in conditions.filter_map(Value::as_object_mut) {
-        condition.remove("message");
     }
 }
 
@@ -269,6 +258,11 @@ pub(super) fn rename_value(value: &mut Value, field: &str, preserved: &[&str], n
         Value::Object(map) if matches!(field, "hard" | "used") => {
             let amounts = std::mem::take(map).into_iter();
             *map = amounts.map(|(name, amount)| (quota::rename_resource(&name, names), amount)).collect();
+        }
+        Value::Object(map) if field == "conditions" => conditions::rename(map, names),
+        // The kind of a private group is also private.
+        Value::Object(map) if map.get("group").and_then(Value::as_str).is_some_and(is_private_group) => {
+            map.values_mut().for_each(|value| rename_value(value, "name", preserved, names));
         }
         Value::Object(map) => rename_entries(map, field, preserved, names),
         _ => {}
@@ -308,17 +302,22 @@ pub(super) fn rename_key(key: &str, names: &mut dyn Rename) -> String {
     if let Some(class) = key.strip_prefix(DEVICE_CLASS_PREFIX) {
         return format!("{DEVICE_CLASS_PREFIX}{}", names.name(class));
     }
-    let is_public = |domain: &str| {
-        PUBLIC_DOMAINS
-            .iter()
-            .any(|public| domain.strip_suffix(public).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
-    };
     let is_preserved = !key.contains('.')
         || match key.split_once('/') {
             Some((domain, _)) => is_public(domain),
             None => DOTTED_KEY_PREFIXES.iter().any(|prefix| key.starts_with(prefix)),
         };
     if is_preserved { key.to_owned() } else { names.name(key) }
+}
+
+fn is_public(domain: &str) -> bool {
+    PUBLIC_DOMAINS
+        .iter()
+        .any(|public| domain.strip_suffix(public).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
+}
+
+fn is_private_group(group: &str) -> bool {
+    !group.is_empty() && !is_public(group)
 }
 
 /// Replaces the value of a label or taint if it is a name.

@@ -147,3 +147,29 @@ fn quotas_and_capacities_keep_their_meaning_and_scheduler_messages_are_removed()
         assert!(text.contains(expected), "{expected}: {text}");
     }
 }
+
+#[test]
+fn private_conditions_and_node_classes_are_replaced() {
+    let conditions = json!([{"type": "target-health.elbv2.k8s.aws/k8s-acme-web-1", "status": "True"},
+        {"type": "AcmeAgent", "status": "True"}, {"type": "Ready", "status": "False", "reason": "AcmeIsDown"}]);
+    let object = |version, kind, spec| json!([{"apiVersion": version, "kind": kind, "metadata": {"name": "a"}, "spec": spec, "status": {"conditions": conditions}}]);
+    let pool = |group, kind| {
+        object(
+            "karpenter.sh/v1",
+            "NodePool",
+            json!({"template": {"spec": {"nodeClassRef": {"group": group, "kind": kind, "name": "acme"}}}}),
+        )
+    };
+    let table = [
+        (object("v1", "Pod", json!({})), "Ready"),
+        (object("v1", "Node", json!({})), "Ready"),
+        (object("karpenter.sh/v1", "NodeClaim", json!({})), "Ready"),
+        (pool("nodes.acme.com", "AcmeNodeClass"), "Ready"),
+        (pool("eks.amazonaws.com", "NodeClass"), "eks.amazonaws.com"),
+        (pool("karpenter.k8s.aws", "EC2NodeClass"), "EC2NodeClass"),
+    ];
+    for (items, kept) in table {
+        let text = anonymised(&items);
+        assert!(text.contains(kept) && !text.to_lowercase().contains("acme"), "{text}");
+    }
+}
