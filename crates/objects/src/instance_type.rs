@@ -27,6 +27,12 @@ impl InstanceType {
         Size::from_name(name).map(|size| size.cpus)
     }
 
+    /// Returns the vCPUs of the largest general-purpose machine that fits into this type. Unlike the type's own vCPUs,
+    /// this is proportional to the price of small burstable types.
+    pub fn general_purpose_cpus(name: &str) -> Option<f64> {
+        Size::from_name(name).map(|size| f64::from(size.cpus).min(size.gibibytes / 4.0))
+    }
+
     /// Returns the requirement for a label key.
     pub fn label(&self, key: &str) -> Option<&Requirement> {
         self.requirements.iter().find(|one| one.key == key)

@@ -3,13 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::wording::{MAX_SHOWN, counted};
-use belay_objects::Setting;
+use belay_objects::sizes::Size;
+use belay_objects::{InstanceType, Setting};
 use belay_plan_types::{PriceSource, Prices, Warning, WarningReason};
 use belay_simulate::model::prices::{self, Location, ON_DEMAND, SPOT, SPOT_SHARE, list};
 use belay_simulate::model::{Cluster, Node};
 
 /// An hourly price in USD that is well above that of any built-in type, including those with GPUs.
 const MAX_PRICE_PER_CORE: f64 = 3.0;
+
+/// The same limit for the common families without GPUs. Their daily prices are higher.
+const MAX_PRICE_PER_COMMON_CORE: f64 = 0.5;
+
+/// An hourly price in USD that is about 98% below the on-demand price of a general-purpose type.
+const MIN_PRICE_PER_CORE: f64 = 0.001;
 
 /// Describes the prices of the worker nodes.
 pub(super) fn prices(cluster: &Cluster) -> Prices {
@@ -47,18 +54,33 @@ pub(super) fn warnings(cluster: &Cluster, launched: &[&str]) -> Vec<Warning> {
     sizes.into_iter().chain(implausible_price(cluster)).chain(estimated_prices(cluster, &listed)).collect()
 }
 
-/// Warns about a price in the file that is probably monthly, or in another currency.
+/// Warns about prices in the file that are probably for another period, or in another currency.
 fn implausible_price(cluster: &Cluster) -> Option<Warning> {
     let from_file = cluster.nodes.iter_enumerated().filter(|(_, node)| node.price_source == Some(PriceSource::File));
-    let (node, price) = from_file.into_iter().find_map(|(id, node)| {
-        let cores = cluster.capacity_of(id)[0] as f64 / 1000.0;
-        Some((node, node.price.filter(|price| cores > 0.0 && *price > cores * MAX_PRICE_PER_CORE)?))
-    })?;
+    let of_nodes = from_file.filter_map(|(id, node)| {
+        Some((prices::instance_type(|key| label(cluster, node, key))?, cluster.capacity_of(id)[0], node.price?))
+    });
+    let of_types = cluster.offers.types.iter().filter(|_| cluster.price_info.has_file).flat_map(|one| {
+        one.offers.iter().filter_map(|offer| Some((cluster.text(one.name), one.capacity[0], offer.price?)))
+    });
+    let mut implausible = of_nodes.chain(of_types).filter_map(|(name, millicores, price)| {
+        Some((name, price, deviation(name, millicores as f64 / 1000.0, price)?))
+    });
+    let (name, price, direction) = implausible.next()?;
+    let names: BTreeSet<&str> = implausible.map(|(name, ..)| name).chain([name]).collect();
+    let price = (price * 1e6).round() / 1e6;
     let message = format!(
-        "The price file has {price} per hour for {}, which is implausibly high. Check that its prices are in USD per hour.",
-        describe(cluster, node)
+        "The price file has {price} per hour for {name}, which is implausibly {direction}. Check that its prices are in USD per hour."
     );
-    Some(Warning::new(WarningReason::EstimatedPrices, message).with_objects([cluster.text(node.name)]))
+    Some(Warning::new(WarningReason::EstimatedPrices, message).with_objects(names))
+}
+
+/// Returns `high` or `low` if an hourly price is implausible for an instance type. Prepaid capacity can cost 0.
+fn deviation(name: &str, cores: f64, price: f64) -> Option<&'static str> {
+    let is_common = Size::from_name(name).is_some_and(|size| size.gpus == 0);
+    let max = cores * if is_common { MAX_PRICE_PER_COMMON_CORE } else { MAX_PRICE_PER_CORE };
+    let min = InstanceType::general_purpose_cpus(name).unwrap_or(cores) * MIN_PRICE_PER_CORE;
+    if cores > 0.0 && price > max { Some("high") } else { (price > 0.0 && price < min).then_some("low") }
 }
 
 /// Returns one warning for all prices that are not exact. `listed` has the new nodes' types that have list prices.
@@ -105,7 +127,7 @@ fn estimated_prices(cluster: &Cluster, listed: &BTreeSet<&str>) -> Option<Warnin
     let fix = if missing.is_empty() {
         format!("{}{} for exact prices.", style.leading_advice(Setting::Prices), style.file_placeholder())
     } else {
-        "Add the prices to the file.".to_owned()
+        "Add the prices to the file, with the type and region spelled as in the node labels.".to_owned()
     };
     let affected = workers(cluster)
         .filter(|node| is_missing(node) || is_estimate(node) || is_elsewhere(node) || is_discounted(node));

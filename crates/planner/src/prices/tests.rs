@@ -206,10 +206,22 @@ fn list_prices_do_not_invent_savings() {
 }
 
 #[test]
-fn monthly_price_in_an_hourly_column_gets_a_warning() {
-    for (price, is_implausible) in [(0.192, false), (140.16, true)] {
-        let cluster = estimated(&with_table(scene(&json!({})), &[("m5.xlarge", "", "", price)]));
-        let has_warning = warnings(&cluster, &[]).iter().any(|warning| warning.message.contains("implausibly"));
-        assert_eq!(has_warning, is_implausible, "{price}");
+fn implausible_price_of_any_type_gets_a_warning() {
+    let table = [
+        ("m5.xlarge", 0.192, None),
+        ("m5.xlarge", 0.019, None),
+        ("t4g.nano", 0.0004, None),
+        ("g6e.xlarge", 3.2, None),
+        ("m5.xlarge", 140.16, Some("implausibly high")),
+        ("m5.xlarge", 4.608, Some("implausibly high")),
+        ("m5.xlarge", 0.0032, Some("implausibly low")),
+        ("m6i.8xlarge", 1180.0, Some("implausibly high")),
+        ("m6i.8xlarge", 0.0016, Some("implausibly low")),
+    ];
+    for (name, price, expected) in table {
+        for scene in [scene(&json!({})), scene(&json!({})).without(&["NodePool"])] {
+            let text = messages(&estimated(&with_table(scene, &[(name, "", "", price)])), &[]);
+            assert_eq!(text.contains(expected.unwrap_or("implausibly")), expected.is_some(), "{name} {price}: {text}");
+        }
     }
 }
