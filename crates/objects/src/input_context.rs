@@ -21,6 +21,8 @@ pub struct InputSource {
     pub is_dump: bool,
     /// A file is truncated, or a support bundle reports that a list of nodes, pods or PodDisruptionBudgets failed.
     pub has_incomplete_file: bool,
+    /// The input includes a snapshot from version 0.1.0, which does not record local volumes.
+    pub has_old_snapshot: bool,
     /// The kinds that Belay failed to list, with the errors.
     pub failed_lists: Vec<(Kind, String)>,
 }

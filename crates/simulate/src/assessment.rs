@@ -59,6 +59,14 @@ pub fn assess(cluster: &Cluster, answer: Answer) -> Assessment {
             gaps.push(format!("The input contains no {name}s. {effect}"));
         }
     }
+    // A forecast has its own warning, and `fit` does not depend on local volumes.
+    if cluster.source.has_old_snapshot && matches!(answer, Answer::Plan { .. }) {
+        gaps.push(
+            "The snapshot is from an older version of Belay, so it does not show the emptyDir and hostPath volumes \
+             that block Cluster Autoscaler. Run `belay snapshot` again."
+                .to_owned(),
+        );
+    }
     gaps.extend(nodes_without_size(cluster));
     gaps.extend(missing_nodes(cluster));
     Assessment { gaps, is_known_incomplete }
@@ -87,7 +95,12 @@ fn few_namespaces(cluster: &Cluster, noun: &str) -> Option<String> {
     // `fit` adds the pods of manifests and the missing DaemonSet pods to the model.
     let exists =
         |pod: &&Pod| pod.only_on.is_none() && (pod.target.is_none() || pod.node.is_some() || pod.created.is_some());
-    let with_pods: BTreeSet<&str> = cluster.pods.iter().filter(exists).map(|pod| cluster.text(pod.namespace)).collect();
+    // A pod with neither a namespace nor a node is a manifest that is stored with the dump.
+    let namespace = |pod: &Pod| match cluster.text(pod.namespace) {
+        "" => pod.node.map(|_| "default"),
+        name => Some(name),
+    };
+    let with_pods: BTreeSet<&str> = cluster.pods.iter().filter(exists).filter_map(namespace).collect();
     // By default, a must-gather has only the platform's namespaces (`openshift/must-gather`, `collection-scripts/gather`).
     let is_platform = |name: &&str| ["openshift", "kube-"].iter().any(|prefix| name.starts_with(prefix));
     if with_pods.iter().any(|name| name.starts_with("openshift")) && with_pods.iter().all(is_platform) {

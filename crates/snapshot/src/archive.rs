@@ -6,8 +6,9 @@ use std::io::{self, BufReader, Read};
 
 use super::error::Cause;
 use super::limits;
-use super::source::is_supported_member;
+use super::source::{is_supported_member, unsupported};
 use super::stream::{Progress, RatioLimit, map_reads};
+use super::warnings::Finding;
 
 /// Number of leading bytes that identify an archive: one tar header.
 pub(super) const SIGNATURE_BYTES: usize = 512;
@@ -21,10 +22,10 @@ pub(super) enum Format {
 
 impl Format {
     /// Detects an archive from its leading bytes: a local file header (ZIP specification 4.3.7), or the `magic` field
-    /// of a POSIX or GNU header (tar(5)).
+    /// of a POSIX or GNU header (tar(5)). A V7 header has only a checksum.
     pub(super) fn detect(prefix: &[u8]) -> Option<Self> {
         let tar_magic = prefix.get(257..).unwrap_or_default();
-        if tar_magic.starts_with(b"ustar\0") || tar_magic.starts_with(b"ustar  \0") {
+        if tar_magic.starts_with(b"ustar\0") || tar_magic.starts_with(b"ustar  \0") || has_tar_checksum(prefix) {
             Some(Self::Tar)
         } else {
             prefix.starts_with(b"PK\x03\x04").then_some(Self::Zip)
@@ -32,10 +33,27 @@ impl Format {
     }
 }
 
-/// Receives the path of a member, and its content or the reason why it cannot be opened. An error stops the archive.
-pub(super) type OnMember<'a> = dyn FnMut(&str, Result<&mut dyn Read, Cause>) -> Result<(), Cause> + 'a;
+fn has_tar_checksum(prefix: &[u8]) -> bool {
+    prefix.get(..SIGNATURE_BYTES).filter(|bytes| bytes.contains(&0)).is_some_and(|bytes| {
+        let mut header = tar::Header::from_byte_slice(bytes).clone();
+        let stated = header.cksum().ok();
+        header.set_cksum();
+        stated == header.cksum().ok()
+    })
+}
 
-/// Calls `on_member` for each supported file of a tar archive. Returns `false` if the archive is truncated.
+/// A member of an archive.
+pub(super) enum Member<'a> {
+    /// The content of a supported file, or the reason why it cannot be opened.
+    File(Result<&'a mut dyn Read, Cause>),
+    /// An entry that is reported instead of being read.
+    Skipped(Finding),
+}
+
+/// Receives a member and its path. An error stops the archive.
+pub(super) type OnMember<'a> = dyn FnMut(&str, Member<'_>) -> Result<(), Cause> + 'a;
+
+/// Calls `on_member` for each relevant member of a tar archive. Returns `false` if the archive is truncated.
 pub(super) fn read_tar(input: impl Read, on_member: &mut OnMember<'_>) -> Result<bool, Cause> {
     // The tar reader keeps long names and extended headers in memory, so the bytes between members are limited.
     let allowance = Cell::new(limits::MAX_TAR_HEADER_BYTES);
@@ -63,13 +81,17 @@ pub(super) fn read_tar(input: impl Read, on_member: &mut OnMember<'_>) -> Result
                 break;
             }
         };
-        let is_file = entry.header().entry_type().is_file();
+        let entry_type = entry.header().entry_type();
+        let is_file = entry_type.is_file();
         // The size of a sparse entry includes holes that are not stored.
         let stored_bytes = if is_file { entry.size() } else { entry.header().entry_size().unwrap_or_default() };
         allowance.set(stored_bytes.saturating_add(limits::MAX_TAR_HEADER_BYTES));
         let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         if is_file && is_supported_member(&path) {
-            on_member(&path, Ok(&mut entry))?;
+            on_member(&path, Member::File(Ok(&mut entry)))?;
+        } else if !entry_type.is_dir() && !entry_type.is_pax_global_extensions() {
+            let finding = if is_file { unsupported::file(&path, || Some(entry)) } else { unsupported::link(&path) };
+            finding.map_or(Ok(()), |finding| on_member(&path, Member::Skipped(finding)))?;
         }
     }
     // A complete archive has an end marker, at which the tar reader stops.
@@ -91,7 +113,7 @@ fn first_words(message: &str) -> String {
     message.chars().take_while(|character| *character == ' ' || character.is_ascii_alphanumeric()).collect()
 }
 
-/// Calls `on_member` for each supported file of a ZIP archive. `limit` must be for the archive's size.
+/// Calls `on_member` for each relevant member of a ZIP archive. `limit` must be for the archive's size.
 pub(super) fn read_zip(
     file: File,
     limit: &RatioLimit,
@@ -102,15 +124,22 @@ pub(super) fn read_zip(
     let mut archive = zip::ZipArchive::new(BufReader::new(file)).map_err(to_cause)?;
     // Some Windows tools separate directories with a backslash.
     let paths: Vec<_> = archive.file_names_raw().map(|path| String::from_utf8_lossy(path).replace('\\', "/")).collect();
-    for (index, path) in paths.iter().enumerate().filter(|(_, path)| is_supported_member(path)) {
-        match archive.by_index(index) {
-            Ok(member) if member.is_file() => {
+    for (index, path) in paths.iter().enumerate().filter(|(_, path)| unsupported::is_relevant(path)) {
+        let finding = match archive.by_index(index) {
+            Ok(member) if member.is_dir() => None,
+            Ok(member) if member.is_symlink() => unsupported::link(path),
+            member if !is_supported_member(path) => unsupported::file(path, || member.ok()),
+            Ok(member) => {
                 progress.add(member.compressed_size());
-                on_member(path, Ok(&mut limit.limit_output(member)))?;
+                on_member(path, Member::File(Ok(&mut limit.limit_output(member))))?;
+                None
             }
-            Ok(_) => {}
-            Err(error) => on_member(path, Err(to_cause(error)))?,
-        }
+            Err(error) => {
+                on_member(path, Member::File(Err(to_cause(error))))?;
+                None
+            }
+        };
+        finding.map_or(Ok(()), |finding| on_member(path, Member::Skipped(finding)))?;
     }
     Ok(())
 }

@@ -125,19 +125,30 @@ fn read_document(text: &mut Text<'_>, collector: &mut Collector, syntax: Syntax)
     let result = read_by_item(text, collector);
     let full_parser_may_succeed = match result.as_ref().map_err(|error| &error.cause) {
         Ok(()) => collector.has_syntax_error_since(mark),
-        Err(Cause::Malformed(_) | Cause::ExpansionTooLarge) => true,
+        Err(Cause::Malformed(_) | Cause::Alias | Cause::ExpansionTooLarge) => true,
         // The scanner misreads a brace or quote inside an unquoted scalar.
         Err(Cause::Truncated(_)) => syntax == Syntax::Flow,
         Err(_) => false,
     };
     let may_retry = collector.file.full_parser_failures < limits::MAX_FULL_PARSER_FAILURES;
-    if !full_parser_may_succeed || !may_retry || !text.rewind() {
+    if !full_parser_may_succeed || !may_retry {
         return result;
+    }
+    if !text.rewind() {
+        let alias =
+            collector.errors_since(mark).chain(result.as_ref().err()).find(|error| matches!(error.cause, Cause::Alias));
+        return match alias {
+            Some(error) => Err(LineError { line: error.line, cause: Cause::DocumentTooLarge }),
+            None => result,
+        };
     }
     collector.roll_back(mark);
     let result = read_with_full_parser(text, collector, syntax);
     let has_failed = result.as_ref().is_err_and(|error| {
-        matches!(error.cause, Cause::Malformed(_) | Cause::Truncated(_) | Cause::Encoding | Cause::ObjectTooLarge)
+        matches!(
+            error.cause,
+            Cause::Malformed(_) | Cause::Alias | Cause::Truncated(_) | Cause::Encoding | Cause::ObjectTooLarge
+        )
     });
     if !has_failed {
         return result;

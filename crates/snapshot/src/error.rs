@@ -59,6 +59,16 @@ pub enum Cause {
     SecondList,
     /// The input is kubectl's table output.
     Table,
+    /// The input has a terminal's escape sequences.
+    ColorCodes,
+    /// A price file is a spreadsheet.
+    Workbook,
+    /// A manifest is a template of a Helm chart.
+    HelmTemplate,
+    /// A YAML alias is in a part of a document that was parsed separately.
+    Alias,
+    /// A YAML document has aliases, and is too large to be parsed as a whole.
+    DocumentTooLarge,
     /// The input is HTML.
     Html,
     /// A line of shell or log output is mixed with the objects.
@@ -102,6 +112,7 @@ impl fmt::Display for Cause {
 
 impl Cause {
     /// Returns what is wrong with the input, and what to do about it.
+    #[expect(clippy::too_many_lines, reason = "one arm for each cause")]
     pub(super) fn problem_and_advice(&self) -> (String, &'static str) {
         match self {
             Self::Io(error) => (error.to_string(), "check the path"),
@@ -144,6 +155,14 @@ impl Cause {
                 ("found a second `items` key in one document".to_owned(), "add a `---` line between the lists")
             }
             Self::Table => ("input is a kubectl table, not YAML or JSON".to_owned(), "export it again with `-o yaml`"),
+            Self::ColorCodes => ("input contains terminal color codes".to_owned(), "export it again without color"),
+            Self::Workbook => ("input is an Excel workbook or a ZIP archive".to_owned(), "save the prices as CSV"),
+            Self::HelmTemplate => ("input is a Helm chart".to_owned(), "use `helm template CHART | belay fit -f -`"),
+            Self::Alias => (Flaw::Alias.to_string(), "fix the input, or export it again"),
+            Self::DocumentTooLarge => (
+                format!("YAML document with aliases exceeds the limit of {} MiB", limits::MAX_DOCUMENT_BYTES >> 20),
+                "convert it to JSON, or export it again",
+            ),
             Self::Html => ("input is an HTML page, possibly a login page".to_owned(), "download the raw file"),
             Self::StrayLine(line) => (
                 format!("{line:?} is not part of an object"),
@@ -207,6 +226,7 @@ impl Cause {
         matches!(
             self,
             Self::Malformed(_)
+                | Self::Alias
                 | Self::Nul
                 | Self::Encoding
                 | Self::Truncated(_)
@@ -279,6 +299,8 @@ pub(super) enum Flaw {
     ExpansionTooLarge,
     #[error("invalid YAML: {MISSING_KEY}")]
     MissingKey,
+    #[error("cannot resolve a YAML alias (a value that starts with `*`)")]
+    Alias,
     #[error("{0}")]
     Other(String),
 }
@@ -289,6 +311,7 @@ impl From<Flaw> for Cause {
     fn from(flaw: Flaw) -> Self {
         match flaw {
             Flaw::ExpansionTooLarge => Self::ExpansionTooLarge,
+            Flaw::Alias => Self::Alias,
             Flaw::MissingKey | Flaw::Other(_) => Self::Malformed(flaw.to_string()),
         }
     }

@@ -54,7 +54,9 @@ fn to_malformed(error: &Error, text: &str) -> Malformed {
         cause = error;
     }
     let message = match cause {
-        Error::Budget { breach: BudgetBreach::Aliases { .. }, .. } => ALIAS.to_owned(),
+        Error::Budget { breach: BudgetBreach::Aliases { .. }, .. } | Error::UnknownAnchor { .. } => {
+            return Malformed { line, flaw: Flaw::Alias };
+        }
         Error::Budget { breach: BudgetBreach::Depth { .. }, .. } => {
             format!("values are nested more than {MAX_DEPTH} levels deep")
         }
@@ -186,8 +188,6 @@ impl Document<'_> {
         Ok(())
     }
 }
-
-const ALIAS: &str = "YAML aliases are not supported in a document this large";
 
 impl<'de> DeserializeSeed<'de> for Document<'_> {
     type Value = ();

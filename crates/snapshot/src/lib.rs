@@ -84,6 +84,8 @@ pub struct InputInfo {
     pub input_warnings: Vec<InputWarning>,
     /// The `status` key of Cluster Autoscaler's status ConfigMap.
     pub autoscaler_status: Option<String>,
+    /// Whether the input includes a snapshot from version 0.1.0.
+    pub has_old_snapshot: bool,
 }
 
 impl InputInfo {
@@ -136,13 +138,19 @@ pub fn read(sources: &[Source], on_object: &mut dyn FnMut(Object)) -> Result<Inp
 /// # Errors
 /// Fails if the file is not text, is empty, or exceeds the size limit for one object.
 pub fn read_to_string(path: &Path) -> Result<String, ReadError> {
+    String::from_utf8(read_to_end(path)?)
+        .map_err(|_| LineError::from(Cause::Encoding).in_file(&path.display().to_string()))
+}
+
+/// Like [`read_to_string`], but does not require valid UTF-8.
+fn read_to_end(path: &Path) -> Result<Vec<u8>, ReadError> {
     let read_all = || {
         let mut text = Source::Path(path.to_owned()).open()?;
         while text.read_more()? {}
         if text.rest().trim_ascii().is_empty() {
             return Err(Cause::Empty);
         }
-        String::from_utf8(text.rest().to_vec()).map_err(|_| Cause::Encoding)
+        Ok(text.rest().to_vec())
     };
     read_all().map_err(|cause| LineError::from(cause).in_file(&path.display().to_string()))
 }
@@ -198,6 +206,7 @@ impl Cluster {
         input_warnings.extend(findings.into_warnings());
         let info = InputInfo {
             name: String::new(),
+            has_old_snapshot: related.has_old_snapshot,
             header,
             configurations,
             kinds,

@@ -23,6 +23,7 @@ use super::documents::{Collector, read_file};
 use super::error::{Cause, LineError};
 use super::manifest_object::{Content, Manifest};
 use super::text::Text;
+use super::warnings::Findings;
 use super::{ReadError, Source, limits, stream};
 
 pub use self::objects::NewObjects;
@@ -33,6 +34,8 @@ pub struct Manifests {
     manifests: Vec<Manifest>,
     /// The sources in which no object can create pods.
     without_pods: Vec<String>,
+    /// The skipped entries of directories.
+    findings: Findings,
 }
 
 /// The objects that applying the manifests would create.
@@ -95,19 +98,21 @@ impl Manifests {
     pub fn read(sources: &[Source]) -> Result<Self, ReadError> {
         Source::ensure_stdin_once(sources)?;
         let mut collector = Collector::for_manifests();
-        let mut without_pods = Vec::new();
+        let (mut without_pods, mut findings) = (Vec::new(), Findings::default());
         for source in sources {
             let before = collector.manifests.len();
-            for file in source.files()? {
+            for file in source.files(&mut findings)? {
                 let text = file.open().map_err(LineError::from);
                 let result = text.and_then(|text| read_text(text, file.in_directory, &mut collector));
-                result.map_err(|error| error.in_file(&file.name()))?;
+                let explain =
+                    |error| if file.is_helm_template() { LineError::from(Cause::HelmTemplate) } else { error };
+                result.map_err(|error| explain(error).in_file(&file.name()))?;
             }
             if !collector.manifests.iter().skip(before).any(may_create_pods) {
                 without_pods.push(source.name());
             }
         }
-        Ok(Self { manifests: collector.manifests, without_pods })
+        Ok(Self { manifests: collector.manifests, without_pods, findings })
     }
 
     /// Reads manifests from a reader. `name` identifies the input in errors.
@@ -118,7 +123,7 @@ impl Manifests {
         let mut collector = Collector::for_manifests();
         let opened = stream::open_text(text).map_err(LineError::from);
         opened.and_then(|text| read_text(text, false, &mut collector)).map_err(|error| error.in_file(name))?;
-        Ok(Self { manifests: collector.manifests, without_pods: Vec::new() })
+        Ok(Self { manifests: collector.manifests, without_pods: Vec::new(), findings: Findings::default() })
     }
 
     /// Returns the objects that the manifests would create, with `namespace` as the default. The last duplicate wins.
@@ -144,6 +149,7 @@ impl Manifests {
         let remarks = self.without_pods.iter().map(|name| format!("{name} contains no pods or workloads")).collect();
         let mut applied = Applied { remarks, ..Applied::default() };
         expand::add_manifests(&mut applied, &manifests)?;
+        applied.warnings.extend(self.findings.into_warnings().map(|warning| warning.to_warning()));
         Ok(applied)
     }
 }

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use super::archive::{self, Format};
+use super::archive::{self, Format, Member};
 use super::documents::{Collector, read_file};
 use super::error::{Cause, LineError, ReadError};
 use super::source::Source;
@@ -48,7 +48,7 @@ impl ClusterReader {
     /// Reads a file, a directory or standard input.
     fn read_source(&mut self, source: &Source) -> Result<(), ReadError> {
         let stored = self.collector.store.len();
-        for file in source.files()? {
+        for file in source.files(&mut self.findings)? {
             let (name, input) = (file.name(), file.open_bytes());
             let result = if file.in_directory {
                 let limit = RatioLimit::default();
@@ -100,9 +100,16 @@ impl ClusterReader {
             None => limit,
         };
         let (progress, mut has_member) = (self.progress.clone(), false);
-        let mut on_member = |path: &str, member: Result<&mut dyn Read, Cause>| {
-            has_member = true;
-            self.read_member(&format!("{name}/{}", path.trim_start_matches("./")), member, &limit)
+        let mut on_member = |path: &str, member: Member<'_>| {
+            let name = format!("{name}/{}", path.trim_start_matches("./"));
+            match member {
+                Member::File(content) => {
+                    has_member = true;
+                    self.read_member(&name, content, &limit)?;
+                }
+                Member::Skipped(finding) => self.findings.add_file(finding, &name, None),
+            }
+            Ok(())
         };
         let is_complete = match zip {
             Some(file) => archive::read_zip(file, &limit, &progress, &mut on_member).map(|()| true)?,

@@ -55,10 +55,10 @@ impl Related {
 
     /// Merges the `forecast` field of a snapshot's header.
     pub(crate) fn add_snapshot(&mut self, header: Option<ForecastHeader>) {
+        self.has_old_snapshot |= header.is_none();
         if !self.is_enabled {
             return;
         }
-        self.has_old_snapshot |= header.is_none();
         let ForecastHeader { read, unread, busy_pods, has_security_contexts } = header.unwrap_or_default();
         self.lacks_security_contexts |= !has_security_contexts;
         let merged = &mut self.header;

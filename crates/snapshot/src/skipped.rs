@@ -114,6 +114,11 @@ impl Skipped {
         self.syntax_errors > mark.syntax_errors
     }
 
+    /// Returns the errors of the first objects that were skipped after `mark`.
+    pub(super) fn errors_since(&self, mark: Mark) -> impl Iterator<Item = &LineError> {
+        self.objects.iter().skip(mark.object_count).map(|(_, error)| error)
+    }
+
     /// Forgets everything that was added after `mark`.
     pub(super) fn roll_back(&mut self, mark: Mark) {
         self.objects.truncate(mark.object_count);

@@ -1,5 +1,7 @@
 //! Lists and opens the files of a source: a file, a directory or standard input.
 
+pub(super) mod unsupported;
+
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -8,6 +10,7 @@ use super::error::{Cause, LineError, ReadError};
 use super::limits;
 use super::stream::open_text;
 use super::text::Text;
+use super::warnings::Findings;
 
 /// Extensions of the files that are read from a directory or an archive.
 const EXTENSIONS: [&str; 3] = [".yaml", ".yml", ".json"];
@@ -67,14 +70,14 @@ impl Source {
         }
     }
 
-    /// Lists the source's files. Files in a directory are sorted by name.
-    pub(super) fn files(&self) -> Result<Vec<InputFile>, ReadError> {
+    /// Lists the source's files. Files in a directory are sorted by name. Adds skipped entries to `findings`.
+    pub(super) fn files(&self, findings: &mut Findings) -> Result<Vec<InputFile>, ReadError> {
         let Self::Path(path) = self else { return Ok(vec![InputFile { path: None, in_directory: false }]) };
         if !path.is_dir() {
             return Ok(vec![InputFile { path: Some(path.clone()), in_directory: false }]);
         }
         let mut files = Vec::new();
-        walk(path, &mut files)?;
+        walk(path, &mut files, findings)?;
         if files.is_empty() {
             return Err(LineError::from(Cause::NoFile).in_file(&path.display().to_string()));
         }
@@ -84,7 +87,7 @@ impl Source {
 
 /// Recursively collects the supported files in a directory. Skips hidden entries, and symlinks to directories because
 /// they can form cycles.
-fn walk(directory: &Path, files: &mut Vec<InputFile>) -> Result<(), ReadError> {
+fn walk(directory: &Path, files: &mut Vec<InputFile>, findings: &mut Findings) -> Result<(), ReadError> {
     let read_error = |error: io::Error| LineError::from(Cause::Io(error)).in_file(&directory.display().to_string());
     let entries = fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let mut entries = entries.map_err(read_error)?;
@@ -96,9 +99,18 @@ fn walk(directory: &Path, files: &mut Vec<InputFile>) -> Result<(), ReadError> {
             continue;
         }
         if entry.file_type().map_err(read_error)?.is_dir() {
-            walk(&path, files)?;
+            walk(&path, files, findings)?;
         } else if has_supported_extension(&name) && path.is_file() {
             files.push(InputFile { path: Some(path), in_directory: true });
+        } else {
+            let finding = if path.is_file() {
+                unsupported::file(&name, || File::open(&path).ok())
+            } else {
+                unsupported::link(&name)
+            };
+            if let Some(finding) = finding {
+                findings.add_file(finding, &path.display().to_string(), None);
+            }
         }
     }
     Ok(())
@@ -106,8 +118,11 @@ fn walk(directory: &Path, files: &mut Vec<InputFile>) -> Result<(), ReadError> {
 
 /// Returns whether an archive member would be read if the archive were a directory.
 pub(super) fn is_supported_member(path: &str) -> bool {
-    let is_hidden = path.split('/').any(|name| name.starts_with('.') && !matches!(name, "." | ".."));
-    !is_hidden && has_supported_extension(&path.to_lowercase())
+    !is_hidden(path) && has_supported_extension(&path.to_lowercase())
+}
+
+fn is_hidden(path: &str) -> bool {
+    path.split('/').any(|name| name.starts_with('.') && !matches!(name, "." | ".."))
 }
 
 fn has_supported_extension(name: &str) -> bool {
@@ -123,6 +138,13 @@ impl InputFile {
 
     pub(super) fn path(&self) -> Option<&Path> {
         self.path.as_deref()
+    }
+
+    /// Returns whether the file is in the `templates` directory of a Helm chart.
+    pub(super) fn is_helm_template(&self) -> bool {
+        let mut directories = self.path.iter().flat_map(|path| path.ancestors());
+        directories
+            .any(|directory| directory.ends_with("templates") && directory.with_file_name("Chart.yaml").is_file())
     }
 
     pub(super) fn open(&self) -> Result<Text<'static>, Cause> {

@@ -1,7 +1,8 @@
 //! Recognizes text that is not part of an object: shell prompts, log output, error messages, tables and HTML.
 
-use super::archive::Format;
+use super::archive::{Format, SIGNATURE_BYTES};
 use super::error::Cause;
+use super::stream::GZIP;
 
 /// Maximum number of characters of a line that an error quotes.
 const EXCERPT_CHARS: usize = 80;
@@ -26,8 +27,19 @@ pub(super) fn detect_binary(prefix: &[u8]) -> Option<Cause> {
     if COMPRESSION_MAGIC.iter().any(|magic| prefix.starts_with(magic)) || Format::detect(prefix).is_some() {
         return Some(Cause::UnsupportedArchive);
     }
+    if prefix.starts_with(&GZIP) {
+        return Some(Cause::Archive("it is compressed with gzip twice".to_owned()));
+    }
+    if has_colored_key(prefix.get(..SIGNATURE_BYTES).unwrap_or(prefix)) {
+        return Some(Cause::ColorCodes);
+    }
     let nuls = prefix.iter().take(EXCERPT_CHARS).filter(|byte| **byte == 0).count();
     (nuls > 0).then_some(Cause::Nul)
+}
+
+/// Returns whether a terminal escape sequence follows an object's first key. A colored shell prompt is only a stray line.
+fn has_colored_key(prefix: &[u8]) -> bool {
+    ["apiVersion\x1b[", "apiVersion\"\x1b["].iter().any(|key| memchr::memmem::find(prefix, key.as_bytes()).is_some())
 }
 
 /// Returns an error if an unindented line cannot be an entry of an object.

@@ -15,7 +15,7 @@ use super::limits;
 use super::text::Text;
 
 /// The gzip magic number (RFC 1952).
-const GZIP: [u8; 2] = [0x1f, 0x8b];
+pub(super) const GZIP: [u8; 2] = [0x1f, 0x8b];
 
 /// Size of the read buffer for compressed input.
 const GZIP_BUFFER_BYTES: usize = 64 << 10;
@@ -126,17 +126,12 @@ pub(super) fn open_text<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
     decode(limit.decompress(limit.count_input(input, &Progress::default()))?)
 }
 
-/// Converts the input to UTF-8 without a byte order mark.
+/// Converts the input to UTF-8.
 pub(super) fn decode<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
-    let (prefix, mut input) = peek(input, 4)?;
+    let (prefix, input) = peek(input, 4)?;
     match encoding(&prefix) {
         Some(encoding) => Ok(Text::new(DecodeReaderBytesBuilder::new().encoding(Some(encoding)).build(input))),
-        None => {
-            if prefix.starts_with(b"\xef\xbb\xbf") {
-                io::copy(&mut input.by_ref().take(3), &mut io::sink())?;
-            }
-            Ok(Text::new(input))
-        }
+        None => Ok(Text::new(input)),
     }
 }
 

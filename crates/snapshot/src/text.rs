@@ -1,14 +1,16 @@
 //! A buffered reader for streaming input of any length.
 
-use std::io::Read;
+use std::io::{self, Read};
 
-use memchr::{memchr, memchr_iter};
+use memchr::{memchr, memchr_iter, memmem};
 
 use super::error::Cause;
 use super::limits;
 
 /// Bytes per read: large enough to amortize system calls, and small compared with the object size limit.
 const CHUNK: u64 = 256 << 10;
+
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// A sliding window over the input. Offsets are relative to the current position.
 pub(super) struct Text<'a> {
@@ -76,7 +78,7 @@ impl<'a> Text<'a> {
         if is_too_long {
             self.buffer.shrink_to(0);
         }
-        let count = self.input.by_ref().take(CHUNK).read_to_end(&mut self.buffer).map_err(Cause::from_read_error)?;
+        let count = self.read_chunk().map_err(Cause::from_read_error)?;
         self.ended = count == 0;
         self.remaining_bytes = self
             .remaining_bytes
@@ -84,6 +86,26 @@ impl<'a> Text<'a> {
             .filter(|remaining| *remaining > 0)
             .ok_or(Cause::FileTooLarge)?;
         Ok(!self.ended)
+    }
+
+    /// Appends a chunk without its byte order marks, and returns the number of bytes that were read. Files that were
+    /// joined with `cat` have a mark before each document.
+    fn read_chunk(&mut self) -> io::Result<usize> {
+        let start = self.buffer.len();
+        let mut count = self.input.by_ref().take(CHUNK).read_to_end(&mut self.buffer)?;
+        for length in 1..BYTE_ORDER_MARK.len() {
+            if self.buffer[start..].ends_with(&BYTE_ORDER_MARK[..length]) {
+                count += self.input.by_ref().take(1).read_to_end(&mut self.buffer)?;
+            }
+        }
+        if let Some(first) = memmem::find(&self.buffer[start..], BYTE_ORDER_MARK) {
+            let (rest, mut kept) = (self.buffer.split_off(start + first), 0);
+            for end in memmem::find_iter(&rest, BYTE_ORDER_MARK).chain([rest.len()]) {
+                self.buffer.extend_from_slice(&rest[kept..end]);
+                kept = end + BYTE_ORDER_MARK.len();
+            }
+        }
+        Ok(count)
     }
 
     /// Returns the byte at `offset`, or `None` past the end of the input.

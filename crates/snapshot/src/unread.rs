@@ -30,6 +30,7 @@ impl InputInfo {
         InputSource {
             is_dump: self.kinds.contains(&Kind::Pod) && !has_time,
             has_incomplete_file: self.input_warnings.iter().any(InputWarning::is_known_incomplete),
+            has_old_snapshot: self.has_old_snapshot,
             failed_lists: unread.filter_map(|kind| Some((kind, self.why_unread(kind.name())?.to_owned()))).collect(),
         }
     }

@@ -68,6 +68,10 @@ pub(super) enum Finding {
     Truncated,
     /// A support bundle reports that it failed to list a kind that Belay reads.
     CollectionError,
+    /// A link or a special file in a directory or an archive.
+    SkippedLink,
+    /// A file that looks like an export, but has an unsupported extension.
+    SkippedFile,
     EmptyFile,
     NoFinalNewline,
     ClusterInfoDump,
@@ -95,6 +99,15 @@ impl Finding {
             Self::CollectionError => format!(
                 "The support bundle failed to collect {} that Belay reads, so objects may be missing.",
                 counted("kind", "kinds")
+            ),
+            Self::SkippedLink => format!(
+                "Belay skipped {}, so objects may be missing. Specify each target as a separate input.",
+                counted("link or special file", "links or special files")
+            ),
+            Self::SkippedFile => format!(
+                "Belay skipped {} that may contain objects, because it reads only .yaml, .yml and .json files in a \
+                 directory or archive. Rename or extract each file.",
+                counted("file", "files")
             ),
             Self::EmptyFile => {
                 format!("{} empty, so an export command may have failed.", counted("file is", "files are"))

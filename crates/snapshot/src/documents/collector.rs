@@ -38,7 +38,7 @@ pub(crate) struct Collector {
     pub(crate) manifests: Vec<Manifest>,
     /// Whether the input is manifests. Nothing in them is skipped, because the user can correct them.
     reads_manifests: bool,
-    /// The current nesting depth of lists.
+    /// The number of lists that enclose the current list.
     list_depth: u8,
 }
 
@@ -98,6 +98,10 @@ impl Collector {
 
     pub(super) fn has_syntax_error_since(&self, mark: Mark) -> bool {
         self.file.skipped.has_syntax_error_since(mark.skipped)
+    }
+
+    pub(super) fn errors_since(&self, mark: Mark) -> impl Iterator<Item = &LineError> {
+        self.file.skipped.errors_since(mark.skipped)
     }
 
     /// Records text that is skipped. Returns its error if reading must stop instead.
@@ -273,7 +277,7 @@ impl<'a> ListReader<'a> {
 
     /// Reads a nested list.
     fn list(&mut self, text: &[u8], line: u64) -> Result<(), LineError> {
-        if self.collector.list_depth == limits::MAX_LIST_DEPTH {
+        if self.collector.list_depth + 1 == limits::MAX_LIST_DEPTH {
             return Err(LineError::at(line, Cause::Nested));
         }
         self.collector.list_depth += 1;

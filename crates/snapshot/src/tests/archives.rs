@@ -57,6 +57,14 @@ fn bundle() -> Files {
 fn directory_and_archives_give_the_same_objects_and_warnings() {
     let table = [
         (("b/version.yaml", "version: 1\n"), None),
+        (("b/pdb.yaml.txt", "a"), Some((PartialInput, "b/pdb.yaml.txt"))),
+        (("b/pdb.yaml.xz", "a"), Some((PartialInput, "b/pdb.yaml.xz"))),
+        (("b/shop.tgz", "a"), Some((PartialInput, "b/shop.tgz"))),
+        (("b/pdb", "---\napiVersion: v1\n"), Some((PartialInput, "b/pdb"))),
+        (("b/pdb.out", "{\n  \"apiVersion\": \"v1\""), Some((PartialInput, "b/pdb.out"))),
+        (("b/timestamp", "2026-12-24"), None),
+        (("b/logs.txt", "{\"apiVersion\": \"v1\"}"), None),
+        (("b/audit.log.gz", "a"), None),
         (("b/broken.json", "{\"kind\": "), Some((UnreadableObject, "b/broken.json, line 1"))),
         (("b/binary.json", "\0\0\0\0\0"), Some((UnreadableObject, "b/binary.json: input contains NUL"))),
         (("b/pods.yaml", ""), Some((PartialInput, "1 file is empty"))),
@@ -148,4 +156,39 @@ fn invalid_archives_and_bombs_are_rejected() {
         let error = read_bytes("f", &bytes).map(|(objects, _)| names(&objects)).expect_err(expected);
         assert!(error.contains(expected), "{expected}: {error}");
     }
+}
+
+#[test]
+fn skipped_links_are_named() {
+    let (dir, text) = (TempDir::new(), node("a").to_string());
+    dir.write("node.json", &text);
+    let mut tar = tar::Builder::new(Vec::new());
+    tar.append_path_with_name(dir.path().join("node.json"), "node.json").unwrap();
+    let mut zip = zip::ZipWriter::new_append(Cursor::new(zip(&files(&[("node.json", &text)])))).unwrap();
+    let (soft, hard) = (tar::EntryType::Symlink, tar::EntryType::Link);
+    for (name, target, kind) in [("pdb.yaml", "missing", hard), ("shop", ".", soft), ("pod.log", "missing", soft)] {
+        let mut header = tar::Header::new_gnu();
+        header.set_entry_type(kind);
+        header.set_size(0);
+        tar.append_link(&mut header, name, target).unwrap();
+        zip.add_symlink(name, target, SimpleFileOptions::default()).unwrap();
+        #[cfg(unix)]
+        std::os::unix::fs::symlink(target, dir.path().join(name)).unwrap();
+    }
+    let archives = [tar.into_inner().unwrap(), zip.finish().unwrap().into_inner()];
+    for result in
+        archives.iter().map(|bytes| read_bytes("f", bytes)).chain(cfg!(unix).then(|| read_paths(&[dir.path()])))
+    {
+        let [warning] = result.unwrap().1.input_warnings().try_into().unwrap();
+        assert!(["2 links", "/pdb.yaml", "/shop"].iter().all(|text| warning.message.contains(text)), "{warning:?}");
+    }
+}
+
+#[test]
+fn v7_tar_is_read() {
+    let (mut archive, mut header, text) =
+        (tar::Builder::new(Vec::new()), tar::Header::new_old(), node("a").to_string());
+    header.set_size(text.len() as u64);
+    archive.append_data(&mut header, "node.json", text.as_bytes()).unwrap();
+    assert_eq!(names(&read_bytes("f", &archive.into_inner().unwrap()).unwrap().0), ["Node a"]);
 }

@@ -170,3 +170,20 @@ fn list_with_null_items_can_precede_other_lists() {
     let (objects, info) = read_bytes("x", text.as_bytes()).unwrap();
     assert_eq!((names(&objects), info.has_read(Kind::Pod)), (vec!["Node a".to_owned()], true));
 }
+
+#[test]
+fn byte_order_marks_between_documents_are_ignored() {
+    let joined = |format: fn(&Value) -> String| {
+        cluster().iter().fold(String::new(), |text, item| text + "\u{feff}" + &format(item))
+    };
+    let json = joined(Value::to_string);
+    let mut table =
+        vec![joined(|item| format!("---\n{}", yaml(item))).into_bytes(), utf16(&json, u16::to_le_bytes, false)];
+    // The first mark spans two reads.
+    table.extend((0..4).map(|offset| (" ".repeat((256 << 10) - offset) + &json).into_bytes()));
+    for bytes in table {
+        let (objects, info) = read_bytes("f", &bytes).unwrap();
+        assert_eq!(names(&objects), NAMES);
+        assert_eq!(info.input_warnings(), []);
+    }
+}

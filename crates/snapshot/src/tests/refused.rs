@@ -167,3 +167,54 @@ fn repeated_stdin_is_rejected() {
     let error = Cluster::read(&[Source::Stdin, Source::Stdin]).unwrap_err().to_string();
     assert!(error.contains("standard input") && error.contains("specify `-` only once"), "{error}");
 }
+
+#[test]
+fn double_compression_and_color_codes_are_named() {
+    let table = [
+        (forms::gzip(&forms::gzip(LIST.as_bytes())), "gzip twice"),
+        (b"\x1b[1;39m{\n  \x1b[0m\x1b[34;1m\"apiVersion\"\x1b[0m: 1}".to_vec(), "color codes"),
+        (b"{\n  \"\x1b[96mapiVersion\x1b[0m\": 1}".to_vec(), "color codes"),
+        (b"\x1b[36mapiVersion\x1b[0m: v1\n".to_vec(), "color codes"),
+    ];
+    for (bytes, expected) in table {
+        let error = read_error(&bytes);
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn lists_can_be_nested_four_deep() {
+    let nested = |depth| {
+        format!(
+            "{}{}{}",
+            r#"{"apiVersion":"v1","kind":"List","items":["#.repeat(depth),
+            skipped::node("a"),
+            "]}".repeat(depth)
+        )
+    };
+    assert!(read_bytes("f", nested(4).as_bytes()).is_ok());
+    assert!(read_error(nested(5).as_bytes()).contains("more than 4 levels"));
+}
+
+#[test]
+fn large_document_is_rejected_only_if_it_has_aliases() {
+    let padding = format!("- apiVersion: v1\n  kind: Secret\n  data: {}\n", "a".repeat(1 << 20)).repeat(33);
+    let document = |labels: &str| {
+        let node = format!("- apiVersion: v1\n  kind: Node\n  metadata:\n    name: b\n    labels: {labels}\n");
+        format!("{LIST}    labels: &shared {{a: b}}\n{padding}{node}kind: List\n")
+    };
+    assert!(read_error(document("*shared").as_bytes()).contains("limit of 32 MiB"));
+    assert!(read_bytes("f", document("{").as_bytes()).is_ok());
+}
+
+#[test]
+fn helm_chart_is_rejected_with_the_command_that_renders_it() {
+    let dir = TempDir::new();
+    dir.write("Chart.yaml", "apiVersion: v2\nname: shop\n");
+    std::fs::create_dir(dir.path().join("templates")).unwrap();
+    let template = dir.write("templates/pod.yaml", "{{- if .Values.enabled }}\nkind: Pod\n{{- end }}\n");
+    for path in [dir.path().to_owned(), template] {
+        let error = Manifests::read(&[Source::Path(path)]).unwrap_err().to_string();
+        assert!(error.contains("helm template"), "{error}");
+    }
+}

@@ -185,3 +185,28 @@ fn anonymised_snapshot_still_warns_about_platform_pods() {
         assert_eq!(reasons(&reread.info), vec![PartialInput; warnings], "{namespaces:?}");
     }
 }
+
+#[test]
+fn plan_reports_old_snapshot_and_ignores_manifest_without_namespace() {
+    use belay_simulate::assessment::{Answer, assess};
+    let header = |forecast| json!({"apiVersion": "belay.dev/v1alpha1", "kind": "ClusterSnapshot", "format": 1, "forecast": forecast});
+    let pod = |namespace, node| json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web", "namespace": namespace}, "spec": {"nodeName": node}});
+    let table = [
+        (header(Value::Null), "emptyDir", true),
+        (header(json!({})), "emptyDir", false),
+        (pod("", ""), "pods from kube-system.", true),
+        (pod("", "a"), "pods from default and kube-system.", true),
+    ];
+    for (item, text, expected) in table {
+        let (objects, info) =
+            read_bytes("f", list(&[item, node("a"), pod("kube-system", "a")]).to_string().as_bytes()).unwrap();
+        let mut builder = belay_simulate::Builder::default();
+        builder.set_context(info.context());
+        for object in objects {
+            builder.add_object(object);
+        }
+        let cluster = builder.finish(jiff::Timestamp::UNIX_EPOCH, info.options());
+        let gaps = assess(&cluster, Answer::Plan { evicts_pods: false }).gaps;
+        assert_eq!(gaps.concat().contains(text), expected, "{gaps:?}");
+    }
+}

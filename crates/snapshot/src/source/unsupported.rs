@@ -1,0 +1,45 @@
+//! Decides which skipped entries of a directory or an archive are reported.
+
+use std::io::Read;
+
+use crate::warnings::Finding;
+
+/// Extensions of exports and archives. They can be followed by others, as in `pods.yaml.txt`.
+const EXTENSIONS: [&str; 14] =
+    ["yaml", "yml", "kyaml", "json", "jsonl", "ndjson", "tar", "tgz", "zip", "7z", "gz", "xz", "zst", "bz2"];
+
+/// Number of leading bytes that are searched for the first key of an object.
+const PREFIX_BYTES: u64 = 512;
+
+/// Returns whether an archive member may be read or reported.
+pub(crate) fn is_relevant(path: &str) -> bool {
+    super::is_supported_member(path) || reportable_name(path).is_some()
+}
+
+/// Returns the finding for an entry that is neither a directory nor a regular file.
+pub(crate) fn link(path: &str) -> Option<Finding> {
+    reportable_name(path).map(|_| Finding::SkippedLink)
+}
+
+/// Returns a finding if the name or the first bytes of a file look like an export.
+pub(crate) fn file<R: Read>(path: &str, open: impl FnOnce() -> Option<R>) -> Option<Finding> {
+    let has_extension = reportable_name(path)?.split('.').skip(1).any(|extension| EXTENSIONS.contains(&extension));
+    (has_extension || open().is_some_and(starts_with_object)).then_some(Finding::SkippedFile)
+}
+
+/// Returns the lowercase file name, unless the entry is hidden or a log. Dumps have many logs and links to logs.
+fn reportable_name(path: &str) -> Option<String> {
+    let name = path.rsplit('/').next()?.to_lowercase();
+    let is_log = name == "logs.txt" || name.split('.').skip(1).any(|extension| extension == "log");
+    (!is_log && !super::is_hidden(path)).then_some(name)
+}
+
+fn starts_with_object(input: impl Read) -> bool {
+    let mut prefix = Vec::new();
+    // After an error, the bytes that were read decide.
+    let _ = input.take(PREFIX_BYTES).read_to_end(&mut prefix);
+    // This also removes byte order marks, and the NUL bytes of UTF-16.
+    prefix.retain(|byte| byte.is_ascii_alphanumeric() || b"\n#:".contains(byte));
+    let first = prefix.split(|byte| *byte == b'\n').find(|line| !line.is_empty() && !line.starts_with(b"#"));
+    first.is_some_and(|line| ["apiVersion:", "kind:", "items:"].iter().any(|key| line.starts_with(key.as_bytes())))
+}
