@@ -4,6 +4,8 @@ mod cells;
 mod columns;
 mod delimited;
 mod kwok;
+mod location;
+mod period;
 mod structured;
 mod table;
 
@@ -14,7 +16,10 @@ use belay_objects::{Expression, Requirement, ResourceSliceSpec, Resources};
 use serde::Deserialize;
 
 use super::error::{Cause, LineError, ReadError};
-use super::limits;
+use super::{limits, stray_lines};
+
+/// The magic numbers of `.xlsx` and `.ods` files, which are ZIP archives, and of `.xls` files.
+const WORKBOOK_MAGIC: [&[u8]; 2] = [b"PK\x03\x04", b"\xd0\xcf\x11\xe0"];
 
 /// An instance type as it appears in the file.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -59,7 +64,7 @@ pub struct Offering {
 /// # Errors
 /// Fails if the file has no price, or an invalid one.
 pub fn load(path: &Path) -> Result<Vec<InstanceType>, ReadError> {
-    let text = super::read_to_string(path).map_err(|error| match error.cause {
+    let bytes = super::read_to_end(path).map_err(|error| match error.cause {
         Cause::ObjectTooLarge => {
             let limit = limits::MAX_OBJECT_BYTES >> 20;
             let problem = format!("a price file is limited to {limit} MiB, so keep only the cluster's region");
@@ -67,7 +72,16 @@ pub fn load(path: &Path) -> Result<Vec<InstanceType>, ReadError> {
         }
         _ => error,
     })?;
-    from_text(&path.display().to_string(), &text)
+    let name = path.display().to_string();
+    let is_workbook = WORKBOOK_MAGIC.iter().any(|magic| bytes.starts_with(magic));
+    if let Some(cause) = is_workbook.then_some(Cause::Workbook).or_else(|| stray_lines::detect_binary(&bytes)) {
+        return Err(LineError::from(cause).in_file(&name));
+    }
+    match std::str::from_utf8(&bytes) {
+        Ok(text) => from_text(&name, text),
+        // Excel's default encoding for CSV in western locales.
+        Err(_) => from_text(&name, &encoding_rs::WINDOWS_1252.decode_without_bom_handling(&bytes).0),
+    }
 }
 
 /// Reads instance types from text. `name` identifies the input in errors.

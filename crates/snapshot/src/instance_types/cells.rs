@@ -2,11 +2,10 @@
 
 use belay_objects::Quantity;
 
+use super::period;
+
 pub(super) const ON_DEMAND: &str = "on-demand";
 pub(super) const SPOT: &str = "spot";
-
-/// The hours in a month, as the price calculators of AWS, Azure and Google Cloud count them.
-pub(super) const MONTH: f64 = 730.0;
 
 /// Returns the letters and digits of a text, in lowercase.
 pub(super) fn normalize(text: &str) -> String {
@@ -23,13 +22,36 @@ pub(super) fn capacity_type(cell: &str) -> Option<&'static str> {
     }
 }
 
-/// Returns the hours of the period that a normalized unit or column name mentions.
-pub(super) fn period(text: &str) -> Option<f64> {
-    let periods =
-        [("hour", 1.0), ("month", MONTH), ("annual", 8760.0), ("year", 8760.0), ("week", 168.0), ("daily", 24.0)];
-    let abbreviations = [("hr", 1.0), ("hrs", 1.0), ("day", 24.0), ("mo", MONTH)];
-    let named = periods.into_iter().find(|(word, _)| text.contains(word));
-    named.or_else(|| abbreviations.into_iter().find(|(word, _)| text.ends_with(word))).map(|(_, hours)| hours)
+/// Returns whether a unit refers to a part of an instance, as `vCPU-hour` does.
+pub(super) fn is_per_resource(unit: &str) -> bool {
+    let unit = normalize(unit);
+    ["cpu", "core", "gpu"].iter().any(|word| unit.contains(word))
+}
+
+/// Returns whether a cell specifies a Linux distribution that has no license fee.
+pub(super) fn is_free_distribution(cell: &str) -> bool {
+    let names = [
+        "al2",
+        "amazonlinux",
+        "azurelinux",
+        "bottlerocket",
+        "centos",
+        "containeroptimized",
+        "cos",
+        "debian",
+        "flatcar",
+        "rocky",
+        "talos",
+        "ubuntu",
+    ];
+    let os = normalize(cell);
+    names.iter().any(|name| os.starts_with(name)) && !os.contains("pro") && !os.contains("sql")
+}
+
+/// Returns the name of an instance type. A spreadsheet can capitalize the lowercase names of AWS and Google Cloud.
+pub(super) fn type_name(cell: &str) -> String {
+    let lowercase = cell.to_lowercase();
+    if belay_objects::InstanceType::cpus_from_name(&lowercase).is_some() { lowercase } else { cell.to_owned() }
 }
 
 /// Returns whether a cell states that there is no price.
@@ -37,42 +59,79 @@ pub(super) fn is_blank(cell: &str) -> bool {
     matches!(&*normalize(cell), "" | "unavailable" | "na" | "none" | "null" | "nan" | "notavailable")
 }
 
-/// Parses a price such as `0.096`, `0,096 €` or `$70.08 monthly`, and returns the price per hour. `hours` is the period
-/// of a price that has no unit.
-pub(super) fn price(cell: &str, hours: f64) -> Option<f64> {
-    const CURRENCIES: [&str; 4] = ["usd", "us", "eur", "gbp"];
-    let start = cell.find(|symbol: char| symbol.is_ascii_digit() || symbol == '.' || symbol == ',')?;
-    let (before, rest) = cell.split_at(start);
-    let (number, after) = rest.split_at(rest.rfind(|symbol: char| symbol.is_ascii_digit())? + 1);
-    let without_currency = |text: &str| {
-        let text = normalize(text);
-        CURRENCIES.iter().find_map(|currency| text.strip_prefix(currency)).unwrap_or(&text).to_owned()
-    };
-    if before.contains(['-', '−', '(']) || after.starts_with(['-', '%']) || !without_currency(before).is_empty() {
-        return None;
-    }
-    let hours = match &*without_currency(after) {
-        "" => hours,
-        "h" => 1.0,
-        unit => period(unit)?,
-    };
-    Some(decimal(number, hours > 1.0)? / hours).filter(|price| price.is_finite())
+/// A price as it is written.
+pub(super) struct Price {
+    number: String,
+    /// The period that the price is for.
+    pub(super) hours: f64,
 }
 
-/// Parses a number with a decimal point or comma. In `1,234`, the comma separates thousands only if `is_large`.
-fn decimal(text: &str, is_large: bool) -> Option<f64> {
-    let text = text.replace([' ', '\u{a0}', '\u{202f}', '\'', '’'], "");
-    let has_decimal_comma = text.rsplit_once(',').is_some_and(|(whole, fraction)| {
-        let is_grouped = is_large && fraction.len() == 3 && !whole.starts_with('0') && !whole.contains('.');
-        !fraction.contains('.') && !is_grouped
-    });
-    if has_decimal_comma { text.replace('.', "").replace(',', ".") } else { text.replace(',', "") }.parse().ok()
+impl Price {
+    /// Parses a price such as `0.096`, `0,096 €` or `$70.08 monthly`. `hours` is the period of a price without a unit.
+    pub(super) fn parse(cell: &str, hours: f64) -> Option<Self> {
+        let start = cell.find(|symbol: char| symbol.is_ascii_digit() || symbol == '.' || symbol == ',')?;
+        let (before, rest) = cell.split_at(start);
+        let (number, after) = rest.split_at(rest.rfind(|symbol: char| symbol.is_ascii_digit())? + 1);
+        let is_currency = |text: &str| ["", "usd", "us", "eur", "gbp"].contains(&&*normalize(text));
+        let is_scaled =
+            period::words(after).first().is_some_and(|word| ["k", "ct", "cent", "cents"].contains(&&**word));
+        let is_other_amount = is_scaled || cell.contains(['%', '¢']) || is_per_resource(after);
+        if before.contains(['-', '−', '(']) || after.starts_with('-') || !is_currency(before) || is_other_amount {
+            return None;
+        }
+        let hours = if is_currency(after) { hours } else { period::unit_hours(after)? };
+        Some(Self { number: number.replace([' ', '\u{a0}', '\u{202f}', '\'', '’'], ""), hours })
+    }
+
+    /// Returns the separator of a number such as `1.180`, which can be a decimal mark or separate thousands. An hourly
+    /// price is too small for thousands.
+    pub(super) fn ambiguous_separator(&self) -> Option<char> {
+        ['.', ','].into_iter().find(|separator| {
+            self.hours > 1.0 && is_grouped(&self.number, *separator) && self.number.matches(*separator).count() == 1
+        })
+    }
+
+    /// Returns the decimal mark, if the number itself determines it.
+    pub(super) fn decimal_mark(&self) -> Option<char> {
+        let last = self.number.chars().rfind(|symbol| ".,".contains(*symbol))?;
+        let is_repeated = self.number.matches(last).count() > 1;
+        self.ambiguous_separator().is_none().then(|| if is_repeated { other_separator(last) } else { last })
+    }
+
+    /// Returns the price per hour. `default_mark` is the decimal mark of an ambiguous number.
+    pub(super) fn per_hour(&self, default_mark: char) -> Option<f64> {
+        let number = decimal(&self.number, self.decimal_mark().unwrap_or(default_mark))?;
+        Some(number / self.hours).filter(|price| price.is_finite())
+    }
+}
+
+/// Returns a comma for a point, and a point for a comma.
+pub(super) fn other_separator(separator: char) -> char {
+    if separator == '.' { ',' } else { '.' }
+}
+
+/// Returns whether a text is a whole number whose thousands are separated by `separator`. Indian numbers have inner
+/// groups of two digits.
+fn is_grouped(text: &str, separator: char) -> bool {
+    let is_group = |group: &str| (1..=3).contains(&group.len()) && group.bytes().all(|byte| byte.is_ascii_digit());
+    let has_thousands = text.rsplit_once(separator).is_some_and(|(_, last)| last.len() == 3);
+    has_thousands && !text.starts_with('0') && text.split(separator).all(is_group)
+}
+
+/// Parses a number with this decimal mark.
+fn decimal(text: &str, mark: char) -> Option<f64> {
+    let (separator, whole) = (other_separator(mark), text.split(mark).next()?);
+    if text.contains(separator) && !is_grouped(whole, separator) {
+        return None;
+    }
+    text.replace(separator, "").replace(mark, ".").parse().ok()
 }
 
 /// Splits a cell such as `16 GiB` into a positive number and its normalized unit.
 fn amount(cell: &str) -> Option<(f64, String)> {
     let end = cell.find(|symbol: char| !symbol.is_ascii_digit() && !".,".contains(symbol)).unwrap_or(cell.len());
-    Some((decimal(&cell[..end], true).filter(|number| *number > 0.0)?, normalize(&cell[end..])))
+    let number = decimal(&cell[..end], '.').or_else(|| decimal(&cell[..end], ','));
+    Some((number.filter(|number| *number > 0.0)?, normalize(&cell[end..])))
 }
 
 /// Parses a number of vCPUs such as `4`, `4 vCPUs` or `4000m`.

@@ -1,6 +1,7 @@
 //! Finds the columns of a price table by their names.
 
-use super::cells::{normalize, period};
+use super::cells::normalize;
+use super::period;
 
 /// The normalized names of each column, the most specific first.
 const NAME: [&str; 18] = [
@@ -36,6 +37,8 @@ const LOCATION: [&str; 9] = [
 ];
 const CAPACITY_TYPE: [&str; 7] =
     ["capacitytype", "lifecycle", "purchaseoption", "pricingmodel", "markettype", "market", "priority"];
+pub(super) const UNIT: [&str; 8] =
+    ["priceunit", "pricingunit", "costunit", "priceperiod", "unitofmeasure", "unit", "per", "period"];
 const OS: [&str; 3] = ["productdescription", "operatingsystem", "os"];
 const TIME: [&str; 4] = ["timestamp", "effectivestartdate", "effectivedate", "date"];
 const CPUS: [&str; 6] = ["vcpus", "vcpu", "cpus", "cpu", "cores", "cpucores"];
@@ -91,6 +94,8 @@ pub(super) struct Columns {
     /// The most specific first.
     pub(super) locations: Vec<usize>,
     pub(super) capacity_type: Option<usize>,
+    /// The period of each row's price.
+    pub(super) unit: Option<usize>,
     pub(super) os: Option<usize>,
     pub(super) time: Option<usize>,
     pub(super) cpus: Option<usize>,
@@ -101,27 +106,31 @@ pub(super) struct Columns {
 impl Columns {
     /// Returns the columns, or `None` if there is none for the instance type or none for a price.
     pub(super) fn from_header<'a>(header: impl IntoIterator<Item = &'a str>) -> Option<Self> {
-        let names: Vec<String> = header.into_iter().map(normalize).collect();
+        let header: Vec<&str> = header.into_iter().collect();
+        let names: Vec<String> = header.iter().copied().map(normalize).collect();
         let position = |wanted: &str| names.iter().position(|name| name == wanted);
         let find = |wanted: &[&str]| wanted.iter().find_map(|wanted| position(wanted));
+        let name = find(&NAME)?;
         let prices = |is_spot: bool| {
-            let ranked = names.iter().enumerate().filter_map(|(index, name)| Some((price_rank(name, is_spot)?, index)));
+            let ranked =
+                header.iter().enumerate().filter_map(|(index, name)| Some((price_rank(name, is_spot)?, index)));
             let mut ranked: Vec<_> = ranked.collect();
             ranked.sort_unstable();
             ranked
         };
-        let column = |(_, index): &(_, usize)| PriceColumn { index: *index, hours: period(&names[*index]) };
+        let column = |(_, index): &(_, usize)| PriceColumn { index: *index, hours: period::hours(header[*index]) };
         let (regular, spot) = (prices(false), prices(true));
         let is_memory = |name: &String| {
             MEMORY.iter().filter_map(|start| name.strip_prefix(start)).any(|unit| MEMORY_UNITS.contains(&unit))
         };
         let columns = Self {
-            name: find(&NAME)?,
+            name,
             price: regular.first().map(column),
             rival_price: regular.get(1).filter(|(rank, _)| *rank == regular[0].0).map(|(_, index)| *index),
             spot_price: spot.first().map(column),
             locations: LOCATION.iter().filter_map(|name| position(name)).collect(),
             capacity_type: find(&CAPACITY_TYPE),
+            unit: find(&UNIT),
             os: find(&OS),
             time: find(&TIME),
             cpus: find(&CPUS),
@@ -140,14 +149,20 @@ impl Columns {
 
 /// Returns whether a column's name denotes a price other than by a capacity type alone.
 pub(super) fn is_price(name: &str) -> bool {
-    let name = normalize(name);
-    name != "ondemand" && price_rank(&name, false).is_some()
+    normalize(name) != "ondemand" && price_rank(name, false).is_some()
 }
 
 /// Returns a key that is lowest for the best price column, or `None` if the column has no suitable price.
-fn price_rank(name: &str, is_spot: bool) -> Option<[bool; 5]> {
+fn price_rank(title: &str, is_spot: bool) -> Option<[bool; 5]> {
+    let name = normalize(title);
     let has = |words: &[&str]| words.iter().any(|word| name.contains(word));
-    let is_hourly = period(name).map(|hours| hours <= 1.0);
+    let is_usage = |word: String| ["hours", "hrs", "usage", "uptime", "runtime"].contains(&&*word);
+    let is_money = has(&["price", "cost", "usd", "eur", "rate"]) || title.contains(['$', '€', '£']);
+    let is_duration = !is_money && title.split('(').take(1).flat_map(period::words).any(is_usage);
+    if is_duration || UNIT.contains(&&*name) {
+        return None;
+    }
+    let is_hourly = period::hours(title).map(|hours| hours.total_cmp(&1.0).is_eq());
     let is_named = has(&["price", "cost", "ondemand", "usd", "spot", "preemptible"]) || name == "rate";
     if !(is_named || is_hourly.is_some()) || has(&OTHER_PRICES) || has(&["spot", "preemptible"]) != is_spot {
         return None;

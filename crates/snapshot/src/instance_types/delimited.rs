@@ -89,7 +89,7 @@ fn infer_columns(rows: &[Row]) -> Option<Columns> {
     let first = rows.first()?;
     let (mut numbers, mut texts, mut capacity_type) = (Vec::new(), Vec::new(), None);
     for (index, cell) in first.cells.iter().enumerate().filter(|(_, cell)| !cell.is_empty()) {
-        if cells::price(cell, 1.0).is_some() {
+        if cells::Price::parse(cell, 1.0).and_then(|price| price.per_hour('.')).is_some() {
             numbers.push(index);
         } else if cells::capacity_type(cell).is_some() {
             capacity_type = Some(index);

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::columns::{self, Columns};
 use super::table::{Row, Table};
-use super::{InstanceType, cells, invalid, kwok, line_of};
+use super::{InstanceType, cells, invalid, kwok, line_of, period};
 use crate::error::{Flaw, LineError, MISSING_KEY, Malformed};
 use crate::full_yaml;
 use crate::syntax::{Syntax, read};
@@ -16,8 +16,22 @@ const JSON_EXAMPLE: &str = r#"{"m5.large": 0.096, "m5.xlarge": 0.192}"#;
 const YAML_EXAMPLE: &str = "the line `m5.large: 0.096`";
 
 /// Keys of a map that only group its entries, and keys that describe the file.
-const GROUPING_KEYS: [&str; 6] = ["prices", "pricing", "instancetypes", "instances", "regions", "linux"];
-const DESCRIPTIVE_KEYS: [&str; 8] = ["currency", "date", "updated", "savedat", "source", "unit", "version", "comment"];
+const GROUPING_KEYS: [&str; 13] = [
+    "aws",
+    "ec2",
+    "azure",
+    "gcp",
+    "usd",
+    "costs",
+    "price",
+    "prices",
+    "pricing",
+    "instancetypes",
+    "instances",
+    "regions",
+    "linux",
+];
+const DESCRIPTIVE_KEYS: [&str; 7] = ["currency", "date", "updated", "savedat", "source", "version", "comment"];
 
 /// The cells of a row, by column name.
 type Record = BTreeMap<String, String>;
@@ -89,6 +103,11 @@ fn is_record(value: &Value) -> bool {
     Columns::from_header(keys.map(|(key, _)| &**key)).is_some()
 }
 
+/// Returns whether a key only specifies the period of the prices below it.
+fn is_period(key: &str) -> bool {
+    period::hours(key).is_some() && columns::is_price(key)
+}
+
 fn text_of(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
@@ -119,13 +138,21 @@ fn collect<'a>(value: &'a Value, path: &mut Vec<&'a str>, records: &mut Vec<Reco
     } else {
         // In a response such as Azure's, the scalars next to the list describe the page.
         let has_list = fields.values().any(Value::is_array);
-        for (key, child) in fields {
+        let is_unit = |key: &str| columns::UNIT.contains(&&*cells::normalize(key));
+        let unit = fields.iter().find(|(key, _)| is_unit(key)).map(|(_, unit)| text_of(unit));
+        for (key, child) in fields.iter().filter(|(key, _)| !is_unit(key)) {
+            let first = records.len();
             if !DESCRIPTIVE_KEYS.contains(&&*cells::normalize(key))
                 && (child.is_array() || child.is_object() || !has_list)
             {
                 path.push(key);
                 collect(child, path, records)?;
                 path.pop();
+            }
+            if let Some(unit) = is_period(key).then_some(key).or(unit.as_ref()) {
+                for record in records[first..].iter_mut().filter(|record| !record.keys().any(|key| is_unit(key))) {
+                    record.insert("unit".to_owned(), unit.clone());
+                }
             }
         }
     }
@@ -134,7 +161,7 @@ fn collect<'a>(value: &'a Value, path: &mut Vec<&'a str>, records: &mut Vec<Reco
 
 /// Reads the instance type, and optionally the location and capacity type, from the keys of nested maps in any order.
 fn from_path(path: &[&str]) -> Option<Record> {
-    let keys = path.iter().copied().filter(|key| !GROUPING_KEYS.contains(&&*cells::normalize(key)));
+    let keys = path.iter().copied().filter(|key| !GROUPING_KEYS.contains(&&*cells::normalize(key)) && !is_period(key));
     let (capacity_types, mut keys): (Vec<&str>, Vec<&str>) = keys.partition(|key| cells::capacity_type(key).is_some());
     keys.sort_by_key(|key| cells::type_likeness(key));
     let (name, location) = match keys[..] {

@@ -225,3 +225,99 @@ fn errors_give_line_cause_and_example() {
         assert!(error.contains(expected) && error.contains("a valid example is"), "{text}: {error}");
     }
 }
+
+#[test]
+fn periods_and_thousands_separators_are_read() {
+    let table = [
+        "type,Price per day (USD)\nm6i.2xlarge,9.696",
+        "type;cost_per_day_usd\nm6i.2xlarge;9,696",
+        "type,priceperday\nm6i.2xlarge,9.696",
+        "type,price,unit\nm6i.2xlarge,9.696,day",
+        "type,price,Price unit\nm6i.2xlarge,294.92,USD/month",
+        "type,price,unitOfMeasure\nm6i.2xlarge,40.4,100 Hours",
+        "type,price,unit\nm6i.2xlarge,0.404,Hrs",
+        "type,price,unit\nm6i.2xlarge,0.404,USD",
+        "type,price_per_second\nm6i.2xlarge,0.0001122",
+        "type,pricePerMinute\nm6i.2xlarge,0.006733",
+        "type,price\nm6i.2xlarge,$0.006733/min",
+        "type,price\nm6i.2xlarge,0.404 USD/h",
+        "type,Monthly cost (730 hours)\nm6i.2xlarge,294.92",
+        "type,Cost (730 hours)\nm6i.2xlarge,294.92",
+        "type,Hourly price (billed per second)\nm6i.2xlarge,0.404",
+        "type,Monthly average price per hour\nm6i.2xlarge,0.404",
+        "type,Price (30 day average)\nm6i.2xlarge,0.404",
+        "type,Price (billed per second)\nm6i.2xlarge,0.404",
+        "type,Price (90 day max)\nm6i.2xlarge,0.404",
+        "type,price today\nm6i.2xlarge,0.404",
+        "type,min price\nm6i.2xlarge,0.404",
+        "type,usage hours,price\nm6i.2xlarge,730,0.404",
+        "type,Hours,Monthly cost\nm6i.2xlarge,730,294.92",
+        "type,On-demand hours,Hours per month,price\nm6i.2xlarge,730,730,0.404",
+        "type;price_per_year\nm6i.2xlarge;3.539 €",
+        "type;price_per_year\nm6i.2xlarge;3,539",
+        "type;price_per_year\nm6i.2xlarge;3.539,04",
+        "type,price_per_month\nm6i.2xlarge,294.920",
+        "unit: day\nprices:\n  m6i.2xlarge: 9.696",
+        "unit: day\nprices:\n- {name: m6i.2xlarge, price: 9.696}",
+        "hourly:\n  m6i.2xlarge: 0.404\nmonthly:\n  m6i.2xlarge: 295",
+        "aws:\n  monthly:\n    m6i.2xlarge: 294.92",
+    ];
+    for content in table {
+        assert_eq!(offerings("prices", content), "m6i.2xlarge 0.404", "{content}");
+    }
+}
+
+#[test]
+fn unusual_prices_and_names_are_read() {
+    let table = [
+        ("type;monthly\na;73,00\nb;1.460", "a 0.100; b 2.000"),
+        ("type;monthly\na;73.00\nb;7.300", "a 0.100; b 0.010"),
+        ("type;monthly\nm6i.8xlarge;1.180 €\np5.48xlarge;40.150 €", "m6i.8xlarge 1.616; p5.48xlarge 55.000"),
+        ("type,monthly\nt3.nano,3.796", "t3.nano 0.005"),
+        ("type;monthly\nm5.large;¥10,512", "m5.large 14.400"),
+        ("type,price_per_hour\nm5.large,1500", "m5.large 1500.000"),
+        ("type,price\nt4g.nano,0.0003\ng6e.xlarge,1.861", "g6e.xlarge 1.861; t4g.nano 0.000"),
+        ("type,spot price\nm5.large,0.0001", "m5.large spot 0.000"),
+        ("type,price\nM6i.2xlarge,0.404\nDEV1-M,0.02", "DEV1-M 0.020; m6i.2xlarge 0.404"),
+        (
+            "type,os,price\na,Amazon Linux,1\nb,Ubuntu,2\nc,Ubuntu,4\nc,Linux,3\nd,Ubuntu Pro,5",
+            "a 1.000; b 2.000; c 3.000",
+        ),
+        ("type,region,price\na,US East (N. Virginia),1\nb,West US 2,2", "a us-east-1 1.000; b westus2 2.000"),
+    ];
+    for (content, expected) in table {
+        assert_eq!(offerings("prices", content), expected);
+    }
+}
+
+#[test]
+fn ambiguous_or_impossible_prices_are_rejected() {
+    let table = [
+        ("type;price_per_month\nbig;1.180", "remove thousands separators"),
+        ("type,price_per_hour,unit\nm5.large,2.3,day", "contradicts"),
+        ("type,price,unit\nm5.large,0.048,vCPU-hour", "whole instance"),
+        ("type,price\nm5.large,0.048 per vCPU hour", "has the price"),
+        ("type,price\nbig,1.2k/month", "has the price"),
+        ("type,price_per_month\nm5.large,70.08\nm6i.8xlarge,1.180", "line 3: instance type \"m6i.8xlarge\" costs"),
+        ("type,vcpu,price\nbig,64,0.0009", "too low for its size"),
+        ("type,os,price\nm5.large,RHEL,0.1", "operating system \"RHEL\""),
+    ];
+    for (text, expected) in table {
+        let error = from_text("prices", text).expect_err(text).to_string();
+        assert!(error.contains(expected), "{text}: {error}");
+    }
+}
+
+#[test]
+fn excel_csv_is_read_and_workbook_is_rejected() {
+    let dir = TempDir::new();
+    let load_bytes = |bytes: &[u8]| {
+        let path = dir.path().join("prices");
+        std::fs::write(&path, bytes).unwrap();
+        load(&path)
+    };
+    assert_eq!(load_bytes(b"type;price\r\nm5.large;0,096 \x80\r\n").unwrap()[0].offerings[0].price, Some(0.096));
+    for workbook in [b"PK\x03\x04\0\xff", b"\xd0\xcf\x11\xe0\0\0"] {
+        assert!(load_bytes(workbook).unwrap_err().to_string().contains("as CSV"));
+    }
+}
