@@ -173,7 +173,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
     if invoked_as == InvokedAs::Completer {
         return report_result(invoked_as, completions::for_kubectl(args).map(success));
     }
-    let cli = invoked_as.command().try_get_matches_from(args).and_then(|matches| Cli::from_arg_matches(&matches));
+    let cli = invoked_as.parse(&args).and_then(|matches| Cli::from_arg_matches(&matches));
     match cli {
         Ok(cli) => report_result(invoked_as, cli.run(invoked_as)),
         // clap also returns the output of --help and --version as an error.

@@ -142,7 +142,6 @@ async fn load_kubeconfig(file: Option<&Path>, context: Option<&str>) -> anyhow::
     })
 }
 
-/// Parses a timeout as kubectl does: a duration with a unit, or `0`.
 /// Quotes text for a POSIX shell, unless that is not needed. A control character would split the line of a command.
 fn shell_word(text: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:@".contains(letter);
@@ -152,6 +151,7 @@ fn shell_word(text: &str) -> String {
     format!("'{}'", text.replace(char::is_control, "?").replace('\'', r"'\''"))
 }
 
+/// Parses a timeout as kubectl does: a duration with a unit, or `0`.
 pub(super) fn timeout(text: &str) -> Result<Duration, String> {
     if text == "0" { Ok(Duration::ZERO) } else { parse_duration(text) }
 }

@@ -8,7 +8,7 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 
-use belay_objects::{FitQuery, Object};
+use belay_objects::{FitQuery, Kind, Object};
 use belay_simulate::fit::FitReport;
 use belay_snapshot::{Manifests, Source};
 use clap::{Args, ValueHint};
@@ -119,7 +119,13 @@ impl FitArgs {
         let has_manifests = !sources.is_empty() || checks_one_namespace && named.is_empty();
         let manifest_warnings = std::mem::take(&mut applied.warnings);
         let (query, objects) = applied.into_query();
-        objects.into_objects().for_each(|object| input.builder.add_new_object(object));
+        for object in objects.into_objects() {
+            if object.kind() == Kind::Node && !input.about.has_read(Kind::Node) {
+                let problem = "-f has Nodes and --from has none: pass the dump to --from and the manifests to -f";
+                return Err(UsageError(problem.into()).into());
+            }
+            input.builder.add_new_object(object);
+        }
 
         // Incomplete input can be the reason why a pod is not found.
         let about = input.about.clone();

@@ -1,9 +1,11 @@
 //! Detects whether the binary runs as `belay` or as a kubectl plugin.
 
-use std::ffi::OsStr;
+mod tips;
+
+use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
-use clap::{Command, CommandFactory as _};
+use clap::{ArgMatches, Command, CommandFactory as _};
 
 use super::Cli;
 
@@ -51,6 +53,12 @@ impl InvokedAs {
             Self::Program => "belay",
             Self::Plugin | Self::Completer => PLUGIN,
         }
+    }
+
+    /// Parses the arguments. `args[0]` is the binary's name.
+    pub(super) fn parse(self, args: &[OsString]) -> Result<ArgMatches, clap::Error> {
+        let subcommand = args.get(1).and_then(|arg| arg.to_str()).unwrap_or_default();
+        self.command().try_get_matches_from(args).map_err(|error| tips::with_tip(error, subcommand))
     }
 
     /// Returns the command line definition, with this name in the usage and examples.

@@ -77,6 +77,10 @@ impl SourceArgs {
             cluster.info.name = name;
             (cluster, Some(client))
         } else {
+            let flags = connect.kubectl_flags();
+            if !flags.is_empty() {
+                super::output::write_err(format!("--from is set, so the cluster of{flags} is not read"));
+            }
             let sources: Vec<Source> = self.from.iter().cloned().map(Source::from).collect();
             let line = ProgressLine::on_stderr("Reading the input");
             let mut cluster = match kinds {

@@ -110,3 +110,13 @@ metadata: {name: events}
     assert_eq!(reasons.collect::<Vec<_>>(), expected);
     assert_eq!(serde_json::json!(report)["pods"][0]["verdict"], "Unknown");
 }
+
+#[tokio::test]
+async fn swapped_dump_and_manifest_are_rejected() {
+    let dir = TempDir::new();
+    let dump = dir.write("cluster", CLUSTER);
+    let manifest = dir.write("pod", "apiVersion: v1\nkind: Pod\nmetadata: {name: x}\n");
+    let args = ["fit", "-n", "shop", "-f", dump.to_str().unwrap(), "--from", manifest.to_str().unwrap()];
+    let error = Program::parse_from(args).args.compute_report().await.err().unwrap();
+    assert!(error.to_string().contains("pass the dump to --from"), "{error}");
+}

@@ -32,3 +32,18 @@ fn help_uses_invoked_name_in_usage_and_examples() {
 fn command_line_definition_is_valid() {
     InvokedAs::Program.command().debug_assert();
 }
+
+#[test]
+fn kubectl_habits_get_the_intended_flag() {
+    let table = [
+        ("belay plan dump.yaml", "use '--from"),
+        ("belay plan -f dump.yaml", "use '--from"),
+        ("belay forecast --all -f dump.yaml", "use '--from"),
+        ("belay forecast -A", "use '--all'"),
+    ];
+    for (line, expected) in table {
+        let args: Vec<OsString> = line.split(' ').map(OsString::from).collect();
+        let error = InvokedAs::Program.parse(&args).unwrap_err().to_string();
+        assert!(error.contains(expected) && !error.contains("-- -"), "{error}");
+    }
+}

@@ -1,0 +1,24 @@
+//! Suggests the intended flag for arguments that users know from kubectl.
+
+use clap::Error;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+
+/// Replaces clap's suggestion for an unknown argument of `subcommand`, if the intended flag is known.
+pub(super) fn with_tip(mut error: Error, subcommand: &str) -> Error {
+    if error.kind() == ErrorKind::UnknownArgument
+        && let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg)
+        && let Some(tip) = tip(subcommand, argument)
+    {
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
+    error
+}
+
+fn tip(subcommand: &str, argument: &str) -> Option<&'static str> {
+    let is_file = matches!(argument, "-" | "-f" | "--file" | "--filename") || !argument.starts_with('-');
+    match (subcommand, argument) {
+        ("forecast", "-A" | "--all-namespaces") => Some("to drain all nodes, use '--all'"),
+        ("forecast" | "plan" | "snapshot" | "template", _) if is_file => Some("to read a dump, use '--from <PATH>'"),
+        _ => None,
+    }
+}
