@@ -92,7 +92,9 @@ fn budgets_of(query: BudgetQuery<'_>, pool: PoolId) -> Option<(PoolBudgets<'_>, 
     let is_listed = query.options.execute_node_pools.iter().any(|name| name == query.cluster.pool_name(pool));
     let is_execute_mode = query.reason == UNDERUTILIZED && is_listed && has_execute_budget(&query.cluster.pools[pool]);
     let mut budgets = PoolBudgets::new(query.cluster, pool)?;
-    budgets.retain(|budget| !(is_execute_mode && is_execute_budget(budget)));
+    // Only one such budget hands the pool to Belay. A second one is a change freeze.
+    let mut is_pending = is_execute_mode;
+    budgets.retain(|budget| !(is_execute_budget(budget) && std::mem::take(&mut is_pending)));
     Some((budgets, is_execute_mode))
 }
 

@@ -42,7 +42,7 @@ impl<'a> PoolBudgets<'a> {
     }
 
     /// Ignores the budgets for which `applies` returns false.
-    pub fn retain(&mut self, applies: impl Fn(&Budget) -> bool) {
+    pub fn retain(&mut self, mut applies: impl FnMut(&Budget) -> bool) {
         self.budgets.retain(|budget| applies(budget));
     }
 
