@@ -3,16 +3,14 @@
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
 use std::path::Path;
-use std::process::Command;
-use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
+use crate::cli::{self, Run};
 use crate::cluster::{Size, node_json, pod_json, set_json};
-use crate::memory::resident;
 use crate::process::TempDir;
 use crate::table::{Table, millis};
 
@@ -21,8 +19,6 @@ const TARGETS: [(usize, f64, Option<f64>); 2] = [(15_000, 1000.0, None), (150_00
 
 /// The arguments of each forecast, and its expected result.
 const QUERIES: [(&str, &str); 2] = [("--all", "Completes"), ("--outage node", "Recovers")];
-
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The fields that show whether a forecast covered the whole cluster.
 #[derive(Deserialize)]
@@ -33,13 +29,14 @@ struct Summary {
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     let directory = TempDir::new("forecast")?;
-    let (dump, output) = (directory.path().join("dump.json"), directory.path().join("forecast.json"));
+    let dump = directory.path().join("dump.json");
     for (pods, time_limit, memory_limit) in TARGETS {
         let size = Size { pods };
         write_dump(&dump, size)?;
         for (query, expected) in QUERIES {
-            let (elapsed, peak) = run(query, &dump, &output)?;
-            let Summary { result, nodes } = serde_json::from_slice(&std::fs::read(&output)?)?;
+            let Run { elapsed, peak, output, .. } =
+                cli::run(directory.path(), &format!("forecast -o json --from dump.json {query}"))?;
+            let Summary { result, nodes } = serde_json::from_str(&output)?;
             let nodes = nodes.len();
             ensure!(result == expected && nodes == size.nodes(), "forecast {query} is {result} for {nodes} nodes");
             let label = format!("forecast {query} of {nodes} nodes with {pods} pods, on one core");
@@ -51,30 +48,6 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
         }
     }
     Ok(())
-}
-
-/// Runs one forecast. Returns its duration and its peak resident memory in MiB.
-fn run(query: &str, dump: &Path, output: &Path) -> anyhow::Result<(Duration, f64)> {
-    let mut command = Command::new("taskset");
-    command.arg("--cpu-list").arg(first_allowed_core()?).arg(env!("CARGO_BIN_EXE_belay"));
-    command.args(["forecast", "-o", "json", "--from"]).arg(dump).args(query.split(' ')).stdout(File::create(output)?);
-    let started = Instant::now();
-    let mut child = command.spawn().context("cannot start taskset (Debian: util-linux)")?;
-    let mut peak = 0.0_f64;
-    loop {
-        if let Some(status) = child.try_wait()? {
-            ensure!(status.success(), "forecast {query} failed ({status})");
-            return Ok((started.elapsed(), peak));
-        }
-        peak = peak.max(resident(child.id(), "VmHWM:"));
-        std::thread::sleep(POLL_INTERVAL);
-    }
-}
-
-fn first_allowed_core() -> anyhow::Result<String> {
-    let status = std::fs::read_to_string("/proc/self/status")?;
-    let list = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"));
-    Ok(list.context("/proc/self/status lists no CPUs")?.trim().chars().take_while(char::is_ascii_digit).collect())
 }
 
 /// Writes the cluster as the JSON output of `kubectl get`. It has as many Deployments as nodes.

@@ -3,6 +3,7 @@
 
 mod api;
 mod baseline;
+mod cli;
 mod cluster;
 mod costs;
 mod forecast;
@@ -15,6 +16,7 @@ mod process;
 mod ready;
 mod reviews;
 mod served;
+mod shapes;
 mod table;
 mod waits;
 
@@ -42,7 +44,7 @@ fn main() -> ExitCode {
             _ => {}
         }
     }
-    let parts: [(&str, Measure); 8] = [
+    let parts: [(&str, Measure); 9] = [
         ("load", load::measure),
         ("waits", waits::measure),
         ("costs", costs::measure),
@@ -51,6 +53,7 @@ fn main() -> ExitCode {
         ("memory", memory::measure),
         ("planner", planner::measure),
         ("forecast", forecast::measure),
+        ("shapes", shapes::measure),
     ];
     // Cargo passes `--bench` to every benchmark.
     let selected: Vec<_> = args.iter().filter(|arg| *arg != "--bench").collect();

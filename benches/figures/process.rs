@@ -28,10 +28,8 @@ impl Process {
 
     /// Returns the CPU time that all threads have used so far.
     pub(crate) fn cpu_time(&self) -> anyhow::Result<Duration> {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.id()))?;
-        // proc_pid_stat(5): utime and stime are the 12th and 13th fields after the name, in hundredths of a second.
-        let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11).take(2);
-        Ok(Duration::from_millis(10 * fields.map(str::parse::<u64>).sum::<Result<u64, _>>()?))
+        // utime and stime.
+        cpu_time(self.id(), 11)
     }
 
     /// Reads two ports from the first two lines of the output.
@@ -101,4 +99,17 @@ pub(crate) fn free_address() -> anyhow::Result<SocketAddr> {
 pub(crate) fn path_from_env(variable: &str) -> anyhow::Result<PathBuf> {
     let path = std::env::var_os(variable).map(PathBuf::from);
     path.with_context(|| format!("{variable} is not set; run this benchmark with `cargo xtask bench`"))
+}
+
+/// Returns the CPU time of the child processes that have exited.
+pub(crate) fn cpu_time_of_children() -> anyhow::Result<Duration> {
+    // cutime and cstime.
+    cpu_time(std::process::id(), 13)
+}
+
+/// Adds two fields of proc_pid_stat(5), which are counted from the end of the name and in hundredths of a second.
+fn cpu_time(process: u32, first_field: usize) -> anyhow::Result<Duration> {
+    let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
+    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(first_field).take(2);
+    Ok(Duration::from_millis(10 * fields.map(str::parse::<u64>).sum::<Result<u64, _>>()?))
 }

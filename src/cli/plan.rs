@@ -105,14 +105,14 @@ async fn compute(args: &PlanArgs) -> anyhow::Result<(Report, Vec<NodePicture>)> 
     };
     let options = args.input.override_options(consolidation.simulation_options(options));
     let plan_options = args.search.options(&consolidation);
+    let started = Instant::now();
     let cluster = builder.clone().finish(now, options.clone());
     let pools = cluster.pool_names();
     if let Some(unknown) = plan_options.node_pools.iter().find(|name| !pools.contains(&name.as_str())) {
         anyhow::bail!("--node-pool: pool {unknown} not found; available pools: {pools:?}");
     }
-    let deadline = args.search.deadline(&consolidation);
+    let deadline = search_time_limit(args.search.deadline(&consolidation), started.elapsed());
     let command_limit = command_time_limit(args.output, deadline);
-    let started = Instant::now();
     let mut plan = plan(&cluster, &plan_options, &mut || started.elapsed() < command_limit);
     let spent = started.elapsed().min(command_limit);
     about.add_unread_reasons(&OPTIONAL_INPUTS, &mut plan.unread);
@@ -121,8 +121,7 @@ async fn compute(args: &PlanArgs) -> anyhow::Result<(Report, Vec<NodePicture>)> 
     // `savings` builds its own clusters, so free this one first.
     drop(cluster);
 
-    let (started, target_limit) = (Instant::now(), deadline.saturating_sub(spent));
-    let mut savings = savings(builder, now, &options, &plan_options, &mut || started.elapsed() < target_limit);
+    let mut savings = savings(builder, now, &options, &plan_options, &mut || started.elapsed() < deadline);
     savings.warnings.extend(about.input_warnings());
     savings.warnings.sort_by_key(|warning| warning.reason);
 
@@ -134,6 +133,13 @@ async fn compute(args: &PlanArgs) -> anyhow::Result<(Report, Vec<NodePicture>)> 
     let status = Status { savings, plan, execution, concurrent_executions, refused };
     let is_wide = args.output == PlanFormat::Wide;
     Ok((Report { api_version: "belay.dev/v1alpha1", kind: "ConsolidationPlan", status, is_wide }, picture))
+}
+
+/// Returns when the searches must stop, so that their steps can still be validated and described before the deadline.
+/// That work takes a multiple of the `model_time` in which one model of the cluster is built.
+fn search_time_limit(deadline: Duration, model_time: Duration) -> Duration {
+    const MODELS_AFTER_SEARCH: u32 = 5;
+    deadline.saturating_sub(model_time * MODELS_AFTER_SEARCH)
 }
 
 /// Returns the part of the deadline that the search for the next command can use. The target gets the rest. Formats

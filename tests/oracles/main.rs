@@ -6,6 +6,7 @@
 #![expect(clippy::expect_used, reason = "a helper fails its test by panicking")]
 
 mod ask;
+mod autoscaler;
 mod chance;
 mod consolidation;
 mod daemon_sets;

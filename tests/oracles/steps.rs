@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_oracles::planned;
 use belay_oracles::snapshots::{FEATURES, Recipe, Snapshot, name};
-use belay_plan_types::{NewNodeReport, PlanOptions, Step};
+use belay_plan_types::{NewNodeReport, PlanOptions, Savings, Step, WarningReason};
 use belay_planner::savings;
 use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};
@@ -137,6 +137,22 @@ fn replay(snapshot: &mut Snapshot, step: &Step, scheduler: &mut Scheduler) -> Re
     Ok(())
 }
 
+/// Returns the workloads that have ready pods on several nodes.
+fn redundant_workloads(snapshot: &Snapshot) -> BTreeSet<String> {
+    let mut nodes: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+    for pod in snapshot.of_kind("Pod") {
+        let (meta, mut conditions) = (&pod["metadata"], pod["status"]["conditions"].as_array().into_iter().flatten());
+        let [namespace, kind, owner] = ["/namespace", "/ownerReferences/0/kind", "/ownerReferences/0/name"]
+            .map(|field| meta.pointer(field).and_then(Value::as_str).unwrap_or_default());
+        if matches!(kind, "ReplicaSet" | "StatefulSet")
+            && conditions.any(|one| one["type"] == "Ready" && one["status"] == "True")
+        {
+            nodes.entry(format!("{namespace}/{owner}")).or_default().extend(pod["spec"]["nodeName"].as_str());
+        }
+    }
+    nodes.into_iter().filter(|(_, nodes)| nodes.len() > 1).map(|(workload, _)| workload).collect()
+}
+
 /// Counts the kinds of steps and moves that the clusters must cover.
 fn count_coverage(snapshot: &Snapshot, step: &Step, counts: &mut BTreeMap<&'static str, usize>) {
     let mut add = |kind: &'static str, count: usize| *counts.entry(kind).or_default() += count;
@@ -157,12 +173,19 @@ fn scheduler_accepts_every_step_of_the_target() {
     for number in 0..snapshots {
         let (recipe, mut snapshot) = generate(&mut chance);
         let (builder, now) = (planned::populated_builder(&snapshot), snapshot.now.parse().expect("a time"));
-        let target = savings(builder, now, &planned::options(&snapshot), &PlanOptions::default(), &mut || true).target;
+        let Savings { target, warnings, .. } =
+            savings(builder, now, &planned::options(&snapshot), &PlanOptions::default(), &mut || true);
+        let before = redundant_workloads(&snapshot);
         for (index, step) in target.steps.iter().enumerate() {
             count_coverage(&snapshot, step, &mut counts);
             let result = replay(&mut snapshot, step, &mut scheduler);
             assert_eq!(result, Ok(()), "step {index} of cluster {number}: {step:#?}\n{recipe:?}\n{snapshot}");
         }
+        let named = warnings.iter().filter(|warning| warning.reason == WarningReason::ReducedRedundancy);
+        let named: BTreeSet<String> = named.flat_map(|warning| warning.objects.clone()).collect();
+        let lost = &before - &redundant_workloads(&snapshot);
+        assert!(lost.is_subset(&named), "cluster {number} names {named:?} instead of {lost:?}\n{recipe:?}");
+        *counts.entry("workloads that end on one node").or_default() += lost.len();
     }
     println!("{counts:#?}");
     assert!(!counts.is_empty() && counts.values().all(|count| *count > 0), "the coverage has gaps: {counts:?}");

@@ -21,8 +21,8 @@ const PROFILE: &str = "--profile=dist";
 pub(crate) struct BenchArgs {
     /// Run only these benchmarks. `execute` takes about an hour, and runs only if you specify it.
     #[arg(value_parser = [
-        "load", "waits", "costs", "baseline", "ready", "memory", "planner", "forecast", "plan", "savings", "devices",
-        "advise", EXECUTE,
+        "load", "waits", "costs", "baseline", "ready", "memory", "planner", "forecast", "shapes", "plan", "savings",
+        "devices", "advise", EXECUTE,
     ])]
     parts: Vec<String>,
     /// Update the table in docs/benchmarks.md. Use an otherwise idle machine.

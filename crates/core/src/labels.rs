@@ -20,3 +20,10 @@ pub const REPLACEMENT: &str = "belay.dev/replacement";
 
 /// Pod label that changes how Cluster API drains the pod.
 pub const CLUSTER_API_DRAIN: &str = "cluster.x-k8s.io/drain";
+
+/// Label that a Deployment's ReplicaSets put on their pods.
+pub const TEMPLATE_HASH_LABEL: &str = "pod-template-hash";
+
+/// The equivalent label for a Rollout (argoproj/argo-rollouts `pkg/apis/rollouts/v1alpha1/types.go`,
+/// `DefaultRolloutUniqueLabelKey`).
+pub const ROLLOUT_HASH_LABEL: &str = "rollouts-pod-template-hash";

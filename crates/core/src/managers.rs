@@ -58,6 +58,19 @@ pub enum ManagerKind {
 }
 
 impl Manager {
+    /// Returns where to change the `object`, such as `budget`, as a sentence without a period.
+    pub fn advice(&self, object: &str) -> String {
+        let name = &self.name;
+        match self.kind {
+            ManagerKind::Platform => {
+                format!("The {object} belongs to the platform ({name}), which can revert a change. Use its settings")
+            }
+            ManagerKind::Operator | ManagerKind::Deployer => {
+                format!("{name} manages the {object}, so make any change there")
+            }
+        }
+    }
+
     /// Returns the manager of an object. `value_of` returns a label or annotation. `owner` is a kind and a name.
     pub fn find<'a>(
         namespace: &str,
@@ -69,6 +82,12 @@ impl Manager {
             .or_else(|| with(ManagerKind::Operator, owner.map(|(kind, name)| format!("{kind} {name}"))))
             .or_else(|| with(ManagerKind::Deployer, deployer(&value_of)))
     }
+}
+
+/// Returns whether the namespace belongs to Kubernetes, to its distribution or to its provider.
+pub fn is_system_namespace(namespace: &str) -> bool {
+    matches!(namespace, "kube-system" | "kube-flannel" | "calico-system" | "tigera-operator")
+        || platform(namespace, |_| None).is_some()
 }
 
 fn platform<'a>(namespace: &str, value_of: impl Fn(&str) -> Option<&'a str>) -> Option<&'static str> {

@@ -15,12 +15,7 @@ use serde_json::Value;
 
 use crate::view::hold::{HoldView, Phase};
 
-/// Label that a Deployment's ReplicaSets put on their pods.
-pub const TEMPLATE_HASH_LABEL: &str = "pod-template-hash";
-
-/// The equivalent label for a Rollout (argoproj/argo-rollouts `pkg/apis/rollouts/v1alpha1/types.go`,
-/// `DefaultRolloutUniqueLabelKey`).
-pub const ROLLOUT_HASH_LABEL: &str = "rollouts-pod-template-hash";
+pub use belay_core::labels::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 
 /// Maximum number of nodes that a new pod avoids. Cordoned and tainted nodes accept few new pods anyway, and during an
 /// upgrade of a large cluster the full list would be most of the pod's size.

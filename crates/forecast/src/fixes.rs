@@ -11,7 +11,7 @@ mod tests;
 
 pub(crate) use availability::{downtime, no_node};
 use belay_core::eviction::Marker;
-use belay_core::managers::{Manager, ManagerKind};
+use belay_core::managers::Manager;
 use belay_plan_types::Reason;
 use belay_simulate::drain::{RejectedBy, Rejection};
 pub(crate) use budgets::{USED_BY_PENDING, allows_none, multiple_budgets, used_by_unhealthy};
@@ -77,16 +77,7 @@ fn safe(name: &str) -> &str {
 
 /// Says where to make the change of a fix. `object` is `workload` or `budget`.
 pub(crate) fn through_manager(manager: &Manager, object: &str, fix: String) -> String {
-    let name = &manager.name;
-    let note = match manager.kind {
-        ManagerKind::Platform => {
-            format!("The {object} belongs to the platform ({name}), which can revert a change. Use its settings.")
-        }
-        ManagerKind::Operator | ManagerKind::Deployer => {
-            format!("{name} manages the {object}, so make any change there.")
-        }
-    };
-    [comment(&note), fix].join("\n")
+    [comment(&format!("{}.", manager.advice(object))), fix].join("\n")
 }
 
 pub(crate) fn protected(marker: Marker) -> String {

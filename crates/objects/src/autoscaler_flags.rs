@@ -22,6 +22,9 @@ pub const SPOT_TO_SPOT: &str = "SpotToSpotConsolidation";
 /// Replaces a value that does not have the expected form, such as `$(THRESHOLD)`.
 pub const UNREADABLE: &str = "?";
 
+/// Source: Cluster Autoscaler, `expander/expander.go`.
+const EXPANDERS: [&str; 7] = ["grpc", "least-nodes", "least-waste", "most-pods", "price", "priority", "random"];
+
 /// The form of a flag's value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Form {
@@ -30,13 +33,17 @@ enum Form {
     Duration,
     /// `MIN:MAX:NAME`.
     Group,
+    /// A comma-separated list of [`EXPANDERS`].
+    Expanders,
     FeatureGates,
     PreferencePolicy,
 }
 
 /// Source: kubernetes/autoscaler, `cluster-autoscaler/config/flags/flags.go`.
-const CLUSTER_AUTOSCALER_FLAGS: [(&str, Form); 14] = [
+const CLUSTER_AUTOSCALER_FLAGS: [(&str, Form); 16] = [
     ("blocking-system-pod-distruption-timeout", Form::Duration),
+    ("enable-dynamic-resource-allocation", Form::Bool),
+    ("expander", Form::Expanders),
     ("expendable-pods-priority-cutoff", Form::Number),
     ("ignore-daemonsets-utilization", Form::Bool),
     ("ignore-mirror-pods-utilization", Form::Bool),
@@ -114,6 +121,7 @@ impl Form {
             Self::Bool => return parse_bool(value).map(|is_on| is_on.to_string()),
             Self::Number => value.parse::<f64>().is_ok_and(f64::is_finite),
             Self::Duration => belay_core::duration::parse(value).is_some(),
+            Self::Expanders => value.split(',').all(|name| EXPANDERS.contains(&name)),
             Self::PreferencePolicy => matches!(value, "Respect" | "Ignore"),
             Self::Group => {
                 let (min, rest) = value.split_once(':')?;

@@ -1,5 +1,7 @@
 //! Reads Cluster Autoscaler's node groups from its status ConfigMap and its flags, and finds the group of a node.
 
+mod status;
+
 use belay_core::labels::ZONE;
 use belay_core::node_group;
 
@@ -15,6 +17,13 @@ pub struct AutoscalerGroup {
     pub max_size: Option<usize>,
     /// The current size, if known.
     pub target_size: Option<usize>,
+    /// Set while the autoscaler does not grow the group, because a scale-up failed. The cloud provider's error can be
+    /// empty.
+    pub backoff: Option<String>,
+    /// Too many of the group's nodes are not ready, so the autoscaler does not grow it.
+    pub is_unhealthy: bool,
+    /// The number of instances that were launched but did not join the cluster in time.
+    pub long_unregistered: usize,
 }
 
 impl AutoscalerGroup {
@@ -26,7 +35,7 @@ impl AutoscalerGroup {
             name: name.to_owned(),
             min_size: min.parse().ok()?,
             max_size: Some(max.parse().ok()?),
-            target_size: None,
+            ..Self::default()
         })
     }
 
@@ -35,52 +44,9 @@ impl AutoscalerGroup {
         format!("--nodes={}:{}:{}", self.min_size, self.max_size.unwrap_or(self.min_size), self.name)
     }
 
-    /// Parses the `status` key of the status ConfigMap. It is YAML from version 1.30 (`clusterstate/api/types.go`), and
-    /// before that text with a line `Name: a` and a line `Health: … cloudProviderTarget=1 (minSize=1, maxSize=3))`.
-    ///
-    /// Both forms are read as a sequence of keys and values. A key that repeats starts the next group.
-    pub fn from_status(status: &str) -> Vec<Self> {
-        let is_separator = |letter: char| letter.is_whitespace() || "(){},=\"'".contains(letter);
-        let lines = status.lines().skip_while(|line| !line.contains("odeGroups"));
-        let mut words = lines.flat_map(|line| line.split(is_separator)).filter(|word| !matches!(*word, "" | ":"));
-        let mut entries: Vec<[Option<&str>; 4]> = Vec::new();
-        // Free text in an error message can contain the same words.
-        let mut is_in_message = false;
-        while let Some(word) = words.next() {
-            let key = word.trim_end_matches(':');
-            is_in_message = key == "errorMessage" || (is_in_message && !matches!(word, "-" | "lastProbeTime:"));
-            let index = match key {
-                _ if is_in_message => continue,
-                "name" | "Name" => 0,
-                "minSize" => 1,
-                "maxSize" => 2,
-                "cloudProviderTarget" => 3,
-                _ => continue,
-            };
-            let value = words.next();
-            match entries.last_mut() {
-                Some(entry) if entry[index].is_none() => entry[index] = value,
-                // The text form repeats the target in the line `ScaleUp`.
-                Some(_) if index == 3 && word == key => {}
-                _ => entries.push(std::array::from_fn(|other| value.filter(|_| other == index))),
-            }
-        }
-        let number = |text: Option<&str>| text?.parse::<usize>().ok();
-        let groups = entries.into_iter().filter_map(|[name, min, max, target]| {
-            let (min_size, max_size) = (number(min)?, number(max));
-            Some(Self { name: name?.to_owned(), min_size, max_size, target_size: number(target) })
-        });
-        groups.collect()
-    }
-
-    /// Formats groups as [`Self::from_status`] reads them.
-    pub fn to_status(groups: &[Self]) -> String {
-        let entries = groups.iter().map(|Self { name, min_size, max_size, target_size }| {
-            let target = target_size.map(|size| format!("    cloudProviderTarget: {size}\n")).unwrap_or_default();
-            let max = max_size.map(|size| format!("    maxSize: {size}\n")).unwrap_or_default();
-            format!("- name: {name}\n  health:\n{target}    minSize: {min_size}\n{max}")
-        });
-        std::iter::once("nodeGroups:\n".to_owned()).chain(entries).collect()
+    /// Returns whether the autoscaler skips the group in a scale-up (`clusterstate.go`, `NodeGroupScaleUpSafety`).
+    pub fn is_skipped(&self) -> bool {
+        self.backoff.is_some() || self.is_unhealthy
     }
 
     /// Returns the index of a node's group. `pool` is the name of the node's group according to its labels.

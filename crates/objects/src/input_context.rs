@@ -12,6 +12,8 @@ pub struct InputContext {
     pub karpenter_metrics: KarpenterMetrics,
     /// The `status` key of Cluster Autoscaler's status ConfigMap.
     pub autoscaler_status: Option<String>,
+    /// What the priority expander gives the groups in that status, by name. `None` if that is unknown.
+    pub group_priorities: Option<std::collections::BTreeMap<String, i64>>,
 }
 
 /// How the objects were obtained, as far as that shows whether some are missing.

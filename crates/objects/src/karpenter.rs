@@ -161,6 +161,13 @@ pub struct CapacityBuffer {
     pub metadata: Meta,
 }
 
+impl NodePool {
+    /// Returns whether AWS runs the Karpenter that manages this pool.
+    pub fn is_eks_auto_mode(&self) -> bool {
+        self.spec.template.spec.node_class_ref.group == "eks.amazonaws.com"
+    }
+}
+
 impl Requirement {
     /// Creates an `In` requirement. Without values, it requires that the label is absent.
     pub fn one_of(key: &str, values: impl IntoIterator<Item = impl Into<String>>) -> Self {

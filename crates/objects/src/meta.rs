@@ -6,7 +6,7 @@ use std::fmt;
 use belay_core::annotations::{DELETION_COST, MIRROR, SAFE_TO_EVICT, SCALE_DOWN_DISABLED};
 use belay_core::drainability::{DAEMON_SET_POD, SAFE_LOCAL_VOLUMES};
 use belay_core::eviction::{Controller, OwnerRef};
-use belay_core::labels::{LEGACY_ZONE, ZONE};
+use belay_core::labels::{LEGACY_ZONE, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL, ZONE};
 use belay_core::managers::{self, Manager};
 use belay_core::{node_group, node_pool};
 use jiff::Timestamp;
@@ -70,6 +70,14 @@ impl Meta {
         let controller = self.owner_references.iter().find(|owner| owner.controller).or(self.owner_references.first());
         let controller = controller.map(|owner| (owner.kind.as_str(), owner.name.as_str()));
         Manager::find(&self.namespace, |key| self.annotation(key).or_else(|| self.label(key)), controller)
+    }
+
+    /// Returns the kind and name of a pod's workload. The ReplicaSets of one Deployment or Rollout are one workload.
+    pub fn workload(&self) -> Option<(&str, &str)> {
+        let owner = self.owner_references.iter().find(|owner| owner.controller)?;
+        let parents = [("Deployment", TEMPLATE_HASH_LABEL), ("Rollout", ROLLOUT_HASH_LABEL)];
+        let parent = |(kind, label)| Some((kind, owner.name.strip_suffix(self.label(label)?)?.strip_suffix('-')?));
+        parents.into_iter().find_map(parent).or(Some((&owner.kind, &owner.name)))
     }
 
     /// Returns the kind of controller that creates a pod.

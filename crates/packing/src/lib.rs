@@ -6,6 +6,7 @@
 
 mod amounts;
 mod bound;
+mod postpone;
 mod problem;
 mod random;
 mod repack;

@@ -257,29 +257,43 @@ impl<'a> State<'a> {
 
     /// Returns whether the steps, quotas and groups that changed since a checkpoint are valid.
     pub(crate) fn is_valid_since(&mut self, checkpoint: usize) -> bool {
-        let saves =
-            |step: Option<usize>| step.is_none_or(|step| self.steps[step].nodes == 0 || self.max_price(step) > -1e-9);
-        let mut groups: Vec<usize> = Vec::new();
+        let saves = |step: Option<usize>| step.is_none_or(|step| self.saves(step));
         let all_steps_save = self.log[checkpoint..].iter().all(|undo| match *undo {
-            Undo::Destination(pod, _) => {
-                let class = &self.problem.classes[self.pods[pod].class];
-                groups.extend(class.counted_in.iter().chain(&class.obeys));
-                true
-            }
-            Undo::Removal(bin, step) => {
-                groups
-                    .extend(self.problem.nodes[bin].pods.iter().flat_map(|one| &self.problem.classes[*one].counted_in));
-                saves(step) && saves(self.bins[bin].step)
-            }
+            Undo::Destination(..) => true,
+            Undo::Removal(bin, step) => saves(step) && saves(self.bins[bin].step),
             Undo::Launch(bin, _) => saves(self.bins[bin].step),
         });
-        groups.sort_unstable();
-        groups.dedup();
         // A pool that already exceeds its limit can still lose nodes.
         let is_within = |(left, initial): (&i64, &i64)| *left >= 0.min(*initial);
         all_steps_save
             && self.quotas.iter().zip(&self.problem.quotas).all(is_within)
-            && groups.into_iter().all(|group| self.zones[group].is_valid(&mut self.scratch))
+            && self.rules_hold_since(checkpoint)
+    }
+
+    /// Returns whether a step is unused or lowers the cost.
+    pub(crate) fn saves(&self, step: usize) -> bool {
+        self.steps[step].nodes == 0 || self.max_price(step) > -1e-9
+    }
+
+    /// Returns whether the groups with a topology that changed since a checkpoint are valid in every step.
+    pub(crate) fn rules_hold_since(&mut self, checkpoint: usize) -> bool {
+        let (problem, mut groups) = (self.problem, Vec::<usize>::new());
+        for undo in &self.log[checkpoint..] {
+            match *undo {
+                Undo::Destination(pod, _) => {
+                    let class = &problem.classes[self.pods[pod].class];
+                    groups.extend(class.counted_in.iter().chain(&class.obeys));
+                }
+                Undo::Removal(bin, _) => {
+                    groups.extend(problem.nodes[bin].pods.iter().flat_map(|one| &problem.classes[*one].counted_in))
+                }
+                Undo::Launch(..) => {}
+            }
+        }
+        groups.retain(|group| problem.groups[*group].topology.is_some());
+        groups.sort_unstable();
+        groups.dedup();
+        groups.into_iter().all(|group| self.zones[group].is_valid(&mut self.scratch))
     }
 
     fn apply_destination(&mut self, pod: usize, destination: Option<usize>) {

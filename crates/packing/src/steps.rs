@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::postpone::postpone_launches;
 use crate::problem::{Destination, Move, Step};
 use crate::state::{Launch, State};
 
@@ -15,6 +16,7 @@ pub(crate) fn finish(mut state: State<'_>) -> Vec<Step> {
     for (step, bins) in bins_by_step {
         last = (last..step).take(2).find(|earlier| try_reschedule(&mut state, &bins, *earlier)).unwrap_or(step);
     }
+    postpone_launches(&mut state);
     list(&state)
 }
 

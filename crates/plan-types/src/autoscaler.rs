@@ -19,3 +19,11 @@ pub struct AutoscalerVerdict {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fix: Option<String>,
 }
+
+impl AutoscalerVerdict {
+    /// Creates the verdict for a node that was not simulated before the deadline.
+    pub fn timed_out(name: &'static str) -> Self {
+        let (reason, message) = (Some(crate::reason::Reason::NotSearched.as_str()), "the search timed out".to_owned());
+        Self { name, removes: false, reason, message, fix: None }
+    }
+}

@@ -19,6 +19,11 @@ macro_rules! reasons {
                 self >= Self::NonLocalDevice
             }
 
+            /// Returns whether the reason is a failure of another component, which keeps a pod Pending even if it fits.
+            pub fn is_stall(self) -> bool {
+                matches!(self, Self::ScaleUpFailed | Self::AutoscalerNotReady | Self::VolumeNotProvisioned)
+            }
+
             /// Returns the reason's published name.
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$name => stringify!($name),)* }
@@ -102,6 +107,8 @@ reasons! {
     DisruptionBudget,
     /// The node group is at its minimum size, or the node is the last one of an AKS system pool or of the cluster.
     MinSize,
+    /// The node exists for a DaemonSet pod, a static pod or the data on its disks, as an ingress or storage node does.
+    Dedicated,
     /// The node was not evaluated, because the search timed out, `--node-pool` omits its pool, or the input is unusable.
     NotSearched,
     /// The pod's requests or limits are invalid, such as a negative request or a request above its limit.
@@ -120,6 +127,14 @@ reasons! {
     ResourceQuota,
     /// Belay may have misread the pod's manifest, for example because of an unknown field. The verdict is `Unknown`.
     UncertainManifest,
+    /// The pool fails to add nodes. Cluster Autoscaler reports a backoff, an unhealthy group or instances that did not
+    /// join, or a NodeClaim did not launch or register.
+    ScaleUpFailed,
+    /// The pod needs a new node, but no pod of Cluster Autoscaler or Karpenter is ready.
+    AutoscalerNotReady,
+    /// A PersistentVolumeClaim of the pod needs a CSI driver that is not installed, or has waited for its volume for
+    /// more than 5 minutes.
+    VolumeNotProvisioned,
     /// A ResourceClaim needs a device that is not local to a node, such as a network fabric device. Check again once
     /// the node exists, or share a ResourceClaim that is already allocated.
     NonLocalDevice,

@@ -24,6 +24,9 @@ pub struct Savings {
     pub nodes: Vec<NodeVerdict>,
     /// Currency and origin of the prices.
     pub prices: Prices,
+    /// The input has only system pods. The text and the page then omit the savings.
+    #[serde(skip)]
+    pub lacks_applications: bool,
 }
 
 /// Cheapest cluster that the search found, and the steps that lead to it.
@@ -143,6 +146,9 @@ pub struct NodeVerdict {
     /// What the cluster's own autoscaler will do with the node. Omitted if no autoscaler manages it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub autoscaler: Option<AutoscalerVerdict>,
+    /// The pods that could move request less than half of the node's CPU and memory.
+    #[serde(skip)]
+    pub is_underused: bool,
 }
 
 /// Whether a step removes a node.

@@ -3,9 +3,6 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-/// The maximum number of objects that one warning lists. Its message has the total.
-const MAX_OBJECTS: usize = 20;
-
 /// Something that makes the result less certain.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 pub struct Warning {
@@ -13,11 +10,15 @@ pub struct Warning {
     pub reason: WarningReason,
     /// Human-readable explanation.
     pub message: String,
-    /// Up to 20 of the affected nodes, pods, pools, instance types or files.
+    /// Up to 20 of the affected nodes, pods, pools, instance types or files. `belay plan` lists all workloads
+    /// that lose redundancy.
     pub objects: Vec<String>,
 }
 
 impl Warning {
+    /// The maximum number of objects that one warning lists. Its message has the total.
+    pub const MAX_OBJECTS: usize = 20;
+
     /// Creates a warning. `message` consists of complete sentences.
     pub fn new(reason: WarningReason, message: impl Into<String>) -> Self {
         Self { reason, message: message.into(), objects: Vec::new() }
@@ -26,7 +27,7 @@ impl Warning {
     /// Lists the first of the affected objects.
     #[must_use]
     pub fn with_objects(self, objects: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        Self { objects: objects.into_iter().take(MAX_OBJECTS).map(Into::into).collect(), ..self }
+        Self { objects: objects.into_iter().take(Self::MAX_OBJECTS).map(Into::into).collect(), ..self }
     }
 }
 
@@ -53,8 +54,11 @@ pub enum WarningReason {
     UnmanagedPods,
     /// A node is NotReady, stuck deleting, or has not initialized. For `fit`, a starting node is treated as started.
     NodeNotReady,
-    /// The plan removes all nodes of a node group or a storage node, or leaves the cluster with a single worker node.
+    /// The plan removes a storage node, or all nodes of a node group, a taint or a DaemonSet. Or it leaves a single node
+    /// for workloads, or a single zone for a workload that runs in several.
     LostRedundancy,
+    /// Workloads have ready pods on several nodes now, and on only one node after the plan.
+    ReducedRedundancy,
     /// The group label or a zone budget matches no node.
     UnusedSetting,
     /// Steps of the plan must wait for `consolidateAfter`, a scheduled disruption budget or another temporary condition.

@@ -1,6 +1,7 @@
 //! Predicts what Cluster Autoscaler will do with each node.
 
 mod assumptions;
+mod flags;
 mod pods;
 mod scale_down;
 #[cfg(test)]
@@ -14,9 +15,13 @@ use belay_simulate::ids::NodeId;
 use belay_simulate::model::Cluster;
 
 /// Returns Cluster Autoscaler's verdict for each node of an autoscaled node group. `removed` has the sorted nodes that
-/// the target removes.
-pub(super) fn verdicts(cluster: &Cluster, removed: &[NodeId]) -> BTreeMap<NodeId, AutoscalerVerdict> {
-    scale_down::verdicts(cluster, removed)
+/// the target removes. Calls `has_time` before each simulation.
+pub(super) fn verdicts(
+    cluster: &Cluster,
+    removed: &[NodeId],
+    has_time: &mut dyn FnMut() -> bool,
+) -> BTreeMap<NodeId, AutoscalerVerdict> {
+    scale_down::verdicts(cluster, removed, has_time)
 }
 
 /// Warns about the autoscaler settings that were assumed. `removed` has the nodes that the target removes.

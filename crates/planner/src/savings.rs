@@ -9,6 +9,7 @@ mod fixes;
 mod karpenter;
 mod launch;
 mod optimize;
+mod redundancy;
 mod round;
 mod run;
 #[cfg(test)]
@@ -17,12 +18,13 @@ mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use belay_core::managers::is_system_namespace;
 use belay_objects::Options;
 use belay_plan_types::{Change, HourlyPrice, NodeVerdict, PlanOptions, PlanVerdict, Reason, Savings, Step, Target};
-use belay_simulate::builder::Builder;
+use belay_simulate::builder::{Builder, Projection};
 use belay_simulate::ids::NodeId;
 use belay_simulate::model::groups::MinSize;
-use belay_simulate::model::{Cluster, Node, PoolKind};
+use belay_simulate::model::{Cluster, Node, Pod, PoolKind, Resource};
 use jiff::Timestamp;
 
 use super::{autoscaler, prices};
@@ -32,6 +34,9 @@ use bound::LowerBound;
 use run::{Outcome, Start};
 
 pub(super) use optimize::first_step;
+
+/// After the deadline, this many nodes still get the verdict of their autoscaler. Each takes one simulation.
+const LATE_VERDICTS: usize = 100;
 
 /// Computes the target. Calls `has_time` before each simulation, and stops searching when it returns false.
 pub fn savings(
@@ -43,31 +48,30 @@ pub fn savings(
 ) -> Savings {
     builder.estimate_missing_prices();
     let plan_options = &PlanOptions { avoids_empty_nodes: false, begin_with: None, ..plan_options.clone() };
-    let current = builder.clone().finish(now, options.clone());
+    let (projection, current) = Projection::new(builder, now, options.clone());
     let unusable = belay_simulate::assessment::unusable_input(&current);
-    let (mut is_finished, mut is_before_deadline) = (true, true);
+    let mut is_before_deadline = true;
     let mut has_time = || {
         is_before_deadline = is_before_deadline && has_time();
         is_before_deadline
     };
     let mut after_karpenter = None;
-    let mut blockers = Vec::new();
+    let (mut blockers, mut losses) = (Vec::new(), Vec::new());
     let (steps, kept, bound) = match unusable {
         Some(why) => (Vec::new(), remaining::by_name(&current, remaining::not_searched(&current, why)), None),
         None => {
-            let start = Start { builder: &builder, current: &current, now, options };
-            let Outcome { steps, cluster } = start.search(plan_options, &mut has_time);
-            is_finished = has_time();
-            let kept = remaining::explain(&cluster, plan_options, !steps.is_empty(), is_finished);
+            let start = Start { projection, current: &current, replicas: redundancy::Replicas::of(&current) };
+            let (Outcome { steps, cluster, .. }, bound) = start.search(plan_options, &mut has_time);
+            losses = redundancy::warnings(&current, &cluster);
+            let kept = remaining::explain(&cluster, plan_options, !steps.is_empty(), &mut has_time);
             blockers = fixes::blocker_reports(&cluster, plan_options, &kept, &mut has_time);
             let kept = remaining::by_name(&cluster, kept);
             drop(cluster);
             let own = karpenter::own_options(plan_options);
-            after_karpenter = (start.karpenter_alone(&own, &mut has_time))
-                .map(|end| remaining::by_name(&end.cluster, remaining::explain(&end.cluster, &own, false, true)));
-            let mut cluster = builder.finish(now, options.clone());
-            prepare(&mut cluster);
-            (steps, kept, Some(bound::lower_bound(&cluster, plan_options)))
+            after_karpenter = (start.karpenter_alone(&own, &mut has_time)).map(|end| {
+                remaining::by_name(&end.cluster, remaining::explain(&end.cluster, &own, false, &mut || true))
+            });
+            (steps, kept, Some(bound))
         }
     };
     let removed_names: BTreeSet<&str> = steps.iter().flat_map(|step| &step.nodes).map(String::as_str).collect();
@@ -76,7 +80,9 @@ pub fn savings(
     let waits = waits::find(&current, plan_options, &removed);
     let mut autoscalers = BTreeMap::new();
     if unusable.is_none() {
-        autoscalers.extend(autoscaler::verdicts(&current, &removed));
+        let mut late = 0..LATE_VERDICTS;
+        let mut may_simulate = || has_time() || late.next().is_some();
+        autoscalers.extend(autoscaler::verdicts(&current, &removed, &mut may_simulate));
         autoscalers.extend(karpenter::verdicts(
             &current,
             plan_options,
@@ -84,12 +90,14 @@ pub fn savings(
             &kept,
             after_karpenter.as_ref(),
             &waits,
+            &mut may_simulate,
         ));
     }
     let new_nodes = || steps.iter().flat_map(|step| &step.new_nodes);
     let launched: Vec<&str> = new_nodes().filter_map(|new| new.instance_types.first()).map(String::as_str).collect();
     let target = totals(&current, &steps, bound);
-    let mut warnings = warnings::all(&current, plan_options, &steps, &target.nodes, is_finished);
+    let mut warnings = warnings::all(&current, plan_options, &steps, has_time());
+    warnings.append(&mut losses);
     warnings.extend(waits::warnings(&current, &waits));
     warnings.extend(autoscaler::warnings(&current, &removed));
     warnings.extend(prices::warnings(&current, &launched));
@@ -115,13 +123,26 @@ pub fn savings(
             reason,
             message,
             autoscaler: autoscalers.remove(&id),
+            is_underused: is_underused(&current, id),
         }
     };
     let mut nodes: Vec<NodeVerdict> =
         current.nodes.iter_enumerated().filter(|(_, node)| node.has_node_object).map(verdict).collect();
     nodes.sort_by(|one, other| one.name.cmp(&other.name));
     let prices = prices::prices(&current);
-    Savings { target: Target { steps, ..target }, warnings, blockers, nodes, prices }
+    let is_application =
+        |pod: &Pod| !pod.eviction.controller.belongs_to_node() && !is_system_namespace(current.text(pod.namespace));
+    let lacks_applications = unusable.is_none() && !current.pods.iter().any(is_application);
+    Savings { target: Target { steps, ..target }, warnings, blockers, nodes, prices, lacks_applications }
+}
+
+fn is_underused(cluster: &Cluster, node: NodeId) -> bool {
+    let pods = || cluster.nodes[node].pods.iter().map(|pod| &cluster.pods[*pod]).filter(|pod| pod.is_movable);
+    Resource::CPU_AND_MEMORY.into_iter().all(|wanted| {
+        let requests = pods().flat_map(|pod| &cluster.shape(pod).requests).filter(|(resource, _)| *resource == wanted);
+        requests.map(|(_, amount)| *amount).fold(0, i64::saturating_add)
+            < cluster.allocatables[node][usize::from(wanted.0)] / 2
+    })
 }
 
 /// Adapts a model to the rules of the target.

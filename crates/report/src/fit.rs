@@ -5,7 +5,7 @@ mod headline;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
-use belay_plan_types::Because;
+use belay_plan_types::{Because, Reason};
 use belay_simulate::fit::{FitReport, FreshNodes, PodFit, Verdict, WorkloadRequests};
 
 use crate::page::{HumanReadable, Page, Row};
@@ -34,6 +34,7 @@ impl HumanReadable for FitReport {
             .flat_map(|fresh| fresh.nodes.iter().map(|node| (&*node.name, &*fresh.node_pool)))
             .collect();
         headline::write(page, self, &pools);
+        stalls(page, &self.pods);
         words::warnings(page, &self.warnings);
         let (placed, unplaced): (Vec<&PodFit>, Vec<&PodFit>) = self.pods.iter().partition(|pod| pod.fits);
         let is_single_pod = self.pods.len() == 1;
@@ -46,11 +47,35 @@ impl HumanReadable for FitReport {
         if !is_single_pod {
             placements(page, &placed, &pools);
         }
-        reasons(page, "Existing nodes reject", &placed, is_single_pod, |pod| &pod.pending_because);
+        reasons(page, "Existing nodes reject", &placed, is_single_pod, |pod| split_pending(pod).1);
         workloads(page, &self.workloads);
         words::unpredictable(page, &self.unpredictable);
         words::unread(page, &self.unread);
     }
+}
+
+/// Splits `pendingBecause` into the failures of other components, and the reasons of existing nodes.
+fn split_pending(pod: &PodFit) -> (&[Because], &[Because]) {
+    pod.pending_because.split_at(pod.pending_because.partition_point(|because| because.reason.is_stall()))
+}
+
+/// Writes the failures that keep pods Pending, each once.
+fn stalls(page: &mut Page, pods: &[PodFit]) {
+    let all = pods.iter().flat_map(|pod| split_pending(pod).0.iter().map(move |because| (pod, because)));
+    let groups = grouped(all, |(pod, because)| match because.reason {
+        Reason::VolumeNotProvisioned => without_name(&because.message, &pod.pod),
+        _ => because.message.clone(),
+    });
+    if groups.is_empty() {
+        return;
+    }
+    page.gap();
+    page.heading("What keeps pods Pending", "");
+    for (_, group) in groups.iter().take(MAX_GROUPS) {
+        let Some((pod, because)) = group.first() else { continue };
+        page.bullet(&format!("{}: {}", first_and_count(&label(pod), group.len()), because.message));
+    }
+    write_omitted_count(page, groups.len().saturating_sub(MAX_GROUPS), "cause");
 }
 
 fn pool_of<'a>(pod: &PodFit, pools: &Pools<'a>) -> Option<&'a str> {

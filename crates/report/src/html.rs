@@ -17,7 +17,7 @@ mod tests;
 use askama::Template;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use belay_plan_types::{NodeVerdict, Plan, Savings};
+use belay_plan_types::{NodeVerdict, Plan, Savings, Warning};
 use belay_simulate::NodePicture;
 use rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
 
@@ -46,6 +46,9 @@ struct Page<'a> {
     listed_steps: Vec<steps::Row>,
     /// The summary of the steps that are not listed.
     more_steps: Option<String>,
+    first_steps: Option<String>,
+    warnings: Vec<&'a Warning>,
+    minor_warnings: Vec<&'a Warning>,
     outlooks: Vec<Outlook<'a>>,
     blockers: Vec<Finding<'a>>,
     notes: Vec<String>,
@@ -57,6 +60,8 @@ struct Page<'a> {
 
 /// Renders the page for a cluster with these nodes. It uses only the time and the missing kinds of `plan`.
 pub fn page(savings: &Savings, plan: &Plan, nodes: &[NodePicture]) -> askama::Result<String> {
+    let savings = &*overview::presentable(savings);
+    let (warnings, minor_warnings) = overview::split_warnings(savings);
     let style = format!("{}{}", include_str!("html/style.css"), bar::widths());
     let all_steps = &savings.target.steps;
     let (listed, omitted) = all_steps.split_at(all_steps.len().min(MAX_LISTED_STEPS));
@@ -73,7 +78,10 @@ pub fn page(savings: &Savings, plan: &Plan, nodes: &[NodePicture]) -> askama::Re
         facts: summary::facts(savings, nodes),
         listed_steps: listed.iter().map(steps::Row::new).collect(),
         more_steps: (!omitted.is_empty()).then(|| overview::more_steps(omitted)),
-        outlooks: overview::outlooks(&savings.nodes),
+        first_steps: overview::first_steps(all_steps),
+        warnings,
+        minor_warnings,
+        outlooks: overview::remaining(savings),
         blockers: savings.blockers.iter().map(Finding::from_blocker).collect(),
         notes: [overview::other_nodes(savings), overview::price_source(savings)].into_iter().flatten().collect(),
         steps,

@@ -14,8 +14,3 @@ pub(crate) fn monthly(per_hour: f64) -> String {
         format!("${}", number(dollars.round() as usize))
     }
 }
-
-/// Formats the difference between two hourly prices in whole dollars, so that it matches their rounded monthly amounts.
-pub(crate) fn monthly_difference(now: f64, after: f64) -> String {
-    format!("${}", number(((now * HOURS_PER_MONTH).round() - (after * HOURS_PER_MONTH).round()) as usize))
-}

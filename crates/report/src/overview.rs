@@ -1,17 +1,41 @@
 //! The sentences and figures of a plan that the text and the HTML page share.
 
-use std::cmp::Reverse;
-use std::collections::HashSet;
+mod kept;
+
+use std::borrow::Cow;
 
 use belay_plan_types::{
-    BlockerReport, HourlyPrice, NodeVerdict, PlanVerdict, PriceSource, Reason, Savings, Step, WarningReason,
+    BlockerReport, HourlyPrice, NodeVerdict, PlanVerdict, PriceSource, Reason, Savings, Step, Warning, WarningReason,
 };
 
 use crate::money::{HOURS_PER_MONTH, monthly};
 use crate::words::{counted, first_and_count, grouped, number};
 
+pub(crate) use kept::{by_reason, other_nodes};
+
 /// A larger distance to the lower bound, in percent, shows more about the bound than about the plan.
 const MAX_DISTANCE_PERCENT: f64 = 25.0;
+
+/// Returns what the text and the page show. Without application pods, almost every node would look removable.
+pub(crate) fn presentable(savings: &Savings) -> Cow<'_, Savings> {
+    if !savings.lacks_applications {
+        return Cow::Borrowed(savings);
+    }
+    let mut shown = Savings { blockers: Vec::new(), nodes: Vec::new(), ..savings.clone() };
+    shown.warnings.retain(|warning| {
+        matches!(
+            warning.reason,
+            WarningReason::PartialInput | WarningReason::UnreadableObject | WarningReason::NodeNotReady
+        )
+    });
+    (shown.target.steps, shown.target.lower_bound_per_hour) = (Vec::new(), None);
+    Cow::Owned(shown)
+}
+
+/// Splits the warnings into those to read before following a step, and the minor ones.
+pub(crate) fn split_warnings(savings: &Savings) -> (Vec<&Warning>, Vec<&Warning>) {
+    savings.warnings.iter().partition(|warning| warning.reason <= WarningReason::ReducedRedundancy)
+}
 
 /// The total, which is the first thing that the user reads.
 pub(crate) struct Headline {
@@ -33,6 +57,13 @@ impl Headline {
             return Self { doubt: None, total: total.to_owned() };
         }
         let is_partial = has_warning(WarningReason::PartialInput);
+        let doubt = is_partial.then_some("The input looks incomplete, so this plan may be wrong.");
+        if savings.lacks_applications {
+            let nodes = counted(target.nodes.now, "node");
+            let total =
+                format!("No plan for {nodes}: the input has no application pods. Check that it covers all namespaces.");
+            return Self { doubt, total };
+        }
         let is_estimate =
             has_warning(WarningReason::EstimatedPrices) || savings.prices.sources.contains(&PriceSource::Estimate);
         let (now, after) = (target.cost_per_hour.now.as_f64(), target.cost_per_hour.after.as_f64());
@@ -55,14 +86,11 @@ impl Headline {
             "No savings found.".to_owned()
         };
         let (nodes, mark) = (counted(target.nodes.now, "node"), if is_estimate { " (estimated)" } else { "" });
-        Self {
-            doubt: is_partial.then_some("The input looks incomplete, so this plan may be wrong."),
-            total: format!("{nodes}, {} a month{mark}. {outcome}", monthly(now)),
-        }
+        Self { doubt, total: format!("{nodes}, {} a month{mark}. {outcome}", monthly(now)) }
     }
 }
 
-/// Compares the cost after the last step with the lower bound. Returns `None` if there is no bound.
+/// Compares the cost after the last step with the lower bound. Returns `None` if no bound is near.
 pub(crate) fn distance_to_bound(Savings { target, warnings, nodes, .. }: &Savings) -> Option<String> {
     // The bound includes the price of the nodes that are not candidates.
     let is_timed_out = warnings.iter().any(|warning| warning.reason == WarningReason::SearchTimedOut);
@@ -77,8 +105,7 @@ pub(crate) fn distance_to_bound(Savings { target, warnings, nodes, .. }: &Saving
     // The tolerance prevents a rounding error from turning exactly 3% into 4%.
     let percent = ((target.cost_per_hour.after.as_f64() / bound - 1.0) * 100.0 - 1e-9).ceil().max(1.0);
     if percent > MAX_DISTANCE_PERCENT {
-        let bound = monthly(bound);
-        return Some(format!("No cluster{condition} costs less than {bound} a month."));
+        return None;
     }
     let subject = if target.steps.is_empty() { "The current cost" } else { "That" };
     Some(format!("{subject} is within {percent:.0}% of the cheapest possible cluster{condition}."))
@@ -96,6 +123,21 @@ fn reduction(now: f64, after: f64) -> String {
 /// Returns the monthly savings of some steps.
 pub(crate) fn saved(steps: &[Step]) -> String {
     monthly(steps.iter().map(|step| step.savings_per_hour.as_f64()).sum())
+}
+
+/// Describes the first steps that give at least half of the savings. If that takes all steps, it omits the last.
+pub(crate) fn first_steps(steps: &[Step]) -> Option<String> {
+    let savings = |steps: &[Step]| steps.iter().map(|step| step.savings_per_hour.as_f64()).sum::<f64>();
+    let moves = |steps: &[Step]| steps.iter().map(|step| step.moves.len()).sum::<usize>();
+    let total = savings(steps);
+    let is_enough = |first: &&[Step]| savings(first) >= total / 2.0 - 1e-9 || first.len() + 1 == steps.len();
+    let first = (1..steps.len()).map(|count| &steps[..count]).find(is_enough)?;
+    let subject = match first.len() {
+        1 => "Step 1 gives".to_owned(),
+        count => format!("The first {count} steps give"),
+    };
+    let (percent, all) = (100.0 * savings(first) / total, counted(moves(steps), "pod move"));
+    Some(format!("{subject} {percent:.0}% of the savings, with {} of the {all}.", moves(first)))
 }
 
 /// Summarizes the steps that a list omits.
@@ -174,15 +216,20 @@ fn sentence(message: &str) -> String {
     sentence
 }
 
-/// What one autoscaler will do with the nodes that the steps remove.
+/// A list of nodes that remain, such as those that one autoscaler will not remove.
 pub(crate) struct Outlook<'a> {
     pub(crate) title: String,
-    /// Why it keeps nodes, most expensive first.
+    /// Why they remain, most expensive first.
     pub(crate) findings: Vec<Finding<'a>>,
 }
 
+/// Returns the autoscalers' outlooks, and then the pinned nodes.
+pub(crate) fn remaining(savings: &Savings) -> Vec<Outlook<'_>> {
+    outlooks(&savings.nodes).into_iter().chain(kept::pinned(savings)).collect()
+}
+
 /// Returns an outlook for each autoscaler that manages a removable node, and one for the nodes without an autoscaler.
-pub(crate) fn outlooks(nodes: &[NodeVerdict]) -> Vec<Outlook<'_>> {
+fn outlooks(nodes: &[NodeVerdict]) -> Vec<Outlook<'_>> {
     let removable = nodes.iter().filter(|node| node.verdict == PlanVerdict::Remove);
     let mut groups = grouped(removable, |node| node.autoscaler.as_ref().map(|verdict| verdict.name));
     groups.sort_by_key(|(name, _)| (name.is_none(), *name));
@@ -199,6 +246,15 @@ fn outlook<'a>(autoscaler: Option<&str>, removable: &[&'a NodeVerdict]) -> Outlo
         return Outlook { title, findings: Vec::new() };
     };
     let name = if autoscaler == "ClusterAutoscaler" { "Cluster Autoscaler" } else { autoscaler };
+    let is_unknown = |node: &&NodeVerdict| {
+        node.autoscaler.as_ref().is_some_and(|it| it.reason == Some(Reason::NotSearched.as_str()))
+    };
+    if removable.iter().any(is_unknown) {
+        return Outlook {
+            title: format!("The search timed out before it predicted what {name} will do"),
+            findings: Vec::new(),
+        };
+    }
     let kept = removable.iter().copied().filter(|node| node.autoscaler.as_ref().is_some_and(|it| !it.removes));
     let reasons = grouped(kept, |node| node.autoscaler.as_ref().and_then(|verdict| verdict.reason));
     let mut findings: Vec<Finding<'a>> = reasons.iter().filter_map(|(_, nodes)| Finding::from_kept(nodes)).collect();
@@ -211,31 +267,11 @@ fn outlook<'a>(autoscaler: Option<&str>, removable: &[&'a NodeVerdict]) -> Outlo
     Outlook { title, findings }
 }
 
-/// Groups kept nodes by reason, the most common reason first.
-pub(crate) fn by_reason<'a>(nodes: impl Iterator<Item = &'a NodeVerdict>) -> Vec<(&'static str, Vec<&'a NodeVerdict>)> {
-    let kept = nodes.filter(|node| node.verdict == PlanVerdict::Keep);
-    let mut reasons = grouped(kept, |node| node.reason.map_or("Other", Reason::as_str));
-    reasons.sort_by_key(|(reason, nodes)| (Reverse(nodes.len()), *reason));
-    reasons
-}
-
-/// Counts the nodes that neither a step nor a blocker lists. Returns `None` if there are none.
-pub(crate) fn other_nodes(savings: &Savings) -> Option<String> {
-    let blocked: HashSet<&String> = savings.blockers.iter().flat_map(|blocker| &blocker.nodes).collect();
-    let kept = by_reason(savings.nodes.iter().filter(|node| !blocked.contains(&node.name)));
-    let mut counts: Vec<String> =
-        kept.iter().map(|(reason, nodes)| format!("{} kept for {reason}", number(nodes.len()))).collect();
-    let ignored = savings.nodes.iter().filter(|node| node.verdict == PlanVerdict::Ignored).count();
-    if ignored > 0 {
-        counts.push(format!("{} ignored (control plane, Fargate or virtual)", number(ignored)));
-    }
-    (!counts.is_empty()).then(|| format!("Other nodes: {}.", counts.join(", ")))
-}
-
 /// Describes where the prices come from. Returns `None` if no node has a price.
 pub(crate) fn price_source(savings: &Savings) -> Option<String> {
     let source = savings.prices.message.trim_end_matches('.');
-    (savings.target.nodes.now > 0).then(|| format!("{source}. A month is {HOURS_PER_MONTH} hours."))
+    (savings.target.nodes.now > 0 && !savings.lacks_applications)
+        .then(|| format!("{source}. A month is {HOURS_PER_MONTH} hours."))
 }
 
 #[cfg(test)]

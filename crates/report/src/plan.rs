@@ -18,6 +18,9 @@ use crate::page::Page;
 /// The heading of the blockers.
 const BLOCKERS: &str = "What blocks further savings";
 
+/// The heading of the minor warnings.
+const NOTES: &str = "Notes";
+
 fn write_headline(page: &mut Page, savings: &Savings) {
     let Headline { doubt, total } = Headline::new(savings);
     if let Some(doubt) = doubt {

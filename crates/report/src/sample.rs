@@ -76,6 +76,7 @@ impl Sample {
         ];
         let cost_per_hour = Change { now: HourlyPrice::new(1.728), after: HourlyPrice::new(0.96) };
         Savings {
+            lacks_applications: false,
             target: Target {
                 nodes: Change { now: 9, after: 5 },
                 cost_per_hour,
@@ -126,6 +127,7 @@ impl Sample {
                 _ => (Some(Reason::Resources), None),
             };
             NodeVerdict {
+                is_underused: false,
                 name: node.name,
                 node_pool: node.pool,
                 price_per_hour: Some(HourlyPrice::new(0.192)),

@@ -5,6 +5,7 @@ mod autoscalers;
 mod budget_causes;
 mod claims;
 mod daemons;
+mod dedicated;
 mod dependent_labels;
 mod drain;
 mod feature_gates;
@@ -25,6 +26,7 @@ mod projection;
 mod reported_types;
 mod requests;
 mod source;
+mod stalls;
 mod starting;
 #[cfg(test)]
 mod tests;
@@ -54,6 +56,7 @@ pub(crate) use fit_targets::{Target, Targets};
 pub use fit_targets::{WorkloadClaim, WorkloadRequests};
 pub use projection::{Changes, Launch, Projection};
 pub(crate) use requests::is_extended;
+pub(crate) use stalls::Stalls;
 
 /// A builder that accepts objects in any order. If an object is added twice, the last version wins.
 #[derive(Clone, Debug, Default)]
@@ -65,7 +68,8 @@ pub struct Builder {
     pools: BTreeMap<String, NodePool>,
     /// `NAMESPACE/NAME` of each CapacityBuffer.
     capacity_buffers: std::collections::BTreeSet<String>,
-    budgets: BTreeMap<(String, String), PodDisruptionBudget>,
+    /// Shared, because a plan keeps several copies of the builder.
+    budgets: BTreeMap<(String, String), Arc<PodDisruptionBudget>>,
     daemon_sets: BTreeMap<(String, String), DaemonSet>,
     namespaces: HashMap<Name, Labels>,
     /// New or changed DaemonSets that `fit` evaluates, by namespace and name.
@@ -87,8 +91,11 @@ pub struct Builder {
     pricing: prices::Pricing,
     /// Set if the objects are a [`Projection`], whose instance types are already complete.
     fixed_prices: Option<projection::FixedPrices>,
+    /// Set if the objects are a [`Projection`]. Removing other nodes does not change what a node exists for.
+    dedicated: Option<HashMap<String, String>>,
     metrics: KarpenterMetrics,
     autoscaler_status: Option<String>,
+    group_priorities: Option<BTreeMap<String, i64>>,
     autoscaler_pods: autoscalers::AutoscalerPods,
     /// The input has a NodePool or a recognized node group. Removing nodes does not change this.
     has_pools: bool,
@@ -116,7 +123,7 @@ impl Builder {
             Object::NodePool(pool) => drop(self.pools.insert(name, *pool)),
             Object::NodeClaim(claim) => drop(self.claims.insert(name, *claim)),
             Object::CapacityBuffer(_) => self.capacity_buffers.extend([full_name]),
-            Object::PodDisruptionBudget(budget) => drop(self.budgets.insert(namespaced_key, *budget)),
+            Object::PodDisruptionBudget(budget) => drop(self.budgets.insert(namespaced_key, budget.into())),
             Object::DaemonSet(set) => drop(self.daemon_sets.insert(namespaced_key, *set)),
             Object::PersistentVolumeClaim(claim) => drop(self.storage.claims.insert(full_name, *claim)),
             Object::PersistentVolume(volume) => drop(self.storage.volumes.insert(name, *volume)),
@@ -160,6 +167,7 @@ impl Builder {
         self.source = context.source;
         self.metrics = context.karpenter_metrics;
         self.autoscaler_status = context.autoscaler_status;
+        self.group_priorities = context.group_priorities;
     }
 
     /// Records that all objects of this kind were read, even if there are none.

@@ -4,6 +4,7 @@ mod admission;
 mod describe;
 mod missing_kinds;
 mod report;
+mod stalls;
 #[cfg(test)]
 mod tests;
 mod warnings;
@@ -39,6 +40,8 @@ struct PodResult {
     pool_refusals: Rc<[(PoolId, PoolRefusal)]>,
     /// What the input lacks to decide that the pod does not fit.
     undecidable: Option<Because>,
+    /// The result is not final, because the node groups have not grown yet.
+    awaits_scale_up: bool,
 }
 
 impl PodResult {
@@ -62,6 +65,7 @@ impl PodResult {
 /// Simulates where the queried pods would be scheduled at time `now`.
 pub fn fit(mut builder: Builder, now: Timestamp, options: Options, query: FitQuery) -> Result<FitReport, NotFound> {
     let mut targets = builder.add_fit_targets(query)?;
+    let stalls = builder.stalls(now);
     let (mut cluster, _) = builder.finish_for(Purpose::Fit, now, options);
     cluster.real_names = targets.details.iter().map(|target| target.name.clone()).collect();
     let queue = scheduling_queue(&cluster);
@@ -71,22 +75,20 @@ pub fn fit(mut builder: Builder, now: Timestamp, options: Options, query: FitQue
     let admitted = queue.iter().copied().filter(|pod| !results.contains_key(pod));
     let (mut waiting, others): (Vec<PodId>, Vec<PodId>) = admitted.partition(|pod| cluster.pods[*pod].is_daemon());
     waiting.extend(others);
-    loop {
-        let before = waiting.len();
-        waiting.retain(|pod| {
-            let result = run.schedule_pod(*pod);
-            let is_placed = result.placement.is_some();
-            results.insert(*pod, result);
-            !is_placed
-        });
-        // kube-scheduler retries a pod after the pods that it depends on are scheduled.
-        let has_placed = waiting.len() < before;
-        waiting.retain(|pod| run.scheduler.may_fit_later(*pod));
-        if !has_placed || waiting.is_empty() {
-            break;
+    run.scheduler.defer_node_groups();
+    run.schedule_all(waiting.clone(), &mut results);
+    waiting.retain(|pod| results[pod].awaits_scale_up);
+    for (pod, placement) in run.scheduler.scale_up(waiting.clone()) {
+        let mut result = PodResult::on_node(placement);
+        if let Assignment::NewNode(_) = placement {
+            (result.verdict, result.node_refusals) = (Verdict::NeedsNewNode, Rc::clone(&results[&pod].node_refusals));
         }
+        results.insert(pod, result);
     }
-    Ok(describe::describe(&cluster, &run.scheduler, &queue, &results, targets))
+    waiting.retain(|pod| results[pod].awaits_scale_up);
+    run.cached_results.clear();
+    run.schedule_all(waiting, &mut results);
+    Ok(describe::describe(&cluster, &run.scheduler, &queue, &results, targets, &stalls))
 }
 
 /// Returns the pods in kube-scheduler's queue order: highest priority, then oldest, then by name. Pods that do not
@@ -122,6 +124,24 @@ struct FitRun<'a> {
 }
 
 impl FitRun<'_> {
+    fn schedule_all(&mut self, mut waiting: Vec<PodId>, results: &mut HashMap<PodId, PodResult>) {
+        loop {
+            let before = waiting.len();
+            waiting.retain(|pod| {
+                let result = self.schedule_pod(*pod);
+                let is_placed = result.placement.is_some();
+                results.insert(*pod, result);
+                !is_placed
+            });
+            // kube-scheduler retries a pod after the pods that it depends on are scheduled.
+            let has_placed = waiting.len() < before;
+            waiting.retain(|pod| self.scheduler.may_fit_later(*pod));
+            if !has_placed || waiting.is_empty() {
+                break;
+            }
+        }
+    }
+
     fn schedule_pod(&mut self, pod_id: PodId) -> PodResult {
         let pod = &self.cluster.pods[pod_id];
         if let Some(node) = pod.node {
@@ -175,11 +195,13 @@ impl FitRun<'_> {
             Some(previous) => Rc::clone(&previous.node_refusals),
             None => self.scheduler.node_refusals(pod_id).into(),
         };
+        let awaits_scale_up = self.scheduler.awaits_scale_up();
         let result = match (self.scheduler.place_on_new_node(pod_id), cached) {
             (Some(placement), _) => {
                 let (verdict, placement) = (Verdict::NeedsNewNode, Some(placement));
                 PodResult { verdict, placement, node_refusals, ..PodResult::default() }
             }
+            (None, _) if awaits_scale_up => PodResult { node_refusals, awaits_scale_up, ..PodResult::default() },
             (None, Some(previous)) if previous.placement.is_none() => previous,
             (None, _) => {
                 let pool_refusals = self.scheduler.pool_refusals(pod_id).into();

@@ -21,12 +21,13 @@ pub mod prices;
 pub mod provider_labels;
 pub mod requirement;
 mod selection;
+pub(crate) mod selector_index;
 pub mod shape;
 mod taint;
 pub mod topology;
 pub mod volumes;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use belay_objects::{KarpenterFailures, Kind, Options};
@@ -51,6 +52,8 @@ pub(crate) use taint::Taint;
 pub struct Resource(pub u16);
 
 impl Resource {
+    pub const CPU_AND_MEMORY: [Self; 2] = [Self(0), Self(1)];
+
     /// The `pods` resource. Every pod requests one.
     pub(crate) const PODS: Self = Self(2);
 }
@@ -99,6 +102,8 @@ pub struct Cluster {
     /// What the builder assumed about starting nodes and feature gates. Empty for a plan.
     pub(crate) assumptions: Vec<belay_plan_types::Warning>,
     pub min_sizes: Vec<groups::MinSize>,
+    /// What each dedicated node exists for, by the node's name. Only set for a plan.
+    pub dedicated: HashMap<String, String>,
     pub autoscaler: autoscaler::Autoscaler,
     /// The cluster has no pools, so its node groups were formed by instance type or size.
     pub has_inferred_groups: bool,

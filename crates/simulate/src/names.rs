@@ -20,7 +20,7 @@ impl Name {
 /// The interned strings of a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Names {
-    by_text: HashMap<Arc<str>, Name>,
+    by_text: HashMap<Arc<str>, Name, foldhash::fast::RandomState>,
     texts: Vec<Arc<str>>,
 }
 

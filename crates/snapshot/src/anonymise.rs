@@ -96,6 +96,8 @@ impl Cluster {
         }
 
         let mut names = NumberedNames::from(names);
+        // The patterns contain parts of names, and would not match the new names.
+        self.info.autoscaler_priorities = None;
         if let Some(status) = &mut self.info.autoscaler_status {
             *status = autoscaler::renamed_status(status, &mut names);
         }

@@ -25,6 +25,7 @@ pub(super) enum Decoded {
     Manifest(Box<Manifest>),
     Configuration(Configuration),
     AutoscalerStatus(String),
+    AutoscalerPriorities(String),
     Header(Box<Header>),
     Unreadable(Box<Unreadable>),
 }
@@ -98,7 +99,9 @@ pub(super) fn decode_for_storage(text: &str, syntax: Syntax, read_as: ReadAs, li
 }
 
 fn try_decode(text: &str, syntax: Syntax, read_as: ReadAs, line: u64) -> Result<Option<Decoded>, LineError> {
-    use super::decode::Parsed::{AutoscalerStatus, Configuration, Header, Manifest, Object, Related};
+    use super::decode::Parsed::{
+        AutoscalerPriorities, AutoscalerStatus, Configuration, Header, Manifest, Object, Related,
+    };
     let parsed = decode(text, syntax, read_as)
         .map_err(|(relative_line, cause)| LineError::at(line + relative_line - 1, cause))?;
     Ok(match parsed {
@@ -110,6 +113,7 @@ fn try_decode(text: &str, syntax: Syntax, read_as: ReadAs, line: u64) -> Result<
         Some(Configuration(configuration)) => Some(Decoded::Configuration(configuration)),
         Some(Manifest(manifest)) => Some(Decoded::Manifest(manifest)),
         Some(AutoscalerStatus(status)) => Some(Decoded::AutoscalerStatus(status)),
+        Some(AutoscalerPriorities(text)) => Some(Decoded::AutoscalerPriorities(text)),
         Some(Header(header)) => Some(Decoded::Header(Box::new(header))),
         None => None,
     })

@@ -14,6 +14,7 @@ use super::kinds::{ReadAs, TypeMeta};
 use super::limits::FORMAT;
 use super::manifest_object::Manifest;
 use super::plain;
+use super::priorities;
 use super::related;
 use super::related_kind::RelatedKind;
 use super::store::Entry;
@@ -48,6 +49,8 @@ pub(super) enum Parsed {
     Configuration(Configuration),
     /// Cluster Autoscaler's status.
     AutoscalerStatus(String),
+    /// The configuration of its priority expander.
+    AutoscalerPriorities(String),
     /// A snapshot header.
     Header(Header),
 }
@@ -128,7 +131,7 @@ struct Status {
     message: String,
 }
 
-/// Decodes Belay's configuration or Cluster Autoscaler's status from a ConfigMap. Checks the metadata first, so other
+/// Decodes Belay's configuration or one of Cluster Autoscaler's ConfigMaps. Checks the metadata first, so other
 /// ConfigMaps' data is never parsed.
 fn config_map(text: &str, syntax: Syntax) -> Result<Option<Parsed>, Malformed> {
     #[derive(Deserialize)]
@@ -143,10 +146,14 @@ fn config_map(text: &str, syntax: Syntax) -> Result<Option<Parsed>, Malformed> {
     }
     let Labelled { metadata } = read(text, syntax, of_type())?;
     let is_status = metadata.name == AUTOSCALER_STATUS;
-    if !is_status && metadata.label(PART_OF_LABEL.0) != Some(PART_OF_LABEL.1) {
+    let is_priorities = metadata.name == priorities::CONFIG_MAP;
+    if !is_status && !is_priorities && metadata.label(PART_OF_LABEL.0) != Some(PART_OF_LABEL.1) {
         return Ok(None);
     }
     let WithData { mut data } = read(text, syntax, of_type())?;
+    if is_priorities {
+        return Ok(data.remove(priorities::KEY).map(Parsed::AutoscalerPriorities));
+    }
     if is_status {
         return Ok(data.remove(STATUS_KEY).map(Parsed::AutoscalerStatus));
     }

@@ -23,6 +23,7 @@ mod manifest_object;
 mod manifests;
 mod operators;
 mod plain;
+pub mod priorities;
 mod reader;
 mod related;
 mod related_kind;
@@ -84,6 +85,8 @@ pub struct InputInfo {
     pub input_warnings: Vec<InputWarning>,
     /// The `status` key of Cluster Autoscaler's status ConfigMap.
     pub autoscaler_status: Option<String>,
+    /// The configuration of Cluster Autoscaler's priority expander.
+    pub autoscaler_priorities: Option<String>,
     /// Whether the input includes a snapshot from version 0.1.0.
     pub has_old_snapshot: bool,
 }
@@ -200,6 +203,7 @@ impl Cluster {
             configurations,
             kinds,
             autoscaler_status,
+            autoscaler_priorities,
             warnings: mut input_warnings,
             ..
         } = collector;
@@ -213,6 +217,7 @@ impl Cluster {
             conflict,
             input_warnings,
             autoscaler_status,
+            autoscaler_priorities,
         };
         Self { info, related, objects: store }
     }

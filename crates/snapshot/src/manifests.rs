@@ -31,7 +31,7 @@ pub use self::objects::NewObjects;
 /// Manifests that were read.
 #[derive(Debug)]
 pub struct Manifests {
-    manifests: Vec<Manifest>,
+    items: Vec<Manifest>,
     /// The sources in which no object can create pods.
     without_pods: Vec<String>,
     /// The skipped entries of directories.
@@ -112,7 +112,7 @@ impl Manifests {
                 without_pods.push(source.name());
             }
         }
-        Ok(Self { manifests: collector.manifests, without_pods, findings })
+        Ok(Self { items: collector.manifests, without_pods, findings })
     }
 
     /// Reads manifests from a reader. `name` identifies the input in errors.
@@ -123,7 +123,7 @@ impl Manifests {
         let mut collector = Collector::for_manifests();
         let opened = stream::open_text(text).map_err(LineError::from);
         opened.and_then(|text| read_text(text, false, &mut collector)).map_err(|error| error.in_file(name))?;
-        Ok(Self { manifests: collector.manifests, without_pods: Vec::new(), findings: Findings::default() })
+        Ok(Self { items: collector.manifests, without_pods: Vec::new(), findings: Findings::default() })
     }
 
     /// Returns the objects that the manifests would create, with `namespace` as the default. The last duplicate wins.
@@ -133,7 +133,7 @@ impl Manifests {
     pub fn apply(self, namespace: &str) -> Result<Applied, LimitExceeded> {
         let mut manifests: Vec<Manifest> = Vec::new();
         let mut indexes = HashMap::new();
-        for mut manifest in self.manifests {
+        for mut manifest in self.items {
             set_namespace(&mut manifest, namespace);
             let next_index = manifests.len();
             let index = if manifest.is_generated {

@@ -20,6 +20,11 @@ impl InputInfo {
             source: self.source(),
             karpenter_metrics: karpenter_metrics.unwrap_or_default(),
             autoscaler_status: self.autoscaler_status.clone(),
+            group_priorities: self
+                .autoscaler_priorities
+                .as_ref()
+                .zip(self.autoscaler_status.as_ref())
+                .and_then(|(text, status)| crate::priorities::by_group(text, status)),
         }
     }
 

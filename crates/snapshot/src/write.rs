@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::decode::{AUTOSCALER_STATUS, CONFIG_KEY, PART_OF_LABEL, STATUS_KEY};
 use super::header::{self, Header};
-use super::{Cluster, InputInfo};
+use super::{Cluster, InputInfo, priorities};
 
 impl InputInfo {
     /// Builds the header for a snapshot of this input.
@@ -54,9 +54,13 @@ impl Cluster {
                 &to_json(&json!({"metadata": metadata, "data": {CONFIG_KEY: configuration.text}}))?,
             )?;
         }
-        if let Some(status) = &self.info.autoscaler_status {
-            let metadata = json!({"name": AUTOSCALER_STATUS, "namespace": "kube-system"});
-            write_item("v1", "ConfigMap", &to_json(&json!({"metadata": metadata, "data": {STATUS_KEY: status}}))?)?;
+        let autoscaler = [
+            (AUTOSCALER_STATUS, STATUS_KEY, &self.info.autoscaler_status),
+            (priorities::CONFIG_MAP, priorities::KEY, &self.info.autoscaler_priorities),
+        ];
+        for (name, key, text) in autoscaler.into_iter().filter(|(_, _, text)| text.is_some()) {
+            let metadata = json!({"name": name, "namespace": "kube-system"});
+            write_item("v1", "ConfigMap", &to_json(&json!({"metadata": metadata, "data": {key: text}}))?)?;
         }
         for (kind, json) in self.objects.lines() {
             write_item(&api_version(kind), kind.name(), &json)?;

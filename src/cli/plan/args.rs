@@ -62,7 +62,7 @@ pub(super) struct SearchArgs {
     /// Which nodes the evicted pods can move to. Defaults to consolidation.destinations, or to Cluster.
     #[arg(long, help_heading = "Search")]
     destinations: Option<DestinationsConfig>,
-    /// Time limit for all searches together, such as 30s. Defaults to consolidation.deadline, or to 1m.
+    /// Time limit for all work after reading the input, such as 30s. Defaults to consolidation.deadline, or to 1m.
     #[arg(long, value_name = "DURATION", value_parser = deadline, help_heading = "Search")]
     deadline: Option<Duration>,
     /// Consider only the nodes of this pool for removal. Can be repeated.

@@ -107,6 +107,15 @@ static DAEMON_PLACEMENT: GoProgram = GoProgram {
     files: &[GO_MOD, "go.sum", "daemon-placement/main.go"],
 };
 
+/// See [`autoscaler`].
+static AUTOSCALER: GoProgram = GoProgram {
+    source: Source { program: "autoscaler", package: "./autoscaler", module: "sigs.k8s.io/cluster-autoscaler" },
+    folder: "oracles",
+    go_mod: GO_MOD,
+    is_unoptimized: false,
+    files: &[GO_MOD, "go.sum", "autoscaler/main.go"],
+};
+
 /// See [`device_allocator`].
 static DEVICE_ALLOCATOR: GoProgram = GoProgram {
     source: Source { program: "device-allocator", package: "./device-allocator", module: KUBERNETES },
@@ -250,6 +259,11 @@ pub fn daemon_placement() -> anyhow::Result<PathBuf> {
     DAEMON_PLACEMENT.ensure()
 }
 
+/// Returns the path of the oracle for Cluster Autoscaler. Blocks and fails like [`removal_order`].
+pub fn autoscaler() -> anyhow::Result<PathBuf> {
+    AUTOSCALER.ensure()
+}
+
 /// Returns the path of the oracle for kube-scheduler's device allocator. Blocks and fails like [`removal_order`].
 pub fn device_allocator() -> anyhow::Result<PathBuf> {
     DEVICE_ALLOCATOR.ensure()
@@ -294,7 +308,8 @@ pub fn schemas() -> anyhow::Result<Vec<(String, PathBuf)>> {
 /// Builds or downloads every program and CRD that `cargo xtask test --extended` needs.
 pub fn ensure_all() -> anyhow::Result<()> {
     Programs::ensure()?;
-    let oracles = [&REMOVAL_ORDER, &SCHEDULER_FILTERS, &DEVICE_ALLOCATOR, &DAEMON_PLACEMENT, &CONSOLIDATION];
+    let oracles =
+        [&REMOVAL_ORDER, &SCHEDULER_FILTERS, &DEVICE_ALLOCATOR, &DAEMON_PLACEMENT, &AUTOSCALER, &CONSOLIDATION];
     for program in oracles.into_iter().chain([&KARPENTER_KWOK, &DESCHEDULER_PROGRAM, &PROMQL]).chain(&ALL_SCHEMAS) {
         program.ensure()?;
     }

@@ -11,7 +11,6 @@ use belay_core::eviction::Marker;
 use belay_core::labels::REPLACEMENT;
 use belay_core::taints::CONSOLIDATING;
 use belay_decide::consolidation::{NodeClaimView, NodeView, ObservedState, PodView};
-use belay_decide::node_affinity::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_decide::view::ObjectRef;
 use belay_objects as objects;
 use belay_objects::Condition;
@@ -61,14 +60,7 @@ pub fn pod_view(pod: &objects::Pod) -> PodView {
 fn steered_workload(pod: &objects::Pod) -> Option<String> {
     let is_steerable =
         matches!(&*pod.spec.scheduler_name, "" | "default-scheduler") && pod.spec.scheduling_gates.is_empty();
-    let owner = pod.metadata.owner_references.iter().find(|owner| owner.controller && is_steerable)?;
-    // A handover replaces the pod with one of a new ReplicaSet, whose name ends with another hash.
-    let parent =
-        [("Deployment", TEMPLATE_HASH_LABEL), ("Rollout", ROLLOUT_HASH_LABEL)].into_iter().find_map(|(kind, label)| {
-            let name = owner.name.strip_suffix(pod.metadata.label(label)?)?.strip_suffix('-')?;
-            Some(format!("{kind}/{name}"))
-        });
-    Some(parent.unwrap_or_else(|| format!("{}/{}", owner.kind, owner.name)))
+    pod.metadata.workload().filter(|_| is_steerable).map(|(kind, name)| format!("{kind}/{name}"))
 }
 
 /// Returns the view of a Node. [`check_replacement_pods`] sets `has_pods` afterwards.

@@ -108,6 +108,12 @@ async fn add_autoscaler_status(client: &Client, lists: &mut Lists, progress: &Pr
     for namespace in candidates {
         let list = list_config_maps(client, namespace, &params, progress).await;
         if list.is_ok_and(|list| lists.add(list).is_ok()) && lists.has_autoscaler_status() {
+            let params =
+                ListParams::default().fields(&format!("metadata.name={}", belay_snapshot::priorities::CONFIG_MAP));
+            // `fit` warns if it needs the priorities and they are missing.
+            if let Ok(list) = list_config_maps(client, namespace, &params, progress).await {
+                let _ = lists.add(list);
+            }
             return;
         }
     }

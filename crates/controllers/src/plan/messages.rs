@@ -12,7 +12,10 @@ pub(super) fn limit_lengths(Published { plan, savings, kept_by, .. }: &mut Publi
     plan.diagnosis.iter_mut().for_each(limit_length);
     plan.unread.iter_mut().for_each(|unread| limit_length(&mut unread.message));
     kept_by.iter_mut().map(|blocker| &mut blocker.message).for_each(limit_length);
-    savings.warnings.iter_mut().for_each(|warning| limit_length(&mut warning.message));
+    for warning in &mut savings.warnings {
+        limit_length(&mut warning.message);
+        warning.objects.truncate(belay_plan_types::Warning::MAX_OBJECTS);
+    }
     savings.blockers.iter_mut().flat_map(|blocker| [&mut blocker.message, &mut blocker.fix]).for_each(limit_length);
     for node in &mut savings.nodes {
         node.message.iter_mut().for_each(limit_length);

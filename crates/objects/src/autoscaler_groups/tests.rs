@@ -3,7 +3,13 @@ use serde_json::json;
 use super::*;
 
 fn group(name: &str, min_size: usize, max_size: usize, target_size: usize) -> AutoscalerGroup {
-    AutoscalerGroup { name: name.to_owned(), min_size, max_size: Some(max_size), target_size: Some(target_size) }
+    AutoscalerGroup {
+        name: name.to_owned(),
+        min_size,
+        max_size: Some(max_size),
+        target_size: Some(target_size),
+        ..AutoscalerGroup::default()
+    }
 }
 
 #[test]
@@ -79,5 +85,43 @@ fn node_is_matched_to_its_group_on_each_provider() {
         let groups = [group(&other, 0, 1, 1), group(&own, 0, 1, 1)];
         assert_eq!(AutoscalerGroup::position(&groups, &node, Some(pool)), Some(1), "{own}");
         assert_eq!(AutoscalerGroup::position(&groups[..1], &node, Some(pool)), None, "{other}");
+    }
+}
+
+#[test]
+fn failures_belong_to_their_group_and_survive_without_their_error() {
+    let yaml = "\
+nodeGroups:
+- health:
+    cloudProviderTarget: 2
+    maxSize: 5
+    minSize: 1
+    nodeCounts:
+      longUnregistered: 3
+    status: Unhealthy
+  name: a
+  scaleUp:
+    backoffInfo:
+      errorCode: Quota
+      errorMessage: 'No instance (m5) - see
+        name: x.'
+    status: Backoff
+- health: {cloudProviderTarget: 0, maxSize: 3, minSize: 0}
+  name: b
+";
+    let text = "\
+NodeGroups:
+  Name:        a
+  Health:      Unhealthy (ready=2 longUnregistered=3 cloudProviderTarget=2 (minSize=1, maxSize=5))
+  ScaleUp:     Backoff (ready=2 cloudProviderTarget=2)
+
+  Name:        b
+  Health:      Healthy (ready=0 longUnregistered=0 cloudProviderTarget=0 (minSize=0, maxSize=3))
+";
+    let written = AutoscalerGroup::to_status(&AutoscalerGroup::from_status(yaml));
+    for (status, error) in [(yaml, "Quota: No instance (m5) - see name: x"), (text, ""), (&written, "")] {
+        let backoff = Some(error.to_owned());
+        let failing = AutoscalerGroup { backoff, is_unhealthy: true, long_unregistered: 3, ..group("a", 1, 5, 2) };
+        assert_eq!(AutoscalerGroup::from_status(status), [failing, group("b", 0, 3, 0)], "{status}");
     }
 }

@@ -7,20 +7,24 @@ use belay_objects::Setting;
 use belay_objects::autoscaler_flags::{SPOT_TO_SPOT, UNREADABLE};
 use belay_plan_types::{Warning, WarningReason};
 use belay_simulate::ids::NodeId;
-use belay_simulate::model::autoscaler::Membership;
+use belay_simulate::model::autoscaler::{Host, Membership};
 use belay_simulate::model::{Cluster, PoolKind};
 
 pub(super) fn assumed_flags(cluster: &Cluster) -> Option<Warning> {
     let autoscaler = &cluster.autoscaler;
     let scaled = || autoscaler.nodes.iter().filter(|(_, node)| node.membership != Membership::NotListed);
-    let (_, first) = scaled().next()?;
+    scaled().next()?;
     let message = match &autoscaler.flags {
+        None if autoscaler.host == Host::Gke => format!(
+            "GKE does not show its autoscaler's settings, so the verdicts assume a utilization threshold of {}.",
+            autoscaler.settings().threshold
+        ),
         None => {
-            let settings = autoscaler.settings(first.is_aks);
+            let settings = autoscaler.settings();
             format!(
                 "Cluster Autoscaler's pod is not in the input, so its verdicts assume that it runs with {} defaults, such \
                  as --scale-down-utilization-threshold={} and --skip-nodes-with-local-storage={}.",
-                if first.is_aks { "AKS's" } else { "the" },
+                if autoscaler.host == Host::Aks { "AKS's" } else { "the" },
                 settings.threshold,
                 settings.drainability.skips_local_storage,
             )

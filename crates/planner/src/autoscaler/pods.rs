@@ -1,29 +1,23 @@
 //! Applies Cluster Autoscaler's drainability rules to the pods of the cluster model, and describes blocking pods.
 
-use std::collections::HashMap;
-
 use belay_core::annotations::SAFE_TO_EVICT;
 use belay_core::drainability::{Blocker, Drainability, Facts, SAFE_LOCAL_VOLUMES, Settings, drainability};
 use belay_core::eviction::Controller;
 use belay_simulate::ids::PodId;
+use belay_simulate::model::autoscaler::Host;
 use belay_simulate::model::pod_budget::PodBudget;
 use belay_simulate::model::{Cluster, Pod};
 use belay_simulate::names::Name;
 
+use super::flags;
+
 pub(super) struct PodRules<'a> {
     cluster: &'a Cluster,
-    /// An unready pod of each budget, by the budget's namespace and name.
-    unready_pods: HashMap<(Name, Name), PodId>,
 }
 
 impl<'a> PodRules<'a> {
     pub(super) fn new(cluster: &'a Cluster) -> Self {
-        let mut unready_pods = HashMap::new();
-        for (id, pod) in cluster.pods.iter_enumerated().filter(|(_, pod)| pod.drain.is_unready) {
-            unready_pods
-                .extend(cluster.pod_budgets.selecting(pod.shape).map(|budget| ((pod.namespace, budget.name), id)));
-        }
-        Self { cluster, unready_pods }
+        Self { cluster }
     }
 
     pub(super) fn exhausted_budget(&self, pod: &Pod) -> Option<&'a PodBudget> {
@@ -57,20 +51,21 @@ impl<'a> PodRules<'a> {
         let (problem, fix) = match blocker {
             Blocker::ControllerNotFound => (
                 format!("has a custom {kind} as its controller, which Cluster Autoscaler mistakes for a deleted one"),
-                Some("Set --skip-nodes-with-custom-controller-pods=false on Cluster Autoscaler".to_owned()),
+                flags::advice(cluster.autoscaler.host, "skip-nodes-with-custom-controller-pods", "false"),
             ),
             Blocker::OnCompletion => ("has safe-to-evict: \"on-completion\" and has not finished".to_owned(), None),
             Blocker::NotReplicated if kind.is_empty() => (
                 "has no controller to recreate it".to_owned(),
                 Some(format!("Run the pod in a Deployment or Job, or set {SAFE_TO_EVICT}: \"true\" if it can be lost")),
             ),
-            Blocker::NotReplicated => (
-                format!("has a controller of the custom kind {kind}"),
-                Some(format!(
-                    "Set {SAFE_TO_EVICT}: \"true\" on the pod, or --skip-nodes-with-custom-controller-pods=false on \
-                     Cluster Autoscaler"
-                )),
-            ),
+            Blocker::NotReplicated => {
+                let flag = ", or --skip-nodes-with-custom-controller-pods=false on Cluster Autoscaler";
+                let flag = if cluster.autoscaler.host == Host::User { flag } else { "" };
+                (
+                    format!("has a controller of the custom kind {kind}"),
+                    Some(format!("Set {SAFE_TO_EVICT}: \"true\" on the pod through its {kind}{flag}")),
+                )
+            }
             Blocker::SystemPod => {
                 let age_limit =
                     settings.system_pod_timeout.map(|timeout| format!(", and blocks until it is {timeout:#} old"));
@@ -105,19 +100,10 @@ impl<'a> PodRules<'a> {
     fn describe_budget(&self, pod: &Pod) -> (String, Option<String>) {
         let (cluster, budget) = (self.cluster, self.exhausted_budget(pod));
         let (namespace, name) = (cluster.text(pod.namespace), budget.map_or(Name::NONE, |budget| budget.name));
-        let unready = self.unready_pods.get(&(pod.namespace, name)).map(|pod| cluster.pod_name(*pod));
-        let name = cluster.text(name);
-        let problem = format!("is selected by PodDisruptionBudget {namespace}/{name}, which allows no disruption");
-        let (problem, fix) = match (unready, budget.and_then(|budget| budget.operator)) {
-            (Some(unready), _) => {
-                (format!("{problem} while pod {unready} is not ready"), format!("Make pod {unready} ready"))
-            }
-            (None, Some(operator)) => (problem, operator.profile().fix.to_owned()),
-            (None, None) if budget.is_some_and(|budget| budget.lacks_max_unavailable) => {
-                (problem, format!("Change PodDisruptionBudget {namespace}/{name} to maxUnavailable: 1"))
-            }
-            (None, None) => (problem, format!("Check the budget's status: kubectl describe pdb -n {namespace} {name}")),
-        };
-        (problem, Some(fix))
+        let (name, cause) = (cluster.text(name), budget.and_then(|budget| budget.cause.as_ref()));
+        let because = cause.map(|cause| format!(": {}", cause.because)).unwrap_or_default();
+        let problem =
+            format!("is selected by PodDisruptionBudget {namespace}/{name}, which allows no disruption{because}");
+        (problem, cause.map(|cause| cause.fix.clone()))
     }
 }

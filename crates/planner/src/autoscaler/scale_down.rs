@@ -7,13 +7,15 @@ use std::collections::{BTreeMap, HashMap};
 
 use belay_core::annotations::SCALE_DOWN_DISABLED;
 use belay_core::drainability::{Blocker, Drainability};
+use belay_core::eviction::Controller;
 use belay_plan_types::AutoscalerVerdict;
 use belay_simulate::ids::{NodeId, PodId};
 use belay_simulate::model::Cluster;
-use belay_simulate::model::autoscaler::{Membership, ScaledNode, Settings};
+use belay_simulate::model::autoscaler::{Host, Membership, ScaledNode, Settings};
 use belay_simulate::model::groups::MinSize;
 use belay_simulate::scheduler::{ScaleDown, Stranded};
 
+use super::flags::{self, IGNORE_DAEMON_SETS};
 use super::pods::PodRules;
 use super::utilization::Utilization;
 
@@ -52,15 +54,19 @@ struct Planner<'a> {
     remaining: Vec<usize>,
 }
 
-pub(super) fn verdicts(cluster: &Cluster, removed: &[NodeId]) -> BTreeMap<NodeId, AutoscalerVerdict> {
+pub(super) fn verdicts(
+    cluster: &Cluster,
+    removed: &[NodeId],
+    has_time: &mut dyn FnMut() -> bool,
+) -> BTreeMap<NodeId, AutoscalerVerdict> {
     if cluster.autoscaler.nodes.is_empty() {
         return BTreeMap::new();
     }
-    let settings = [false, true].map(|is_aks| cluster.autoscaler.settings(is_aks));
-    let mut planner = Planner::new(cluster, &settings[0]);
+    let settings = cluster.autoscaler.settings();
+    let mut planner = Planner::new(cluster, &settings);
     let nodes = cluster.autoscaler.nodes.iter();
     let mut candidates: Vec<Candidate<'_>> =
-        nodes.map(|(id, scaled)| planner.candidate(*id, *scaled, &settings[usize::from(scaled.is_aks)])).collect();
+        nodes.map(|(id, scaled)| planner.candidate(*id, *scaled, &settings)).collect();
     // Cluster Autoscaler removes empty nodes first. Its order is otherwise arbitrary, so assume the target's choice, and
     // then the least utilized. Pods are placed on the first node that fits, so starting with the last node avoids moving
     // them repeatedly.
@@ -72,7 +78,10 @@ pub(super) fn verdicts(cluster: &Cluster, removed: &[NodeId]) -> BTreeMap<NodeId
             .then_with(|| other.id.cmp(&one.id))
     });
     let verdicts = candidates.iter().map(|node| {
-        let verdict = planner.eligibility(node).or_else(|| planner.blocking_pod(node));
+        let verdict = planner
+            .eligibility(node)
+            .or_else(|| (!has_time()).then(|| AutoscalerVerdict::timed_out(NAME)))
+            .or_else(|| planner.blocking_pod(node));
         (node.id, verdict.unwrap_or_else(|| planner.remove(node)))
     });
     verdicts.collect()
@@ -136,7 +145,7 @@ impl<'a> Planner<'a> {
             Membership::Listed(_) | Membership::Unknown => {}
         }
         if candidate.scaled.is_scale_down_disabled {
-            let fix = format!("Run kubectl annotate node {} {SCALE_DOWN_DISABLED}-", cluster.node_name(candidate.id));
+            let fix = format!("Remove {SCALE_DOWN_DISABLED} from the node");
             let message = format!("the node has the annotation {SCALE_DOWN_DISABLED}");
             return Some(keeps("ScaleDownDisabledAnnotation", message, Some(fix)));
         }
@@ -154,14 +163,19 @@ impl<'a> Planner<'a> {
         // Rounding up keeps the percentage above the threshold. The offset compensates for floating-point error.
         let percent = (utilization.ratio * 100.0 - 1e-9).ceil();
         let resource = utilization.resource;
-        let message = format!("{percent}% of the node's {resource} is requested, which is above {flag}={threshold}");
+        let host = self.cluster.autoscaler.host;
+        let limit = if host == Host::Gke {
+            format!("the assumed threshold of {threshold}")
+        } else {
+            format!("--{flag}={threshold}")
+        };
+        let message = format!("{percent}% of the node's {resource} is requested, which is above {limit}");
+        let fix = flags::advice(host, flag, &(percent / 100.0).to_string()).filter(|_| percent < 100.0);
         let ignoring = Settings { ignores_daemon_sets: true, ..**settings };
         if !Utilization::of(self.cluster, candidate.id, &candidate.pods, &ignoring).is_above_threshold(settings) {
-            let fix = "Set --ignore-daemonsets-utilization=true on Cluster Autoscaler".to_owned();
-            return keeps("NotUnderutilized", format!("{message} only because of DaemonSet pods"), Some(fix));
+            let fix = flags::advice(host, IGNORE_DAEMON_SETS, "true").or(fix);
+            return keeps("NotUnderutilized", format!("{message} only because of DaemonSet pods"), fix);
         }
-        let fix =
-            (percent < 100.0).then(|| format!("Raise Cluster Autoscaler's {flag} to {} or more", percent / 100.0));
         keeps("NotUnderutilized", message, fix)
     }
 
@@ -191,10 +205,32 @@ impl<'a> Planner<'a> {
             && self.simulation.can_remove(candidate.id, &candidate.moving)
         {
             message += "; only missing safe-to-evict hints block the node";
-            fix = fix
-                .map(|fix| format!("{fix}. Belay's busy hints solve this: a busy rule marks idle pods safe-to-evict"));
+            // A server is never idle, so a busy rule only helps the pods of jobs and runners.
+            let runs_jobs = matches!(
+                cluster.pods[first.0].eviction.controller,
+                Controller::None | Controller::Job | Controller::Custom
+            );
+            if runs_jobs && first.1 != Blocker::SystemPod {
+                fix = fix.map(|fix| {
+                    format!("{fix}. If the pod runs jobs, a Belay busy rule can mark it safe-to-evict while it is idle")
+                });
+            }
         }
         Some(keeps(first.1.name(), message, fix))
+    }
+
+    /// `safe-to-evict: "true"` overrides a budget when the node is selected, but not when the pod is evicted.
+    fn failing_drain(&self, candidate: &Candidate<'_>) -> Option<AutoscalerVerdict> {
+        let cluster = self.cluster;
+        let budgets = |pod: &PodId| Some((*pod, cluster.pods[*pod].blocked_by.as_ref()?.len()));
+        let (message, fix) = match candidate.moving.iter().find_map(budgets)? {
+            (pod, 1) => self.rules.describe(pod, Blocker::Budget, &candidate.settings.drainability),
+            (pod, count) => (
+                format!("pod {} is selected by {count} PodDisruptionBudgets", cluster.pod_name(pod)),
+                Some("Let only one PodDisruptionBudget select the pod".to_owned()),
+            ),
+        };
+        Some(keeps(Blocker::Budget.name(), format!("the drain fails on every attempt, because {message}"), fix))
     }
 
     /// Returns a minimum size that the removals so far have reached.
@@ -209,6 +245,9 @@ impl<'a> Planner<'a> {
         let (cluster, id) = (self.cluster, candidate.id);
         if let Some(size) = self.reached_min_size(id) {
             return min_size_reached(size);
+        }
+        if let Some(verdict) = self.failing_drain(candidate) {
+            return verdict;
         }
         if let Err(Stranded { pod, explanation }) = self.simulation.remove(id, &candidate.moving) {
             let origin = match cluster.pods[pod].node {
@@ -231,11 +270,6 @@ impl<'a> Planner<'a> {
         };
         if candidate.scaled.membership == Membership::Unknown {
             message += ", unless its group is at its minimum size";
-        }
-        // `safe-to-evict: "true"` overrides the budget when the node is selected, but not when the pod is evicted.
-        if let Some(pod) = candidate.moving.iter().find(|pod| cluster.pods[**pod].blocked_by.is_some()) {
-            let pod = cluster.pod_name(*pod);
-            message = format!("{message}; the drain fails while a PodDisruptionBudget blocks eviction of pod {pod}");
         }
         removes(message)
     }

@@ -28,7 +28,7 @@ fn cluster(scene: &Scene, status: Option<&str>) -> Cluster {
 }
 
 fn by_name(cluster: &Cluster) -> BTreeMap<&str, AutoscalerVerdict> {
-    verdicts(cluster, &[]).into_iter().map(|(node, verdict)| (cluster.node_name(node), verdict)).collect()
+    verdicts(cluster, &[], &mut || true).into_iter().map(|(node, verdict)| (cluster.node_name(node), verdict)).collect()
 }
 
 /// Returns `REASON: MESSAGE. FIX`, with `Removes` as the reason of a node that is removed.
@@ -232,7 +232,7 @@ fn only_autoscaled_groups_get_verdicts_and_assumptions_are_reported() {
         let cluster = scene.cluster();
         let removed: Vec<NodeId> = cluster.nodes.ids().take(1).collect();
         let reasons: Vec<_> = warnings(&cluster, &removed).iter().map(|warning| warning.reason).collect();
-        assert_eq!((verdicts(&cluster, &[]).len(), &*reasons), (verdict_count, expected), "line {line}");
+        assert_eq!((verdicts(&cluster, &[], &mut || true).len(), &*reasons), (verdict_count, expected), "line {line}");
     }
 }
 
@@ -259,4 +259,38 @@ fn karpenter_settings_come_from_its_pod_unless_they_are_set() {
         assert_eq!((cluster.options.spot_to_spot, cluster.options.preferences), (spot_to_spot, preferences));
         assert_eq!(warnings(&cluster, &[]), []);
     }
+}
+
+#[test]
+fn advice_uses_only_the_settings_that_the_provider_offers() {
+    let [gke, aks] = ["cloud.google.com/gke-nodepool", "kubernetes.azure.com/agentpool"]
+        .map(|key| json!({"metadata": {"labels": {key: "g"}}}));
+    let large = json!({"spec": {"containers": [{"name": "main", "resources": {"requests": {"cpu": "3"}}}]}});
+    let scratch = json!({"spec": {"volumes": [{"name": "tmp", "emptyDir": {}}]}});
+    assert_verdicts_of_b(&[
+        (group(&gke, &scratch), "Removes", ""),
+        (with_flags(group(&gke, &scratch), &[]), "LocalStorageRequested", ""),
+        (group(&gke, &large), "NotUnderutilized", "assumed threshold of 0.5. Use GKE's autoscaling profile"),
+        (group(&aks, &large), "NotUnderutilized", "threshold=0.75 in AKS's cluster autoscaler profile"),
+    ]);
+    for (group, is_enabled) in [("eks.amazonaws.com", true), ("karpenter.k8s.aws", false)] {
+        let pool = json!({"spec": {"template": {"spec": {"nodeClassRef": {"group": group}}}}});
+        assert_eq!(Scene::default().pool("a", &pool).cluster().options.spot_to_spot, is_enabled, "{group}");
+    }
+}
+
+#[test]
+fn only_devices_count_on_a_node_with_resource_slices() {
+    let used = group(&json!({}), &json!({})).gpus("b", 1).holding("web-1", "b", "gpu-0");
+    let idle = group(&json!({}), &json!({})).gpus("b", 1).daemon_pod(
+        "agent",
+        "b",
+        "2",
+        &json!({"metadata": {"annotations": {"cluster-autoscaler.kubernetes.io/daemonset-pod": "true"}}}),
+    );
+    assert_verdicts_of_b(&[
+        (used, "NotUnderutilized", "100% of the node's gpu.example.com"),
+        (idle.clone(), "Removes", ""),
+        (with_flags(idle, &["--enable-dynamic-resource-allocation=false"]), "NotUnderutilized", "cpu"),
+    ]);
 }

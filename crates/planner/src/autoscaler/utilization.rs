@@ -2,8 +2,11 @@
 
 use belay_core::drainability::Drainability;
 use belay_simulate::ids::{NodeId, PodId};
-use belay_simulate::model::Cluster;
 use belay_simulate::model::autoscaler::Settings;
+use belay_simulate::model::claims::is_class_backed;
+use belay_simulate::model::{Cluster, Resource};
+
+use super::flags::{GPU_THRESHOLD, THRESHOLD};
 
 /// On a node with one of these resources, only that resource counts.
 const GPU_RESOURCES: [&str; 4] = ["nvidia.com/gpu", "amd.com/gpu", "habana.ai/gaudi", "microsoft.com/directx"];
@@ -21,7 +24,15 @@ impl<'a> Utilization<'a> {
     pub(super) fn of(cluster: &'a Cluster, node: NodeId, pods: &[(PodId, Drainability)], settings: &Settings) -> Self {
         let allocatable = &cluster.allocatables[node];
         let name = |index: usize| cluster.text(cluster.resources[index]);
-        let gpu = (0..allocatable.len()).find(|index| allocatable[*index] > 0 && GPU_RESOURCES.contains(&name(*index)));
+        let is_advertised =
+            |index: usize| allocatable[index] > 0 && !is_class_backed(allocatable, Resource(index as u16));
+        let gpu = (0..allocatable.len()).find(|index| is_advertised(*index) && GPU_RESOURCES.contains(&name(*index)));
+        // On a node with ResourceSlices, only devices count.
+        if let Some(pool) =
+            cluster.autoscaler.device_pools.get(&node).filter(|_| gpu.is_none() && settings.counts_devices)
+        {
+            return Self { resource: &pool.driver, ratio: pool.utilization, is_gpu: pool.driver == "gpu.nvidia.com" };
+        }
         let of_resource = |index: usize| {
             let (mut requested, mut available) = (0_i64, allocatable[index]);
             for (pod, drainability) in pods {
@@ -47,11 +58,7 @@ impl<'a> Utilization<'a> {
 
     /// Returns the name and value of the threshold flag that applies.
     pub(super) fn threshold(&self, settings: &Settings) -> (&'static str, f64) {
-        if self.is_gpu {
-            ("--scale-down-gpu-utilization-threshold", settings.gpu_threshold)
-        } else {
-            ("--scale-down-utilization-threshold", settings.threshold)
-        }
+        if self.is_gpu { (GPU_THRESHOLD, settings.gpu_threshold) } else { (THRESHOLD, settings.threshold) }
     }
 
     pub(super) fn is_above_threshold(&self, settings: &Settings) -> bool {

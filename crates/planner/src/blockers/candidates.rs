@@ -45,6 +45,9 @@ pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
         }
         let candidate = Candidate::new(cluster, node_id);
         let blocker = disruption_blocker(cluster, node).or_else(|| busy_pod_exclusion(cluster, node, &busy_pods));
+        let dedicated =
+            cluster.dedicated.get(cluster.text(node.name)).map(|message| Blocker::new(Reason::Dedicated, message));
+        let blocker = first_reason(blocker.into_iter().chain(dedicated));
         match exclusion(cluster, node, pool, candidate.disruption, options.search) {
             Some(empty) if empty.reason == Reason::Empty => {
                 let blocker = blocker.or_else(|| consolidate_after_exclusion(cluster, node, pool?));

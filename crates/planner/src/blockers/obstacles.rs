@@ -21,8 +21,9 @@ pub(super) fn of_candidate(
     let obstacle = obstacle(context, &[candidate], refusal, simulator);
     let candidate = &context.candidates[candidate];
     let pool = context.cluster.pool_name(candidate.pool);
+    let is_auto_mode = context.cluster.pools[candidate.pool].object.as_ref().is_some_and(|one| one.is_eks_auto_mode());
     let fix = match (refusal, obstacle.reason) {
-        (Refusal::Price(NoReplacement::SpotToSpot), _) => {
+        (Refusal::Price(NoReplacement::SpotToSpot), _) if !is_auto_mode => {
             would_help(simulator, candidate.node, Assumption::SpotToSpotIsEnabled).then(|| {
                 let advice = context.cluster.options.setting_style.advice(Setting::SpotToSpot);
                 format!("Enable Karpenter's SpotToSpotConsolidation feature gate. If it is enabled, {advice}=true")

@@ -13,12 +13,12 @@ use super::partition::NodePartition;
 use crate::budget::Horizon;
 use crate::candidate::is_worker;
 
-/// Explains the nodes of the final cluster, sorted by name. Simulates nothing unless the search `is_finished`.
+/// Explains the nodes of the final cluster, sorted by name. Calls `has_time` before each simulation.
 pub(crate) fn explain(
     cluster: &Cluster,
     options: &PlanOptions,
     has_steps: bool,
-    is_finished: bool,
+    has_time: &mut dyn FnMut() -> bool,
 ) -> Vec<(NodeId, Blocker)> {
     let nodes = NodePartition::of(cluster, options);
     let blockers = Blockers::new(cluster, options, Horizon::Eventually, &nodes);
@@ -26,9 +26,9 @@ pub(crate) fn explain(
     simulator.set_limits(PlacementLimits::from(options));
     let excluded = nodes.excluded.iter().map(|(node, _)| *node).filter(|node| is_worker(&cluster.nodes[*node]));
     let mut remaining: Vec<(NodeId, Blocker)> =
-        excluded.filter_map(|node| Some((node, blockers.of(node, is_finished.then_some(&mut simulator))?))).collect();
+        excluded.filter_map(|node| Some((node, blockers.of(node, has_time().then_some(&mut simulator))?))).collect();
     for node in nodes.candidates().map(|candidate| candidate.node) {
-        let blocker = match is_finished.then(|| blockers.of(node, Some(&mut simulator))) {
+        let blocker = match has_time().then(|| blockers.of(node, Some(&mut simulator))) {
             None => Blocker::new(Reason::NotSearched, "the search timed out"),
             Some(None) => too_little_savings(options),
             // The pod may only arrive on the node in a step.

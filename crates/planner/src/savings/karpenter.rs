@@ -30,6 +30,7 @@ pub(super) fn verdicts(
     kept: &HashMap<String, Blocker>,
     remaining: Option<&HashMap<String, Blocker>>,
     waits: &BTreeMap<NodeId, Blocker>,
+    has_time: &mut dyn FnMut() -> bool,
 ) -> BTreeMap<NodeId, AutoscalerVerdict> {
     let is_karpenter_node = |id: &NodeId| {
         let node = &cluster.nodes[*id];
@@ -43,7 +44,8 @@ pub(super) fn verdicts(
         let Some(why) = kept.get(cluster.node_name(id)).filter(|why| why.reason != Reason::NotSearched) else {
             continue;
         };
-        if why.fix == Some(Fix::LowerMinSavings) {
+        // Karpenter knows neither of these rules.
+        if why.fix == Some(Fix::LowerMinSavings) || why.reason == Reason::Dedicated {
             removed.push(id);
             continue;
         }
@@ -66,7 +68,12 @@ pub(super) fn verdicts(
             // While nodes are within `consolidateAfter`, they accept no pods, so a simulation would not show the outcome.
             let needs_simulation = !cluster.nodes[node].is_settling && !best_prefix.contains(&node);
             let at_the_end = remaining.map(|nodes| nodes.get(cluster.node_name(node)));
+            let at_the_end = at_the_end.filter(|kept| kept.is_none_or(|why| why.reason != Reason::Dedicated));
             let is_uncertain = needs_simulation && at_the_end.is_none_or(|kept| kept.is_some());
+            if is_uncertain && limit.is_none() && !has_time() {
+                verdicts.insert(node, AutoscalerVerdict::timed_out("Karpenter"));
+                continue;
+            }
             let blocker = limit
                 .or_else(|| is_uncertain.then(|| blockers.obstacle(node, &mut simulator))?)
                 .or_else(|| Some(at_the_end??.clone().after("Karpenter has removed other nodes")));

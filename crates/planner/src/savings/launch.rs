@@ -6,6 +6,7 @@ use std::sync::Arc;
 use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
 use belay_plan_types::{HourlyPrice, NewNodeReport, Step};
 use belay_simulate::builder::{Changes, Launch};
+use belay_simulate::ids::{NodeId, PodId};
 use belay_simulate::model::Cluster;
 use belay_simulate::model::offers::Offer;
 use belay_simulate::model::requirement::Requirement;
@@ -67,6 +68,31 @@ impl Steps {
         let mut steps = Self { launched: self.launched.clone(), ..Self::default() };
         let launched = nodes.iter().map(|node| Some(steps.launch(cluster, node)?.0)).collect::<Option<_>>()?;
         Some(Changes { launched, ..Changes::default() })
+    }
+
+    /// Returns the last step that moves each pod, and the step that launches each node, by name.
+    pub(super) fn positions(&self) -> HashMap<&str, usize> {
+        let mut positions = HashMap::new();
+        for (index, step) in self.list.iter().enumerate() {
+            let names = step.moves.iter().map(|one| &*one.pod).chain(step.new_nodes.iter().map(|node| &*node.name));
+            positions.extend(names.map(|name| (name, index)));
+        }
+        positions
+    }
+
+    /// Changes the destination of each pod's last move, and returns the changes to the cluster.
+    pub(super) fn redirect(&mut self, cluster: &Cluster, destinations: &[(PodId, NodeId)]) -> Changes {
+        let moved: Vec<_> =
+            destinations.iter().map(|(pod, node)| (*pod, cluster.node_name(*node).to_owned())).collect();
+        let mut by_name: HashMap<String, &String> =
+            moved.iter().map(|(pod, to)| (cluster.pod_name(*pod), to)).collect();
+        for one in self.list.iter_mut().rev().flat_map(|step| &mut step.moves) {
+            if let Some(to) = by_name.remove(&one.pod) {
+                one.to.clone_from(to);
+                self.filled_later.insert(to.clone());
+            }
+        }
+        Changes { moved, ..Changes::default() }
     }
 
     pub(super) fn finish(mut self) -> Vec<Step> {

@@ -8,6 +8,7 @@ mod filters;
 mod groups;
 mod needs;
 mod offers;
+mod order;
 mod translate;
 mod validate;
 
@@ -19,6 +20,7 @@ use belay_simulate::ids::Id as _;
 use belay_simulate::model::{Cluster, Policy, PoolKind};
 
 use super::launch::Steps;
+use super::redundancy::Replicas;
 use crate::blockers::NodePartition;
 use crate::budget::{BudgetQuery, Horizon, UNDERUTILIZED};
 use crate::candidate::Candidate;
@@ -42,12 +44,14 @@ pub(super) struct Optimized {
     pub(super) is_partial: bool,
 }
 
-/// Optimizes `cluster`, which is the projection's most recent model after the `earlier` steps.
+/// Optimizes `cluster`, which is the projection's most recent model after the `earlier` steps. With
+/// `keeps_redundancy`, no workload that runs on several nodes ends on one.
 pub(super) fn optimize(
     cluster: &Cluster,
     projection: &Projection,
     earlier: &Steps,
     options: &PlanOptions,
+    keeps_redundancy: bool,
     has_time: &mut dyn FnMut() -> bool,
 ) -> Optimized {
     let mut candidates = NodePartition::of(cluster, options).in_use;
@@ -55,12 +59,16 @@ pub(super) fn optimize(
     let mut translation = Translation::new(cluster, options, &candidates);
     let query = BudgetQuery { cluster, options, reason: UNDERUTILIZED, horizon: Horizon::Eventually };
     translation.add_budgets(query, &candidates, candidates.len());
+    if keeps_redundancy {
+        Replicas::of(cluster).redundant().for_each(|pods| translation.keep_apart(pods));
+    }
     let steps = belay_packing::solve(&translation.problem, 1.0, has_time);
     let cost: f64 = candidates.iter().filter_map(|candidate| candidate.price).sum();
     if steps.is_empty() || translation.savings(&steps) < cost * MIN_SHARE {
         return Optimized::default();
     }
-    validate::validate(cluster, projection, earlier, options.min_savings, &translation, &steps)
+    let orders = order::best_first(cluster, &translation, &steps);
+    validate::validate(cluster, projection, earlier, options.min_savings, &translation, &steps, &orders)
 }
 
 fn is_optimizable(cluster: &Cluster, candidate: &Candidate) -> bool {

@@ -1,5 +1,8 @@
+mod dedicated;
 mod exhaustive;
 mod operators;
+mod order;
+mod redundancy;
 
 use std::collections::BTreeMap;
 

@@ -1,27 +1,20 @@
 //! Warnings about thin input, broken nodes and the side effects of the steps.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::HashSet;
 
 use belay_core::eviction::Controller;
 use belay_core::wording::{abbreviated_list, counted};
 use belay_objects::Setting;
-use belay_plan_types::{Change, PlanOptions, Step, Warning, WarningReason};
+use belay_plan_types::{PlanOptions, Step, Warning, WarningReason};
 use belay_simulate::assessment::{Answer, assess, unusable_input};
 use belay_simulate::ids::PodId;
 use belay_simulate::model::health::utc;
-use belay_simulate::model::{Cluster, Node, Pod, PoolKind, Resource};
+use belay_simulate::model::{Cluster, Node, Pod, Resource};
 
 use crate::blockers::diagnosis::unmatched_options;
 use crate::budget::{BudgetQuery, Horizon, UNDERUTILIZED, next_start_if_inactive};
-use crate::candidate::is_worker;
 
-pub(super) fn all(
-    cluster: &Cluster,
-    options: &PlanOptions,
-    steps: &[Step],
-    nodes: &Change<usize>,
-    is_finished: bool,
-) -> Vec<Warning> {
+pub(super) fn all(cluster: &Cluster, options: &PlanOptions, steps: &[Step], is_finished: bool) -> Vec<Warning> {
     if let Some(why) = unusable_input(cluster) {
         return vec![Warning::new(WarningReason::PartialInput, format!("No plan is possible, because {why}."))];
     }
@@ -31,7 +24,7 @@ pub(super) fn all(
     warnings.extend(unmatched.map(|message| Warning::new(WarningReason::UnusedSetting, message)));
     warnings.extend(moved_pods(cluster, steps));
     warnings.extend(broken_nodes(cluster));
-    warnings.extend(lost_redundancy(cluster, steps, nodes));
+
     let query = BudgetQuery { cluster, options, reason: UNDERUTILIZED, horizon: Horizon::Now };
     warnings.extend(cluster.pools.ids().filter_map(|pool| {
         let (start, name) = (utc(next_start_if_inactive(query, pool)?), cluster.pool_name(pool));
@@ -67,7 +60,7 @@ fn moved_pods(cluster: &Cluster, steps: &[Step]) -> Vec<Warning> {
     };
     let lacks_request = |pod: &Pod| {
         let requests = &cluster.shape(pod).requests;
-        [Resource(0), Resource(1)].iter().any(|wanted| requests.iter().all(|(resource, _)| resource != wanted))
+        Resource::CPU_AND_MEMORY.iter().any(|wanted| requests.iter().all(|(resource, _)| resource != wanted))
     };
     let warnings = [
         warning(
@@ -116,28 +109,4 @@ fn broken_nodes(cluster: &Cluster) -> Option<Warning> {
         others => format!(" Also unhealthy: {}.", abbreviated_list(others)),
     };
     Some(Warning::new(WarningReason::NodeNotReady, format!("Node {} {state}.{others}", names[0])).with_objects(names))
-}
-
-/// Warns if the steps remove all nodes of a node group, or leave a single worker.
-fn lost_redundancy(cluster: &Cluster, steps: &[Step], nodes: &Change<usize>) -> Vec<Warning> {
-    let removed: BTreeSet<&str> = steps.iter().flat_map(|step| &step.nodes).map(String::as_str).collect();
-    let mut is_emptied: BTreeMap<&str, bool> = BTreeMap::new();
-    for node in cluster.nodes.iter().filter(|node| is_worker(node)) {
-        if let Some(pool) = node.pool.filter(|pool| cluster.pools[*pool].kind == PoolKind::NodeGroup) {
-            *is_emptied.entry(cluster.pool_name(pool)).or_insert(true) &= removed.contains(cluster.text(node.name));
-        }
-    }
-    let emptied: Vec<&str> =
-        is_emptied.into_iter().filter(|(_, is_emptied)| *is_emptied).map(|(name, _)| name).collect();
-    let mut warnings = Vec::new();
-    if nodes.after == 1 && nodes.now > 1 {
-        let message = "The plan leaves a single worker node, so one node failure would stop every workload.";
-        warnings.push(Warning::new(WarningReason::LostRedundancy, message));
-    }
-    if !emptied.is_empty() {
-        let noun = if emptied.len() == 1 { "group" } else { "groups" };
-        let message = format!("The plan removes all nodes of node {noun} {}.", abbreviated_list(&emptied));
-        warnings.push(Warning::new(WarningReason::LostRedundancy, message).with_objects(emptied));
-    }
-    warnings
 }

@@ -3,14 +3,15 @@
 use belay_plan_types::WarningReason;
 use belay_simulate::fit::{FitReport, PodFit, Verdict};
 
-use super::{Pools, label, pool_of};
+use super::{Pools, label, pool_of, split_pending};
 use crate::page::{Page, Tone};
 use crate::words::{self, counted};
 
 pub(super) fn write(page: &mut Page, report: &FitReport, pools: &Pools<'_>) {
     let has = |verdicts: &[Verdict]| report.pods.iter().any(|pod| verdicts.contains(&pod.verdict));
+    let stalled = report.pods.iter().filter(|pod| pod.fits && !split_pending(pod).0.is_empty()).count();
     let caveat = caveat(report);
-    let tone = if has(&[Verdict::Rejected, Verdict::DoesNotFit]) {
+    let tone = if stalled > 0 || has(&[Verdict::Rejected, Verdict::DoesNotFit]) {
         Tone::Bad
     } else if has(&[Verdict::Unknown, Verdict::Preempts, Verdict::NeedsNewNode]) || !caveat.is_empty() {
         Tone::Waiting
@@ -29,6 +30,8 @@ pub(super) fn write(page: &mut Page, report: &FitReport, pools: &Pools<'_>) {
         }
         _ => {
             let (subject, verdict, rest) = for_several_pods(report, pools);
+            let rest =
+                if stalled > 0 { format!("{rest}; {stalled} cannot start until a failure is fixed") } else { rest };
             page.verdict(&subject, verdict, tone, &format!("{rest}{caveat}"));
         }
     }
@@ -58,6 +61,9 @@ fn for_one_pod(pod: &PodFit, pools: &Pools<'_>) -> (&'static str, String) {
         (None, None) => String::new(),
     };
     match pod.verdict {
+        _ if pod.fits && !split_pending(pod).0.is_empty() => {
+            ("stays Pending", format!(", although it would fit{place}"))
+        }
         Verdict::Rejected => ("would be rejected", " by the API server".to_owned()),
         Verdict::Unknown => ("cannot be checked", place),
         Verdict::Fits if pod.bound => ("is already", place),

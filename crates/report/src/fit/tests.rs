@@ -169,3 +169,17 @@ fn rejections_preemptions_and_workloads_have_sections() {
         assert!(text.contains(expected) && text.lines().count() < 20, "{expected}: {text}");
     }
 }
+
+#[test]
+fn failure_of_another_component_comes_first() {
+    let stalled = |name: &str| {
+        let mut pod = placed(name, "gpu (new 1)");
+        pod.pending_because.insert(0, Because { reason: Reason::ScaleUpFailed, ..because("No quota.").remove(0) });
+        pod
+    };
+    let one = text(vec![stalled("ml/a")]);
+    assert!(one.starts_with("ml/a stays Pending, although it would fit on a new node"), "{one}");
+    let two = text(vec![stalled("ml/a"), stalled("ml/b")]);
+    assert!(two.contains("2 cannot start until a failure is fixed\n\nWhat keeps pods Pending\n"), "{two}");
+    assert_eq!(two.matches("No quota.").count(), 1, "{two}");
+}

@@ -7,15 +7,14 @@ use belay_plan_types::{PlanVerdict, Savings};
 use belay_simulate::{Amounts, NodePicture};
 
 use super::text::{number, percent};
-use crate::money::monthly_difference;
+use crate::overview::saved;
 
 /// Returns each figure with its caption.
 pub(super) fn facts(savings: &Savings, nodes: &[NodePicture]) -> Vec<(String, &'static str)> {
     let target = &savings.target;
     let mut facts = Vec::new();
     if !target.steps.is_empty() {
-        let cost = &target.cost_per_hour;
-        facts.push((monthly_difference(cost.now.as_f64(), cost.after.as_f64()), "saved a month"));
+        facts.push((saved(&target.steps), "saved a month"));
         facts.push((number(target.pod_moves), if target.pod_moves == 1 { "pod move" } else { "pod moves" }));
     }
     match target.steps.iter().map(|step| step.new_nodes.len()).sum() {

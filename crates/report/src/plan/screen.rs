@@ -4,9 +4,12 @@ use std::collections::BTreeSet;
 
 use belay_plan_types::{Savings, Step, Unread, Warning};
 
-use super::{BLOCKERS, write_finding, write_headline, write_section_title, write_warning};
+use super::{BLOCKERS, NOTES, write_finding, write_headline, write_section_title, write_warning};
 use crate::money::monthly;
-use crate::overview::{Finding, launched, more_steps, other_nodes, outlooks, price_source, saved};
+use crate::overview::{
+    Finding, first_steps, launched, more_steps, other_nodes, presentable, price_source, remaining, saved,
+    split_warnings,
+};
 use crate::page::{Page, Row, TEXT_WIDTH};
 use crate::words::{counted, number};
 
@@ -16,12 +19,17 @@ pub(super) const HEIGHT: usize = 40;
 /// The maximum number of items in a list.
 const MAX_ITEMS: usize = 12;
 
-/// Writes the total, the warnings, the steps, the autoscalers' outlook and the blockers. `write_execution` writes the
-/// controller's status, which follows the warnings.
+/// This many serious warnings are shown while any other list can be shortened.
+const MIN_WARNINGS: usize = 4;
+
+/// Writes the total, the warnings, the steps, the autoscalers' outlook, the blockers and the minor warnings.
+/// `write_execution` writes the controller's status, which follows the warnings.
 pub fn write_screen(page: &mut Page, savings: &Savings, unread: &[Unread], write_execution: &dyn Fn(&mut Page)) {
+    let savings = &*presentable(savings);
+    let has_warnings = !split_warnings(savings).0.is_empty();
     let write = |page: &mut Page, sections: &[Section<'_>]| {
         write_headline(page, savings);
-        let (warnings, others) = sections.split_at(usize::from(!savings.warnings.is_empty()));
+        let (warnings, others) = sections.split_at(usize::from(has_warnings));
         for section in warnings {
             section.write(page);
         }
@@ -33,7 +41,10 @@ pub fn write_screen(page: &mut Page, savings: &Savings, unread: &[Unread], write
     };
     let mut sections = sections(savings);
     while height(|page| write(page, &sections)) > HEIGHT {
-        let reducible = sections.iter_mut().filter(|section| section.shown > 1);
+        let skipped = usize::from(
+            has_warnings && sections[1..].iter().any(|section| section.shown > 1) && sections[0].shown <= MIN_WARNINGS,
+        );
+        let reducible = sections.iter_mut().skip(skipped).filter(|section| section.shown > 1);
         let Some(tallest) = reducible.max_by_key(|section| height(|page| section.write(page))) else { break };
         tallest.shown -= 1;
     }
@@ -61,29 +72,31 @@ enum Items<'a> {
 }
 
 fn sections(savings: &Savings) -> Vec<Section<'_>> {
-    let mut sections = Vec::new();
-    if !savings.warnings.is_empty() {
-        // Many warnings with one reason must not displace the other reasons.
-        let mut seen = BTreeSet::new();
-        let (first, repeated): (Vec<&Warning>, Vec<&Warning>) =
-            savings.warnings.iter().partition(|warning| seen.insert(warning.reason));
-        sections.push(Section::new("Warnings", Items::Warnings([first, repeated].concat())));
-    }
+    let (serious, minor) = split_warnings(savings);
+    let mut sections = Vec::from_iter(Section::for_warnings("Warnings", serious));
     if !savings.target.steps.is_empty() {
         let title = format!("Steps ({})", counted(savings.target.pod_moves, "pod move"));
         sections.push(Section::new(&title, Items::Steps(&savings.target.steps)));
     }
-    for outlook in outlooks(&savings.nodes) {
+    for outlook in remaining(savings) {
         sections.push(Section::new(&outlook.title, Items::Findings(outlook.findings)));
     }
     if !savings.blockers.is_empty() {
         let findings = savings.blockers.iter().map(Finding::from_blocker).collect();
         sections.push(Section::new(BLOCKERS, Items::Findings(findings)));
     }
+    sections.extend(Section::for_warnings(NOTES, minor));
     sections
 }
 
 impl<'a> Section<'a> {
+    fn for_warnings(title: &str, warnings: Vec<&'a Warning>) -> Option<Self> {
+        // Many warnings with one reason must not displace the other reasons.
+        let mut seen = BTreeSet::new();
+        let (first, repeated): (Vec<_>, Vec<_>) = warnings.into_iter().partition(|warning| seen.insert(warning.reason));
+        (!first.is_empty()).then(|| Self::new(title, Items::Warnings([first, repeated].concat())))
+    }
+
     fn new(title: &str, items: Items<'a>) -> Self {
         let count = match &items {
             Items::Warnings(warnings) => warnings.len(),
@@ -101,7 +114,7 @@ impl<'a> Section<'a> {
                 for warning in shown {
                     write_warning(page, warning);
                 }
-                (!omitted.is_empty()).then(|| more_warnings(omitted))
+                (!omitted.is_empty()).then(|| format!("and {}", counted(omitted.len(), "more warning")))
             }
             Items::Steps(steps) => {
                 let (shown, omitted) = steps.split_at(self.shown);
@@ -119,13 +132,12 @@ impl<'a> Section<'a> {
         if let Some(omitted) = omitted {
             page.paragraph(2, &format!("{omitted} (see -o wide)"));
         }
+        if let Items::Steps(steps) = self.items
+            && let Some(sentence) = first_steps(steps)
+        {
+            page.paragraph(2, &sentence);
+        }
     }
-}
-
-fn more_warnings(warnings: &[&Warning]) -> String {
-    let reasons: BTreeSet<_> = warnings.iter().map(|warning| warning.reason).collect();
-    let reasons: Vec<String> = reasons.iter().map(|reason| format!("{reason:?}")).collect();
-    format!("and {}: {}", counted(warnings.len(), "more warning"), reasons.join(", "))
 }
 
 fn more_findings(findings: &[Finding<'_>]) -> String {

@@ -1,4 +1,4 @@
-use belay_plan_types::WarningReason;
+use belay_plan_types::{PlanVerdict, Reason, WarningReason};
 
 use super::*;
 use crate::page::TEXT_WIDTH;
@@ -126,4 +126,46 @@ fn wide_output_omits_nothing() {
 fn control_characters_are_escaped() {
     let savings = Sample("\u{1b}[31m").savings();
     assert!(!screen(&savings).contains('\u{1b}') && !wide(&savings).contains('\u{1b}'));
+}
+
+fn all_formats(savings: &Savings) -> [String; 3] {
+    [screen(savings), wide(savings), crate::html::page(savings, &Sample("").plan(), &Sample("").nodes()).unwrap()]
+}
+
+#[test]
+fn savings_are_omitted_without_application_pods() {
+    for text in all_formats(&Savings { lacks_applications: true, ..Sample("").savings() }) {
+        assert!(text.contains("no application pods") && !text.contains('$') && !text.contains("Step"), "{text}");
+    }
+}
+
+#[test]
+fn steps_come_between_serious_and_minor_warnings() {
+    let warnings = vec![
+        Warning::new(WarningReason::ReducedRedundancy, "Serious."),
+        Warning::new(WarningReason::AssumedSetting, "Minor."),
+    ];
+    for text in all_formats(&Savings { warnings, ..Sample("").savings() }) {
+        let between = text.split_once("Serious.").and_then(|(_, rest)| rest.split_once("Minor."));
+        assert!(
+            between.is_some_and(|(between, _)| between.contains("Step")) && text.contains("% of the savings"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn pod_that_pins_an_underused_node_is_named() {
+    for is_underused in [true, false] {
+        let mut savings = Savings { blockers: Vec::new(), ..Sample("").savings() };
+        let node = savings.nodes.iter_mut().find(|node| node.verdict == PlanVerdict::Keep).unwrap();
+        (node.reason, node.message, node.is_underused) =
+            (Some(Reason::DoNotDisrupt), Some("pod shop/pin is busy".into()), is_underused);
+        let text = screen(&savings);
+        assert_eq!(
+            (text.contains("shop/pin"), text.contains("kept by an annotation")),
+            (is_underused, !is_underused),
+            "{text}"
+        );
+    }
 }

@@ -1,36 +1,37 @@
 //! The output of `-o wide`, which omits nothing from the target and adds the details of the search.
 
-use belay_plan_types::{NodeVerdict, Plan, PlanVerdict, Reason, Savings, Step};
+use belay_plan_types::{NodeVerdict, Plan, PlanVerdict, Reason, Savings, Step, Warning};
 
-use super::{BLOCKERS, search, write_finding, write_headline, write_section_title, write_warning};
+use super::{BLOCKERS, NOTES, search, write_finding, write_headline, write_section_title, write_warning};
 use crate::money::monthly;
-use crate::overview::{Finding, outlooks, price_source, saved};
+use crate::overview::{Finding, first_steps, presentable, price_source, remaining, saved, split_warnings};
 use crate::page::{Page, Row, Tone};
 use crate::words::{counted, grouped};
 
 /// Writes the sections of [`write_screen`](super::write_screen) in full, then each node's verdict, the next command and
 /// the search that found it.
 pub fn write_wide(page: &mut Page, savings: &Savings, plan: &Plan, write_execution: &dyn Fn(&mut Page)) {
+    let savings = &*presentable(savings);
+    let (serious, minor) = split_warnings(savings);
     write_headline(page, savings);
-    if !savings.warnings.is_empty() {
-        write_section_title(page, "Warnings");
+    if let Some(sentence) = first_steps(&savings.target.steps) {
+        page.paragraph(0, &sentence);
     }
-    for warning in &savings.warnings {
-        write_warning(page, warning);
-        if warning.objects.iter().any(|object| !warning.message.contains(object)) {
-            page.paragraph(4, &format!("Affects: {}", warning.objects.join(", ")));
-        }
-    }
+    write_warnings(page, "Warnings", &serious);
     write_execution(page);
+    if savings.lacks_applications {
+        return;
+    }
     for (index, step) in (1..).zip(&savings.target.steps) {
         write_step(page, index, step);
     }
-    for outlook in outlooks(&savings.nodes) {
+    for outlook in remaining(savings) {
         write_findings(page, &outlook.title, &outlook.findings);
     }
     if !savings.blockers.is_empty() {
         write_findings(page, BLOCKERS, &savings.blockers.iter().map(Finding::from_blocker).collect::<Vec<_>>());
     }
+    write_warnings(page, NOTES, &minor);
     write_nodes(page, &savings.nodes);
     if let Some(prices) = price_source(savings) {
         page.gap();
@@ -42,6 +43,18 @@ pub fn write_wide(page: &mut Page, savings: &Savings, plan: &Plan, write_executi
         "A command starts from the current cluster, launches at most one node, and uses no estimated or list prices.",
     );
     search::write(page, plan);
+}
+
+fn write_warnings(page: &mut Page, title: &str, warnings: &[&Warning]) {
+    if !warnings.is_empty() {
+        write_section_title(page, title);
+    }
+    for warning in warnings {
+        write_warning(page, warning);
+        if warning.objects.iter().any(|object| !warning.message.contains(object)) {
+            page.paragraph(4, &format!("Affects: {}", warning.objects.join(", ")));
+        }
+    }
 }
 
 fn write_step(page: &mut Page, index: usize, step: &Step) {

@@ -1,5 +1,6 @@
 //! Explains why a PodDisruptionBudget allows no eviction.
 
+use belay_core::managers::ManagerKind;
 use belay_core::operators::Operator;
 use belay_core::wording::counted;
 use belay_objects::{IntOrText, PodDisruptionBudget};
@@ -46,10 +47,20 @@ pub(super) fn cause(budget: &PodDisruptionBudget, pods: u32, unready: &[String])
             format!("Check whether replicas are missing behind PodDisruptionBudget {name}"),
         )
     };
-    // An operator reverts changes to its budget, but an unready pod is the user's to repair.
-    match budget.operator().map(Operator::profile) {
-        Some(operator) if has_failed || allowed_when_healthy == 0 || unready.is_empty() => {
+    // An unready pod is the user's to repair, but a manager reverts changes to its budget.
+    let changes_budget = has_failed || allowed_when_healthy == 0;
+    match (budget.operator().map(Operator::profile), budget.metadata.manager()) {
+        (Some(operator), _) if changes_budget || unready.is_empty() => {
             BudgetCause { because: format!("{because}; {} manages it", operator.name), fix: operator.fix.to_owned() }
+        }
+        (_, Some(manager)) if changes_budget => {
+            // An operator's own settings rarely have the names of the budget's fields.
+            let fix = if manager.kind == ManagerKind::Deployer {
+                fix
+            } else {
+                format!("Let PodDisruptionBudget {name} allow a disruption")
+            };
+            BudgetCause { because, fix: format!("{fix}. {}", manager.advice("budget")) }
         }
         _ => BudgetCause { because, fix },
     }

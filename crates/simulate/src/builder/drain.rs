@@ -39,7 +39,7 @@ impl Builder {
 
     /// Returns the PodDisruptionBudgets in the order of the model's table: sorted by namespace and name.
     pub(crate) fn budget_objects(&self) -> Vec<PodDisruptionBudget> {
-        self.budgets.values().cloned().collect()
+        self.budgets.values().map(|budget| (**budget).clone()).collect()
     }
 
     /// Returns the `terminationGracePeriod` of each Node object whose NodeClaim has one, by node name.

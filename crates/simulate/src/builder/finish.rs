@@ -18,7 +18,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::nominations::Nominations;
 use super::pod::PodEntry;
 use super::source::NodeSource;
-use super::{Builder, claims, dependent_labels, node};
+use super::{Builder, claims, dedicated, dependent_labels, node};
 use crate::ids::{IdVec, NodeId, PodId, PoolId};
 use crate::model::autoscaler::Autoscaler;
 use crate::model::claims::mark_class_backed;
@@ -55,7 +55,7 @@ impl Builder {
     ) -> (Cluster, PredictorInput) {
         let mut sources = self.sources();
         self.infer_groups(&mut sources, &options);
-        self.autoscaler_pods.complete(&mut options);
+        self.autoscaler_pods.complete(&mut options, self.pools.values());
         let kubelets = sources.iter().filter_map(|source| source.node.status.node_info.kubelet_version.parse().ok());
         options.kubernetes_version = options.kubernetes_version.or(kubelets.max());
         let assumptions = self.complete_input(purpose, &mut sources, now, &mut options);
@@ -76,6 +76,7 @@ impl Builder {
         }
         let unfinished_pod_count = self.pods.iter().filter(|pod| !pod.is_gone).count();
         let (mut pods, pod_budgets) = self.all_pods(&nodes, now);
+        let idle_volumes = self.idle_local_volumes(&pods);
         let volumes = self.all_volumes(&selection, &nodes, &mut pods);
         for (pod_id, pod) in pods.iter_enumerated() {
             if let Some(node) = pod.node {
@@ -129,7 +130,8 @@ impl Builder {
             pod_budgets,
             assumptions,
             min_sizes: Vec::new(),
-            autoscaler: Autoscaler::default(),
+            dedicated: HashMap::new(),
+            autoscaler: Autoscaler { priorities: self.group_priorities, ..Autoscaler::default() },
             has_inferred_groups: sources.iter().any(|source| source.inferred_group.is_some()),
             karpenter_failures: self.metrics.failures,
             read_kinds: seen,
@@ -143,6 +145,10 @@ impl Builder {
         cluster.compute_free_resources(purpose);
         cluster.close_virtual_nodes(&sources, purpose);
         cluster.add_group_limits(&sources, &self.autoscaler_pods, self.autoscaler_status.as_deref());
+        if purpose == Purpose::Plan {
+            cluster.add_device_pools(&predictor_input.devices);
+            cluster.dedicated = self.dedicated.unwrap_or_else(|| dedicated::find(&cluster, &idle_volumes));
+        }
         cluster.merge_target_shapes();
         (cluster, predictor_input)
     }
@@ -369,6 +375,7 @@ impl Builder {
             drain: pod.drain,
             cost: pod.cost,
             owner: pod.owner,
+            workload: pod.workload,
             priority: pod.priority,
             created: pod.created,
             started: pod.started,

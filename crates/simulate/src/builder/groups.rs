@@ -1,5 +1,6 @@
 //! Determines which node groups are autoscaled and their size limits, and closes virtual nodes to pods.
 
+mod device_pools;
 mod max_sizes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,15 +13,20 @@ use super::Purpose;
 use super::autoscalers::AutoscalerPods;
 use super::source::NodeSource;
 use crate::ids::{Id, NodeId, PoolId};
-use crate::model::autoscaler::{Membership, ScaledNode};
+use crate::model::autoscaler::{Host, Membership, ScaledNode};
 use crate::model::groups::MinSize;
 use crate::model::{Cluster, PoolKind, Resource};
 
 const AKS_POOL_LABELS: [&str; 2] = ["kubernetes.azure.com/agentpool", OLD_AKS_POOL];
 
-/// Group labels of GKE and EKS. Like those of AKS, these groups are treated as autoscaled without further evidence.
-const MANAGED_POOL_LABELS: [&str; 3] =
-    ["cloud.google.com/gke-nodepool", "eks.amazonaws.com/nodegroup", "alpha.eksctl.io/nodegroup-name"];
+const GKE_POOL_LABELS: [&str; 1] = ["cloud.google.com/gke-nodepool"];
+
+const EKS_GROUP_LABELS: [&str; 2] = ["eks.amazonaws.com/nodegroup", "alpha.eksctl.io/nodegroup-name"];
+
+/// The group labels of providers, and who runs the autoscaler there. These groups are treated as autoscaled without
+/// further evidence.
+const PROVIDERS: [(&[&str], Host); 3] =
+    [(&AKS_POOL_LABELS, Host::Aks), (&GKE_POOL_LABELS, Host::Gke), (&EKS_GROUP_LABELS, Host::User)];
 
 /// A worker node in a node group.
 struct Member<'a> {
@@ -73,14 +79,16 @@ impl Cluster {
         let mut annotated_pools: BTreeMap<PoolId, usize> = BTreeMap::new();
         for member in &members {
             let has_label = |key: &&str| member.meta.label(key).is_some();
-            let is_aks = AKS_POOL_LABELS.iter().any(has_label);
+            let provider = PROVIDERS.iter().find(|(labels, _)| labels.iter().any(has_label));
+            if let Some((_, host)) = provider.filter(|(_, host)| pod.is_none() && *host != Host::User) {
+                self.autoscaler.host = *host;
+            }
             let listed = member.group.or_else(|| self.add_annotated_min_size(member, &mut annotated_pools));
-            let is_managed = is_aks || MANAGED_POOL_LABELS.iter().any(has_label);
-            if pod.is_some() || status.is_some() || is_managed || listed.is_some() {
+            if pod.is_some() || status.is_some() || provider.is_some() || listed.is_some() {
                 let unlisted = if is_list_complete { Membership::NotListed } else { Membership::Unknown };
                 let membership = listed.map_or(unlisted, Membership::Listed);
                 let is_scale_down_disabled = member.meta.annotation(SCALE_DOWN_DISABLED) == Some("true");
-                self.autoscaler.nodes.insert(member.id, ScaledNode { membership, is_aks, is_scale_down_disabled });
+                self.autoscaler.nodes.insert(member.id, ScaledNode { membership, is_scale_down_disabled });
             }
         }
         self.add_system_pools(&members);
@@ -90,6 +98,7 @@ impl Cluster {
         let image_version = pod.and_then(|pod| pod.image.split_once(':')?.1.parse().ok());
         self.autoscaler.version = image_version.or(self.options.kubernetes_version);
         self.autoscaler.flags = pod.map(|pod| pod.flags.clone());
+        self.autoscaler.groups = groups;
     }
 
     fn members<'a>(&self, sources: &'a [NodeSource], groups: &[AutoscalerGroup]) -> Vec<Member<'a>> {

@@ -26,6 +26,7 @@ pub(super) struct PodEntry {
     pub(super) eviction: PodState,
     /// The name of the owning DaemonSet, if any.
     pub(super) owner: Name,
+    pub(super) workload: Name,
     pub(super) is_waiting: bool,
     /// The value of the annotation.
     pub(super) do_not_disrupt: Name,
@@ -58,6 +59,7 @@ impl PodEntry {
             started: None,
             eviction: PodState::pending(controller),
             owner: Name::NONE,
+            workload: Name::NONE,
             is_waiting: false,
             do_not_disrupt: Name::NONE,
             drain: DrainFacts::NONE,
@@ -97,6 +99,7 @@ impl PodEntry {
             scheduler_name: intern(spec.other_scheduler()),
             nominated_node: intern(&status.nominated_node_name),
             owner: owner.map_or(Name::NONE, |owner| intern(&owner.name)),
+            workload: meta.workload().map_or(Name::NONE, |(_, name)| intern(name)),
             do_not_disrupt: meta.annotation(DO_NOT_DISRUPT).map_or(Name::NONE, &mut intern),
             shape,
             created: meta.creation_timestamp,

@@ -1,10 +1,10 @@
 //! Builds the table of PodDisruptionBudgets.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
+use belay_core::PodPhase;
 use belay_core::eviction::Readiness;
 use belay_core::pod_disruption_budget::BudgetStatus;
-use belay_core::{IntOrPercent, PodPhase};
 use belay_objects::PodDisruptionBudget;
 
 use super::Builder;
@@ -12,15 +12,15 @@ use super::budget_causes::cause;
 use super::pod::PodEntry;
 use crate::model::expression::LabelSelector;
 use crate::model::pod_budget::{PodBudget, PodBudgets};
-use crate::names::Name;
+use crate::model::selector_index::SelectorIndex;
 
 impl Builder {
     /// Matches the budgets with all shapes, and explains those that are exhausted.
     pub(super) fn pod_budgets(&mut self, pods: &[PodEntry]) -> PodBudgets {
         let mut all = Vec::with_capacity(self.budgets.len());
-        let mut selectors: HashMap<Name, Vec<(usize, LabelSelector)>> = HashMap::new();
+        let (mut selectors, mut by_label) = (Vec::with_capacity(self.budgets.len()), SelectorIndex::new(&self.shapes));
         for (index, object) in self.budgets.values().enumerate() {
-            let PodDisruptionBudget { metadata, spec, status } = object;
+            let PodDisruptionBudget { metadata, spec, status } = &**object;
             let namespace = self.names.intern(&metadata.namespace);
             let name = self.names.intern(&metadata.name);
             let selector = spec.selector.as_ref().map(|selector| LabelSelector::from_object(&mut self.names, selector));
@@ -30,17 +30,18 @@ impl Builder {
                 disruptions_allowed: status.disruptions_allowed,
                 status: BudgetStatus::new(status.disruptions_allowed, &spec.unhealthy_pod_eviction_policy),
                 never_allows_disruption: spec.never_allows_disruption(),
-                lacks_max_unavailable: (spec.max_unavailable.as_ref())
-                    .is_none_or(|limit| limit.parse().is_some_and(IntOrPercent::is_zero)),
                 operator: object.operator(),
                 cause: None,
             });
-            selectors.entry(namespace).or_default().extend(selector.map(|selector| (index, selector)));
+            if let Some(selector) = &selector {
+                by_label.insert(Some(namespace), selector, index);
+            }
+            selectors.push(selector);
         }
         let by_shape = self.shapes.iter().map(|shape| {
-            let in_namespace = selectors.get(&shape.namespace).into_iter().flatten();
-            let selecting = in_namespace.filter(|(_, selector)| selector.matches(&self.names, &shape.labels));
-            selecting.map(|(index, _)| *index).collect()
+            let selects =
+                |index: &usize| selectors[*index].as_ref().is_some_and(|one| one.matches(&self.names, &shape.labels));
+            by_label.candidates(shape).into_iter().filter(selects).collect()
         });
         let mut budgets = PodBudgets { all, by_shape: by_shape.collect() };
         self.explain_budgets(&mut budgets, pods);

@@ -72,7 +72,13 @@ impl Projection {
         let by_node = priced.map(|(name, price)| (cluster.text(name).to_owned(), price)).collect();
         builder.fixed_prices = Some(FixedPrices { by_node, info: cluster.price_info.clone() });
         builder.types = input.types;
+        builder.dedicated = Some(cluster.dedicated.clone());
         (Self { builder, with_unknown_devices: HashSet::new() }, cluster)
+    }
+
+    /// Returns a model of the objects after the changes so far.
+    pub fn model(&self, now: Timestamp, options: Options) -> Cluster {
+        self.clone().into_model(now, options)
     }
 
     /// Applies the changes to `cluster`, which must be the most recent model, and returns the next model.
@@ -80,7 +86,7 @@ impl Projection {
         self.record(&cluster, changes);
         let (now, options) = (cluster.now, cluster.options.clone());
         drop(cluster);
-        self.clone().into_model(now, options)
+        self.model(now, options)
     }
 
     /// Like [`Self::apply`], but leaves the projection unchanged.
@@ -177,6 +183,7 @@ impl Builder {
             self.pods.push(PodEntry {
                 node,
                 owner: daemon.name,
+                workload: daemon.name,
                 priority: daemon.priority,
                 eviction: PodState::running(Controller::DaemonSet),
                 ..entry

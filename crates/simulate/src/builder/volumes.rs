@@ -4,6 +4,7 @@ mod attachments;
 mod controller;
 mod locations;
 mod matching;
+mod provisioning;
 mod storage;
 mod unbound;
 

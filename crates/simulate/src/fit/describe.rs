@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use belay_core::labels::ZONE;
 use belay_plan_types::{Because, Reason};
 
-use super::{FitReport, FreshNode, FreshNodes, PodFit, PodResult, warnings};
+use super::{FitReport, FreshNode, FreshNodes, PodFit, PodResult, stalls, warnings};
 use crate::assessment::{Answer, assess};
-use crate::builder::Targets;
+use crate::builder::{Stalls, Targets};
 use crate::ids::{PodId, PoolId};
 use crate::model::Cluster;
 use crate::model::claims::{AllocatedDevices, MAX_RESERVATIONS};
@@ -32,6 +32,7 @@ pub(super) fn describe(
     queue: &[PodId],
     results: &HashMap<PodId, PodResult>,
     targets: Targets,
+    known_stalls: &Stalls,
 ) -> FitReport {
     let (mut all_warnings, pod_warnings) =
         (scheduler.warnings(), warnings::warnings(cluster, queue, results, &targets));
@@ -77,7 +78,10 @@ pub(super) fn describe(
             None if bound => bound_pod_devices(cluster, *pod_id),
             None => Vec::new(),
         };
-        let (because, pending_because) = if on.is_some() { (Vec::new(), because) } else { (because, Vec::new()) };
+        let mut pending_because = stalls::of_pod(cluster, scheduler, known_stalls, *pod_id, result);
+        if on.is_some() {
+            pending_because.append(&mut because);
+        }
         let (name, verdict, fits) = (target.name.clone(), result.verdict, on.is_some());
         Some(PodFit { pod, name, verdict, fits, on, bound, preempts, devices, because, pending_because })
     });

@@ -72,7 +72,8 @@ pub struct PodFit {
     /// Also explains the verdicts `Rejected` and `Unknown`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub because: Vec<Because>,
-    /// Why existing nodes reject the pod, most common reason first. Set only if the pod fits on a new node.
+    /// What keeps the pod Pending. Failures of an autoscaler or a volume provisioner come first, each with its fix. If
+    /// the pod fits on a new node, the reasons why existing nodes reject it follow, most common first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub pending_because: Vec<Because>,
 }

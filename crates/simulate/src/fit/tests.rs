@@ -6,6 +6,8 @@ mod new_nodes;
 mod preemption;
 mod properties;
 mod quotas;
+mod scale_up;
+mod stalls;
 mod verdicts;
 mod volumes;
 

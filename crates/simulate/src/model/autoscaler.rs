@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use belay_core::annotations::SafeToEvict;
 use belay_core::drainability;
-use belay_objects::KubernetesVersion;
+use belay_objects::autoscaler_flags::UNREADABLE;
+use belay_objects::{AutoscalerGroup, KubernetesVersion};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::ids::NodeId;
@@ -21,16 +22,40 @@ pub struct Autoscaler {
     pub flags: Option<Vec<String>>,
     /// The version in the pod's image tag, or otherwise the cluster's version.
     pub(crate) version: Option<KubernetesVersion>,
+    pub host: Host,
+    /// The groups in the status ConfigMap and in the flags.
+    pub(crate) groups: Vec<AutoscalerGroup>,
+    /// What the priority expander gives each group, by name. `None` if that is unknown.
+    pub(crate) priorities: Option<BTreeMap<String, i64>>,
+    /// For each node with ResourceSlices, its most used resource pool.
+    pub device_pools: BTreeMap<NodeId, DevicePool>,
     /// The names of the listed groups that can grow but have no node.
     pub(crate) empty_groups: Vec<String>,
     /// The status ConfigMap, which lists every autoscaled group, is in the input.
     pub(crate) lists_all_groups: bool,
 }
 
+/// Who runs the autoscaler. A provider has other defaults, and offers few flags or none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Host {
+    #[default]
+    User,
+    Aks,
+    Gke,
+}
+
+/// The DRA devices of one driver on a node.
+#[derive(Clone, Debug)]
+pub struct DevicePool {
+    pub driver: String,
+    /// The share that is allocated.
+    pub utilization: f64,
+}
+
 #[derive(Clone, Copy, Debug)]
 pub struct ScaledNode {
     pub membership: Membership,
-    pub is_aks: bool,
+
     pub is_scale_down_disabled: bool,
 }
 
@@ -86,6 +111,7 @@ pub struct Settings {
     pub gpu_threshold: f64,
     pub ignores_daemon_sets: bool,
     pub ignores_mirror_pods: bool,
+    pub counts_devices: bool,
     pub unneeded_time: SignedDuration,
     pub unready_time: SignedDuration,
     pub drainability: drainability::Settings,
@@ -103,13 +129,32 @@ impl Autoscaler {
         self.flags.is_some() && self.flag(CUTOFF_FLAG).is_none_or(|value| value.parse::<i32>().is_ok())
     }
 
-    /// Returns the flags, with the defaults of `config/flags/flags.go` for those that are unset. AKS's managed
-    /// autoscaler has a different default for local storage ("Use the cluster autoscaler in AKS", Microsoft).
-    pub fn settings(&self, is_aks: bool) -> Settings {
+    /// Returns the value of `--expander`, if the input shows it.
+    pub(crate) fn configured_expanders(&self) -> Option<&str> {
+        self.flag("expander").filter(|value| *value != UNREADABLE)
+    }
+
+    /// Returns the comma-separated expanders. The default was `random` before 1.33, and still is on AKS. GKE prefers the
+    /// cheapest node pool.
+    pub(crate) fn expanders(&self) -> &str {
+        self.configured_expanders().unwrap_or(match self.host {
+            Host::User if self.is_at_least(33) => "least-waste",
+            Host::User | Host::Aks => "random",
+            Host::Gke => "price",
+        })
+    }
+
+    fn is_at_least(&self, minor: u16) -> bool {
+        self.version.is_none_or(|version| version >= KubernetesVersion::new(minor))
+    }
+
+    /// Returns the flags, with the defaults of `config/flags/flags.go` for those that are unset. Local storage does not
+    /// block scale-down on AKS ("Use the cluster autoscaler in AKS") or on GKE from 1.22 ("About GKE cluster
+    /// autoscaling").
+    pub fn settings(&self) -> Settings {
         let boolean = |name, default: bool| self.flag(name).and_then(|value| value.parse().ok()).unwrap_or(default);
         let ratio = |name| self.flag(name).and_then(|value| value.parse().ok()).unwrap_or(0.5);
         let duration = |name| self.flag(name).and_then(belay_core::duration::parse);
-        let is_at_least = |minor| self.version.is_none_or(|version| version >= KubernetesVersion::new(minor));
         let defaults = drainability::Settings::default();
         let cutoff = self.flag(CUTOFF_FLAG).and_then(|value| value.parse().ok());
         Settings {
@@ -119,16 +164,17 @@ impl Autoscaler {
             gpu_threshold: ratio("scale-down-gpu-utilization-threshold"),
             ignores_daemon_sets: boolean("ignore-daemonsets-utilization", false),
             ignores_mirror_pods: boolean("ignore-mirror-pods-utilization", false),
+            counts_devices: boolean("enable-dynamic-resource-allocation", true),
             unneeded_time: duration("scale-down-unneeded-time").unwrap_or(SignedDuration::from_mins(10)),
             unready_time: duration("scale-down-unready-time").unwrap_or(SignedDuration::from_mins(20)),
             drainability: drainability::Settings {
                 skips_system_pods: boolean("skip-nodes-with-system-pods", true),
                 system_pod_timeout: duration("blocking-system-pod-distruption-timeout")
-                    .or(defaults.system_pod_timeout.filter(|_| is_at_least(33))),
-                skips_local_storage: boolean("skip-nodes-with-local-storage", !is_aks || self.flags.is_some()),
+                    .or(defaults.system_pod_timeout.filter(|_| self.is_at_least(33))),
+                skips_local_storage: boolean("skip-nodes-with-local-storage", self.host == Host::User),
                 skips_custom_controller_pods: boolean("skip-nodes-with-custom-controller-pods", true),
                 expendable_below: cutoff.unwrap_or(defaults.expendable_below),
-                supports_on_completion: is_at_least(36),
+                supports_on_completion: self.is_at_least(36),
             },
         }
     }

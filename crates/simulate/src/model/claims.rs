@@ -32,7 +32,7 @@ pub(crate) fn mark_class_backed(allocatable: &mut [i64], devices: &Devices) {
 }
 
 /// Returns whether a node provides the resource through a DeviceClass.
-pub(crate) fn is_class_backed(allocatable: &[i64], resource: Resource) -> bool {
+pub fn is_class_backed(allocatable: &[i64], resource: Resource) -> bool {
     allocatable[resource.0 as usize] == BY_CLASS
 }
 

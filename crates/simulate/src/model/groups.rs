@@ -21,4 +21,6 @@ pub(crate) struct MaxSize {
     /// `None` if the group is not autoscaled.
     pub(crate) max: Option<usize>,
     pub(crate) zone: Option<String>,
+    /// An index into `Autoscaler::groups`.
+    pub(crate) group: Option<usize>,
 }

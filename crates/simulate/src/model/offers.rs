@@ -24,7 +24,7 @@ pub struct Offers {
     /// NodePools were read, but Karpenter cannot launch nodes in any of them.
     pub is_no_pool_ready: bool,
     /// Labels that every new node has, even if their values are not known yet.
-    pub well_known: HashSet<Name>,
+    pub well_known: HashSet<Name, foldhash::fast::RandomState>,
     /// The current name of each deprecated label.
     pub normalized: HashMap<Name, Name>,
     /// The zone label of Azure's disk driver, its value on a node without a zone, and Karpenter's value for that.
@@ -129,6 +129,16 @@ impl Template {
 }
 
 impl Offers {
+    /// Returns the first instance type of a template. The types of a node group differ only in their zone.
+    pub(crate) fn first_type(&self, template: u32) -> Option<&OfferedType> {
+        self.templates[template as usize].types.first().map(|(index, _)| &self.types[*index as usize])
+    }
+
+    /// Returns the index of a template's group in `Autoscaler::groups`, if it is known.
+    pub(crate) fn group_of(&self, template: u32) -> Option<usize> {
+        self.max_sizes[self.templates[template as usize].max_size?].group
+    }
+
     /// Maps a deprecated label to its current name.
     pub(crate) fn normalize(&self, key: Name) -> Name {
         self.normalized.get(&key).copied().unwrap_or(key)

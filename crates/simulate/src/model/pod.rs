@@ -42,6 +42,8 @@ pub struct Pod {
     pub cost: f64,
     /// The name of the owning DaemonSet, if any.
     pub(crate) owner: Name,
+    /// The name of the pod's Deployment, StatefulSet or other controller, if any.
+    pub workload: Name,
     pub priority: i32,
     /// The `preemptionPolicy` is not `Never`.
     pub(crate) may_preempt: bool,

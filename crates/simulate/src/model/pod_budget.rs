@@ -13,8 +13,6 @@ pub struct PodBudget {
     pub status: BudgetStatus,
     /// The budget allows no eviction, even if all its pods are healthy.
     pub(crate) never_allows_disruption: bool,
-    /// It has `minAvailable`, or a `maxUnavailable` of zero.
-    pub lacks_max_unavailable: bool,
     /// The operator that opens the budget during a drain, and reverts changes to it.
     pub operator: Option<Operator>,
     /// Set if the budget is exhausted and selects a pod.

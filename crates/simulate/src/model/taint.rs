@@ -22,7 +22,7 @@ impl Taint {
     }
 
     /// Formats the taint as kubectl does.
-    pub(crate) fn text(self, names: &Names) -> String {
+    pub fn text(self, names: &Names) -> String {
         let [key, value, effect] = [self.key, self.value, self.effect].map(|name| names.text(name));
         if value.is_empty() { format!("{key}:{effect}") } else { format!("{key}={value}:{effect}") }
     }

@@ -10,6 +10,7 @@ use std::hash::Hash;
 use super::expression::{Expression, LabelSelector, Labels};
 use super::offers::Offers;
 use super::selection::Selection;
+use super::selector_index::SelectorIndex;
 use super::shape::{NodeTerm, PodSelector, PodTerm, Shape, Spread, Toleration};
 use super::{Node, Pod};
 use crate::ids::{GroupId, Id, IdBox, IdVec, NodeId, PodId};
@@ -61,7 +62,7 @@ pub enum GroupKind {
 
 impl GroupKind {
     /// Returns whether the counted pods exclude other pods from their domain.
-    pub(crate) fn is_anti_affinity(self) -> bool {
+    pub fn is_anti_affinity(self) -> bool {
         matches!(self, Self::AntiAffinity { .. } | Self::InverseAntiAffinity)
     }
 
@@ -147,6 +148,12 @@ pub struct Rules {
 }
 
 impl Rules {
+    /// Returns the groups of the shape's required terms and constraints.
+    pub fn required(&self) -> impl Iterator<Item = GroupId> {
+        let spread = self.spread.iter().filter(|(_, is_required)| *is_required).map(|(group, _)| group);
+        spread.chain(&self.affinity).chain(&self.anti_affinity).chain(&self.repelled_by).copied()
+    }
+
     /// Returns the groups whose counts a pod of this shape raises.
     pub fn counting(&self) -> impl Iterator<Item = GroupId> {
         self.counted_in.iter().chain(&self.repels).copied()
@@ -169,7 +176,7 @@ impl Topology {
         &self.domains[self.groups[group].domains as usize]
     }
 
-    pub(crate) fn rules_of(&self, pod: &Pod) -> &Rules {
+    pub fn rules_of(&self, pod: &Pod) -> &Rules {
         &self.rules[pod.shape as usize]
     }
 }
@@ -368,23 +375,20 @@ impl TopologyBuilder<'_> {
 
     /// Finds for each shape the groups that select it.
     fn assign_groups_to_shapes(&self, topology: &mut Topology, shapes: &[std::sync::Arc<Shape>]) {
-        // Most rules apply to a single namespace.
-        let mut groups_by_namespace: HashMap<Name, Vec<GroupId>> = HashMap::new();
-        let mut cross_namespace_groups = Vec::new();
-        for (group_index, group) in topology.groups.iter_enumerated() {
-            match &*group.selectors {
-                [PodSelector { namespaces, namespace_selector: None, .. }, ..] => {
+        let mut index = SelectorIndex::new(shapes);
+        for (id, group) in topology.groups.iter_enumerated() {
+            match group.selectors.first() {
+                Some(PodSelector { namespaces, namespace_selector: None, labels: Some(labels) }) => {
                     for namespace in namespaces {
-                        groups_by_namespace.entry(*namespace).or_default().push(group_index);
+                        index.insert(Some(*namespace), labels, id);
                     }
                 }
-                _ => cross_namespace_groups.push(group_index),
+                Some(PodSelector { labels: Some(labels), .. }) => index.insert(None, labels, id),
+                _ => {}
             }
         }
         for (shape, rules) in shapes.iter().zip(&mut topology.rules) {
-            for group_index in
-                groups_by_namespace.get(&shape.namespace).into_iter().flatten().chain(&cross_namespace_groups)
-            {
+            for group_index in &index.candidates(shape) {
                 let group = &topology.groups[*group_index];
                 if group.selectors.iter().all(|selector| self.selects(group.kind, selector, shape)) {
                     match group.kind {

@@ -34,6 +34,8 @@ pub struct NewNode {
     pub types: Vec<(u32, u32)>,
     /// The total resource requests of the node's pods.
     pub requests: Vec<i64>,
+    /// Total requests up to these amounts fit on all of the `types`. Empty until the node has a pod.
+    guaranteed: Vec<i64>,
     neighbors: Vec<Arc<Shape>>,
     /// The pods' volumes that need attaching, as (driver, volume). Only set by [`Self::attach`].
     attached: Vec<(Name, Name)>,
@@ -118,6 +120,7 @@ impl NewNode {
             template,
             requirements,
             types,
+            guaranteed: Vec::new(),
             requests,
             neighbors: Vec::new(),
             attached: Vec::new(),
@@ -153,6 +156,17 @@ impl NewNode {
         max
     }
 
+    /// Returns whether all instance types are known to have these labels, and room for these total requests. That is
+    /// true for most pods, and saves checking hundreds of types.
+    pub(crate) fn all_types_suit(&self, labels: &Requirements, requests: &[i64]) -> bool {
+        self.all_types_have(labels) && requests.iter().zip(&self.guaranteed).all(|(requested, free)| requested <= free)
+    }
+
+    /// Returns whether the instance types were already matched with these labels.
+    pub(crate) fn all_types_have(&self, labels: &Requirements) -> bool {
+        !self.guaranteed.is_empty() && *labels == self.requirements
+    }
+
     /// Returns the shapes of the pods that can conflict with other pods, except DaemonSet and static pods.
     pub(crate) fn neighbors(&self) -> &[Arc<Shape>] {
         &self.neighbors
@@ -161,16 +175,30 @@ impl NewNode {
     /// Returns a copy with one more pod. The other arguments are what the scheduler's filters computed for that copy.
     pub(crate) fn with_pod(
         &self,
+        cluster: &Cluster,
         shape: &Arc<Shape>,
         requirements: Requirements,
         types: Vec<(u32, u32)>,
         requests: Vec<i64>,
     ) -> Self {
         let neighbors = self.neighbors.iter().chain(shape.can_conflict().then_some(shape)).cloned().collect();
+        let guaranteed = if types.len() == self.types.len() && !self.guaranteed.is_empty() {
+            self.guaranteed.clone()
+        } else {
+            let overheads = &cluster.offers.templates[self.template as usize].overheads;
+            let free = |(id, overhead): (u32, u32), resource: usize| {
+                cluster.offers.types[id as usize].allocatable[resource]
+                    .saturating_sub(overheads[overhead as usize].requests[resource])
+            };
+            (0..requests.len())
+                .map(|resource| types.iter().map(|one| free(*one, resource)).min().unwrap_or(0))
+                .collect()
+        };
         Self {
             requirements,
             types,
             requests,
+            guaranteed,
             neighbors,
             attached: self.attached.clone(),
             devices: self.devices.clone(),

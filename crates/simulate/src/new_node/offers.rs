@@ -62,7 +62,7 @@ impl Predictor<'_> {
         }
         let mut groups: Vec<Template> =
             groups.iter().filter_map(|pool| self.node_group_template(&mut offers, *pool)).collect();
-        // To minimize waste, prefer groups without devices, then the cheapest, then the smallest.
+        // If no expander decides, prefer groups without devices, then the cheapest, then the smallest.
         let waste = |template: &Template| {
             let first_type = template.types.first().map(|(number, _)| &offers.types[*number as usize]);
             let price = first_type.and_then(|one| one.offers.first()?.price).unwrap_or(f64::MAX);

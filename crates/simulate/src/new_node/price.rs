@@ -53,6 +53,12 @@ pub enum NoReplacement {
     NoSavings,
 }
 
+impl Offer {
+    fn is_allowed(&self, cluster: &Cluster, requirements: &Requirements) -> bool {
+        requirements.is_compatible(&cluster.names, &self.requirements, |key| cluster.offers.well_known.contains(&key))
+    }
+}
+
 impl OfferedType {
     /// Returns the offers that are compatible with the requirements.
     pub fn offers_for<'a>(
@@ -60,11 +66,7 @@ impl OfferedType {
         cluster: &'a Cluster,
         requirements: &'a Requirements,
     ) -> impl Iterator<Item = &'a Offer> {
-        let well_known = &cluster.offers.well_known;
-        let is_allowed = move |offer: &&Offer| {
-            requirements.is_compatible(&cluster.names, &offer.requirements, |key| well_known.contains(&key))
-        };
-        self.offers.iter().filter(is_allowed)
+        self.offers.iter().filter(move |offer| offer.is_allowed(cluster, requirements))
     }
 
     /// Returns the lowest price among the compatible offers, or `None` if none has a price.
@@ -76,12 +78,15 @@ impl OfferedType {
     fn highest_price(&self, cluster: &Cluster, requirements: &Requirements) -> Option<f64> {
         let key = cluster.offers.capacity_type?;
         CAPACITY_TYPES.iter().find_map(|capacity_type| {
-            let has_capacity_type = |offer: &&Offer| {
-                let requirement = offer.requirements.get(key);
-                let wanted = cluster.names.find(capacity_type);
-                wanted.is_some_and(|wanted| requirement.is_some_and(|of| of.allows(&cluster.names, wanted)))
-            };
-            let mut offers = self.offers_for(cluster, requirements).filter(has_capacity_type).peekable();
+            let wanted = cluster.names.find(capacity_type)?;
+            let has_capacity_type =
+                |offer: &&Offer| offer.requirements.get(key).is_some_and(|of| of.allows(&cluster.names, wanted));
+            let mut offers = self
+                .offers
+                .iter()
+                .filter(has_capacity_type)
+                .filter(|offer| offer.is_allowed(cluster, requirements))
+                .peekable();
             offers.peek()?;
             // An offer without a price could be the most expensive.
             Some(offers.try_fold(0.0_f64, |max, offer| Some(max.max(offer.price?))))
@@ -158,7 +163,10 @@ fn cheaper_types(
     let may_be = |candidate: &Requirements, value: Option<Name>| {
         value.is_some_and(|value| candidate.get_or_exists(capacity_type).allows(names, value))
     };
-    let mut types: Vec<u32> = node.types.iter().map(|(type_id, _)| *type_id).collect();
+    let all_types = || node.types.iter().map(|(id, _)| (*id, &cluster.offers.types[*id as usize]));
+    // Matching offers with requirements is slow, and most types of a real price list have no offer that is cheap enough.
+    let may_be_cheaper = |one: &OfferedType| one.offers.iter().filter_map(|offer| offer.price).any(|own| own < price);
+    let mut types: Vec<u32> = all_types().filter(|(_, one)| may_be_cheaper(one)).map(|(id, _)| id).collect();
     sort_by_price(cluster, &requirements, &mut types);
     types.truncate(MAX_INSTANCE_TYPES);
     let only_spot = |requirements: &mut Requirements| {
@@ -174,7 +182,10 @@ fn cheaper_types(
             cluster.offers.types[*number as usize].offers_for(cluster, &requirements).next().is_some()
         });
     }
-    retain_cheaper_than(cluster, &requirements, &mut types, price)?;
+    if !retain_cheaper_than(cluster, &requirements, &mut types, price) {
+        let is_known = all_types().any(|(_, one)| one.highest_price(cluster, &requirements).is_some());
+        return Err(if is_known { NoReplacement::NotCheaper } else { NoReplacement::UnknownPrice });
+    }
     if spot_to_spot && removed.len() == 1 {
         if types.len() < MIN_SPOT_TYPES {
             return Err(NoReplacement::FewSpotTypes);
@@ -197,8 +208,10 @@ fn cheaper_types(
                 .filter_map(|node| node.price)
                 .min_by(f64::total_cmp)
         });
-        if let Some(min_price) = same_type_prices.min_by(f64::total_cmp) {
-            retain_cheaper_than(cluster, &requirements, &mut types, min_price).map_err(|_| NoReplacement::OwnType)?;
+        if let Some(min_price) = same_type_prices.min_by(f64::total_cmp)
+            && !retain_cheaper_than(cluster, &requirements, &mut types, min_price)
+        {
+            return Err(NoReplacement::OwnType);
         }
     }
     let cheapest =
@@ -218,17 +231,9 @@ pub fn sort_by_price(cluster: &Cluster, requirements: &Requirements, types: &mut
     *types = keyed.into_iter().map(|(_, number)| number).collect();
 }
 
-fn retain_cheaper_than(
-    cluster: &Cluster,
-    requirements: &Requirements,
-    types: &mut Vec<u32>,
-    price: f64,
-) -> Result<(), NoReplacement> {
+/// Returns whether enough types remain.
+fn retain_cheaper_than(cluster: &Cluster, requirements: &Requirements, types: &mut Vec<u32>, price: f64) -> bool {
     let highest_price = |number: &u32| cluster.offers.types[*number as usize].highest_price(cluster, requirements);
-    let is_unknown = types.iter().all(|number| highest_price(number).is_none());
     types.retain(|number| highest_price(number).is_some_and(|highest_price| highest_price < price));
-    if types.is_empty() || !satisfies_min_values(cluster, requirements, &types.iter().copied()) {
-        return Err(if is_unknown { NoReplacement::UnknownPrice } else { NoReplacement::NotCheaper });
-    }
-    Ok(())
+    !types.is_empty() && satisfies_min_values(cluster, requirements, &types.iter().copied())
 }

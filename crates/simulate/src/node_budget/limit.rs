@@ -103,13 +103,23 @@ impl Limit {
         self.min_size.as_ref().map(|(index, _)| &cluster.min_sizes[*index])
     }
 
+    /// Returns the limit after the number of nodes has changed by this much.
+    pub fn after_growth(&self, nodes: i32) -> u32 {
+        let resolve = |(value, total): (IntOrPercent, u32)| value.round_up(total.saturating_add_signed(nodes));
+        self.share.map_or(self.allowed, resolve).saturating_sub(self.disrupted.len() as u32)
+    }
+
+    /// Returns whether the limit counts every node of this pool.
+    pub fn covers(&self, pool: PoolId) -> bool {
+        self.pool == pool && self.zone.is_none()
+    }
+
     /// Returns the limit of each step until this many nodes are removed. It assumes that each step removes as many nodes
     /// as it can and adds none, so the real limits are never lower.
     pub fn per_step(&self, nodes: u32) -> Vec<u32> {
         let (mut limits, mut removed) = (Vec::new(), 0);
         while removed < nodes && limits.last() != Some(&0) {
-            let of_remaining = |(value, total): (IntOrPercent, u32)| value.round_up(total.saturating_sub(removed));
-            let limit = self.share.map_or(self.allowed, of_remaining).saturating_sub(self.disrupted.len() as u32);
+            let limit = self.after_growth(-(removed as i32));
             limits.push(limit);
             removed = removed.saturating_add(limit);
         }

@@ -1,17 +1,19 @@
 //! Places pending pods one at a time, as kube-scheduler does, and adds as many new nodes as they need.
 
+mod expander;
 mod labels;
 mod limits;
 mod nominated;
 mod preemption;
 mod reasons;
 mod refusals;
+mod scale_up;
 mod unknown;
 mod warnings;
 
 use std::collections::HashMap;
 
-use belay_plan_types::{Because, Reason, ReasonDetail};
+use belay_plan_types::{Because, Reason, ReasonDetail, Warning};
 
 use super::filters::{self, Cycle, NewNodeError};
 use super::level::Level;
@@ -28,6 +30,7 @@ use crate::names::Name;
 use crate::new_node::{LimitUsage, NewNode, host_name};
 use crate::node_set::NodeSet;
 use preemption::Preemptible;
+use scale_up::Growth;
 use warnings::Unplaced;
 
 pub(crate) use reasons::PoolRefusal;
@@ -83,6 +86,9 @@ pub(crate) struct Scheduler<'a> {
     /// The results of [`Self::undecidable`], by key and by whether the pod is expendable.
     undecided: HashMap<(PlacementKey, bool), Option<Because>>,
     unplaced: Unplaced,
+    growth: Growth,
+    /// The first choice between node groups that the input does not determine.
+    uncertain_choice: Option<Warning>,
     /// For each key, the number of leading new nodes that permanently reject such pods.
     refused: HashMap<NewNodeKey<'a>, usize>,
     /// For each set of pod claims, whether each new node is known to lack the devices.
@@ -110,9 +116,11 @@ impl<'a> Scheduler<'a> {
             max_remaining: Vec::new(),
             launched: vec![LimitUsage::default(); cluster.offers.templates.len()],
             launched_by_max_size: vec![0; cluster.offers.max_sizes.len()],
-            expendable_below: cluster.autoscaler.settings(false).drainability.expendable_below,
+            expendable_below: cluster.autoscaler.settings().drainability.expendable_below,
             undecided: HashMap::new(),
             unplaced: Unplaced::default(),
+            growth: Growth::AnyPool,
+            uncertain_choice: None,
             refused: HashMap::new(),
             lacks_devices: HashMap::new(),
             unreserved: Vec::new(),
@@ -277,7 +285,10 @@ impl<'a> Scheduler<'a> {
         let templates =
             (0..).zip(&cluster.offers.templates).filter(|(_, template)| allows_node_groups || !template.is_node_group);
         let node = templates.into_iter().find_map(|(index, template)| {
-            if self.is_ignored_by(template, pod) || self.cycle(pod, level).label_obstacle(index).is_some() {
+            if !self.growth.allows(cluster, index)
+                || self.is_ignored_by(template, pod)
+                || self.cycle(pod, level).label_obstacle(index).is_some()
+            {
                 return None;
             }
             self.with_next_node(index, |this, node| this.cycle(pod, level).with_pod(node)).ok()

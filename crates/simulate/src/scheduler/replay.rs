@@ -55,6 +55,25 @@ impl<'a> Replay<'a> {
         Err(moves.into_iter().map(|(pod, _)| pod).collect())
     }
 
+    /// Moves pods between nodes that remain. Returns false and changes nothing if a node does not accept its pod. Host
+    /// ports, attachments and devices are not freed.
+    pub fn exchange(&mut self, moves: &[(PodId, NodeId)]) -> bool {
+        self.take_from_origins(moves, -1);
+        let is_valid = self.execute(&[], &[], moves.to_vec()).is_ok();
+        if !is_valid {
+            self.take_from_origins(moves, 1);
+        }
+        is_valid
+    }
+
+    fn take_from_origins(&mut self, moves: &[(PodId, NodeId)], times: i64) {
+        for (pod, _) in moves {
+            if let Some(node) = self.simulator.cluster.pods[*pod].node {
+                self.simulator.state.take_resources(*pod, node, times);
+            }
+        }
+    }
+
     fn set_present(&mut self, nodes: &[NodeId], is_present: bool) {
         for node in nodes {
             self.simulator.state.set_present(*node, is_present);

@@ -69,7 +69,7 @@ pub(super) struct State<'a> {
 
 /// The changes since the last checkpoint.
 #[derive(Debug, Default)]
-struct Log {
+pub(super) struct Log {
     removed: Vec<NodeId>,
     placed: Vec<(PodId, Place)>,
     grants: Vec<(PodId, Grant)>,
@@ -277,6 +277,19 @@ impl<'a> State<'a> {
         self.log.grants.clear();
         self.log.counts.clear();
         self.log.attachments.clear();
+    }
+
+    /// Like [`Self::checkpoint`], but returns the log for [`Self::end_trial`].
+    pub(super) fn start_trial(&mut self) -> Log {
+        let log = std::mem::take(&mut self.log);
+        self.checkpoint();
+        log
+    }
+
+    /// Reverts the changes since [`Self::start_trial`]. The earlier placements are reported again, but cannot be undone.
+    pub(super) fn end_trial(&mut self, log: Log) {
+        self.undo();
+        self.log = log;
     }
 
     /// Reverts the logged changes since the last checkpoint.

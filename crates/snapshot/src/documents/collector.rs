@@ -31,6 +31,7 @@ pub(crate) struct Collector {
     /// The kinds that had an object or a typed list, even an empty one.
     pub(crate) kinds: BTreeSet<Kind>,
     pub(crate) autoscaler_status: Option<String>,
+    pub(crate) autoscaler_priorities: Option<String>,
     /// The warnings of all snapshots that were read.
     pub(crate) warnings: Vec<InputWarning>,
     pub(crate) file: FileState,
@@ -178,6 +179,7 @@ impl Collector {
                 }
             }
             Decoded::AutoscalerStatus(status) => self.autoscaler_status = Some(status),
+            Decoded::AutoscalerPriorities(text) => self.autoscaler_priorities = Some(text),
             Decoded::Unreadable(unreadable) => self.skip(*unreadable)?,
             Decoded::Header(mut header) => {
                 self.related.add_snapshot(header.forecast.take().map(|forecast| *forecast));

@@ -56,6 +56,7 @@ fn savings(steps: usize, nodes: usize) -> Savings {
     let (names, moves): (Vec<_>, _) = ((0..nodes).map(node).collect(), (0..nodes * 10).map(pod_move).collect());
     let step = Step { nodes: names.clone(), new_nodes: Vec::new(), moves, savings_per_hour: HourlyPrice::new(0.25) };
     let verdict = |number| NodeVerdict {
+        is_underused: false,
         name: node(number),
         node_pool: None,
         price_per_hour: None,
@@ -74,6 +75,7 @@ fn savings(steps: usize, nodes: usize) -> Savings {
         fix: "Pass --prices FILE.".into(),
     };
     Savings {
+        lacks_applications: false,
         target: Target {
             nodes: Change { now: steps * nodes + 1, after: 1 },
             cost_per_hour: Change { now: HourlyPrice::new(20.0), after: HourlyPrice::new(10.0) },

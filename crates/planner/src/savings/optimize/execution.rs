@@ -49,7 +49,7 @@ pub(crate) fn first_step(
         return None;
     }
     let valid =
-        validate::validate(cluster, &project(), &Steps::default(), options.min_savings, &translation, &solution);
+        validate::validate(cluster, &project(), &Steps::default(), options.min_savings, &translation, &solution, &[]);
     let removal = valid.steps.into_iter().flatten().next()?;
     let claims = node_claims(&PlanContext::new(cluster, options, &candidates), &removal)?;
     Some((removal, claims))

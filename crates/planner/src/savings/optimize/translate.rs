@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 
 use belay_core::labels::ZONE;
-use belay_packing::{Budget, Class, Family, MAX_RESOURCES, Node, Offer, Problem, Step};
+use belay_packing::{Budget, Class, Family, Group, MAX_RESOURCES, Node, Offer, Problem, Rule, Step};
 use belay_plan_types::{Destinations, Isolation, PlanOptions};
 use belay_simulate::ids::{Id, NodeId, PodId, PoolId};
 use belay_simulate::model::requirement::Requirement;
@@ -16,7 +16,7 @@ use belay_simulate::scheduler::{Level, Replay, levels, required_level};
 use super::filters::{self, Needs};
 use super::groups::{self, Groups};
 use super::offers::{Launchable, may_be_replaced};
-use crate::budget::{BudgetQuery, Budgets};
+use crate::budget::{BudgetQuery, Budgets, Limit};
 use crate::candidate::Candidate;
 
 /// Stands for no limit on attached volumes.
@@ -29,6 +29,8 @@ pub(super) struct Translation {
     pub(super) pods: Vec<Vec<PodId>>,
     /// Indexed like the problem's families and their offers.
     pub(super) offers: Vec<Vec<Launchable>>,
+    /// Indexed like the problem's budgets.
+    pub(super) limits: Vec<Limit>,
 }
 
 /// What a pod's node contributes to where the pod can move.
@@ -79,7 +81,7 @@ impl Translation {
                 pods[candidate.node.index()] = movable(candidate.node).collect();
             }
         }
-        let mut translation = Self { problem, pods, offers: Vec::new() };
+        let mut translation = Self { problem, pods, offers: Vec::new(), limits: Vec::new() };
         translator.finish(&mut translation);
         translation.add_pool_limits(cluster);
         translation
@@ -103,9 +105,29 @@ impl Translation {
             if is_min_size {
                 problem.quotas.push(limit.left.into());
             } else {
+                self.limits.push(limit.clone());
                 problem.budgets.push(Budget { per_step: limit.per_step(members.len().min(max_nodes) as u32) });
             }
         }
+    }
+
+    /// Requires that these pods do not all end on one node.
+    pub(super) fn keep_apart(&mut self, pods: &[(PodId, NodeId)]) {
+        let (problem, mut counts, mut classes) = (&mut self.problem, BTreeMap::new(), HashMap::new());
+        for (pod, node) in pods {
+            *counts.entry(node.index()).or_default() += 1;
+            let Some(position) = self.pods[node.index()].iter().position(|other| other == pod) else { continue };
+            let class = &mut problem.nodes[node.index()].pods[position];
+            *class = *classes.entry(*class).or_insert_with(|| {
+                let mut copy = problem.classes[*class].clone();
+                copy.counted_in.push(problem.groups.len());
+                copy.obeys.push(problem.groups.len());
+                problem.classes.push(copy);
+                problem.classes.len() - 1
+            });
+        }
+        let rule = Rule::MaxSkew(pods.len() as i32 - 1);
+        problem.groups.push(Group { topology: None, rule, counts: counts.into_iter().collect() });
     }
 
     fn add_pool_limits(&mut self, cluster: &Cluster) {

@@ -11,6 +11,7 @@ use belay_simulate::names::Name;
 use belay_simulate::scheduler::Replay;
 
 use super::Optimized;
+use super::order::Order;
 use super::translate::Translation;
 use crate::removal::{NewNode, Removal, To};
 use crate::savings::launch::Steps;
@@ -18,6 +19,7 @@ use crate::savings::launch::Steps;
 /// How often a step is replayed without the nodes whose pods failed.
 const MAX_ATTEMPTS: usize = 5;
 
+#[derive(Clone)]
 struct Validator<'a> {
     cluster: &'a Cluster,
     translation: &'a Translation,
@@ -29,6 +31,7 @@ struct Validator<'a> {
     quotas: Vec<i64>,
 }
 
+/// Returns the first of the `orders` that is valid as a whole, and otherwise the valid part of the `steps`.
 pub(super) fn validate(
     cluster: &Cluster,
     projection: &Projection,
@@ -36,10 +39,11 @@ pub(super) fn validate(
     min_savings: MinSavings,
     translation: &Translation,
     steps: &[Step],
+    orders: &[Order],
 ) -> Optimized {
     let offers: Vec<(usize, usize)> = steps.iter().flat_map(|step| &step.launched).copied().collect();
     let (numbers, quotas) = (vec![None; offers.len()], translation.problem.quotas.clone());
-    let mut validator = Validator { cluster, translation, min_savings, offers, numbers, quotas };
+    let validator = Validator { cluster, translation, min_savings, offers, numbers, quotas };
     let new_nodes = validator.new_nodes(steps);
     let Some(changes) = earlier.preview(cluster, &new_nodes) else { return Optimized::default() };
     let extended = (!new_nodes.is_empty()).then(|| projection.preview(cluster, &changes));
@@ -58,34 +62,38 @@ pub(super) fn validate(
         Destination::Node(index) => node(index),
         Destination::NewNode(number) => added[number],
     };
-    let (mut replay, mut optimized) = (Replay::new(model, &added), Optimized::default());
-    for step in steps {
-        let mut moves = step.moves.clone();
-        for _ in 0..MAX_ATTEMPTS {
-            let (removed, launched) = validator.changed_nodes(&moves);
-            let Some(quotas) = validator.quotas_after(&removed, &launched) else { break };
-            let removed_ids: Vec<NodeId> = removed.iter().map(|index| node(*index)).collect();
-            let added_ids: Vec<NodeId> = launched.iter().map(|number| added[*number]).collect();
-            match replay.execute(
-                &removed_ids,
-                &added_ids,
-                moves.iter().map(|one| (pod(one), destination(one))).collect(),
-            ) {
-                Ok(()) => {
-                    validator.quotas = quotas;
-                    optimized.steps.push(vec![validator.accept(&moves, &new_nodes)]);
-                    break;
-                }
-                Err(failed) => {
-                    let blocked: BTreeSet<NodeId> = failed.iter().filter_map(|pod| model.pods[*pod].node).collect();
-                    moves.retain(|one| !blocked.contains(&node(one.from)));
-                    optimized.is_partial = true;
+    let replay_all = |order: &Order| {
+        let (mut validator, mut replay, mut optimized) =
+            (validator.clone(), Replay::new(model, &added), Optimized::default());
+        for mut moves in order.iter().cloned() {
+            for _ in 0..MAX_ATTEMPTS {
+                let (removed, launched) = validator.changed_nodes(&moves);
+                let Some(quotas) = validator.quotas_after(&removed, &launched) else { break };
+                let removed_ids: Vec<NodeId> = removed.iter().map(|index| node(*index)).collect();
+                let added_ids: Vec<NodeId> = launched.iter().map(|number| added[*number]).collect();
+                match replay.execute(
+                    &removed_ids,
+                    &added_ids,
+                    moves.iter().map(|one| (pod(one), destination(one))).collect(),
+                ) {
+                    Ok(()) => {
+                        validator.quotas = quotas;
+                        optimized.steps.push(vec![validator.accept(&moves, &new_nodes)]);
+                        break;
+                    }
+                    Err(failed) => {
+                        let blocked: BTreeSet<NodeId> = failed.iter().filter_map(|pod| model.pods[*pod].node).collect();
+                        moves.retain(|one| !blocked.contains(&node(one.from)));
+                        optimized.is_partial = true;
+                    }
                 }
             }
         }
-    }
-    optimized.is_partial |= optimized.steps.len() < steps.len();
-    optimized
+        optimized.is_partial |= optimized.steps.len() < order.len();
+        optimized
+    };
+    let reordered = orders.iter().map(replay_all).find(|optimized| !optimized.is_partial);
+    reordered.unwrap_or_else(|| replay_all(&steps.iter().map(|step| step.moves.clone()).collect()))
 }
 
 impl Validator<'_> {

@@ -36,7 +36,7 @@ impl Cluster {
             let (node, sizes) = (&self.nodes[member.id], &mut self.offers.max_sizes);
             let index = *indexes.entry(scope).or_insert_with(|| {
                 let zone = member.group.and_then(|index| groups[index].zone()).map(str::to_owned);
-                sizes.push(MaxSize { nodes: 0, max, zone });
+                sizes.push(MaxSize { nodes: 0, max, zone, group: member.group });
                 sizes.len() - 1
             });
             sizes[index].nodes += usize::from(!node.is_deleting);

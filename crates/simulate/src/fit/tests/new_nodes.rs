@@ -69,6 +69,7 @@ fn fit_with_status(scene: &Scene, groups: &[(&str, usize, usize)]) -> FitReport 
         min_size: 0,
         max_size: Some(*max),
         target_size: Some(*size),
+        ..AutoscalerGroup::default()
     });
     let mut builder = scene.builder();
     builder.cluster_autoscaler_status(AutoscalerGroup::to_status(&groups.collect::<Vec<_>>()));

@@ -80,19 +80,23 @@ impl PodRequirements<'_> {
             return Err(NewNodeError::Conflict(conflict));
         }
         let requests = resources::total(&node.requests, shape);
+        if !can_conflict && node.all_types_suit(&labels, &requests) {
+            return Ok(node.with_pod(cluster, shape, labels, node.types.clone(), requests));
+        }
         let overheads = &cluster.offers.templates[node.template as usize].overheads;
+        let is_checked = node.all_types_have(&labels);
         let is_suitable = |(type_index, overhead_index): &&(u32, u32)| {
             let instance_type = &cluster.offers.types[*type_index as usize];
             let daemons = &overheads[*overhead_index as usize];
             resources::fit_on_type(&requests, daemons, instance_type)
                 && !(can_conflict && first_conflict(shape, &daemons.neighbors).is_some())
-                && instance_type.is_offered_for(cluster, &labels)
+                && (is_checked || instance_type.is_offered_for(cluster, &labels))
         };
         let types: Vec<(u32, u32)> = node.types.iter().filter(is_suitable).copied().collect();
         if types.is_empty() || !satisfies_min_values(cluster, &labels, &types.iter().map(|(index, _)| *index)) {
             return Err(NewNodeError::NoInstanceType);
         }
-        Ok(node.with_pod(shape, labels, types, requests))
+        Ok(node.with_pod(cluster, shape, labels, types, requests))
     }
 }
 

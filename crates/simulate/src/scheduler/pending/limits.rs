@@ -85,9 +85,14 @@ impl Scheduler<'_> {
             let smallest = suitable.clone().map(|one| one.capacity[resource.0 as usize]).min();
             let needed = smallest.unwrap_or_else(|| self.request(pod, resource));
             let is_exceeded = needed > left;
+            // Without a known instance type, only the pod's request is known, and the node is larger.
+            let bound = if smallest.is_some() { "" } else { "at least " };
             let [limit, used, needed] =
                 [limit, limit.saturating_sub(left), needed].map(|amount| humanize(name, amount));
-            limits.push((is_exceeded, format!("limits.{name} is {limit}, with {used} in use and {needed} needed")));
+            limits.push((
+                is_exceeded,
+                format!("limits.{name} is {limit}, with {used} in use and {bound}{needed} needed"),
+            ));
         }
         if limits.iter().any(|(is_exceeded, _)| *is_exceeded) {
             limits.retain(|(is_exceeded, _)| *is_exceeded);

@@ -26,6 +26,7 @@ impl Scheduler<'_> {
         warnings.extend(self.nodes_without_group());
         warnings.extend(self.unknown_groups());
         warnings.extend(self.assumed_cutoff());
+        warnings.extend(self.uncertain_choice.clone());
         warnings.extend(self.state.volume_warnings());
         warnings
     }

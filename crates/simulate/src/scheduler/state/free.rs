@@ -8,6 +8,9 @@ use crate::model::Resource;
 /// The number of nodes in a block, which equals the bits in a word of a [`NodeSet`](crate::node_set::NodeSet).
 const BLOCK: usize = 64;
 
+/// Up to this many nodes of a block are checked one by one.
+const FEW_NODES: u32 = 16;
+
 /// The free resources of each node.
 #[derive(Debug)]
 pub(in crate::scheduler) struct FreeResources {
@@ -59,6 +62,18 @@ impl FreeResources {
         cache.is_exact[block] = false;
     }
 
+    /// Removes the nodes of a block that lack one of the first two resources, which usually decide. It has no branch
+    /// for each node, because nearly full nodes make such branches unpredictable.
+    fn narrow(&self, block: usize, nodes: u64, requests: &[(Resource, i64)]) -> u64 {
+        let [(first, first_amount), (second, second_amount), ..] = *requests else { return nodes };
+        let rows = self.amounts[block * BLOCK * self.width..].chunks_exact(self.width).take(BLOCK);
+        let fits = |free: &[i64]| {
+            u64::from(first_amount <= free[usize::from(first.0)])
+                & u64::from(second_amount <= free[usize::from(second.0)])
+        };
+        nodes & rows.rev().fold(0, |mask, free| mask << 1 | fits(free))
+    }
+
     /// Returns the first node in the bit set `open` that fits the requests and for which `accepts` returns true.
     /// `accepts` must not start another search.
     pub(in crate::scheduler) fn first_fit(
@@ -73,7 +88,7 @@ impl FreeResources {
             if requests.iter().any(|(resource, amount)| *amount > peaks[resource.0 as usize]) {
                 continue;
             }
-            let mut rest = *word;
+            let mut rest = if word.count_ones() > FEW_NODES { self.narrow(block, *word, requests) } else { *word };
             while rest != 0 {
                 let node = NodeId::from_index(block * BLOCK + rest.trailing_zeros() as usize);
                 if self.fits(node, requests) && accepts(node) {

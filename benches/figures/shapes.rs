@@ -1,0 +1,60 @@
+//! Measures `belay plan` on clusters whose shape is expensive to plan.
+//!
+//! The clusters have no pending pods, so `belay fit` only reads them. Its time is the unit of the comparisons.
+
+mod dump;
+
+use anyhow::ensure;
+
+use crate::cli::{self, Run};
+use crate::process::TempDir;
+use crate::table::Table;
+use dump::Shape;
+
+const READ: &str = "fit --from dump.json";
+const PLAN: &str = "plan --from dump.json --prices prices.csv";
+
+/// Each shape, its description, and the most that a plan of 500 nodes may take as a multiple of reading them.
+const SHAPES: [(Shape, &str, Option<f64>); 4] = [
+    (Shape::Plain, "in three node groups", Some(5.0)),
+    (Shape::Types, "with 900 instance types", Some(10.0)),
+    (Shape::Spread, "with zone spread and anti-affinity", Some(6.0)),
+    (Shape::Budgets, "with a budget for every 3 pods", None),
+];
+
+const RUNS: usize = 5;
+const DEADLINE_SECONDS: f64 = 3.0;
+
+pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
+    let (small, large) = (TempDir::new("small")?, TempDir::new("large")?);
+    for (shape, name, limit) in SHAPES {
+        dump::write(&small, shape, 500)?;
+        if let Some(limit) = limit {
+            let label = format!("belay plan of 500 nodes {name}: CPU time, compared with reading them");
+            table.at_most(&label, ratio((&small, PLAN), (&small, READ))?, limit, "times");
+        } else {
+            dump::write(&large, shape, 2000)?;
+            let label = format!("reading 2000 nodes {name}: CPU time, compared with 500");
+            table.at_most(&label, ratio((&large, READ), (&small, READ))?, 5.0, "times");
+        }
+        dump::write(&large, shape, 5000)?;
+        let Run { elapsed, peak, output, .. } = cli::run(large.path(), &format!("{PLAN} -o json"))?;
+        ensure!(output.contains("newNodes") && !output.contains("SearchTimedOut"), "the plan {name} is incomplete");
+        table.at_most("… belay plan -o json of 5000 nodes, on one core", elapsed.as_secs_f64(), 30.0, "s");
+        table.at_most("… peak memory", peak, 500.0, "MiB");
+        let limited = cli::run(large.path(), &format!("{PLAN} --deadline {DEADLINE_SECONDS}s"))?.elapsed;
+        let after_reading = limited.saturating_sub(cli::run(large.path(), READ)?.elapsed).as_secs_f64();
+        let label = format!("… time after reading, with --deadline {DEADLINE_SECONDS}s");
+        table.at_most(&label, after_reading, DEADLINE_SECONDS, "s");
+    }
+    Ok(())
+}
+
+/// Runs two commands alternately, and returns the median ratio of their CPU times.
+fn ratio(one: (&TempDir, &str), other: (&TempDir, &str)) -> anyhow::Result<f64> {
+    let seconds =
+        |(directory, args): (&TempDir, &str)| cli::run(directory.path(), args).map(|run| run.cpu_time.as_secs_f64());
+    let mut ratios = (0..RUNS).map(|_| Ok(seconds(one)? / seconds(other)?)).collect::<anyhow::Result<Vec<f64>>>()?;
+    ratios.sort_by(f64::total_cmp);
+    Ok(ratios[RUNS / 2])
+}

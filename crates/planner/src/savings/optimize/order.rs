@@ -1,0 +1,162 @@
+//! Orders the optimizer's removals by their savings per moved pod, as far as the disruption budgets allow.
+//!
+//! Topology rules and the limits of pools can also depend on the order, so the caller must validate the result.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use belay_packing::{Destination, Move, Step};
+use belay_simulate::ids::PoolId;
+use belay_simulate::model::Cluster;
+
+use super::translate::Translation;
+
+/// The moves of each step. A new node is launched in the first step that moves a pod to it.
+pub(super) type Order = Vec<Vec<Move>>;
+
+/// Nodes that are removed in the same step.
+#[derive(Default)]
+struct Part {
+    nodes: Vec<usize>,
+    /// The new nodes that receive their pods.
+    new_nodes: BTreeSet<usize>,
+    moves: Vec<Move>,
+}
+
+/// The state after the steps so far.
+#[derive(Clone)]
+struct Progress<'a> {
+    translation: &'a Translation,
+    /// The price and pool of each new node that is not launched yet.
+    unlaunched: Vec<Option<(f64, PoolId)>>,
+    /// The change in the number of nodes that each budget counts.
+    growth: Vec<i32>,
+}
+
+/// Returns the orders to try: one that regroups the nodes, and one that keeps each step together.
+pub(super) fn best_first(cluster: &Cluster, translation: &Translation, steps: &[Step]) -> Vec<Order> {
+    if steps.len() < 2 {
+        return Vec::new();
+    }
+    let offers =
+        steps.iter().flat_map(|step| &step.launched).map(|(family, offer)| &translation.offers[*family][*offer]);
+    let unlaunched = offers.map(|offer| Some((offer.price, offer.template(cluster).pool))).collect();
+    let start = Progress { translation, unlaunched, growth: vec![0; translation.limits.len()] };
+    let (mut parts, mut launched) = (Vec::new(), 0);
+    for step in steps {
+        parts.extend(split(step, launched));
+        launched += step.launched.len();
+    }
+    let whole = steps.iter().map(|step| split(step, 0).into_iter().fold(Part::default(), Part::join)).collect();
+    [parts, whole].iter().filter_map(|parts| start.clone().schedule(parts.iter().collect())).collect()
+}
+
+/// Splits a step into parts that share no new node with a number from `first_new`.
+fn split(step: &Step, first_new: usize) -> Vec<Part> {
+    let mut parts: Vec<Part> = Vec::new();
+    for moves in step.moves.chunk_by(|one, other| one.from == other.from) {
+        let new_nodes = moves.iter().filter_map(|one| match one.to {
+            Destination::NewNode(number) => Some(number),
+            Destination::Node(_) => None,
+        });
+        let part = Part { nodes: vec![moves[0].from], new_nodes: new_nodes.collect(), moves: moves.to_vec() };
+        let is_linked = |other: &mut Part| part.new_nodes.range(first_new..).any(|node| other.new_nodes.contains(node));
+        let linked = parts.extract_if(.., is_linked).reduce(Part::join);
+        parts.push(linked.unwrap_or_default().join(part));
+    }
+    parts
+}
+
+impl Part {
+    fn join(mut self, other: Self) -> Self {
+        self.nodes.extend(other.nodes);
+        self.new_nodes.extend(other.new_nodes);
+        self.moves.extend(other.moves);
+        self
+    }
+}
+
+impl Progress<'_> {
+    /// Returns `None` if a part no longer fits into the budgets. Omits the parts that would raise the cost.
+    fn schedule(mut self, mut parts: Vec<&Part>) -> Option<Order> {
+        let mut order = Vec::new();
+        while parts.iter().any(|part| self.savings(part) > 0.0) {
+            parts.sort_by_cached_key(|part| (-1e9 * self.savings(part) / part.moves.len() as f64) as i64);
+            let (mut next, mut rest) = (self.clone(), parts.clone());
+            let mut moves = next.add_step(&mut rest);
+            // A percentage shrinks with the pool, so a large part may not be able to wait.
+            if !next.clone().has_room_for(&rest) {
+                let largest = (0..parts.len()).rev().max_by_key(|index| parts[*index].nodes.len())?;
+                parts[..=largest].rotate_right(1);
+                (next, rest) = (self, parts);
+                moves = next.add_step(&mut rest);
+            }
+            moves.first()?;
+            order.push(moves);
+            (self, parts) = (next, rest);
+        }
+        // The remaining parts can still save money together, if they share new nodes.
+        let forgone: f64 = parts.iter().map(|part| self.apply(part)).sum();
+        (forgone <= 1e-9).then_some(order)
+    }
+
+    /// Takes the first parts that save money and fit into one step, and returns their moves.
+    fn add_step(&mut self, parts: &mut Vec<&Part>) -> Vec<Move> {
+        let (mut left, mut moves) = (self.allowances(), Vec::new());
+        parts.retain(|part| {
+            let is_taken = self.savings(part) > 0.0 && self.charge(&mut left, part);
+            if is_taken {
+                self.apply(part);
+                moves.extend(&part.moves);
+            }
+            !is_taken
+        });
+        moves
+    }
+
+    /// Returns whether the budgets allow each part if the largest come first.
+    fn has_room_for(mut self, parts: &[&Part]) -> bool {
+        let mut large: Vec<&Part> = parts.iter().copied().filter(|part| part.nodes.len() > 1).collect();
+        large.sort_by_key(|part| std::cmp::Reverse(part.nodes.len()));
+        large.into_iter().all(|part| {
+            let fits = self.charge(&mut self.allowances(), part);
+            self.apply(part);
+            fits
+        })
+    }
+
+    fn allowances(&self) -> Vec<u32> {
+        self.translation.limits.iter().zip(&self.growth).map(|(limit, growth)| limit.after_growth(*growth)).collect()
+    }
+
+    /// Subtracts a part from the allowances. Returns false and changes nothing if they are too small.
+    fn charge(&self, left: &mut [u32], part: &Part) -> bool {
+        let mut needed: BTreeMap<usize, u32> = BTreeMap::new();
+        for budget in part.nodes.iter().flat_map(|node| &self.translation.problem.nodes[*node].budgets) {
+            *needed.entry(*budget).or_default() += 1;
+        }
+        let fits = needed.iter().all(|(budget, count)| *count <= left[*budget]);
+        if fits {
+            for (budget, count) in needed {
+                left[budget] -= count;
+            }
+        }
+        fits
+    }
+
+    fn savings(&self, part: &Part) -> f64 {
+        let launched = part.new_nodes.iter().filter_map(|node| self.unlaunched[*node]).map(|(price, _)| price);
+        part.nodes.iter().map(|node| self.translation.problem.nodes[*node].price).sum::<f64>() - launched.sum::<f64>()
+    }
+
+    /// Removes and launches the part's nodes, and returns the savings.
+    fn apply(&mut self, part: &Part) -> f64 {
+        let (savings, Translation { problem, limits, .. }) = (self.savings(part), self.translation);
+        for budget in part.nodes.iter().flat_map(|node| &problem.nodes[*node].budgets) {
+            self.growth[*budget] -= 1;
+        }
+        for (_, pool) in part.new_nodes.iter().filter_map(|node| self.unlaunched[*node].take()) {
+            limits.iter().zip(&mut self.growth).for_each(|(limit, growth)| *growth += i32::from(limit.covers(pool)));
+        }
+        savings
+    }
+}

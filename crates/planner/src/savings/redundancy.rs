@@ -1,0 +1,65 @@
+//! Compares how workloads are spread over nodes and zones before and after the steps.
+
+mod repair;
+mod warnings;
+
+use std::collections::BTreeMap;
+
+use belay_core::eviction::Controller;
+use belay_simulate::ids::{NodeId, PodId};
+use belay_simulate::model::{Cluster, Pod};
+use belay_simulate::names::Name;
+
+pub(super) use repair::repair;
+pub(super) use warnings::warnings;
+
+/// The namespace and name of a workload, and the kind of its pods' controller. All models of a cluster share them.
+type Workload = (Name, Name, Name);
+
+/// The ready pods of each workload in one model, with their nodes.
+pub(super) struct Replicas(BTreeMap<Workload, Vec<(PodId, NodeId)>>);
+
+impl Replicas {
+    pub(super) fn of(cluster: &Cluster) -> Self {
+        let mut all: BTreeMap<Workload, Vec<(PodId, NodeId)>> = BTreeMap::new();
+        for (id, pod) in cluster.pods.iter_enumerated() {
+            if let Some((workload, node)) = workload(pod).zip(pod.node) {
+                all.entry(workload).or_default().push((id, node));
+            }
+        }
+        Self(all)
+    }
+
+    /// Returns the pods of each workload that runs on several nodes.
+    pub(super) fn redundant(&self) -> impl Iterator<Item = &[(PodId, NodeId)]> {
+        self.0.values().map(Vec::as_slice).filter(|pods| spans(pods, Some))
+    }
+
+    /// Returns the workloads that run on several nodes here, and on one node `after` the steps.
+    pub(super) fn collapsed(&self, after: &Self) -> Vec<Workload> {
+        let is_collapsed = |workload| after.0.get(workload).is_some_and(|pods| !spans(pods, Some));
+        self.0
+            .iter()
+            .filter(|(workload, pods)| spans(pods, Some) && is_collapsed(*workload))
+            .map(|(workload, _)| *workload)
+            .collect()
+    }
+}
+
+/// Returns the workload of a ready replica. The pods of a Job do not stand in for each other.
+fn workload(pod: &Pod) -> Option<Workload> {
+    let is_replica =
+        matches!(pod.eviction.controller, Controller::ReplicaSet | Controller::StatefulSet | Controller::Custom);
+    let is_ready = !pod.drain.is_unready && !pod.drain.is_finished && !pod.is_terminating;
+    (is_replica && is_ready && pod.workload.is_some()).then_some((
+        pod.namespace,
+        pod.workload,
+        pod.drain.controller_kind,
+    ))
+}
+
+/// Returns whether the pods run in several domains, such as nodes or zones.
+fn spans<T: PartialEq>(pods: &[(PodId, NodeId)], domain: impl Fn(NodeId) -> Option<T>) -> bool {
+    let mut domains = pods.iter().filter_map(|(_, node)| domain(*node));
+    domains.next().is_some_and(|first| domains.any(|other| other != first))
+}

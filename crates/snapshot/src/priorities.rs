@@ -1,0 +1,38 @@
+//! Reads the configuration of Cluster Autoscaler's priority expander (`expander/priority/priority.go`).
+
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+
+use belay_objects::AutoscalerGroup;
+use regex::RegexBuilder;
+use serde_json::Value;
+
+use super::syntax::{Syntax, read};
+
+/// The name of the ConfigMap, which is in the autoscaler's namespace.
+pub const CONFIG_MAP: &str = "cluster-autoscaler-priority-expander";
+
+pub(crate) const KEY: &str = "priorities";
+
+/// The maximum size of a compiled pattern, in bytes.
+const MAX_PATTERN_SIZE: usize = 1 << 20;
+
+/// Returns the highest priority of each group in the status that a pattern matches. Returns `None` if the
+/// configuration is invalid, in which case `fit` warns that it could not be read.
+pub(crate) fn by_group(text: &str, status: &str) -> Option<BTreeMap<String, i64>> {
+    let (groups, mut found) = (AutoscalerGroup::from_status(status), BTreeMap::new());
+    for (priority, patterns) in read(text, Syntax::Block, PhantomData::<Value>).ok()?.as_object()? {
+        let priority: i64 = priority.parse().ok()?;
+        for pattern in patterns.as_array()? {
+            let pattern = RegexBuilder::new(pattern.as_str()?).size_limit(MAX_PATTERN_SIZE).build().ok()?;
+            for group in groups.iter().filter(|group| pattern.is_match(&group.name)) {
+                let highest = found.entry(group.name.clone()).or_insert(priority);
+                *highest = priority.max(*highest);
+            }
+        }
+    }
+    Some(found)
+}
+
+#[cfg(test)]
+mod tests;
