@@ -1226,7 +1226,9 @@ spec:
                       description: Human-readable explanation.
                       type: string
                     objects:
-                      description: Up to 20 of the affected nodes, pods, pools, instance types or files.
+                      description: |-
+                        Up to 20 of the affected nodes, pods, pools, instance types or files. `belay plan` lists all workloads
+                        that lose redundancy.
                       items:
                         type: string
                       type: array
@@ -1244,6 +1246,7 @@ spec:
                       - UnmanagedPods
                       - NodeNotReady
                       - LostRedundancy
+                      - ReducedRedundancy
                       - UnusedSetting
                       - NotYet
                       - NoActiveBudget
