@@ -18,6 +18,9 @@ const MAX_PRICE_PER_COMMON_CORE: f64 = 0.5;
 /// An hourly price in USD that is about 98% below the on-demand price of a general-purpose type.
 const MIN_PRICE_PER_CORE: f64 = 0.001;
 
+/// The same limit for a general-purpose on-demand node. It catches an hourly price that was read as a daily one.
+const MIN_ON_DEMAND_PRICE_PER_CORE: f64 = 0.004;
+
 /// Describes the prices of the worker nodes.
 pub(super) fn prices(cluster: &Cluster) -> Prices {
     let mut counts: BTreeMap<PriceSource, usize> = BTreeMap::new();
@@ -58,13 +61,18 @@ pub(super) fn warnings(cluster: &Cluster, launched: &[&str]) -> Vec<Warning> {
 fn implausible_price(cluster: &Cluster) -> Option<Warning> {
     let from_file = cluster.nodes.iter_enumerated().filter(|(_, node)| node.price_source == Some(PriceSource::File));
     let of_nodes = from_file.filter_map(|(id, node)| {
-        Some((prices::instance_type(|key| label(cluster, node, key))?, cluster.capacity_of(id)[0], node.price?))
+        Some((
+            prices::instance_type(|key| label(cluster, node, key))?,
+            cluster.capacity_of(id)[0],
+            node.price?,
+            capacity_type(cluster, node) == ON_DEMAND,
+        ))
     });
     let of_types = cluster.offers.types.iter().filter(|_| cluster.price_info.has_file).flat_map(|one| {
-        one.offers.iter().filter_map(|offer| Some((cluster.text(one.name), one.capacity[0], offer.price?)))
+        one.offers.iter().filter_map(|offer| Some((cluster.text(one.name), one.capacity[0], offer.price?, false)))
     });
-    let mut implausible = of_nodes.chain(of_types).filter_map(|(name, millicores, price)| {
-        Some((name, price, deviation(name, millicores as f64 / 1000.0, price)?))
+    let mut implausible = of_nodes.chain(of_types).filter_map(|(name, millicores, price, is_on_demand)| {
+        Some((name, price, deviation(name, millicores as f64 / 1000.0, price, is_on_demand)?))
     });
     let (name, price, direction) = implausible.next()?;
     let names: BTreeSet<&str> = implausible.map(|(name, ..)| name).chain([name]).collect();
@@ -76,10 +84,13 @@ fn implausible_price(cluster: &Cluster) -> Option<Warning> {
 }
 
 /// Returns `high` or `low` if an hourly price is implausible for an instance type. Prepaid capacity can cost 0.
-fn deviation(name: &str, cores: f64, price: f64) -> Option<&'static str> {
+fn deviation(name: &str, cores: f64, price: f64, is_on_demand: bool) -> Option<&'static str> {
     let is_common = Size::from_name(name).is_some_and(|size| size.gpus == 0);
     let max = cores * if is_common { MAX_PRICE_PER_COMMON_CORE } else { MAX_PRICE_PER_CORE };
-    let min = InstanceType::general_purpose_cpus(name).unwrap_or(cores) * MIN_PRICE_PER_CORE;
+    let min = match InstanceType::general_purpose_cpus(name) {
+        Some(cores) if is_on_demand => cores * MIN_ON_DEMAND_PRICE_PER_CORE,
+        known => known.unwrap_or(cores) * MIN_PRICE_PER_CORE,
+    };
     if cores > 0.0 && price > max { Some("high") } else { (price > 0.0 && price < min).then_some("low") }
 }
 

@@ -7,6 +7,9 @@ use thiserror::Error;
 
 use super::limits::{self, EXPANSION_TOO_LARGE, FORMAT};
 
+/// The error for a line that is indented with a tab.
+pub(super) const TAB: &str = "found a tab, but YAML must be indented with spaces";
+
 /// Input that cannot be read.
 #[derive(Debug, Error)]
 #[error("cannot read {file}{}: {cause}", LineSuffix(*line))]
@@ -118,7 +121,7 @@ impl Cause {
             Self::Io(error) => (error.to_string(), "check the path"),
             Self::NoFile => (
                 "directory contains no .yaml, .yml or .json files (optionally .gz)".to_owned(),
-                "pass an archive or a .txt dump as a file",
+                "pass an archive, a .txt dump or a linked directory directly",
             ),
             Self::Empty => ("input is empty".to_owned(), "check whether the command that produced it failed"),
             Self::StdinRepeated => {

@@ -9,9 +9,8 @@ use serde_saphyr::budget::BudgetBreach;
 use serde_saphyr::options::{DuplicateKeyPolicy, NonFiniteFloatPolicy};
 use serde_saphyr::{Error, MessageFormatter as _, Options, UserMessageFormatter, budget, options};
 
-use super::error::{Flaw, Malformed};
+use super::error::{Flaw, Malformed, TAB};
 use super::limits::{self, EXPANSION_TOO_LARGE};
-use super::stray_lines::TAB;
 
 /// Maximum nesting depth: more than any object needs, and small enough for a thread's stack.
 const MAX_DEPTH: usize = 64;

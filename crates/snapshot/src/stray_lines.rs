@@ -1,7 +1,7 @@
 //! Recognizes text that is not part of an object: shell prompts, log output, error messages, tables and HTML.
 
 use super::archive::{Format, SIGNATURE_BYTES};
-use super::error::Cause;
+use super::error::{Cause, TAB};
 use super::stream::GZIP;
 
 /// Maximum number of characters of a line that an error quotes.
@@ -9,9 +9,6 @@ const EXCERPT_CHARS: usize = 80;
 
 /// Magic numbers of unsupported compression formats: xz, zstd and bzip2.
 const COMPRESSION_MAGIC: [&[u8]; 3] = [b"\xfd7zXZ\0", b"\x28\xb5\x2f\xfd", b"BZh9"];
-
-/// The error for a line that is indented with a tab.
-pub(super) const TAB: &str = "found a tab, but YAML must be indented with spaces";
 
 /// Prefixes of error messages from kubectl and the API server.
 const FAILURES: [&str; 5] = [

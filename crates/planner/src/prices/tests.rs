@@ -215,6 +215,7 @@ fn implausible_price_of_any_type_gets_a_warning() {
         ("m5.xlarge", 140.16, Some("implausibly high")),
         ("m5.xlarge", 4.608, Some("implausibly high")),
         ("m5.xlarge", 0.0032, Some("implausibly low")),
+        ("m5.xlarge", 0.008, Some("implausibly low")),
         ("m6i.8xlarge", 1180.0, Some("implausibly high")),
         ("m6i.8xlarge", 0.0016, Some("implausibly low")),
     ];

@@ -24,8 +24,11 @@ pub(super) fn capacity_type(cell: &str) -> Option<&'static str> {
 
 /// Returns whether a unit refers to a part of an instance, as `vCPU-hour` does.
 pub(super) fn is_per_resource(unit: &str) -> bool {
-    let unit = normalize(unit);
-    ["cpu", "core", "gpu"].iter().any(|word| unit.contains(word))
+    let (name, has_period) = (normalize(unit), period::unit_hours(unit).is_some());
+    // A business unit can have a name such as `Core Platform`.
+    ["cpu", "core", "gpu"]
+        .iter()
+        .any(|word| if has_period { name.contains(word) } else { name.trim_end_matches('s').ends_with(word) })
 }
 
 /// Returns whether a cell specifies a Linux distribution that has no license fee.

@@ -37,8 +37,19 @@ const LOCATION: [&str; 9] = [
 ];
 const CAPACITY_TYPE: [&str; 7] =
     ["capacitytype", "lifecycle", "purchaseoption", "pricingmodel", "markettype", "market", "priority"];
-pub(super) const UNIT: [&str; 8] =
-    ["priceunit", "pricingunit", "costunit", "priceperiod", "unitofmeasure", "unit", "per", "period"];
+pub(super) const UNIT: [&str; 11] = [
+    "priceunit",
+    "pricingunit",
+    "costunit",
+    "priceperiod",
+    "unitofmeasure",
+    "uom",
+    "unit",
+    "units",
+    "per",
+    "period",
+    "billingperiod",
+];
 const OS: [&str; 3] = ["productdescription", "operatingsystem", "os"];
 const TIME: [&str; 4] = ["timestamp", "effectivestartdate", "effectivedate", "date"];
 const CPUS: [&str; 6] = ["vcpus", "vcpu", "cpus", "cpu", "cores", "cpucores"];
@@ -120,6 +131,7 @@ impl Columns {
         };
         let column = |(_, index): &(_, usize)| PriceColumn { index: *index, hours: period::hours(header[*index]) };
         let (regular, spot) = (prices(false), prices(true));
+        let has_period = regular.first().map(column).is_some_and(|column| column.hours.is_some());
         let is_memory = |name: &String| {
             MEMORY.iter().filter_map(|start| name.strip_prefix(start)).any(|unit| MEMORY_UNITS.contains(&unit))
         };
@@ -130,7 +142,8 @@ impl Columns {
             spot_price: spot.first().map(column),
             locations: LOCATION.iter().filter_map(|name| position(name)).collect(),
             capacity_type: find(&CAPACITY_TYPE),
-            unit: find(&UNIT),
+            // Next to `price_per_hour`, a period is that of a report or an invoice.
+            unit: find(&UNIT).filter(|index| !(has_period && names[*index].ends_with("period"))),
             os: find(&OS),
             time: find(&TIME),
             cpus: find(&CPUS),
@@ -153,7 +166,7 @@ pub(super) fn is_price(name: &str) -> bool {
 }
 
 /// Returns a key that is lowest for the best price column, or `None` if the column has no suitable price.
-fn price_rank(title: &str, is_spot: bool) -> Option<[bool; 5]> {
+fn price_rank(title: &str, is_spot: bool) -> Option<[bool; 6]> {
     let name = normalize(title);
     let has = |words: &[&str]| words.iter().any(|word| name.contains(word));
     let is_usage = |word: String| ["hours", "hrs", "usage", "uptime", "runtime"].contains(&&*word);
@@ -168,5 +181,7 @@ fn price_rank(title: &str, is_spot: bool) -> Option<[bool; 5]> {
         return None;
     }
     let is_preferred = has(&["ondemand", "retail", "average", "avg"]);
-    Some([is_hourly == Some(false), !is_preferred, is_hourly.is_none(), !has(&["usd"]), !has(&["price"])])
+    // `GB/h` has a period too.
+    let is_vague = !(is_named || is_money || name == "hourly");
+    Some([is_vague, is_hourly == Some(false), !is_preferred, is_hourly.is_none(), !has(&["usd"]), !has(&["price"])])
 }

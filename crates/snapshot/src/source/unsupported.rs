@@ -2,6 +2,7 @@
 
 use std::io::Read;
 
+use crate::stream::GZIP;
 use crate::warnings::Finding;
 
 /// Extensions of exports and archives. They can be followed by others, as in `pods.yaml.txt`.
@@ -38,8 +39,18 @@ fn starts_with_object(input: impl Read) -> bool {
     let mut prefix = Vec::new();
     // After an error, the bytes that were read decide.
     let _ = input.take(PREFIX_BYTES).read_to_end(&mut prefix);
+    if prefix.starts_with(&GZIP) {
+        return true;
+    }
     // This also removes byte order marks, and the NUL bytes of UTF-16.
     prefix.retain(|byte| byte.is_ascii_alphanumeric() || b"\n#:".contains(byte));
-    let first = prefix.split(|byte| *byte == b'\n').find(|line| !line.is_empty() && !line.starts_with(b"#"));
-    first.is_some_and(|line| ["apiVersion:", "kind:", "items:"].iter().any(|key| line.starts_with(key.as_bytes())))
+    // A saved terminal session starts with a prompt or a warning.
+    let is_preamble = |line: &[u8]| {
+        line.is_empty()
+            || line.starts_with(b"#")
+            || line.starts_with(b"Warning:")
+            || memchr::memmem::find(line, b"kubectl").is_some()
+    };
+    let is_key = |line: &[u8]| ["apiVersion:", "kind:", "items:"].iter().any(|key| line.starts_with(key.as_bytes()));
+    prefix.split(|byte| *byte == b'\n').find(|line| is_key(line) || !is_preamble(line)).is_some_and(is_key)
 }

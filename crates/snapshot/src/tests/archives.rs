@@ -62,6 +62,7 @@ fn directory_and_archives_give_the_same_objects_and_warnings() {
         (("b/shop.tgz", "a"), Some((PartialInput, "b/shop.tgz"))),
         (("b/pdb", "---\napiVersion: v1\n"), Some((PartialInput, "b/pdb"))),
         (("b/pdb.out", "{\n  \"apiVersion\": \"v1\""), Some((PartialInput, "b/pdb.out"))),
+        (("b/pdb", "$ kubectl get pdb -o yaml\nWarning: old\napiVersion: v1\n"), Some((PartialInput, "b/pdb"))),
         (("b/timestamp", "2026-12-24"), None),
         (("b/logs.txt", "{\"apiVersion\": \"v1\"}"), None),
         (("b/audit.log.gz", "a"), None),

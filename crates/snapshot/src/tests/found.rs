@@ -61,7 +61,8 @@ fn directory_is_read_recursively_and_other_files_are_ignored() {
     let error = read_paths(&[&dir.path().join("shop/web-1")]).unwrap_err();
     assert!(
         error.ends_with(
-            "directory contains no .yaml, .yml or .json files (optionally .gz); pass an archive or a .txt dump as a file"
+            "directory contains no .yaml, .yml or .json files (optionally .gz); pass an archive, a .txt dump or a \
+             linked directory directly"
         ),
         "{error}"
     );
