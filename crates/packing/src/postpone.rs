@@ -8,6 +8,9 @@ use crate::state::{Launch, State};
 /// A pod tries to swap with this many smaller pods, and with as many larger ones.
 const NEIGHBORS: usize = 400;
 
+/// The total number of tries to swap several pods together. The first steps use them first.
+const GROUP_SWAPS: usize = 4_000_000;
+
 struct Swaps<'s, 'a> {
     state: &'s mut State<'a>,
     /// The pods that move, sorted by their requests.
@@ -16,6 +19,7 @@ struct Swaps<'s, 'a> {
     ranks: Vec<usize>,
     /// Whether each bin is known to exist in the current step.
     is_needed: Vec<bool>,
+    group_swaps_left: usize,
 }
 
 pub(crate) fn postpone_launches(state: &mut State<'_>) {
@@ -26,7 +30,13 @@ pub(crate) fn postpone_launches(state: &mut State<'_>) {
     by_size.iter().enumerate().for_each(|(rank, pod)| ranks[*pod] = rank);
     let last_step = by_size.iter().map(|pod| state.step_of(*pod)).max().unwrap_or_default();
     state.commit();
-    let mut swaps = Swaps { is_needed: bins.clone().map(|bin| !state.is_new(bin)).collect(), state, by_size, ranks };
+    let mut swaps = Swaps {
+        is_needed: bins.clone().map(|bin| !state.is_new(bin)).collect(),
+        state,
+        by_size,
+        ranks,
+        group_swaps_left: GROUP_SWAPS,
+    };
     for step in 0..last_step {
         let mut launches: Vec<_> = bins
             .clone()
@@ -58,7 +68,10 @@ impl Swaps<'_, '_> {
     /// Swaps the first pods of a new node for later ones. Returns false and changes nothing if one of them must remain.
     fn postpone(&mut self, bin: usize, launch: Launch) -> bool {
         let checkpoint = self.state.checkpoint();
-        let is_free = self.arrivals_in(bin, launch.step).into_iter().all(|pod| self.swap_out(pod, bin));
+        let is_free = self
+            .arrivals_in(bin, launch.step)
+            .into_iter()
+            .all(|pod| self.swap_out(pod, bin) || self.swap_out_in_group(pod, bin));
         if is_free {
             let step = self.state.bins[bin].arrivals.iter().map(|pod| self.state.step_of(*pod)).min();
             self.state.set_launch(bin, step.map(|step| Launch { step, ..launch }));
@@ -74,22 +87,55 @@ impl Swaps<'_, '_> {
         nearest.filter_map(|rank| self.by_size.get(rank?).copied()).any(|other| {
             let target =
                 state.pods[other].destination.filter(|bin| self.is_needed[*bin] && state.step_of(other) > step);
-            target.is_some_and(|target| swap(state, [(pod, target), (other, bin)]))
+            target.is_some_and(|target| swap(state, (bin, &[pod]), (target, &[other])))
         })
+    }
+
+    /// On full nodes, few pods have exactly the right size. Swaps the pod and up to one later pod for up to two later pods.
+    fn swap_out_in_group(&mut self, pod: usize, bin: usize) -> bool {
+        let (step, state) = (self.state.step_of(pod), &mut *self.state);
+        let later = |state: &State<'_>, bin: usize| -> Vec<usize> {
+            state.bins[bin].arrivals.iter().copied().filter(|other| state.step_of(*other) > step).collect()
+        };
+        let companions = later(state, bin);
+        for target in (0..self.is_needed.len()).rev().filter(|target| self.is_needed[*target]) {
+            let others = later(state, target);
+            let tries = (companions.len() + 1) * (others.len() + 1).pow(2) / 2;
+            self.group_swaps_left = self.group_swaps_left.saturating_sub(tries);
+            if self.group_swaps_left == 0 {
+                return false;
+            }
+            let mut swap_for = |theirs: &[usize]| {
+                swap(state, (bin, &[pod]), (target, theirs))
+                    || companions.iter().any(|companion| swap(state, (bin, &[pod, *companion]), (target, theirs)))
+            };
+            let mut firsts = others.iter().enumerate();
+            if firsts.any(|(index, first)| {
+                swap_for(&[*first]) || others[..index].iter().any(|second| swap_for(&[*first, *second]))
+            }) {
+                return true;
+            }
+        }
+        false
     }
 }
 
-/// Gives each of two pods the bin of the other. Returns false and changes nothing if that is invalid.
-fn swap(state: &mut State<'_>, moves: [(usize, usize); 2]) -> bool {
-    let [one, other] = moves.map(|(pod, _)| state.requests[state.pods[pod].class]);
-    if !one.fits_into(state.bins[moves[0].1].free + other) || !other.fits_into(state.bins[moves[1].1].free + one) {
+/// Exchanges some pods of two bins. Returns false and changes nothing if that is invalid.
+fn swap(state: &mut State<'_>, (bin, ours): (usize, &[usize]), (target, theirs): (usize, &[usize])) -> bool {
+    let total =
+        |pods: &[usize]| pods.iter().map(|pod| state.requests[state.pods[*pod].class]).reduce(|sum, one| sum + one);
+    let fits = total(ours).zip(total(theirs)).is_some_and(|(one, other)| {
+        one.fits_into(state.bins[target].free + other) && other.fits_into(state.bins[bin].free + one)
+    });
+    if !fits {
         return false;
     }
     let checkpoint = state.checkpoint();
-    for (pod, _) in moves {
-        state.set_destination(pod, None);
+    for pod in ours.iter().chain(theirs) {
+        state.set_destination(*pod, None);
     }
-    let is_valid = moves.into_iter().all(|(pod, bin)| {
+    let mut moves = ours.iter().map(|pod| (*pod, target)).chain(theirs.iter().map(|pod| (*pod, bin)));
+    let is_valid = moves.all(|(pod, bin)| {
         let (class, step, site) = (state.pods[pod].class, state.step_of(pod), state.bins[bin].site);
         let is_allowed = state.site_accepts(site, class) && state.rules_allow(class, step, site, Some(bin));
         state.set_destination(pod, Some(bin));

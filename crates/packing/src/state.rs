@@ -285,7 +285,7 @@ impl<'a> State<'a> {
                     groups.extend(class.counted_in.iter().chain(&class.obeys));
                 }
                 Undo::Removal(bin, _) => {
-                    groups.extend(problem.nodes[bin].pods.iter().flat_map(|one| &problem.classes[*one].counted_in))
+                    groups.extend(problem.nodes[bin].pods.iter().flat_map(|one| &problem.classes[*one].counted_in));
                 }
                 Undo::Launch(..) => {}
             }

@@ -18,21 +18,20 @@ fn steps_are_sorted_by_savings_per_moved_pod() {
 fn first_step_does_not_pay_for_the_nodes_of_later_steps() {
     let mut scene =
         pool(&json!({"budgets": [{"nodes": "20%"}]}), 0, "1").offer("m4", 4, 0.1, &["a"]).offer("c4", 4, 0.08, &["a"]);
-    for number in 0..120 {
+    let mut millicores = BTreeMap::new();
+    for number in 0..120_usize {
         let node = format!("n{number}");
         scene = (0..5).fold(scene.node(&node, "a", &json!({})), |scene, pod| {
-            scene.pod(
-                &format!("web-{number}-{pod}"),
-                &node,
-                &format!("{}m", 200 + (number * 5 + pod) * 37 % 400),
-                &json!({}),
-            )
+            let cpu = 200 + (number * 5 + pod) * 37 % 400;
+            *millicores.entry(node.clone()).or_insert(0) += cpu;
+            scene.pod(&format!("web-{number}-{pod}"), &node, &format!("{cpu}m"), &json!({}))
         });
     }
     let target = run(&scene).target;
-    let first = target.steps[0].savings_per_hour.as_f64() / target.steps[0].moves.len() as f64;
-    let mean = target.savings_per_hour().as_f64() / target.pod_moves as f64;
-    assert!(first >= mean, "{first} per pod in the first step, {mean} in all");
+    let needed = target.steps[0].nodes.iter().map(|node| millicores[node]).sum::<usize>().div_ceil(4000);
+    let launched = target.steps[0].new_nodes.len();
+    // `needed` assumes that pods fill their nodes exactly.
+    assert!(launched <= needed + 1, "the first step launches {launched} nodes, but needs {needed}");
     let mut nodes: usize = 120;
     for step in &target.steps {
         assert!(step.nodes.len() <= nodes.div_ceil(5), "{} of {nodes} nodes", step.nodes.len());
