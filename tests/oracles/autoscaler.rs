@@ -81,7 +81,7 @@ fn with_group(mut scene: Scene, name: &str, gpus: usize, chance: &mut SeededRng)
         "capacity": {"cpu": cpu.to_string(), "memory": format!("{memory}Mi")},
         "allocatable": {"cpu": format!("{}m", cpu * 1000 - 90), "memory": format!("{}Mi", memory - 700)},
     });
-    let labels = json!({"node.kubernetes.io/instance-type": name});
+    let labels = json!({"node.kubernetes.io/instance-type": format!("type-{name}")});
     scene = scene.group_node(name, name, &json!({"metadata": {"labels": labels}, "status": status}));
     let (set, pod, mut agent) = (format!("agent-{name}"), format!("agent-{name}-1"), requests(chance, 300));
     agent["spec"]["nodeSelector"] = labels;

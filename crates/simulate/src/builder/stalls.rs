@@ -23,6 +23,8 @@ pub(crate) struct Stalls {
     pub(crate) volumes: HashMap<u32, String>,
     /// Why a NodePool gets no node, by its name.
     pub(crate) node_pools: HashMap<String, String>,
+    /// Why a NodeClaim has no node, by its name.
+    pub(crate) node_claims: HashMap<String, String>,
     /// A pod of each autoscaler that has no ready pod.
     pub(crate) autoscalers: BTreeMap<PoolKind, String>,
 }
@@ -37,9 +39,13 @@ impl Builder {
                 pod.claims.iter().map(|name| format!("{}/{}", self.names.text(pod.namespace), self.names.text(*name)));
             Some((pod.target?, keys.find_map(|key| claims.get(&*key))?.clone()))
         });
+        let unregistered = self.claims.values().filter(|claim| !is_registered(claim));
         Stalls {
             volumes: volumes.collect(),
             node_pools: self.failing_pools(overdue),
+            node_claims: unregistered
+                .filter_map(|claim| Some((claim.metadata.name.clone(), failure(claim, overdue)?)))
+                .collect(),
             autoscalers: self.autoscaler_pods.unready(),
         }
     }

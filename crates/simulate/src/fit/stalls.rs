@@ -50,7 +50,7 @@ pub(super) fn of_pod(
         }
         Some(Assignment::Node(node)) => {
             let pool = cluster.nodes[node].pool.filter(|_| !cluster.nodes[node].has_node_object);
-            add(Reason::ScaleUpFailed, pool, pool.and_then(failed_claim));
+            add(Reason::ScaleUpFailed, pool, pool.and(stalls.node_claims.get(cluster.node_name(node)).cloned()));
         }
         // A pool whose launches fail may have no node that shows whether the pod would fit.
         None if result.verdict == Verdict::Unknown && !result.undecidable.as_ref().is_none_or(lacks_object) => {

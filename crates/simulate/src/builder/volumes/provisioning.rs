@@ -36,7 +36,7 @@ impl Storage {
                 let state = since.map_or_else(|| "needs".to_owned(), |time| format!("has waited since {time} for"));
                 return Some(format!(
                     "PersistentVolumeClaim {key} {state} provisioner {driver}, which no CSIDriver or CSINode lists. \
-                     Install that driver, or recreate the claim with another StorageClass than {name}."
+                     Install that driver, or recreate the claim with a StorageClass other than {name}."
                 ));
             }
             Some(format!(

@@ -240,7 +240,12 @@ fn pod_is_unknown_if_node_pool_allows_unknown_instance_types() {
         (pool(&none).offer("m4", 4, 0.1, &["a"]), none.clone(), "DoesNotFit", "12 cpu"),
         (pool(&requirement(instance_type, "In", "m4")), none.clone(), "DoesNotFit", "12 cpu"),
         (pool(&requirement("karpenter.k8s.aws/instance-cpu", "Lt", "9")), none.clone(), "DoesNotFit", "12 cpu"),
-        (pool(&spec(json!({"limits": {"cpu": "10"}}))), none.clone(), "DoesNotFit", "is 10, with 4 in use and 12"),
+        (
+            pool(&spec(json!({"limits": {"cpu": "10"}}))),
+            none.clone(),
+            "DoesNotFit",
+            "is 10, with 4 in use and at least 12",
+        ),
         (pool(&tainted), none.clone(), "DoesNotFit", "taint gpu"),
         (pool(&none), selector("team", "x"), "DoesNotFit", "team=x, but a new node would have no label team"),
     ];

@@ -77,3 +77,22 @@ fn higher_priority_gets_the_last_node() {
     let report = run(&scene, None, |group| group.max_size = Some(1 + usize::from(group.name == "small")));
     assert_eq!(places(&report)[..2], ["small (new 1)", "-"]);
 }
+
+#[test]
+fn skipped_group_with_a_higher_priority_is_named() {
+    let scene = groups(&["--expander=priority,least-waste".to_owned()]);
+    let report = run(&scene, Some("large"), |group| group.backoff = (group.name == "large").then(String::new));
+    assert!(format!("{:?}", report.warnings).contains("prefers node group large to medium"), "{:?}", report.warnings);
+}
+
+#[test]
+fn higher_priority_wins_between_pods_that_exclude_each_other() {
+    let term = json!({"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": "topology.kubernetes.io/zone"});
+    let affinity = json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}});
+    let urgent = spec(json!({"priority": 9, "preemptionPolicy": "Never", "affinity": affinity}));
+    let report = run(&groups(&[]).pending("urgent", 1, "1", &urgent), None, |_| {});
+    assert_eq!(
+        report.pods.iter().filter(|pod| pod.fits).filter_map(|pod| pod.name.as_deref()).collect::<Vec<_>>(),
+        ["urgent-1"]
+    );
+}

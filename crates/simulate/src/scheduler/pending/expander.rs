@@ -61,7 +61,30 @@ pub(super) fn choose(cluster: &Cluster, mut options: Vec<Expansion>) -> Option<(
         doubt = doubt.or(cause.map(|cause| (cause.to_owned(), before)));
     }
     let best = *options.first()?;
-    Some((best, doubt.and_then(|(cause, others)| warning(cluster, &best, &others, &cause))))
+    let doubt = doubt.and_then(|(cause, others)| warning(cluster, &best, &others, &cause));
+    Some((best, doubt.or_else(|| preferred_group(cluster, &best))))
+}
+
+/// Warns about a group with a higher priority that Belay could not simulate, or that is only skipped for now.
+fn preferred_group(cluster: &Cluster, best: &Expansion) -> Option<Warning> {
+    let autoscaler = &cluster.autoscaler;
+    let priorities = autoscaler.priorities.as_ref().filter(|_| autoscaler.expanders().starts_with("priority"))?;
+    let mut higher = autoscaler
+        .groups
+        .iter()
+        .filter(|group| group.max_size != Some(0) && priorities.get(&group.name).copied() > best.priority(cluster));
+    let group = higher.find(|group| group.is_skipped() || autoscaler.empty_groups.contains(&group.name))?;
+    let state = if group.is_skipped() {
+        "It is in backoff or unhealthy"
+    } else {
+        "It has no node that shows whether the pods fit"
+    };
+    let message = format!(
+        "Cluster Autoscaler prefers node group {} to {}. {state}, so Belay skipped it.",
+        group.name,
+        best.pool_name(cluster)
+    );
+    Some(Warning::new(WarningReason::AssumedSetting, message).with_objects([&*group.name]))
 }
 
 /// Retains the options that an expander prefers. Returns why the real expander could prefer others.
@@ -73,7 +96,7 @@ fn apply(cluster: &Cluster, expander: &str, options: &mut Vec<Expansion>) -> Opt
         "priority" if cluster.autoscaler.priorities.is_none() => {
             return Some(
                 "Its priority expander needs the ConfigMaps cluster-autoscaler-priority-expander and \
-                 cluster-autoscaler-status, and Belay could not read both",
+                 cluster-autoscaler-status, and one of them is missing or invalid",
             );
         }
         "priority" if options.iter().any(|one| cluster.offers.group_of(one.template).is_none()) => {

@@ -51,17 +51,27 @@ impl Scheduler<'_> {
     pub(crate) fn scale_up(&mut self, mut pods: Vec<PodId>) -> HashMap<PodId, Assignment> {
         let (templates, mut placed) = (self.group_templates(), HashMap::new());
         self.selector_failed = false;
+        pods.retain(|pod| !self.is_expendable(*pod));
         for _ in 0..MAX_ROUNDS {
             let options = templates.iter().filter_map(|template| self.estimate(*template, &pods)).collect();
             let Some((best, doubt)) = expander::choose(self.state.cluster, options) else { break };
             self.uncertain_choice = self.uncertain_choice.take().or(doubt);
-            // If the group cannot grow enough, kube-scheduler gives its nodes to the first pods in the queue.
-            let order = if best.is_limited { pods.clone() } else { self.largest_first(best.template, &pods) };
+            // kube-scheduler gives the nodes to the first pods in the queue, which matters if pods can exclude each other.
+            let order = if best.is_limited || pods.iter().any(|pod| self.has_pod_affinity(*pod)) {
+                pods.clone()
+            } else {
+                self.largest_first(best.template, &pods)
+            };
             placed.extend(self.pack(best.template, &order, true));
             pods.retain(|pod| !placed.contains_key(pod));
         }
         self.growth = Growth::AnyPool;
         placed
+    }
+
+    fn has_pod_affinity(&self, pod: PodId) -> bool {
+        let rules = self.state.cluster.topology.rules_of(&self.state.cluster.pods[pod]);
+        !(rules.affinity.is_empty() && rules.anti_affinity.is_empty())
     }
 
     fn group_templates(&self) -> Vec<u32> {
@@ -101,7 +111,7 @@ impl Scheduler<'_> {
         self.growth = Growth::Template(template);
         let (mut placed, mut refused) = (Vec::new(), HashSet::new());
         for &pod in pods {
-            let key = (self.state.cluster.pods[pod].placement_key(), self.is_expendable(pod));
+            let key = self.state.cluster.pods[pod].placement_key();
             // An earlier pod can have taken a volume or the last reservation of a claim.
             if refused.contains(&key) || self.blocker(pod).is_some() {
                 continue;
