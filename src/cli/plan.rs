@@ -139,7 +139,7 @@ async fn compute(args: &PlanArgs) -> anyhow::Result<(Report, Vec<NodePicture>)> 
 /// That work takes a multiple of the `model_time` in which one model of the cluster is built.
 fn search_time_limit(deadline: Duration, model_time: Duration) -> Duration {
     const MODELS_AFTER_SEARCH: u32 = 5;
-    deadline.saturating_sub(model_time * MODELS_AFTER_SEARCH)
+    deadline.saturating_sub(model_time * MODELS_AFTER_SEARCH).max(deadline / 2)
 }
 
 /// Returns the part of the deadline that the search for the next command can use. The target gets the rest. Formats

@@ -140,7 +140,9 @@ async fn commands_agree_on_whether_a_pod_is_evicted_and_recreated() {
 
         // A plan follows Karpenter's rules.
         let (planned, reason) = dump.plan();
-        if Some(planned) != explained(&report, karpenter) {
+        // It also keeps a storage node, which Karpenter would remove together with the pod.
+        let followed = if reason == Some(Reason::Dedicated) { Verdict::NotRecreated } else { planned };
+        if Some(followed) != explained(&report, karpenter) {
             differences.push(format!("plan: {planned:?}, explain: {:?}, {case:?}", explained(&report, karpenter)));
         }
         reached.insert(format!("plan {planned:?} {reason:?}"));
@@ -166,6 +168,7 @@ async fn commands_agree_on_whether_a_pod_is_evicted_and_recreated() {
         "forecast Blocks Some(MultipleBudgets)",
         "forecast NotRecreated None",
         "forecast Recreated None",
+        "plan Blocks Some(Dedicated)",
         "plan Blocks Some(DoNotDisrupt)",
         "plan Blocks Some(PodDisruptionBudget)",
         "plan NotRecreated None",

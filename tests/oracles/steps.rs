@@ -147,6 +147,8 @@ fn redundant_workloads(snapshot: &Snapshot) -> BTreeSet<String> {
         if matches!(kind, "ReplicaSet" | "StatefulSet")
             && conditions.any(|one| one["type"] == "Ready" && one["status"] == "True")
         {
+            let suffix = format!("-{}", meta["labels"]["pod-template-hash"].as_str().unwrap_or_default());
+            let owner = owner.strip_suffix(&suffix).unwrap_or(owner);
             nodes.entry(format!("{namespace}/{owner}")).or_default().extend(pod["spec"]["nodeName"].as_str());
         }
     }

@@ -55,7 +55,7 @@ pub fn savings(
         is_before_deadline = is_before_deadline && has_time();
         is_before_deadline
     };
-    let mut after_karpenter = None;
+    let (mut after_karpenter, mut is_complete) = (None, true);
     let (mut blockers, mut losses) = (Vec::new(), Vec::new());
     let (steps, kept, bound) = match unusable {
         Some(why) => (Vec::new(), remaining::by_name(&current, remaining::not_searched(&current, why)), None),
@@ -64,6 +64,7 @@ pub fn savings(
             let (Outcome { steps, cluster, .. }, bound) = start.search(plan_options, &mut has_time);
             losses = redundancy::warnings(&current, &cluster);
             let kept = remaining::explain(&cluster, plan_options, !steps.is_empty(), &mut has_time);
+            is_complete = has_time();
             blockers = fixes::blocker_reports(&cluster, plan_options, &kept, &mut has_time);
             let kept = remaining::by_name(&cluster, kept);
             drop(cluster);
@@ -81,7 +82,11 @@ pub fn savings(
     let mut autoscalers = BTreeMap::new();
     if unusable.is_none() {
         let mut late = 0..LATE_VERDICTS;
-        let mut may_simulate = || has_time() || late.next().is_some();
+        let mut may_simulate = || {
+            let is_allowed = has_time() || late.next().is_some();
+            is_complete &= is_allowed;
+            is_allowed
+        };
         autoscalers.extend(autoscaler::verdicts(&current, &removed, &mut may_simulate));
         autoscalers.extend(karpenter::verdicts(
             &current,
@@ -96,7 +101,7 @@ pub fn savings(
     let new_nodes = || steps.iter().flat_map(|step| &step.new_nodes);
     let launched: Vec<&str> = new_nodes().filter_map(|new| new.instance_types.first()).map(String::as_str).collect();
     let target = totals(&current, &steps, bound);
-    let mut warnings = warnings::all(&current, plan_options, &steps, has_time());
+    let mut warnings = warnings::all(&current, plan_options, &steps, is_complete);
     warnings.append(&mut losses);
     warnings.extend(waits::warnings(&current, &waits));
     warnings.extend(autoscaler::warnings(&current, &removed));

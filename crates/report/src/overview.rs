@@ -22,12 +22,9 @@ pub(crate) fn presentable(savings: &Savings) -> Cow<'_, Savings> {
         return Cow::Borrowed(savings);
     }
     let mut shown = Savings { blockers: Vec::new(), nodes: Vec::new(), ..savings.clone() };
-    shown.warnings.retain(|warning| {
-        matches!(
-            warning.reason,
-            WarningReason::PartialInput | WarningReason::UnreadableObject | WarningReason::NodeNotReady
-        )
-    });
+    shown
+        .warnings
+        .retain(|warning| matches!(warning.reason, WarningReason::UnreadableObject | WarningReason::NodeNotReady));
     (shown.target.steps, shown.target.lower_bound_per_hour) = (Vec::new(), None);
     Cow::Owned(shown)
 }
@@ -62,7 +59,7 @@ impl Headline {
             let nodes = counted(target.nodes.now, "node");
             let total =
                 format!("No plan for {nodes}: the input has no application pods. Check that it covers all namespaces.");
-            return Self { doubt, total };
+            return Self { doubt: None, total };
         }
         let is_estimate =
             has_warning(WarningReason::EstimatedPrices) || savings.prices.sources.contains(&PriceSource::Estimate);
@@ -210,7 +207,7 @@ impl<'a> Finding<'a> {
 /// Ends a message with a period, and capitalizes its first word unless that could be a name or a field.
 fn sentence(message: &str) -> String {
     let mut sentence = format!("{}.", message.trim_end_matches('.'));
-    if ["the ", "pod ", "node ", "its ", "no "].iter().any(|word| message.starts_with(word)) {
+    if ["after ", "the ", "pod ", "node ", "its ", "no "].iter().any(|word| message.starts_with(word)) {
         sentence[..1].make_ascii_uppercase();
     }
     sentence
@@ -233,10 +230,10 @@ fn outlooks(nodes: &[NodeVerdict]) -> Vec<Outlook<'_>> {
     let removable = nodes.iter().filter(|node| node.verdict == PlanVerdict::Remove);
     let mut groups = grouped(removable, |node| node.autoscaler.as_ref().map(|verdict| verdict.name));
     groups.sort_by_key(|(name, _)| (name.is_none(), *name));
-    groups.into_iter().map(|(name, removable)| outlook(name, &removable)).collect()
+    groups.into_iter().map(|(name, removable)| outlook(name, &removable, nodes)).collect()
 }
 
-fn outlook<'a>(autoscaler: Option<&str>, removable: &[&'a NodeVerdict]) -> Outlook<'a> {
+fn outlook<'a>(autoscaler: Option<&str>, removable: &[&'a NodeVerdict], nodes: &[NodeVerdict]) -> Outlook<'a> {
     let all = match removable.len() {
         1 => "the removable node".to_owned(),
         count => format!("the {} removable nodes", number(count)),
@@ -259,10 +256,15 @@ fn outlook<'a>(autoscaler: Option<&str>, removable: &[&'a NodeVerdict]) -> Outlo
     let reasons = grouped(kept, |node| node.autoscaler.as_ref().and_then(|verdict| verdict.reason));
     let mut findings: Vec<Finding<'a>> = reasons.iter().filter_map(|(_, nodes)| Finding::from_kept(nodes)).collect();
     findings.sort_by(|one, other| other.per_hour.total_cmp(&one.per_hour));
+    let others = nodes.iter().filter(|node| node.verdict == PlanVerdict::Keep).flat_map(|node| &node.autoscaler);
+    let instead = match others.filter(|verdict| verdict.name == autoscaler && verdict.removes).count() {
+        0 => String::new(),
+        count => format!(", but should remove {}", counted(count, "other node")),
+    };
     let title = match findings.iter().map(|finding| finding.nodes.len()).sum() {
         0 => format!("{name} should remove {all} automatically"),
-        count if count == removable.len() => format!("{name} will not remove {all}"),
-        count => format!("{name} will not remove {} of {all}", number(count)),
+        count if count == removable.len() => format!("{name} will not remove {all}{instead}"),
+        count => format!("{name} will not remove {} of {all}{instead}", number(count)),
     };
     Outlook { title, findings }
 }

@@ -72,7 +72,12 @@ fn verdicts_match_recorded_cluster_autoscaler_results() {
             "wait" => Some(Blocker::OnCompletion.name()),
             _ => case["reason"].as_str(),
         };
-        assert_eq!(by_name(&cluster)["node"].reason, expected, "{}", case["name"]);
+        // The records end with the autoscaler's decision to drain. The API server then enforces the budget.
+        let verdict = &by_name(&cluster)["node"];
+        let name = case["name"].as_str().unwrap();
+        let is_denied = (case["rule"] == "SafeToEvict" && name.ends_with("budget allows 0"))
+            || name.ends_with("budgets allow 1 and 1");
+        assert_eq!(verdict.reason, if is_denied { Some("NotEnoughPdb") } else { expected }, "{}", case["name"]);
         if case["unseen"].is_null() {
             let rule = match PodRules::new(&cluster).drainability(pod.unwrap(), &Settings::default()) {
                 Drainability::Mirror | Drainability::LongTerminating => "skip",
@@ -97,7 +102,8 @@ fn blocking_pods_depend_on_flags_provider_and_version() {
     let on_completion = json!({"metadata": {"annotations": {belay_core::annotations::SAFE_TO_EVICT: "on-completion"}}});
     assert_verdicts_of_b(&[
         (group(&none, &scratch), "LocalStorageRequested", "add tmp to the pod's annotation"),
-        (group(&none, &scratch), "LocalStorageRequested", "Belay's busy hints solve this"),
+        (group(&none, &scratch), "LocalStorageRequested", "only missing safe-to-evict hints"),
+        (group(&none, &runner), "NotReplicated", "a Belay busy rule"),
         (with_flags(group(&none, &scratch), &["--skip-nodes-with-local-storage=false"]), "Removes", "10m"),
         (group(&aks, &scratch), "Removes", ""),
         (with_flags(group(&aks, &scratch), &[]), "LocalStorageRequested", ""),
@@ -137,9 +143,9 @@ fn budget_fix_never_repeats_an_existing_setting() {
     let unready = json!({"status": {"conditions": [{"type": "Ready", "status": "False"}]}});
     let one = || with_budget(json!({"maxUnavailable": 1}));
     assert_verdicts_of_b(&[
-        (with_budget(json!({"minAvailable": 1})), "NotEnoughPdb", "to maxUnavailable: 1"),
+        (with_budget(json!({"minAvailable": 1})), "NotEnoughPdb", "Add a replica, or lower minAvailable"),
         (one().pod("web-2", "a", "0", &unready), "NotEnoughPdb", "pod shop/web-2 is not ready"),
-        (one(), "NotEnoughPdb", "kubectl describe pdb -n shop web"),
+        (one(), "NotEnoughPdb", "Check whether replicas are missing"),
     ]);
 }
 

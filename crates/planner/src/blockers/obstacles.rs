@@ -3,8 +3,9 @@
 use belay_objects::Setting;
 use belay_plan_types::{Obstacle, Reason};
 use belay_simulate::ids::NodeId;
+use belay_simulate::model::PoolKind;
 use belay_simulate::new_node::price::NoReplacement;
-use belay_simulate::scheduler::{Cause, Simulator};
+use belay_simulate::scheduler::{Cause, Failure, Simulator};
 
 use super::blocker::Blocker;
 use super::what_if::{Assumption, would_help};
@@ -17,7 +18,13 @@ pub(super) fn of_candidate(
     simulator: &mut Simulator<'_>,
     candidate: usize,
 ) -> Option<Blocker> {
-    let refusal = Command::simulate(context, simulator, &[candidate]).err()?;
+    let mut refusal = Command::simulate(context, simulator, &[candidate]).err()?;
+    // The largest pod fails first, but more capacity would not help a pinned pod. A NodePool could launch a node for it.
+    if let Refusal::Pod(Failure { cause: Cause::NoPlace, pod, .. }) = &mut refusal
+        && context.cluster.pools.iter().all(|pool| pool.kind == PoolKind::NodeGroup)
+    {
+        *pod = simulator.pinned_pod(context.candidates[candidate].node).unwrap_or(*pod);
+    }
     let obstacle = obstacle(context, &[candidate], refusal, simulator);
     let candidate = &context.candidates[candidate];
     let pool = context.cluster.pool_name(candidate.pool);

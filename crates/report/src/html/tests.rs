@@ -93,7 +93,7 @@ fn utilization_is_shown_if_no_node_is_launched() {
     let mut savings = Sample("").savings();
     savings.target.steps.truncate(1);
     let facts = summary::facts(&savings, &Sample("").nodes());
-    assert_eq!(facts[0].0, "$560", "the savings must equal $1,261 minus $701");
+    assert_eq!(facts[0].0, "$280", "the savings must equal those of the steps");
     assert!(facts.contains(&("40% → 70%".to_owned(), "of CPU requested")));
 }
 

@@ -52,7 +52,7 @@ fn distance_to_the_bound_is_rounded_up() {
         (1.03, Some(1.0), Some("That is within 3% of")),
         (1.0301, Some(1.0), Some("That is within 4% of")),
         (1.25, Some(1.0), Some("That is within 25% of")),
-        (1.2501, Some(1.0), Some("costs less than $730 a month.")),
+        (1.2501, Some(1.0), None),
         (0.0, Some(0.0), None),
         (1.0, None, None),
     ];

@@ -50,6 +50,7 @@ Steps (7 pod moves)
   1  $280/mo  4      -         node-a, node-b
   2  $210/mo  2      m5.large  node-e, node-f
   3  $70/mo   1      -         batch (new 1)
+  Step 1 gives 50% of the savings, with 4 of the 7 pod moves.
 
 Cluster Autoscaler will not remove 2 of the 4 removable nodes
   - $280 a month, 2 nodes (LocalStorageRequested): node-a and 1 more
@@ -61,7 +62,7 @@ What blocks further savings
     Pod shop/db-0 has the annotation karpenter.sh/do-not-disrupt.
     Fix: Remove the annotation if the pod can be evicted. Further savings: about $70 a month.
 
-Other nodes: 4 kept for Resources.
+Other nodes: 4 needed for capacity.
 Prices from the price file. A month is 730 hours.
 Missing from the input: PodDisruptionBudget.
 Use -o wide for every pod move and every node's verdict, or -o html for a page with charts.
@@ -77,8 +78,7 @@ fn default_output_fits_on_one_screen_and_counts_what_it_omits() {
         let text = screen(&large(name));
         assert!(text.lines().count() <= screen::HEIGHT, "{text}");
         assert!(text.lines().all(|line| line.len() <= TEXT_WIDTH), "{text}");
-        for expected in [&*removed, "is NotReady.", "more warnings: UnreadableObject", "more steps: ", "more causes: "]
-        {
+        for expected in [&*removed, "is NotReady.", "17 more warnings", "more steps: ", "more causes: "] {
             assert!(text.contains(expected), "{expected:?} is missing from\n{text}");
         }
     }
@@ -163,9 +163,17 @@ fn pod_that_pins_an_underused_node_is_named() {
             (Some(Reason::DoNotDisrupt), Some("pod shop/pin is busy".into()), is_underused);
         let text = screen(&savings);
         assert_eq!(
-            (text.contains("shop/pin"), text.contains("kept by an annotation")),
+            (text.contains("shop/pin"), text.contains("2 kept by an annotation")),
             (is_underused, !is_underused),
             "{text}"
         );
     }
+}
+
+#[test]
+fn nodes_that_the_autoscaler_removes_instead_are_counted() {
+    let mut savings = Sample("").savings();
+    let removes = savings.nodes.iter().find_map(|node| node.autoscaler.clone().filter(|verdict| verdict.removes));
+    savings.nodes.iter_mut().find(|node| node.verdict == PlanVerdict::Keep).unwrap().autoscaler = removes;
+    assert!(screen(&savings).contains("removable nodes, but should remove 1 other node"));
 }

@@ -43,7 +43,7 @@ pub(super) fn cause(budget: &PodDisruptionBudget, pods: u32, unready: &[String])
         )
     } else {
         (
-            format!("its status allows no disruption, although its {pods} pods are ready and it has {setting}"),
+            format!("its status allows no disruption, although all of its pods are ready and it has {setting}"),
             format!("Check whether replicas are missing behind PodDisruptionBudget {name}"),
         )
     };

@@ -108,7 +108,8 @@ fn services(cluster: &Cluster) -> BTreeMap<NodeId, String> {
     let mut found = BTreeMap::new();
     for ((is_static, namespace, name), Members { nodes, has_web_port }) in sets {
         let total = nodes.first().map_or(0, |node| workers[&os(*node)]);
-        let is_selective = nodes.len() < total && (2 * nodes.len() <= total || nodes.iter().all(is_reserved));
+        let are_reserved = nodes.iter().all(is_reserved);
+        let is_selective = nodes.len() < total && (2 * nodes.len() <= total || are_reserved || has_web_port);
         let is_only_use = || !is_system_namespace(namespace) && !nodes.iter().any(|node| has_other_use(cluster, *node));
         if is_selective && (has_web_port || (is_static && !name.starts_with("kube-proxy")) || is_only_use()) {
             let kind = if is_static { "static pod" } else { "DaemonSet" };
@@ -139,5 +140,9 @@ fn has_other_use(cluster: &Cluster, node: NodeId) -> bool {
 /// Returns whether the owner lets an autoscaler remove the node when it is empty. A minimum size then states the need.
 fn is_autoscaled(cluster: &Cluster, node: NodeId) -> bool {
     cluster.nodes[node].pool.is_some_and(|pool| cluster.pools[pool].kind == PoolKind::NodePool)
-        || cluster.autoscaler.nodes.get(&node).is_some_and(|one| matches!(one.membership, Membership::Listed(_)))
+        || cluster
+            .autoscaler
+            .nodes
+            .get(&node)
+            .is_some_and(|one| matches!(one.membership, Membership::Listed(group) if cluster.min_sizes[group].min > 0))
 }

@@ -183,6 +183,18 @@ impl<'a> Simulator<'a> {
         why
     }
 
+    /// Returns a pod whose node selector or node affinity matches no other existing node than this one.
+    pub fn pinned_pod(&self, node: NodeId) -> Option<PodId> {
+        let cluster = self.cluster;
+        cluster.nodes[node].pods.iter().copied().filter(|pod| cluster.pods[*pod].is_movable).find(|pod| {
+            cluster
+                .selection
+                .by_affinity(&cluster.names, cluster.shape(&cluster.pods[*pod]))
+                .iter()
+                .all(|other| other == node)
+        })
+    }
+
     /// Returns the first pod that needs a new node if these nodes are removed, and why no existing node accepts it.
     pub fn first_on_new_node(&mut self, nodes: &[NodeId]) -> Option<(PodId, ReasonDetail)> {
         let _ = self.run(nodes);

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use belay_core::eviction::Controller;
 use belay_core::wording::{abbreviated_list, counted, plural};
 use belay_plan_types::{Warning, WarningReason};
+use belay_simulate::ids::{NodeId, PodId};
 use belay_simulate::model::{Cluster, Node, PoolKind};
 
 use super::{Replicas, Workload, spans};
@@ -28,6 +30,7 @@ pub(in crate::savings) fn warnings(now: &Cluster, after: &Cluster) -> Vec<Warnin
         lost(|cluster| daemon_sets(cluster).into_keys().collect(), ["of DaemonSet", "of DaemonSets"]),
         nodes,
         zones,
+        majorities(now, after),
     ];
     all.into_iter().flatten().collect()
 }
@@ -35,7 +38,7 @@ pub(in crate::savings) fn warnings(now: &Cluster, after: &Cluster) -> Vec<Warnin
 /// Warns about the workloads that end on one node, and about the others that end in one zone.
 fn workloads(now: &Cluster, after: &Cluster, is_single: bool) -> [Option<Warning>; 2] {
     let (before, later) = (Replicas::of(now), Replicas::of(after));
-    let name = |(namespace, name, _): &Workload| format!("{}/{}", now.text(*namespace), now.text(*name));
+    let name = |workload: &Workload| name(now, workload);
     let mut on_one_node: BTreeSet<String> = before.collapsed(&later).iter().map(name).collect();
     // With a single node, this would list every agent.
     if !is_single {
@@ -51,8 +54,8 @@ fn workloads(now: &Cluster, after: &Cluster, is_single: bool) -> [Option<Warning
         let objects = Vec::from_iter(names);
         objects.first()?;
         let message = format!(
-            "{} would run {preposition} one {domain} instead of several: {}. To prevent that, add a topology spread \
-             constraint.",
+            "{} would run {preposition} one {domain} instead of several: {}. To prevent that, use required pod \
+             anti-affinity, or a topology spread constraint with minDomains: 2.",
             counted(objects.len(), "workload"),
             abbreviated_list(&objects)
         );
@@ -62,6 +65,35 @@ fn workloads(now: &Cluster, after: &Cluster, is_single: bool) -> [Option<Warning
         warning(WarningReason::ReducedRedundancy, on_one_node, "on", "node"),
         warning(WarningReason::LostRedundancy, in_one_zone.map(|(workload, _)| name(workload)).collect(), "in", "zone"),
     ]
+}
+
+/// Warns about StatefulSets that remain on several nodes, but would no longer keep a quorum if one of them fails.
+fn majorities(now: &Cluster, after: &Cluster) -> Option<Warning> {
+    let keeps_quorum = |pods: &[(PodId, NodeId)]| {
+        let mut nodes: Vec<NodeId> = pods.iter().map(|(_, node)| *node).collect();
+        nodes.sort_unstable();
+        nodes.chunk_by(PartialEq::eq).all(|together| 2 * together.len() < pods.len())
+    };
+    let before = Replicas::of(now);
+    let exposed = Replicas::of(after).0.into_iter().filter(|(workload, pods)| {
+        after.pods[pods[0].0].eviction.controller == Controller::StatefulSet
+            && spans(pods, Some)
+            && !keeps_quorum(pods)
+            && before.0.get(workload).is_some_and(|pods| keeps_quorum(pods))
+    });
+    let mut objects: Vec<String> = exposed.map(|(workload, _)| name(now, &workload)).collect();
+    objects.sort_unstable();
+    objects.first()?;
+    let message = format!(
+        "One node would run at least half of the pods of {}, so its failure could break a quorum: {}.",
+        counted(objects.len(), "StatefulSet"),
+        abbreviated_list(&objects)
+    );
+    Some(Warning { reason: WarningReason::LostRedundancy, message, objects })
+}
+
+fn name(cluster: &Cluster, (namespace, name, _): &Workload) -> String {
+    format!("{}/{}", cluster.text(*namespace), cluster.text(*name))
 }
 
 /// Counts the nodes that can run workloads. Control plane nodes without a taint do, as is usual with K3s.

@@ -31,6 +31,7 @@ fn node_remains_only_if_it_serves_the_cluster() {
     let cases = [
         ("only use", on(&["edge"], &none, &none), Some("DaemonSet shop/proxy runs on only 1 of 3")),
         ("ingress", on(&["edge"], &none, &ingress).pod("api-1", "edge", "1m", &none), Some("kube-system/proxy")),
+        ("ingress on most nodes", on(&["edge", "a"], &none, &ingress), Some("only 2 of 3")),
         ("load balancer", cluster(&none).pod("lb-edge", "edge", "0", &mirror), Some("static pod kube-system/lb")),
         ("data", volume("Bound"), Some("PersistentVolume disk")),
         ("released volume", volume("Released"), None),
@@ -62,4 +63,11 @@ fn system_pods_are_not_applications() {
         let scene = pool(&json!({}), 1, "1").change("web-1", &json!({"metadata": {"namespace": namespace}}));
         assert_eq!(run(&scene.daemon_pod("agent", "n1", "0", &json!({}))).lacks_applications, expected, "{namespace}");
     }
+}
+
+#[test]
+fn pod_that_pins_a_node_is_named_after_the_plan_fills_the_node() {
+    let pinned = json!({"spec": {"nodeSelector": {"kubernetes.io/hostname": "edge"}}});
+    let scene = cluster(&json!({})).pod("pin-1", "edge", "10m", &pinned).pod("db-1", "a", "2500m", &json!({}));
+    assert_contains(run(&scene).nodes[2].message.as_deref().unwrap(), "pod shop/pin-1 cannot move");
 }

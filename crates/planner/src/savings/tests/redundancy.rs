@@ -86,3 +86,19 @@ fn schedulable_control_plane_is_not_a_single_point_of_failure() {
         assert_eq!(warnings.iter().any(|warning| warning.message.contains("single worker")), is_single);
     }
 }
+
+#[test]
+fn stateful_set_that_loses_its_quorum_with_one_node_is_named() {
+    for (kind, expected) in [("StatefulSet", &["shop/db"][..]), ("ReplicaSet", &[])] {
+        let owner = json!({"apiVersion": "apps/v1", "kind": kind, "name": "db", "controller": true});
+        let scene = (0..3).fold(cluster(&[&[], &[], &[]]), |scene, number| {
+            scene.pod(
+                &format!("db-{number}"),
+                &format!("n{number}"),
+                "2",
+                &json!({"metadata": {"ownerReferences": [owner]}}),
+            )
+        });
+        assert_eq!(named(&run(&scene), WarningReason::LostRedundancy), expected, "{kind}");
+    }
+}
