@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use belay_core::IntOrPercent;
-use belay_core::names::is_label_key;
+use belay_core::names::{is_label_key, is_label_value};
 use belay_objects::{Options, Preferences};
 use belay_plan_types::{Coverage, Destinations, Isolation, MinSavings, PlanOptions, Search, ZoneBudget};
 use serde::Deserialize;
@@ -305,6 +305,12 @@ impl Consolidation {
         if !self.group_label.is_empty() && !is_label_key(&self.group_label) {
             let problem = format!("invalid value {:?}; use a label key, such as example.com/pool", self.group_label);
             return Err(("consolidation.groupLabel", problem));
+        }
+        let executed = self.execute_node_pools.iter().map(|name| ("consolidation.executeNodePools", name));
+        let mut pools =
+            executed.chain(self.zone_budgets.iter().map(|budget| ("consolidation.zoneBudgets", &budget.node_pool)));
+        if let Some((key, name)) = pools.find(|(_, name)| name.is_empty() || !is_label_value(name)) {
+            return Err((key, format!("invalid pool name {name:?}; list each pool by its exact name")));
         }
         for budget in &self.zone_budgets {
             if IntOrPercent::parse(&budget.nodes).is_none() {
