@@ -31,6 +31,26 @@ const PAGE_SIZE: u32 = 100;
 /// Refresh interval for the inputs that are polled. Karpenter's prices change about hourly.
 pub(super) const REFRESH_INTERVAL: Duration = Duration::from_mins(5);
 
+/// How long the last prices are used if scrapes fail, such as while Karpenter restarts.
+const MAX_PRICE_AGE: Duration = Duration::from_hours(1);
+
+type Scrape = Result<Option<KarpenterMetrics>, String>;
+
+/// The last successful scrape of Karpenter's metrics.
+#[derive(Default)]
+struct LastPrices(Option<(Instant, KarpenterMetrics)>);
+
+impl LastPrices {
+    /// Returns the scrape if it has prices, and otherwise the last prices unless they have expired.
+    fn update(&mut self, scrape: Scrape, now: Instant) -> Scrape {
+        if let Ok(Some(metrics)) = &scrape {
+            self.0 = Some((now, metrics.clone()));
+        }
+        self.0.take_if(|(at, _)| now.duration_since(*at) > MAX_PRICE_AGE);
+        self.0.as_ref().map_or(scrape, |(_, metrics)| Ok(Some(metrics.clone())))
+    }
+}
+
 /// The instance types in a ConfigMap, or the reason they cannot be read.
 type InstanceTypesResult = Result<Vec<InstanceType>, String>;
 
@@ -39,7 +59,7 @@ type InstanceTypesResult = Result<Vec<InstanceType>, String>;
 struct PolledInputs {
     server_version: String,
     /// `None` if Karpenter's metrics were not needed.
-    karpenter: Option<Result<Option<KarpenterMetrics>, String>>,
+    karpenter: Option<Scrape>,
     autoscaler_status: Option<String>,
 }
 
@@ -50,6 +70,7 @@ pub(super) struct Cache {
     kinds: Vec<(Kind, Health)>,
     types: Option<(TypesSink, Health)>,
     polled: tokio::sync::Mutex<Option<(Instant, PolledInputs)>>,
+    prices: parking_lot::Mutex<LastPrices>,
 }
 
 /// Information about the cluster other than its objects.
@@ -90,6 +111,7 @@ impl Cache {
             kinds,
             types: types_config_map,
             polled: tokio::sync::Mutex::default(),
+            prices: parking_lot::Mutex::default(),
         }
     }
 
@@ -151,17 +173,9 @@ impl Cache {
         let version = with_timeout(String::new(), self.client.apiserver_version()).await;
         let version = version.map_err(|_| "failed to get the API server's version".to_owned())?;
         let previous = last.take().map(|(_, inputs)| inputs);
-        let previous_metrics = previous.as_ref().and_then(|inputs| inputs.karpenter.clone()?.ok()?);
-        // Keep the previous prices if the scrape fails, such as while Karpenter restarts.
-        let karpenter = match (needs_metrics, previous_metrics) {
-            (false, _) => None,
-            (true, None) => Some(belay_cluster::live::karpenter_metrics::scrape(&self.client).await),
-            (true, previous_metrics) => Some(Ok(belay_cluster::live::karpenter_metrics::scrape(&self.client)
-                .await
-                .ok()
-                .flatten()
-                .or(previous_metrics))),
-        };
+        let scrape =
+            if needs_metrics { Some(belay_cluster::live::karpenter_metrics::scrape(&self.client).await) } else { None };
+        let karpenter = scrape.map(|scrape| self.prices.lock().update(scrape, Instant::now()));
         let previous_status = previous.as_ref().and_then(|inputs| inputs.autoscaler_status.clone());
         let autoscaler_status = autoscaler_status::read(&self.client, previous_status).await;
         let inputs = PolledInputs { server_version: version.git_version, karpenter, autoscaler_status };
