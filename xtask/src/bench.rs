@@ -19,7 +19,7 @@ const PROFILE: &str = "--profile=dist";
 /// The arguments of `bench`.
 #[derive(Args)]
 pub(crate) struct BenchArgs {
-    /// Run only these benchmarks. `execute` takes about an hour, and runs only if you specify it.
+    /// Run only these benchmarks. `execute` takes about three hours, and runs only if you specify it.
     #[arg(value_parser = [
         "load", "waits", "costs", "baseline", "ready", "memory", "planner", "forecast", "shapes", "plan", "savings",
         "devices", "advise", EXECUTE,
@@ -28,7 +28,7 @@ pub(crate) struct BenchArgs {
     /// Update the table in docs/benchmarks.md. Use an otherwise idle machine.
     #[arg(long, conflicts_with = "parts")]
     write: bool,
-    /// The arguments of the benchmark `execute`: `static [SEED...]` or `changing [SEED]`. The default is both.
+    /// The arguments of the benchmark `execute`: `static [SEED...]` or `changing [SEED...]`. The default is both.
     #[arg(last = true, requires = "parts")]
     execute_args: Vec<String>,
 }

@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 
 use crate::add_failure;
-use crate::stage::{Counts, SAMPLE_INTERVAL, Stage, with_stage};
+use crate::stage::{BUDGET, Counts, SAMPLE_INTERVAL, Stage, with_stage};
 use crate::table::Table;
+use crate::waste::Waste;
 use crate::workloads::{Load, pod_count};
 
 const MINUTES: u64 = 30;
@@ -29,13 +30,22 @@ pub(crate) fn duration() -> anyhow::Result<Duration> {
 pub(crate) fn run(table: &mut Table, seed: u64, duration: Duration) {
     let label = format!("changing load for {} minutes, seed {seed}", duration.as_secs() / 60);
     match with_stage(CONSOLIDATE_AFTER, async |stage: &mut Stage| Box::pin(measure(stage, seed, duration)).await) {
-        Ok(([alone, belay], counts)) => {
+        Ok(([alone, belay], counts, waste)) => {
             let row = format!("{label}; Karpenter alone: {alone:.4} USD; Belay: {belay:.4} USD");
-            // A tie misses the target.
-            table.at_most(&row, 100.0 * belay / alone, 99.99, "% of Karpenter's cost");
+            table.note(&row, format!("{:.1}% of Karpenter's cost", 100.0 * belay / alone));
+            let row = format!("… distance to the lower bound of {:.4} USD", waste.bound);
+            table.at_most(
+                &row,
+                100.0 * (belay - waste.bound) / (alone - waste.bound),
+                50.0,
+                "% of Karpenter's distance",
+            );
+            for (cause, amount) in waste.by_cause {
+                table.note(&format!("… unused capacity of {cause}"), format!("{amount:.4} USD"));
+            }
             let [alone, belay] = counts.evictions;
             let row = format!("… evictions; Karpenter alone: {alone}; Belay: {belay}");
-            table.at_most(&row, belay as f64 / alone.max(1) as f64, 1.25, "times as many");
+            table.at_most(&row, belay as f64 / alone.max(1) as f64, 1.0, "times as many");
             table.note("… Belay's commands", format!("{} started, {} withdrawn", counts.commands, counts.withdrawals));
         }
         Err(error) => add_failure(table, &label, &error),
@@ -43,20 +53,21 @@ pub(crate) fn run(table: &mut Table, seed: u64, duration: Duration) {
 }
 
 /// Returns what each pool cost in USD from the first load change to the end, and the final counts.
-async fn measure(stage: &mut Stage, seed: u64, duration: Duration) -> anyhow::Result<([f64; 2], Counts)> {
+async fn measure(stage: &mut Stage, seed: u64, duration: Duration) -> anyhow::Result<([f64; 2], Counts, Waste)> {
     let mut load = Load::from_seed(seed);
     eprintln!("changing load, seed {seed}: growing to {} pods per pool", pod_count(&load.peak));
-    stage.grow(&load.peak).await?;
-    stage.set_budgets("100%").await?;
+    stage.grow(&load.peak, seed).await?;
+    stage.set_budgets(BUDGET).await?;
 
     let mut sizes = stage.sizes().await?;
     eprintln!("changing load, 0 s: Karpenter alone: {}; Belay: {}", sizes[0], sizes[1]);
-    let started = Instant::now();
+    let (started, mut waste) = (Instant::now(), Waste::default());
     let (mut totals, mut sampled_at, mut change) = ([0.0_f64; 2], started, 0_u32);
     loop {
         change += 1;
         let workloads = load.wave(change);
         stage.apply(&workloads).await?;
+        let changed_at = Instant::now();
         let until = (CHANGE_INTERVAL * change).min(duration);
         while started.elapsed() < until {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
@@ -66,6 +77,7 @@ async fn measure(stage: &mut Stage, seed: u64, duration: Duration) -> anyhow::Re
                 *total += size.cost * hours;
             }
             (sizes, sampled_at) = (current, now);
+            waste.sample(stage, &workloads, changed_at.elapsed(), hours).await?;
         }
         let counts = stage.counts().await?;
         let pending = stage.pods_in_phase("Pending").await?;
@@ -81,7 +93,7 @@ async fn measure(stage: &mut Stage, seed: u64, duration: Duration) -> anyhow::Re
             counts.withdrawals
         );
         if until == duration {
-            return Ok((totals, counts));
+            return Ok((totals, counts, waste));
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The instance types that both NodePools can launch, with Belay's built-in AWS list prices.
 
 use anyhow::Context as _;
+use belay_testing::chance::SeededRng;
 use serde_json::{Value, json};
 
 const LIST_PRICES: &str = include_str!("../../../crates/simulate/src/model/prices/aws.txt");
@@ -28,11 +29,20 @@ impl InstanceType {
         Ok(Self { name, price: price.parse()?, cores, memory_gib, max_pods: max_pods.parse()? })
     }
 
+    /// kwok reserves only 10Mi. This subtracts what a node on EKS loses: 7.5% for the virtual machine, the kubelet's
+    /// reservation, and the eviction threshold.
+    fn memory_mib(&self) -> u32 {
+        self.memory_gib * 1024 * 925 / 1000 - (255 + 11 * self.max_pods) - 100
+    }
+
+    /// Returns the millicores and MiB that remain after kwok's reservation.
+    pub(crate) fn allocatable(&self) -> [f64; 2] {
+        [self.cores * 1000 - 100, self.memory_mib() - 10].map(f64::from)
+    }
+
     /// Returns the type in the format of Karpenter's kwok provider, which Belay also reads.
     pub(crate) fn to_json(&self) -> Value {
-        // kwok reserves only 10Mi. Subtract what a node on EKS loses: 7.5% for the virtual machine, the kubelet's
-        // reservation, and the eviction threshold.
-        let memory_mib = self.memory_gib * 1024 * 925 / 1000 - (255 + 11 * self.max_pods) - 100;
+        let memory_mib = self.memory_mib();
         let offerings = ZONES.map(|zone| {
             let requirements = [on_demand(), requirement("topology.kubernetes.io/zone", zone)];
             json!({"Price": self.price, "Available": true, "Requirements": requirements})
@@ -55,6 +65,24 @@ pub(crate) fn all() -> anyhow::Result<Vec<InstanceType>> {
         }
     }
     Ok(types)
+}
+
+/// Returns the requirements of random nodes, the same in each zone, with at least 30% more capacity than `requests`.
+pub(crate) fn initial_nodes(types: &[InstanceType], requests: [f64; 2], seed: u64) -> Vec<Value> {
+    let (mut rng, mut missing, mut nodes) =
+        (SeededRng::from_seed(seed), requests.map(|amount| 1.3 * amount), Vec::new());
+    while missing.iter().any(|amount| *amount > 0.0) {
+        let chosen = &types[rng.below(types.len())];
+        for zone in ZONES {
+            missing = [0, 1].map(|resource| missing[resource] - chosen.allocatable()[resource]);
+            nodes.push(json!([
+                on_demand(),
+                requirement("node.kubernetes.io/instance-type", &chosen.name),
+                requirement("topology.kubernetes.io/zone", zone)
+            ]));
+        }
+    }
+    nodes
 }
 
 /// Returns the requirement for on-demand capacity.

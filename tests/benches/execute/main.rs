@@ -11,6 +11,7 @@ mod static_load;
 #[allow(dead_code, reason = "the module is shared with the other benchmarks")]
 #[path = "../../../benches/figures/table.rs"]
 mod table;
+mod waste;
 mod workloads;
 
 use std::process::ExitCode;
@@ -19,10 +20,10 @@ use anyhow::{Context as _, bail};
 
 use crate::table::Table;
 
-const USAGE: &str = "usage: execute [static [SEED...] | changing [SEED]]";
+const USAGE: &str = "usage: execute [static [SEED...] | changing [SEED...]]";
 
 const STATIC_SEEDS: [u64; 5] = [1, 2, 3, 4, 5];
-const CHANGING_SEED: u64 = 1;
+const CHANGING_SEEDS: [u64; 3] = [1, 2, 3];
 
 fn parse_seed(text: &str) -> anyhow::Result<u64> {
     text.parse().with_context(|| format!("the seed {text:?} is not a non-negative integer; {USAGE}"))
@@ -30,19 +31,18 @@ fn parse_seed(text: &str) -> anyhow::Result<u64> {
 
 fn measure(args: &[&str]) -> anyhow::Result<Table> {
     let (mut table, duration) = (Table::default(), changing_load::duration()?);
-    match args {
-        [] => {
-            static_load::run(&mut table, &STATIC_SEEDS);
-            changing_load::run(&mut table, CHANGING_SEED, duration);
-        }
-        ["static"] => static_load::run(&mut table, &STATIC_SEEDS),
-        ["static", seeds @ ..] => {
-            let seeds = seeds.iter().copied().map(parse_seed).collect::<anyhow::Result<Vec<u64>>>()?;
-            static_load::run(&mut table, &seeds);
-        }
-        ["changing"] => changing_load::run(&mut table, CHANGING_SEED, duration),
-        ["changing", seed] => changing_load::run(&mut table, parse_seed(seed)?, duration),
+    let seeds: Vec<u64> = args.iter().skip(1).copied().map(parse_seed).collect::<anyhow::Result<_>>()?;
+    let (static_seeds, changing_seeds): (&[u64], &[u64]) = match args {
+        [] => (&STATIC_SEEDS, &CHANGING_SEEDS),
+        ["static"] => (&STATIC_SEEDS, &[]),
+        ["static", ..] => (&seeds, &[]),
+        ["changing"] => (&[], &CHANGING_SEEDS),
+        ["changing", ..] => (&[], &seeds),
         _ => bail!("{USAGE}"),
+    };
+    static_load::run(&mut table, static_seeds);
+    for seed in changing_seeds {
+        changing_load::run(&mut table, *seed, duration);
     }
     Ok(table)
 }

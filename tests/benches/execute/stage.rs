@@ -16,18 +16,21 @@ use serde_json::{Value, json};
 
 use crate::audit_log::AuditLog;
 use crate::instance_types::{self, InstanceType};
-use crate::workloads::{Workload, pod_count};
+use crate::workloads::{Workload, pod_count, total_requests};
 
 /// The time between two reads of the cluster's state.
 pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// How long a failing request is retried. The API server can stall on a busy machine.
-const RETRY_TIMEOUT: Duration = Duration::from_mins(3);
+pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Timeout for all pods to run after the Deployments were created or scaled.
 const SCALE_TIMEOUT: Duration = Duration::from_mins(10);
 
-/// The number of Deployments that are created together. Karpenter launches nodes for each batch separately.
+/// Karpenter's default disruption budget.
+pub(crate) const BUDGET: &str = "10%";
+
+/// The number of Deployments that are created together.
 const BATCH_SIZE: usize = 8;
 
 /// The NodeClaims of a pool, including those that are being deleted.
@@ -57,8 +60,8 @@ pub(crate) struct Counts {
 pub(crate) struct Stage {
     karpenter: Karpenter,
     /// Each NodePool has the name of the namespace whose pods it runs.
-    namespaces: [Namespace; 2],
-    types: Vec<InstanceType>,
+    pub(crate) namespaces: [Namespace; 2],
+    pub(crate) types: Vec<InstanceType>,
     audit_log: AuditLog,
 }
 
@@ -118,14 +121,39 @@ impl Stage {
         patch_pool(belay, &json!({"disruption": {"budgets": budgets}})).await
     }
 
-    /// Creates the Deployments in batches, and waits for the pods of each batch to run.
-    pub(crate) async fn grow(&self, workloads: &[Workload]) -> anyhow::Result<()> {
-        let mut pods = 0;
+    /// Launches the same nodes in both pools. Creates the Deployments, the largest pods first, and waits for their pods.
+    pub(crate) async fn grow(&self, workloads: &[Workload], seed: u64) -> anyhow::Result<()> {
+        let nodes = instance_types::initial_nodes(&self.types, total_requests(workloads), seed);
+        for ns in &self.namespaces {
+            let template = ns.get("nodepool", ns.name()).await?["spec"]["template"].take();
+            let claims = nodes.iter().enumerate().map(|(number, requirements)| {
+let mut claim = json!({"apiVersion": "karpenter.sh/v1", "kind": "NodeClaim", "metadata": template["metadata"], "spec": template["spec"]});
+claim["metadata"]["name"] = json!(format!("initial-{}-{number}", ns.name()));
+claim["metadata"]["labels"]["karpenter.sh/nodepool"] = json!(ns.name());
+claim["spec"]["requirements"] = requirements.clone();
+claim
+});
+            let budgets = workloads.iter().filter(|workload| workload.has_budget).map(|Workload { name, .. }| {
+let spec = json!({"maxUnavailable": 1, "selector": {"matchLabels": {"app": name}}});
+json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": name}, "spec": spec})
+});
+            let items: Vec<Value> = claims.chain(budgets).collect();
+            ns.apply(&json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string()).await?;
+        }
+        let wait = ["wait", "nodeclaims", "--all", "--for=condition=Initialized", "--timeout=0s"];
+        eventually("the nodes to start", RETRY_TIMEOUT, async || self.namespaces[0].kubectl(wait).ok().await).await?;
+        let (mut workloads, mut pods) = (workloads.to_vec(), 0);
+        workloads.sort_by_key(|one| std::cmp::Reverse(one.memory_mib.max(2 * one.millicores)));
         for batch in workloads.chunks(BATCH_SIZE) {
             self.apply(batch).await?;
             pods += pod_count(batch);
             self.wait_for_pods(pods).await?;
         }
+        let [alone, belay] = self.sizes().await?;
+        ensure!(
+            [alone.nodes, belay.nodes] == [nodes.len(); 2],
+            "Karpenter added nodes, so the pools differ: {alone} and {belay}"
+        );
         Ok(())
     }
 
@@ -231,6 +259,12 @@ fn deployment(ns: &Namespace, workload: &Workload) -> anyhow::Result<Value> {
     }))?;
     ns.pin(&mut pod);
     let labels = json!({"app": workload.name});
+    if workload.has_zone_spread {
+        pod.topology_spread_constraints = serde_json::from_value(json!([{
+            "maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule",
+            "labelSelector": {"matchLabels": labels},
+        }]))?;
+    }
     Ok(json!({
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": workload.name},
         "spec": {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use crate::add_failure;
-use crate::stage::{Counts, PoolSize, SAMPLE_INTERVAL, Stage, with_stage};
+use crate::stage::{BUDGET, Counts, PoolSize, SAMPLE_INTERVAL, Stage, with_stage};
 use crate::table::Table;
 use crate::workloads::{Load, pod_count};
 
@@ -81,13 +81,13 @@ async fn measure(stage: &mut Stage, seed: u64, label: &str) -> anyhow::Result<Ou
     let mut load = Load::from_seed(seed);
     let remaining = load.scaled_down();
     eprintln!("{label}: growing to {} pods per pool, then scaling to {}", pod_count(&load.peak), pod_count(&remaining));
-    stage.grow(&load.peak).await?;
+    stage.grow(&load.peak, seed).await?;
     stage.apply(&remaining).await?;
     stage.wait_for_pods(pod_count(&remaining)).await?;
 
     let before = stage.sizes().await?;
     let initial_claims = stage.counts().await?.claims_by_karpenter;
-    stage.set_budgets("100%").await?;
+    stage.set_budgets(BUDGET).await?;
     let started = Instant::now();
     let mut is_stable = wait_until_stable(stage, label, started, QUIET_PERIOD).await?;
     let mut counts = stage.counts().await?;

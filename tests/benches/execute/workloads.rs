@@ -21,9 +21,16 @@ pub(crate) struct Workload {
     pub(crate) millicores: u32,
     pub(crate) memory_mib: u32,
     pub(crate) replicas: u32,
+    pub(crate) has_budget: bool,
+    pub(crate) has_zone_spread: bool,
 }
 
 impl Workload {
+    /// Returns the millicores and MiB of one pod.
+    pub(crate) fn requests(&self) -> [f64; 2] {
+        [self.millicores, self.memory_mib].map(f64::from)
+    }
+
     fn scaled(&self, factor: f64) -> Self {
         Self { replicas: ((f64::from(self.replicas) * factor).round() as u32).max(1), ..self.clone() }
     }
@@ -43,6 +50,8 @@ impl Load {
             millicores: rng.choose(&MILLICORES),
             memory_mib: rng.choose(&MEMORY_MIB),
             replicas: rng.choose(&PEAK_REPLICAS),
+            has_budget: number.is_multiple_of(3),
+            has_zone_spread: number.is_multiple_of(4),
         };
         let peak = (0..DEPLOYMENTS).map(draw).collect();
         Self { peak, rng }
@@ -69,4 +78,9 @@ impl Load {
 /// Returns the number of pods of these workloads.
 pub(crate) fn pod_count(workloads: &[Workload]) -> usize {
     workloads.iter().map(|workload| workload.replicas as usize).sum()
+}
+
+/// Returns the millicores and MiB of all pods.
+pub(crate) fn total_requests(workloads: &[Workload]) -> [f64; 2] {
+    [0, 1].map(|resource| workloads.iter().map(|one| one.requests()[resource] * f64::from(one.replicas)).sum())
 }
