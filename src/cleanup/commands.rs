@@ -150,6 +150,7 @@ fn cleaned(action: &Action) -> Option<Cleaned> {
         | Action::Evict(_)
         | Action::Nominate { .. }
         | Action::Taint { .. }
+        | Action::ExcludeFromLoadBalancers { .. }
         | Action::CreateNodeClaim(_)
         | Action::DeleteSource { .. }
         | Action::Event(_) => {

@@ -11,5 +11,6 @@ mod pools;
 pub(crate) mod several;
 mod shrink;
 pub(crate) mod stage;
+mod stopped;
 mod undone;
 pub(crate) mod writes;

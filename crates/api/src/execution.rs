@@ -123,7 +123,7 @@ pub struct NodeRequirement {
 pub struct PodMove {
     /// Namespace and name of the pod, separated by a slash.
     pub pod: String,
-    /// Kind and name of the workload whose new pods Belay steers. Unset if the replacement pod is not steered.
+    /// Kind and name of the workload whose new pods Belay steers or waits for. Unset if the pod has no controller.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub workload: String,
     /// Name of the destination node. Before the Evicting step, it can be the name of a replacement NodeClaim.

@@ -5,6 +5,7 @@
 
 mod basis;
 mod choose;
+mod clearance;
 mod drain;
 mod observe;
 mod unscheduled;
@@ -21,6 +22,7 @@ use belay_api::execution::RefusedNodePool;
 use belay_cluster::apply::plans::ensure;
 use belay_cluster::apply::{ApplyError, belay_patch_params, commands};
 use belay_cluster::clock::Clock;
+
 use belay_decide::consolidation::{
     self, Action, Execution, Input, Next, ObservedState, Pacing, PoolRotation, Replacement, Step,
 };
@@ -75,6 +77,7 @@ pub struct Controller {
     pacing: Pacing,
     /// The API server's error, by command, if it permanently rejected the command's last write.
     refusals: BTreeMap<String, String>,
+    evicting: BTreeMap<String, clearance::Progress>,
     /// The commands that were last read or written. Empty while another replica is the leader.
     running: watch::Sender<Vec<Execution>>,
     unscheduled: UnscheduledPods,
@@ -105,6 +108,7 @@ impl Controller {
             pool_rotation: PoolRotation::default(),
             pacing: Pacing::default(),
             refusals: BTreeMap::new(),
+            evicting: BTreeMap::new(),
             running: watch::Sender::default(),
             unscheduled: UnscheduledPods::default(),
             next_search: Instant::now(),
@@ -117,10 +121,10 @@ impl Controller {
             let (mut leadership, mut changes) = (self.shared.leadership.changes(), self.planner.changes());
             let (shared, planner, running, steers) =
                 (self.shared.clone(), self.planner.clone(), self.running.subscribe(), self.steers);
-            let unscheduled = self.unscheduled.clone();
+            let (unscheduled, options) = (self.unscheduled.clone(), self.options.clone());
             let drains = async {
                 if steers {
-                    drain::run(&shared, &planner, &unscheduled, running).await;
+                    drain::run(&shared, &planner, &options, &unscheduled, running).await;
                 }
             };
             let work = async {
@@ -185,6 +189,7 @@ impl Controller {
         let mut plan = self.read_plan().await?;
         let running = plan.status.executions();
         self.refusals.retain(|id, _| running.iter().any(|execution| execution.id() == id));
+        self.evicting.retain(|id, _| running.iter().any(|execution| execution.id() == id));
         let (mut delay, mut failure) = (POLL_INTERVAL, None);
         for (index, execution) in running.iter().enumerate() {
             if index > 0 {
@@ -212,7 +217,7 @@ impl Controller {
     /// `None` if there is nothing to do.
     async fn advance(&mut self, plan: &ConsolidationPlan, id: Option<&str>) -> Result<Option<Duration>, ApplyError> {
         let mut observed = observe::observe(&self.shared.client, &self.planner, plan, id).await?;
-        observed.pods.extend(self.unscheduled.list());
+        self.observe_evictions(&mut observed).await?;
         // If the cache was lost in the meantime, it returned no objects. That does not mean that they were deleted.
         if !self.planner.is_synced() {
             return Ok(Some(POLL_INTERVAL));

@@ -15,6 +15,12 @@ pub const CAPACITY_TYPE: &str = "karpenter.sh/capacity-type";
 /// Labels of control plane nodes. kubeadm used the second one before 1.24.
 pub const CONTROL_PLANE: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
 
+/// Removes a node from the targets of external load balancers.
+pub const EXCLUDE_FROM_LOAD_BALANCERS: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+
+/// The value of [`EXCLUDE_FROM_LOAD_BALANCERS`] that shows that Belay set the label.
+pub const EXCLUDED_BY_BELAY: &str = "belay";
+
 /// Set on a NodeClaim that Belay created, and on its node, until the command finishes.
 pub const REPLACEMENT: &str = "belay.dev/replacement";
 

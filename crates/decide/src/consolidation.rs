@@ -29,4 +29,4 @@ pub use pacing::Pacing;
 pub use rotation::PoolRotation;
 pub use steering::SteeredWorkloads;
 pub use step::{Input, Next, Validated, ValidationRequest, ValidationResult, next};
-pub use view::{NodeClaimView, NodeView, ObservedState, PodView};
+pub use view::{Clearance, NodeClaimView, NodeView, ObservedState, PodView};

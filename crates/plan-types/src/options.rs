@@ -26,8 +26,9 @@ pub struct PlanOptions {
     pub busy_pods: Vec<(String, String)>,
     /// Nodes that are skipped and not reported.
     pub except_nodes: Vec<String>,
-    /// Whether pods must avoid empty nodes that Karpenter may be about to remove.
-    pub avoids_empty_nodes: bool,
+    /// Whether Belay executes the result. Pods must then avoid empty nodes, which Karpenter may be about to remove. The
+    /// old nodes also count toward their NodePool's limits, because Karpenter does not know that they are leaving.
+    pub is_executed: bool,
     /// Whether replacement nodes are disallowed.
     pub only_deletes: bool,
     /// The lane to search first, because the previous search timed out.

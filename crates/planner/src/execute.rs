@@ -1,11 +1,13 @@
 //! Planning for Execute mode, in which Belay removes nodes itself. Chooses the next step (nodes to remove, and the new
 //! nodes that replace them), and checks that a running step is still valid.
 
+mod evicting;
 mod next;
 mod other_steps;
 mod pacing;
 mod placement;
 
+pub use evicting::eviction_pause;
 pub use next::{NextStep, PlannedNode, StepQuery, next_step};
 pub use other_steps::OtherSteps;
 pub use pacing::settling_pools;
@@ -13,7 +15,7 @@ pub use placement::{Placement, StartedStep, place};
 
 use belay_objects::Object;
 use belay_plan_types::{PlanOptions, Reason, Unread};
-use belay_simulate::ids::{NodeId, PodId};
+use belay_simulate::ids::{NodeId, PodId, PoolId};
 use belay_simulate::model::Cluster;
 use belay_simulate::model::offers::Template;
 use belay_simulate::scheduler::{Place, PlacementLimits, Simulator};
@@ -90,8 +92,7 @@ pub(super) fn choose_command(
         return None;
     }
     let mut search = |only_deletes: bool| {
-        let options =
-            PlanOptions { node_pools: pools.to_vec(), avoids_empty_nodes: true, only_deletes, ..options.clone() };
+        let options = PlanOptions { node_pools: pools.to_vec(), is_executed: true, only_deletes, ..options.clone() };
         let candidates = candidates::find(cluster, &options).eligible;
         let context = PlanContext::new(cluster, &options, &candidates);
         let mut simulator = Simulator::new(cluster);
@@ -172,8 +173,7 @@ fn if_removable<T>(
     simulate: impl FnOnce(&PlanContext<'_>, &mut Simulator<'_>, &[usize]) -> Result<T, InvalidCommand>,
 ) -> Result<T, InvalidCommand> {
     let (node_pools, except_nodes) = (Vec::new(), Vec::new());
-    let options =
-        PlanOptions { node_pools, except_nodes, avoids_empty_nodes: true, only_deletes: false, ..options.clone() };
+    let options = PlanOptions { node_pools, except_nodes, is_executed: true, only_deletes: false, ..options.clone() };
     let candidates = candidates::find(cluster, &options);
     let set: Vec<usize> =
         nodes.iter().map(|name| candidate_index(cluster, &options, &candidates, name)).collect::<Result<_, _>>()?;
@@ -200,14 +200,18 @@ fn candidate_index(
         let why = excluded.map_or("the node no longer exists", |(_, kept)| &kept.message);
         return Err(ValidationFailure::NoCandidate.because(format!("node {name} can no longer be removed: {why}")));
     };
-    let pool = [cluster.pool_name(candidates.eligible[index].pool).to_owned()];
+    check_handed_over(cluster, options, candidates.eligible[index].pool).map(|()| index)
+}
+
+fn check_handed_over(cluster: &Cluster, options: &PlanOptions, pool: PoolId) -> Result<(), InvalidCommand> {
+    let pool = [cluster.pool_name(pool).to_owned()];
     if !options.execute_node_pools.contains(&pool[0]) {
         let message = format!("pool {} is not listed in consolidation.executeNodePools", pool[0]);
         return Err(ValidationFailure::NotHandedOver.because(message));
     }
     match refused_pools(cluster, &pool).pop() {
         Some(refused) => Err(ValidationFailure::NotHandedOver.because(refused.message)),
-        None => Ok(index),
+        None => Ok(()),
     }
 }
 

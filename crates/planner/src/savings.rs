@@ -47,7 +47,7 @@ pub fn savings(
     has_time: &mut dyn FnMut() -> bool,
 ) -> Savings {
     builder.estimate_missing_prices();
-    let plan_options = &PlanOptions { avoids_empty_nodes: false, begin_with: None, ..plan_options.clone() };
+    let plan_options = &PlanOptions { is_executed: false, begin_with: None, ..plan_options.clone() };
     let (projection, current) = Projection::new(builder, now, options.clone());
     let unusable = belay_simulate::assessment::unusable_input(&current);
     let mut is_before_deadline = true;

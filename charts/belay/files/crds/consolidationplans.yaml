@@ -228,8 +228,8 @@ spec:
                             type: string
                           workload:
                             description: >-
-                              Kind and name of the workload whose new pods Belay steers. Unset if the
-                              replacement pod is not steered.
+                              Kind and name of the workload whose new pods Belay steers or waits for. Unset
+                              if the pod has no controller.
                             type: string
                         required:
                         - pod
@@ -454,8 +454,8 @@ spec:
                           type: string
                         workload:
                           description: >-
-                            Kind and name of the workload whose new pods Belay steers. Unset if the
-                            replacement pod is not steered.
+                            Kind and name of the workload whose new pods Belay steers or waits for. Unset
+                            if the pod has no controller.
                           type: string
                       required:
                       - pod

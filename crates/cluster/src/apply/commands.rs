@@ -6,7 +6,7 @@ mod tests;
 
 use belay_core::annotations::REPLACEMENT_FINISHED;
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
-use belay_core::labels::REPLACEMENT;
+use belay_core::labels::{EXCLUDE_FROM_LOAD_BALANCERS, EXCLUDED_BY_BELAY, REPLACEMENT};
 use belay_core::taints::CONSOLIDATING;
 use belay_decide::consolidation::{Action, added_do_not_disrupt};
 use belay_decide::view::ObjectRef;
@@ -24,7 +24,10 @@ use belay_api::execution::status_patch;
 pub fn target(action: &Action) -> (&'static str, &str) {
     match action {
         Action::Record { plan, .. } => ("ConsolidationPlan", &plan.name),
-        Action::Taint { node, .. } | Action::Untaint { node } | Action::UnlabelNode(node) => ("Node", node),
+        Action::Taint { node, .. }
+        | Action::ExcludeFromLoadBalancers { node }
+        | Action::Untaint { node }
+        | Action::UnlabelNode(node) => ("Node", node),
         Action::CreateNodeClaim(claim) => ("NodeClaim", claim["metadata"]["name"].as_str().unwrap_or_default()),
         Action::DeleteSource { name, .. } | Action::UnlabelNodeClaim(name) => ("NodeClaim", name),
         Action::DeleteReplacement(claim) => ("NodeClaim", &claim.name),
@@ -88,7 +91,19 @@ pub async fn perform(client: &Client, action: &Action) -> kube::Result<bool> {
             let has_provider_id = |node: &DynamicObject| node.data["spec"]["providerID"] == **provider_id;
             read_and_patch(&nodes(client), node, |node| taint_patch(node, true).filter(|_| has_provider_id(node))).await
         }
-        Action::Untaint { node } => read_and_patch(&nodes(client), node, |node| taint_patch(node, false)).await,
+        Action::ExcludeFromLoadBalancers { node } => match read_and_patch(&nodes(client), node, exclude_patch).await {
+            // An admission policy can allow the taint but no label. Such a cluster must still be consolidated.
+            Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422) => {
+                tracing::warn!(
+                    node,
+                    error = status.message,
+                    "cannot exclude a node from load balancers before its drain; allow Belay to label nodes"
+                );
+                Ok(false)
+            }
+            result => result,
+        },
+        Action::Untaint { node } => read_and_patch(&nodes(client), node, restore_patch).await,
         Action::UnlabelNode(node) => match read_and_patch(&nodes(client), node, unlabel_patch).await {
             // AKS's node webhook may deny changes to the labels that a node was created with.
             Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422) => {
@@ -166,6 +181,22 @@ fn taint_patch(node: &DynamicObject, is_wanted: bool) -> Option<Value> {
     let (ours, mut others): (Vec<Value>, Vec<Value>) = taints.partition(|taint| taint["key"] == CONSOLIDATING);
     others.extend(is_wanted.then(|| json!({ "key": CONSOLIDATING, "effect": "NoSchedule" })));
     (ours.is_empty() == is_wanted).then(|| json!({ "spec": { "taints": others } }))
+}
+
+/// Requires the taint, so that a stale leader cannot add the label after the command was withdrawn.
+fn exclude_patch(node: &DynamicObject) -> Option<Value> {
+    let is_tainted = taint_patch(node, true).is_none();
+    (is_tainted && !node.labels().contains_key(EXCLUDE_FROM_LOAD_BALANCERS))
+        .then(|| json!({ "metadata": { "labels": { EXCLUDE_FROM_LOAD_BALANCERS: EXCLUDED_BY_BELAY } } }))
+}
+
+/// Returns the patch that removes Belay's taint and reverts [`exclude_patch`].
+fn restore_patch(node: &DynamicObject) -> Option<Value> {
+    let mut patch = taint_patch(node, false);
+    if node.labels().get(EXCLUDE_FROM_LOAD_BALANCERS).is_some_and(|value| value == EXCLUDED_BY_BELAY) {
+        patch.get_or_insert_default()["metadata"] = json!({ "labels": { EXCLUDE_FROM_LOAD_BALANCERS: null } });
+    }
+    patch
 }
 
 /// Returns the patch that removes the replacement label, or `None` if the object does not have it.

@@ -8,7 +8,7 @@ use belay_api::ConsolidationPlan;
 use belay_core::annotations::REPLACEMENT_FINISHED;
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::eviction::Marker;
-use belay_core::labels::REPLACEMENT;
+use belay_core::labels::{EXCLUDE_FROM_LOAD_BALANCERS, EXCLUDED_BY_BELAY, REPLACEMENT};
 use belay_core::taints::CONSOLIDATING;
 use belay_decide::consolidation::{NodeClaimView, NodeView, ObservedState, PodView};
 use belay_decide::view::ObjectRef;
@@ -26,6 +26,9 @@ use crate::clock::Clock;
 use crate::project::object_ref;
 use crate::project::removers::pod_controller;
 
+/// The field selector for the pods that have no node.
+pub const UNSCHEDULED: &str = "spec.nodeName=,status.phase=Pending";
+
 /// Converts an object to the type that the planner uses.
 pub fn read<T: DeserializeOwned>(object: &DynamicObject) -> kube::Result<T> {
     serde_json::to_string(object).and_then(|json| serde_json::from_str(&json)).map_err(kube::Error::SerdeError)
@@ -42,9 +45,11 @@ pub fn recorded_state(plan: Option<&ConsolidationPlan>, id: Option<&str>) -> Obs
 pub fn pod_view(pod: &objects::Pod) -> PodView {
     let objects::Meta { namespace, name, uid, resource_version, .. } = pod.metadata.clone();
     let state = pod.eviction_state();
+    let workload = pod.metadata.workload().map(|(kind, name)| format!("{kind}/{name}"));
     PodView {
         object: ObjectRef { namespace, name, uid, resource_version },
-        workload: steered_workload(pod).unwrap_or_default(),
+        is_steerable: workload.is_some() && is_steerable(pod),
+        workload: workload.unwrap_or_default(),
         node: pod.spec.node_name.clone(),
         nominated_node: pod.status.nominated_node_name.clone(),
         created: pod.metadata.creation_timestamp.unwrap_or_default(),
@@ -56,11 +61,13 @@ pub fn pod_view(pod: &objects::Pod) -> PodView {
     }
 }
 
-/// See [`PodView::workload`]. Other schedulers may ignore a nomination, or treat a denied binding as a failure.
-fn steered_workload(pod: &objects::Pod) -> Option<String> {
-    let is_steerable =
-        matches!(&*pod.spec.scheduler_name, "" | "default-scheduler") && pod.spec.scheduling_gates.is_empty();
-    pod.metadata.workload().filter(|_| is_steerable).map(|(kind, name)| format!("{kind}/{name}"))
+/// Other schedulers may ignore a nomination, or treat a denied binding as a failure. A denied binding also does not undo
+/// the provisioning of a volume or the allocation of a device (kube-scheduler, `volumebinding/binder.go`).
+fn is_steerable(pod: &objects::Pod) -> bool {
+    matches!(&*pod.spec.scheduler_name, "" | "default-scheduler")
+        && pod.spec.scheduling_gates.is_empty()
+        && pod.spec.resource_claims.is_empty()
+        && pod.spec.volumes.iter().all(|volume| volume.ephemeral.is_none())
 }
 
 /// Returns the view of a Node. [`check_replacement_pods`] sets `has_pods` afterwards.
@@ -72,6 +79,7 @@ pub fn node_view(node: &objects::Node) -> NodeView {
         do_not_disrupt: node.metadata.annotation(DO_NOT_DISRUPT) == Some("true"),
         is_replacement: node.metadata.label(REPLACEMENT).is_some()
             && node.metadata.annotation(REPLACEMENT_FINISHED).is_none(),
+        is_excluded: node.metadata.label(EXCLUDE_FROM_LOAD_BALANCERS) == Some(EXCLUDED_BY_BELAY),
         has_pods: false,
     }
 }
@@ -126,6 +134,13 @@ pub async fn live_pod(client: &Client, namespace: &str, name: &str) -> Result<Op
 pub async fn nominated_pods(client: &Client) -> Result<Vec<PodView>, ApplyError> {
     let (pods, params) = (all_pods(client), ListParams::default().fields("status.nominatedNodeName!="));
     let pods = with_timeout("the pods with a nominated node".to_owned(), pods.list(&params)).await?;
+    Ok(pods.iter().filter_map(read_pod).collect())
+}
+
+/// Lists the pods that have no node.
+pub async fn unscheduled_pods(client: &Client) -> Result<Vec<PodView>, ApplyError> {
+    let (pods, params) = (all_pods(client), ListParams::default().fields(UNSCHEDULED));
+    let pods = with_timeout("the pods without a node".to_owned(), pods.list(&params)).await?;
     Ok(pods.iter().filter_map(read_pod).collect())
 }
 

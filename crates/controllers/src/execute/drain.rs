@@ -7,8 +7,10 @@ use std::time::Duration;
 use belay_cluster::clock::Clock;
 use belay_decide::consolidation::{Action, Drain, Execution, PodView};
 use belay_objects::Kind;
+use belay_plan_types::PlanOptions;
 use tokio::sync::watch;
 
+use super::clearance::clearance;
 use super::observe::{node, pods_on_sources};
 use super::unscheduled::UnscheduledPods;
 use crate::Shared;
@@ -21,6 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(150);
 pub(super) async fn run(
     shared: &Shared,
     planner: &Planner,
+    options: &PlanOptions,
     unscheduled: &UnscheduledPods,
     mut running: watch::Receiver<Vec<Execution>>,
 ) {
@@ -33,7 +36,7 @@ pub(super) async fn run(
                     return;
                 }
                 drains.retain(|id, _| executions.iter().any(|execution| execution.id() == id));
-                poll(shared, planner, unscheduled, &executions, &mut drains).await;
+                poll(shared, planner, options, unscheduled, &executions, &mut drains).await;
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
@@ -49,6 +52,7 @@ fn steering(shared: &Shared, executions: &[Execution]) -> Vec<Execution> {
 async fn poll(
     shared: &Shared,
     planner: &Planner,
+    options: &PlanOptions,
     unscheduled: &UnscheduledPods,
     executions: &[Execution],
     drains: &mut BTreeMap<String, Drain>,
@@ -57,19 +61,26 @@ async fn poll(
     for execution in executions {
         pods.extend(pods_on_sources(planner, execution).await);
     }
-    if !planner.is_synced() || !unscheduled.is_synced() {
-        return;
-    }
-    pods.extend(unscheduled.list());
+    let Some(unscheduled) = unscheduled.list().filter(|_| planner.is_synced()) else { return };
+    pods.extend(unscheduled);
     for execution in executions {
         let now = Clock::wall();
         let drain = drains.entry(execution.id().to_owned()).or_insert_with(|| Drain::new(execution, &pods, now));
-        let mut actions = drain.next(execution, &pods, now);
-        if is_canceled(planner, execution, &pods) {
-            actions.retain(|action| !matches!(action, Action::Evict(_)));
-        }
-        futures::future::join_all(actions.iter().map(|action| perform(shared, action))).await;
+        let nominations = drain.nominations(execution, &pods, now);
+        let evict = async {
+            if drain.has_evictions(execution, &pods, now) {
+                let clearance = clearance(planner, options, execution).await;
+                if !is_canceled(planner, execution, &pods) {
+                    perform_all(shared, &drain.evictions(execution, &pods, &clearance, Clock::wall())).await;
+                }
+            }
+        };
+        futures::future::join(perform_all(shared, &nominations), evict).await;
     }
+}
+
+async fn perform_all(shared: &Shared, actions: &[Action]) {
+    futures::future::join_all(actions.iter().map(|action| perform(shared, action))).await;
 }
 
 /// Returns whether a user canceled the command, which the executor may not have noticed during a search.

@@ -91,6 +91,11 @@ pub(super) async fn pods_on_sources(planner: &Planner, command: &Execution) -> V
     read_cache(read).await
 }
 
+/// Returns whether a StatefulSet has not recreated a moved pod yet, as happens until the previous pod is ready.
+pub(super) fn lacks_stateful_pod(planner: &Planner, command: &Execution) -> bool {
+    command.moves.iter().any(|one| one.workload.starts_with("StatefulSet/") && pod(planner, &one.pod).is_none())
+}
+
 /// Adds the workload to each pair of a pod and its destination. Keeps as many evictable pods as fit in the command's share of the
 /// ConsolidationPlan. Karpenter evicts the other pods.
 pub(super) async fn pod_moves(planner: &Planner, moves: Vec<(String, String)>, max_concurrent: usize) -> Vec<PodMove> {
@@ -132,7 +137,7 @@ pub(super) async fn other_steps(planner: &Planner, commands: &[Execution]) -> Ot
 
 async fn observe_leftovers(client: &Client, planner: &Planner, observed: &mut ObservedState) -> Result<(), ApplyError> {
     let (mut nodes, claims) = all_nodes_and_claims(planner).await;
-    nodes.retain(|node| node.is_tainted || node.is_replacement);
+    nodes.retain(|node| node.is_tainted || node.is_replacement || node.is_excluded);
     observed.nodes = nodes;
     for claim in claims {
         if claim.is_replacement {
@@ -198,7 +203,7 @@ async fn all_nodes_and_claims(planner: &Planner) -> (Vec<NodeView>, Vec<NodeClai
 }
 
 /// Runs `read` on a blocking thread, because it may unpack thousands of cached objects.
-async fn read_cache<T: Default + Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> T {
+pub(super) async fn read_cache<T: Default + Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> T {
     tokio::task::spawn_blocking(read).await.unwrap_or_else(|error| {
         tracing::error!(%error, "failed to read the cached cluster state during consolidation; report this as a bug");
         T::default()

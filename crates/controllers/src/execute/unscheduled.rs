@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::Shared;
-use belay_cluster::live::commands::{all_pods, read_pod};
+use belay_cluster::live::commands::{UNSCHEDULED, all_pods, read_pod};
 use belay_cluster::watch::{self, Health, Sink};
 
 /// The name of the watch in logs and metrics.
@@ -20,18 +20,15 @@ const KIND: &str = "UnscheduledPod";
 pub(super) struct UnscheduledPods(Arc<Mutex<Option<BTreeMap<String, PodView>>>>);
 
 impl UnscheduledPods {
-    pub(super) fn is_synced(&self) -> bool {
-        self.0.lock().is_some()
-    }
-
-    pub(super) fn list(&self) -> Vec<PodView> {
-        self.0.lock().iter().flat_map(BTreeMap::values).cloned().collect()
+    /// Returns `None` unless the pods are being watched.
+    pub(super) fn list(&self) -> Option<Vec<PodView>> {
+        self.0.lock().as_ref().map(|pods| pods.values().cloned().collect())
     }
 
     /// Fills the cache until `work` ends.
     pub(super) async fn watch_during(&self, shared: &Shared, work: impl Future<Output = ()>) {
         let health = Health::new(KIND, shared.metrics.watch_failing(KIND.into()));
-        let config = watcher::Config::default().fields("spec.nodeName=,status.phase=Pending");
+        let config = watcher::Config::default().fields(UNSCHEDULED);
         let (api, never) = (all_pods(&shared.client), CancellationToken::new());
         tokio::select! {
             () = watch::run(api, config, read_pod, self.clone(), health.clone(), never) => {}

@@ -140,7 +140,7 @@ pub(super) fn requirements(needs: NodeClaimNeeds) -> NodeClaimRequirements {
     NodeClaimRequirements { requirements: json!(requirements), requests, labels, annotations }
 }
 
-fn withdrawal(InvalidCommand { reason, message }: InvalidCommand) -> Withdrawal {
+pub(super) fn withdrawal(InvalidCommand { reason, message }: InvalidCommand) -> Withdrawal {
     let reason = match reason {
         ValidationFailure::NotHandedOver => Reason::NotHandedOver,
         ValidationFailure::NoCandidate => Reason::NoCandidate,

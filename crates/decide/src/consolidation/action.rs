@@ -23,7 +23,9 @@ pub enum Action {
         /// The node's `spec.providerID`, so that a newer node with the same name is not tainted.
         provider_id: String,
     },
-    /// Removes Belay's taint from a node, if present.
+    /// Labels a node that has Belay's taint, so that external load balancers stop using it.
+    ExcludeFromLoadBalancers { node: String },
+    /// Removes Belay's taint and its load balancer label from a node, if present.
     Untaint { node: String },
     /// Creates a replacement NodeClaim.
     CreateNodeClaim(Json),

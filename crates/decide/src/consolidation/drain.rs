@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Action, Execution, PodView, Step};
+use super::steering::DENIAL_WINDOW;
+use super::{Action, Clearance, Execution, PodView, Step};
 
 /// The limit for recent evictions plus replacement pods without a node. kube-scheduler briefly reserves capacity for
 /// each denied binding, so many concurrent pods would make each other unschedulable.
@@ -29,6 +30,7 @@ const START_DELAY: SignedDuration = SignedDuration::from_millis(500);
 /// in flight are scheduled without steering.
 #[derive(Clone, Debug)]
 pub struct Drain {
+    /// When the drain started, or was last denied a clearance.
     started: Timestamp,
     /// The time of the last eviction request, by index of the move.
     requested: BTreeMap<usize, Timestamp>,
@@ -39,20 +41,18 @@ pub struct Drain {
 }
 
 impl Drain {
-    /// Starts to track a command. `pods` is as in [`Drain::next`].
+    /// Starts to track a command. `pods` is as in [`Drain::nominations`].
     pub fn new(execution: &Execution, pods: &[PodView], now: Timestamp) -> Self {
         let open = execution.remaining(pods).map(|(index, _)| index).collect();
         Self { started: now, requested: BTreeMap::new(), open, destinations: BTreeMap::new() }
     }
 
-    /// Returns the next writes, which are independent of each other. `pods` has the command's pods that are still on
-    /// its nodes, and all pods without a node.
-    pub fn next(&mut self, execution: &Execution, pods: &[PodView], now: Timestamp) -> Vec<Action> {
+    /// Returns the next changes of nominations, which are independent of each other. `pods` has the command's pods that
+    /// are still on its nodes, and all pods without a node.
+    pub fn nominations(&mut self, execution: &Execution, pods: &[PodView], now: Timestamp) -> Vec<Action> {
         let mut actions = Vec::new();
-        let mut in_flight = self.requested.values().filter(|at| now.duration_since(**at) < RECENT).count();
         for pod in execution.steered(pods, now) {
             let Some(node) = self.destination(execution, pod) else { continue };
-            in_flight += 1;
             // kube-scheduler clears the nomination after a denied binding, so it is set again. An unschedulable pod must
             // have none, because Karpenter launches no node for a nominated pod.
             if pod.is_unschedulable && pod.nominated_node == node {
@@ -61,10 +61,38 @@ impl Drain {
                 actions.push(Action::Nominate { pod: pod.object.clone(), node });
             }
         }
-        // While a replacement pod waits for capacity, further evictions could add to the outage.
-        let is_paused = pods.iter().any(|pod| pod.is_unschedulable && execution.is_replacement_pod(pod));
+        actions
+    }
+
+    /// Returns whether [`Drain::evictions`] would return any, so that the caller must find the current clearance.
+    pub fn has_evictions(&self, execution: &Execution, pods: &[PodView], now: Timestamp) -> bool {
+        !self.due(execution, pods, now).is_empty()
+    }
+
+    /// Returns the next evictions, which are independent of each other.
+    pub fn evictions(
+        &mut self,
+        execution: &Execution,
+        pods: &[PodView],
+        clearance: &Clearance,
+        now: Timestamp,
+    ) -> Vec<Action> {
+        if *clearance != Clearance::Granted {
+            self.started = now;
+            return Vec::new();
+        }
+        let due = self.due(execution, pods, now);
+        self.requested.extend(due.iter().map(|(index, _)| (*index, now)));
+        due.into_iter().map(|(_, pod)| Action::Evict(pod.object.clone())).collect()
+    }
+
+    fn due<'a>(&self, execution: &'a Execution, pods: &'a [PodView], now: Timestamp) -> Vec<(usize, &'a PodView)> {
+        // While a replacement pod waits for capacity, further evictions could add to the outage. If the control plane is too
+        // slow to bind a pod in time, the next pods would miss their planned nodes too.
+        let is_paused =
+            execution.unplaced(pods).any(|pod| pod.is_unschedulable || !pod.is_younger_than(DENIAL_WINDOW, now));
         if is_paused || execution.step != Step::Evicting || now.duration_since(self.started) < START_DELAY {
-            return actions;
+            return Vec::new();
         }
         // Like Karpenter, evicts a node's critical pods after its other pods have terminated
         // (`pkg/controllers/node/termination/terminator/terminator.go`, `groupPodsByPriority`).
@@ -78,12 +106,10 @@ impl Drain {
             .collect();
         // Pods whose eviction is denied must not starve the others. Pods that are not steered come after those that
         // are, because they can take any capacity.
-        due.sort_by_key(|(index, pod)| (self.requested.get(index).copied(), pod.workload.is_empty(), *index));
-        for (index, pod) in due.into_iter().take(MAX_IN_FLIGHT.saturating_sub(in_flight).min(MAX_BATCH)) {
-            self.requested.insert(index, now);
-            actions.push(Action::Evict(pod.object.clone()));
-        }
-        actions
+        due.sort_by_key(|(index, pod)| (self.requested.get(index).copied(), !pod.is_steerable, *index));
+        let recent = self.requested.values().filter(|at| now.duration_since(**at) < RECENT).count();
+        due.truncate(MAX_IN_FLIGHT.saturating_sub(recent + execution.unplaced(pods).count()).min(MAX_BATCH));
+        due
     }
 
     /// Returns the pod's planned node. Only a StatefulSet's new pod shows which pod it replaces. The pods of other

@@ -41,7 +41,7 @@ pub enum Step {
     /// replacement has the label `belay.dev/replacement` and the annotation `karpenter.sh/do-not-disrupt`.
     Launching,
     /// After a final check, Belay evicts the pods and steers their replacement pods to the planned nodes.
-    /// PodDisruptionBudgets, holds and handovers apply. The step ends after at most 10 minutes.
+    /// PodDisruptionBudgets, holds and handovers apply. The evictions end after at most 10 minutes.
     Evicting,
     /// Belay deletes the nodes' NodeClaims. Karpenter evicts any remaining pods, and terminates the nodes.
     Deleting,
@@ -132,7 +132,8 @@ pub enum Reason {
     /// The NodePool disruption budgets do not allow the removal, because they changed or other nodes are being
     /// disrupted.
     NoBudget,
-    /// A pod on the nodes cannot be rescheduled. The pod may have arrived after the command started.
+    /// A pod on the nodes cannot be rescheduled. The pod may have arrived after the command started. This reason also
+    /// applies if the replacement of an evicted pod has no node after 1 minute.
     NoPlace,
     /// A replacement node would now come from another NodePool, or is not needed. This reason also applies if a
     /// launched node has drifted, or if the launched nodes are not cheaper.
@@ -212,7 +213,7 @@ impl Execution {
     }
 
     /// Returns the moved pods that are still on the command's nodes, each with the index of its move.
-    pub(super) fn remaining<'a>(&'a self, pods: &'a [PodView]) -> impl Iterator<Item = (usize, &'a PodView)> {
+    pub fn remaining<'a>(&'a self, pods: &'a [PodView]) -> impl Iterator<Item = (usize, &'a PodView)> {
         let on_sources: BTreeMap<(&str, &str), &PodView> = (pods.iter())
             .filter(|pod| self.sources.iter().any(|source| source.node == pod.node))
             // A StatefulSet's new pod has the same name, and can return to the node if it tolerates the taint.

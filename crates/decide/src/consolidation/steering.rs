@@ -11,7 +11,7 @@ use super::{Execution, PodView, Step};
 
 /// Bindings are denied only for pods younger than this. kube-scheduler's default backoff of 1, 2 and 4 seconds gives
 /// the leader two attempts, and delays a pod by about 7 seconds if there is no leader.
-const DENIAL_WINDOW: SignedDuration = SignedDuration::from_secs(5);
+pub(super) const DENIAL_WINDOW: SignedDuration = SignedDuration::from_secs(5);
 
 /// A pod that has no node at this age is no longer steered.
 const NOMINATION_WINDOW: SignedDuration = SignedDuration::from_secs(10);
@@ -43,11 +43,14 @@ impl Execution {
             && self.moves.iter().any(|one| one.is_of(pod))
     }
 
+    /// Returns the replacement pods that have no node.
+    pub(super) fn unplaced<'a>(&'a self, pods: &'a [PodView]) -> impl Iterator<Item = &'a PodView> {
+        pods.iter().filter(|pod| pod.node.is_empty() && self.is_replacement_pod(pod))
+    }
+
     /// Returns the replacement pods that are waiting for their planned node.
     pub(super) fn steered<'a>(&'a self, pods: &'a [PodView], now: Timestamp) -> impl Iterator<Item = &'a PodView> {
-        pods.iter().filter(move |pod| {
-            pod.node.is_empty() && pod.is_younger_than(NOMINATION_WINDOW, now) && self.is_replacement_pod(pod)
-        })
+        self.unplaced(pods).filter(move |pod| pod.is_steerable && pod.is_younger_than(NOMINATION_WINDOW, now))
     }
 }
 
@@ -84,7 +87,7 @@ impl SteeredWorkloads {
     /// Returns the message with which to deny the pod's binding to `node`, or `None` to allow the binding.
     pub fn denial(&self, pod: &PodView, node: &str, now: Timestamp) -> Option<String> {
         let until = self.until.get(&pod.object.namespace)?.get(&pod.workload)?;
-        (now < *until && pod.nominated_node != node && pod.is_younger_than(DENIAL_WINDOW, now)).then(|| {
+        (now < *until && pod.is_steerable && pod.nominated_node != node && pod.is_younger_than(DENIAL_WINDOW, now)).then(|| {
             format!(
                 "Belay is consolidating nodes, and steers the new pods of {} to their planned nodes. kube-scheduler \
                  retries within seconds. No action is needed",

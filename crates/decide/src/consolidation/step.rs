@@ -16,7 +16,9 @@ use serde_json::Value as Json;
 
 use super::action::regarding;
 use super::undo::{clear_nominations, leftovers, undo};
-use super::{Action, Execution, NodeClaimView, ObservedState, PodMove, Reason, Replacement, Source, Step, Withdrawal};
+use super::{
+    Action, Clearance, Execution, NodeClaimView, ObservedState, PodMove, Reason, Replacement, Source, Step, Withdrawal,
+};
 use crate::view::ObjectRef;
 
 /// kube-scheduler can still bind a pod to a node that it chose before it saw the taint. The record stores whole
@@ -34,6 +36,15 @@ const INITIALIZATION_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
 /// After this time, Karpenter evicts the remaining pods. It also enforces the NodeClaim's `terminationGracePeriod`.
 pub(super) const EVICTION_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
+
+/// The time in which a replacement pod must get a node. Karpenter can usually launch one within this time.
+const PLACEMENT_TIMEOUT: SignedDuration = SignedDuration::from_mins(1);
+
+/// A pause is short, because the nodes receive no traffic from load balancers in the meantime.
+const MAX_PAUSE: SignedDuration = SignedDuration::from_mins(1);
+
+/// Some controllers create a replacement pod only after the old pod is deleted.
+const RECREATION_DELAY: SignedDuration = SignedDuration::from_secs(2);
 
 /// A blocked drain must not delay other commands forever. The drain continues, and counts against disruption budgets.
 pub(super) const DRAIN_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
@@ -183,8 +194,10 @@ impl Command<'_> {
         if in_bind_grace_period || replacements.iter().any(|claim| !claim.is_initialized) {
             return Ok(Next::Wait);
         }
+        let is_evicting = execution.step == Step::Evicting && self.is_evicting()?;
+        let must_keep_nodes = execution.evicting_since.is_some() && !sources.is_empty() && self.must_keep_nodes()?;
         match execution.step {
-            Step::Evicting if self.is_evicting()? => Ok(Next::Wait),
+            _ if is_evicting || must_keep_nodes => Ok(Next::Wait),
             Step::Evicting => Ok(self.delete(execution.with_step(Step::Deleting, input.now), &sources)),
             Step::Deleting if execution.evicting_since.is_some() => Ok(self.delete(execution.clone(), &sources)),
             // A new leader that finds some nodes already deleted also validates, because the last validation may be
@@ -212,7 +225,10 @@ impl Command<'_> {
                 let ready = Execution { moves, savings_per_hour, ..self.execution.with_step(Step::Deleting, now) };
                 Ok(if self.input.steers && !ready.moves.is_empty() {
                     let evicting = Execution { step: Step::Evicting, evicting_since: Some(now), ..ready };
-                    Next::Write(vec![self.record(Some(evicting))])
+                    // Karpenter does the same before its first eviction (`terminator/terminator.go`, `Taint`).
+                    let labels =
+                        sources.iter().map(|source| Action::ExcludeFromLoadBalancers { node: source.node.clone() });
+                    Next::Write(labels.chain([self.record(Some(evicting))]).collect())
                 } else {
                     self.delete(ready, sources)
                 })
@@ -231,6 +247,31 @@ impl Command<'_> {
         }
         let has_work = execution.remaining(pods).next().is_some() || self.has_steered_pods();
         Ok(has_work && input.steers && self.time_in_step() <= EVICTION_TIMEOUT)
+    }
+
+    /// Returns whether the nodes must not be deleted yet, because of a budget or because an evicted pod may need to return.
+    fn must_keep_nodes(&self) -> Result<bool, Withdrawal> {
+        let Input { observed, now, .. } = *self.input;
+        let is_late = self.time_in_step() > EVICTION_TIMEOUT;
+        let oldest = self.execution.unplaced(&observed.pods).min_by_key(|pod| pod.created);
+        if let Some(pod) = oldest.filter(|pod| !pod.is_younger_than(PLACEMENT_TIMEOUT, now)) {
+            let ObjectRef { namespace, name, .. } = &pod.object;
+            let message =
+                format!("replacement pod {namespace}/{name} has no node after {PLACEMENT_TIMEOUT:#}; check its Events");
+            return Err(Reason::NoPlace.because(message));
+        }
+        let may_be_recreated = self.execution.step == Step::Evicting
+            && observed.moved_since.is_none_or(|at| now.duration_since(at) < RECREATION_DELAY);
+        match &observed.clearance {
+            Clearance::Revoked(withdrawal) => Err(withdrawal.clone()),
+            Clearance::Paused(message)
+                if observed.paused_since.is_some_and(|since| now.duration_since(since) > MAX_PAUSE) =>
+            {
+                Err(Reason::NoBudget.because(message))
+            }
+            Clearance::Paused(_) => Ok(true),
+            Clearance::Granted => Ok(oldest.is_some() || (may_be_recreated && self.input.steers && !is_late)),
+        }
     }
 
     fn has_steered_pods(&self) -> bool {

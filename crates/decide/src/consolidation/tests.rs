@@ -11,7 +11,7 @@ use world::{Fault, NEW_NODES, SOURCES, Shape, World};
 /// A write number that is never reached.
 const NEVER: usize = 0;
 
-const FAULTS: [Fault; 18] = [
+const FAULTS: [Fault; 20] = [
     Fault::None,
     Fault::ApiServerUnavailable,
     Fault::NeverLaunched,
@@ -23,6 +23,8 @@ const FAULTS: [Fault; 18] = [
     Fault::ReplacementPodUnschedulable,
     Fault::PodLandsOnSource,
     Fault::BudgetCloses,
+    Fault::DriftUsesBudget,
+    Fault::ReplacementPodIsLate,
     Fault::PodLandsOnReplacementAndBudgetCloses,
     Fault::PlanDeleted,
     Fault::ModeChanged,
@@ -41,6 +43,7 @@ fn command_removes_nodes_and_keeps_replacement() {
     }
 }
 
+/// [`World`] also asserts that no node is deleted while a pod has no place, and that nothing is disrupted in a freeze.
 #[test]
 fn command_leaves_nothing_behind_after_any_crash_or_fault() {
     for (new_nodes, steers) in [(0, false), (1, false), (0, true), (2, true)] {
@@ -52,7 +55,10 @@ fn command_leaves_nothing_behind_after_any_crash_or_fault() {
                 let (api, case) =
                     (&world.api, format!("{shape:?}: {fault:?} after write {fault_after}, crash after {crash_after}"));
                 assert_eq!((world.next(None), &api.execution), (Next::Idle, &None), "{case}");
-                assert!(api.nodes.iter().all(|node| !node.is_tainted && !node.is_replacement), "{case}: {api:?}");
+                assert!(
+                    api.nodes.iter().all(|node| !node.is_tainted && !node.is_replacement && !node.is_excluded),
+                    "{case}: {api:?}"
+                );
                 assert!(
                     api.claims.iter().all(|claim| !claim.is_replacement && claim.is_initialized),
                     "{case}: {api:?}"
@@ -114,7 +120,8 @@ fn steered_command_with_several_new_nodes_completes_or_is_undone() {
     let table = [
         (Fault::None, &[][..], &NEW_NODES[..], NEW_NODES),
         (Fault::NoCapacityForLastNode, &[Reason::ReplacementFailed], &SOURCES, SOURCES),
-        (Fault::ReplacementPodUnschedulable, &[], &NEW_NODES, ["elsewhere"; 2]),
+        (Fault::ReplacementPodUnschedulable, &[Reason::NoPlace], &SOURCES, ["elsewhere"; 2]),
+        (Fault::ReplacementPodIsLate, &[], &NEW_NODES, NEW_NODES),
         // Karpenter drains the nodes after the timeout. The simulated Karpenter does not move pods.
         (Fault::EvictionsDenied, &[], &NEW_NODES, SOURCES),
     ];
@@ -139,7 +146,7 @@ fn cleanup_does_not_modify_objects_of_other_commands() {
         others: vec![other.clone()],
         nodes: vec![tainted("n1"), tainted("n2"), launched],
         claims: vec![NodeClaimView { is_replacement: true, ..world::claim("new", "new") }],
-        pods: Vec::new(),
+        ..ObservedState::default()
     };
     let decide = |observed: &ObservedState| {
         next(&Input {

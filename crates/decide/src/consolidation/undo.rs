@@ -20,7 +20,7 @@ pub(super) fn leftovers(observed: &ObservedState) -> Vec<Action> {
     let node_reference = observed
         .nodes
         .iter()
-        .find(|node| node.is_tainted || node.is_replacement)
+        .find(|node| node.is_tainted || node.is_replacement || node.is_excluded)
         .map(|node| Reference::node(&node.name));
     let claim = observed.claims.iter().find(|claim| claim.is_replacement).map(|claim| {
         let (name, uid) = (claim.object.name.clone(), claim.object.uid.clone());
@@ -55,7 +55,7 @@ pub(super) fn undo(observed: &ObservedState, sources: &[String], pods_move: bool
         |node: &&NodeView| node.is_replacement && replacements().all(|claim| claim.provider_id != node.provider_id);
     actions
         .extend(observed.nodes.iter().filter(has_no_labeled_claim).map(|node| Action::UnlabelNode(node.name.clone())));
-    let tainted = observed.nodes.iter().filter(|node| node.is_tainted).map(|node| &node.name);
+    let tainted = observed.nodes.iter().filter(|node| node.is_tainted || node.is_excluded).map(|node| &node.name);
     let nodes: BTreeSet<&String> = tainted.chain(sources).collect();
     actions.extend(nodes.into_iter().map(|node| Action::Untaint { node: node.clone() }));
     actions
@@ -65,7 +65,8 @@ pub(super) fn undo(observed: &ObservedState, sources: &[String], pods_move: bool
 /// (`pkg/utils/pod/scheduling.go`, `IsPreempting`), and before Kubernetes 1.35 the field remains after the binding.
 pub(super) fn clear_nominations(observed: &ObservedState, execution: &Execution) -> Vec<Action> {
     let nominated = observed.pods.iter().filter(|pod| {
-        execution.is_replacement_pod(pod)
+        pod.is_steerable
+            && execution.is_replacement_pod(pod)
             && execution.moves.iter().any(|one| one.is_of(pod) && one.to == pod.nominated_node)
     });
     nominated.map(|pod| Action::ClearNomination(pod.object.clone())).collect()

@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Execution, Source};
+use super::{Execution, Source, Withdrawal};
 use crate::view::ObjectRef;
 
 /// The record, and the nodes and NodeClaims that it lists or that have Belay's taint or label.
@@ -19,6 +19,21 @@ pub struct ObservedState {
     /// The command's pods that are still on its nodes, and the pods without a node. When the command ends, also the
     /// pods with a nominated node.
     pub pods: Vec<PodView>,
+    /// When the leader first saw that all moved pods had left, and that those of StatefulSets exist again.
+    pub moved_since: Option<Timestamp>,
+    /// When the leader first saw the current [`Clearance::Paused`].
+    pub paused_since: Option<Timestamp>,
+    pub clearance: Clearance,
+}
+
+/// Whether the NodePools still allow a command whose evictions have started.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Clearance {
+    #[default]
+    Granted,
+    /// The command must wait, for example because other nodes use the disruption budget.
+    Paused(String),
+    Revoked(Withdrawal),
 }
 
 /// A Pod.
@@ -27,8 +42,10 @@ pub struct ObservedState {
 pub struct PodView {
     pub object: ObjectRef,
     /// `KIND/NAME` of the controller that replaces the pod. All revisions of a Deployment have the same value. Empty
-    /// if the pod's replacement cannot be steered.
+    /// if the pod has no controller.
     pub workload: String,
+    /// Whether it is safe to deny the pod's binding and to nominate a node.
+    pub is_steerable: bool,
     /// `spec.nodeName`.
     pub node: String,
     /// `status.nominatedNodeName`.
@@ -60,6 +77,8 @@ pub struct NodeView {
     pub provider_id: String,
     /// Whether the node has Belay's taint.
     pub is_tainted: bool,
+    /// Whether Belay has excluded the node from load balancers.
+    pub is_excluded: bool,
     /// Whether the node has `karpenter.sh/do-not-disrupt: "true"`.
     pub do_not_disrupt: bool,
     /// Whether the node has the replacement label, which Karpenter copies from the NodeClaim, and its command has not
@@ -115,7 +134,7 @@ impl ObservedState {
     }
 
     /// Returns whether the source's NodeClaim exists and is not being deleted.
-    pub(super) fn is_live(&self, source: &Source) -> bool {
+    pub fn is_live(&self, source: &Source) -> bool {
         self.claim_of(source).is_some_and(|claim| !claim.is_deleting)
     }
 }

@@ -99,8 +99,7 @@ pub fn next_step(query: &StepQuery<'_>, has_time: &mut dyn FnMut(bool) -> bool) 
 
 fn optimized_step(query: &StepQuery<'_>, move_cost: f64, has_time: &mut dyn FnMut() -> bool) -> Option<NextStep> {
     let cluster = query.cluster;
-    let options =
-        PlanOptions { node_pools: query.pools.to_vec(), avoids_empty_nodes: true, ..query.plan_options.clone() };
+    let options = PlanOptions { node_pools: query.pools.to_vec(), is_executed: true, ..query.plan_options.clone() };
     let full_pools = cluster.offers.templates.iter().filter(|template| exceeds_limits(template));
     let mut closed_pools: Vec<&str> = full_pools.map(|template| cluster.pool_name(template.pool)).collect();
     closed_pools.extend(query.paused_pools.iter().map(String::as_str));

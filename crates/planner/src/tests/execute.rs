@@ -237,3 +237,59 @@ fn a_command_has_a_hundred_nodes_at_most() {
     let moves = named_moves(&cluster, &[command], &[]);
     assert!(moves.iter().all(|one| nodes.contains(&one.from) && !nodes.contains(&one.to)));
 }
+
+#[test]
+fn limits_must_hold_with_the_old_and_the_new_node() {
+    for (cpu, is_replaced) in [("5", false), ("6", true)] {
+        let scene = too_large()
+            .change("a", &json!({"spec": {"limits": {"cpu": cpu}}}))
+            .change("n1", &json!({"spec": {"taints": []}}));
+        for can_steer in [true, false] {
+            let query = crate::StepQuery {
+                builder: &scene.builder(),
+                cluster: &scene.cluster(),
+                now: now(),
+                options: &scene.options,
+                plan_options: &executing(),
+                pools: &["a".to_owned()],
+                paused_pools: &[],
+                recent_evictions: &std::collections::BTreeMap::new(),
+                can_steer,
+            };
+            assert_eq!(crate::next_step(&query, &mut |_| true).is_some(), is_replaced, "{cpu} {can_steer}");
+        }
+    }
+}
+
+#[test]
+fn evictions_pause_while_other_nodes_use_the_budget_and_end_with_a_freeze() {
+    let allowing = |nodes: &str| three_nodes().change("a", &budgets(&json!([execute_budget(), {"nodes": nodes}])));
+    let deleting = json!({"metadata": {"deletionTimestamp": belay_simulate::testing::NOW}});
+    let table = [
+        ("within the budget", allowing("1"), executing(), Ok(false)),
+        ("drift uses the budget", allowing("1").change("claim-n2", &deleting), executing(), Ok(true)),
+        ("room for both", allowing("2").change("claim-n2", &deleting), executing(), Ok(false)),
+        ("already deleted", allowing("0").change("claim-n1", &deleting), executing(), Ok(false)),
+        ("freeze", allowing("0"), executing(), Err(ValidationFailure::NoBudget)),
+        (
+            "returned to Karpenter",
+            three_nodes().change("a", &budgets(&json!([]))),
+            executing(),
+            Err(ValidationFailure::NotHandedOver),
+        ),
+        ("not listed", allowing("1"), PlanOptions::default(), Err(ValidationFailure::NotHandedOver)),
+    ];
+    for (name, scene, options, expected) in table {
+        let found = crate::eviction_pause(&scene.without(&["Pod"]).cluster(), &options, &["n1".to_owned()]);
+        assert_eq!(found.map(|pause| pause.is_some()).map_err(|error| error.reason), expected, "{name}");
+    }
+}
+
+#[test]
+fn evictions_continue_in_a_pool_that_has_shrunk() {
+    for (nodes, continues) in [("30%", true), ("10%", false), ("1", false), ("0%", false)] {
+        let cluster = three_nodes().change("a", &budgets(&json!([execute_budget(), {"nodes": nodes}]))).cluster();
+        let found = crate::eviction_pause(&cluster, &executing(), &["n1".to_owned(), "n2".to_owned()]);
+        assert_eq!(found == Ok(None), continues, "{nodes}");
+    }
+}

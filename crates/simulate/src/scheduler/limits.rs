@@ -8,8 +8,8 @@ pub struct PlacementLimits {
     pub(crate) destinations: Destinations,
     pub(crate) isolation: Isolation,
     pub(crate) search: Search,
-    /// Pods are not moved to empty nodes, which Karpenter may be about to remove.
-    pub(crate) avoids_empty_nodes: bool,
+    /// See [`PlanOptions::is_executed`].
+    pub(crate) is_executed: bool,
     /// No replacement node is launched.
     pub only_deletes: bool,
 }
@@ -20,7 +20,7 @@ impl From<&PlanOptions> for PlacementLimits {
             destinations: options.destinations,
             isolation: options.isolation,
             search: options.search,
-            avoids_empty_nodes: options.avoids_empty_nodes,
+            is_executed: options.is_executed,
             only_deletes: options.only_deletes,
         }
     }

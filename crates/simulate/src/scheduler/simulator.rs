@@ -67,6 +67,8 @@ struct Bounds {
     /// Empty nodes that must not receive pods.
     avoided: Option<NodeSet>,
     only_deletes: bool,
+    /// Whether removed nodes still count toward their pool's limits.
+    counts_removed_nodes: bool,
 }
 
 /// Reusable state for running many simulations on one cluster.
@@ -114,7 +116,7 @@ impl<'a> Simulator<'a> {
 
     /// Restricts where pods can be placed.
     pub fn set_limits(&mut self, limits: PlacementLimits) {
-        let PlacementLimits { destinations, isolation, search, avoids_empty_nodes, only_deletes } = limits;
+        let PlacementLimits { destinations, isolation, search, is_executed, only_deletes } = limits;
         let cluster = self.cluster;
         let nodes = &cluster.nodes;
         // A replacement node accepts the pods that it was launched for, as it did in the plan.
@@ -127,10 +129,9 @@ impl<'a> Simulator<'a> {
                 && !node.is_replacement
                 && cluster.disruption_cost(node) <= 1.0
         };
-        let avoided =
-            avoids_empty_nodes.then(|| NodeSet::from_fn(nodes.len(), |node| is_removable_as_empty(&nodes[node])));
+        let avoided = is_executed.then(|| NodeSet::from_fn(nodes.len(), |node| is_removable_as_empty(&nodes[node])));
         let pools = (destinations == Destinations::NodePool).then(|| cluster.pools.ids().map(nodes_in_pool).collect());
-        self.bounds = Bounds { pools, isolation, avoided, only_deletes };
+        self.bounds = Bounds { pools, isolation, avoided, only_deletes, counts_removed_nodes: is_executed };
         self.rules = Rules::for_search(search);
     }
 

@@ -59,3 +59,20 @@ async fn rejected_untaint_keeps_record_but_untaints_other_nodes() {
     assert!(result.await.is_err());
     assert_eq!(tried, ["a", "b"]);
 }
+
+#[test]
+fn load_balancer_label_is_removed_only_if_belay_added_it() {
+    let (tainted, untainted) = (json!([{"key": CONSOLIDATING}]), json!([]));
+    let table = [
+        (None, &tainted, true, false),
+        (None, &untainted, false, false),
+        (Some("true"), &tainted, false, false),
+        (Some("belay"), &tainted, false, true),
+        (Some("belay"), &untainted, false, true),
+    ];
+    for (value, taints, is_added, is_removed) in table {
+        let node = node(&value.map_or(json!({}), |value| json!({EXCLUDE_FROM_LOAD_BALANCERS: value})), taints);
+        let removes = restore_patch(&node).is_some_and(|patch| patch["metadata"]["labels"].is_object());
+        assert_eq!((exclude_patch(&node).is_some(), removes), (is_added, is_removed), "{value:?} {taints}");
+    }
+}

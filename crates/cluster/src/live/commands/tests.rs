@@ -4,7 +4,7 @@ use serde_json::json;
 use super::*;
 
 #[test]
-fn workload_is_the_same_for_all_revisions_and_empty_if_not_steerable() {
+fn workload_is_the_same_for_all_revisions_and_only_some_pods_are_steerable() {
     let hash = || json!({"pod-template-hash": "5d8f"});
     let table = [
         ("ReplicaSet", "web-5d8f", hash(), json!({}), "Deployment/web"),
@@ -12,12 +12,16 @@ fn workload_is_the_same_for_all_revisions_and_empty_if_not_steerable() {
         ("ReplicaSet", "web", hash(), json!({}), "ReplicaSet/web"),
         ("StatefulSet", "db", json!({}), json!({"schedulerName": "default-scheduler"}), "StatefulSet/db"),
         ("ReplicaSet", "web-5d8f", hash(), json!({"schedulerName": "volcano"}), ""),
+        ("Job", "gpu", json!({}), json!({"resourceClaims": [{"name": "gpu"}]}), ""),
+        ("Job", "scratch", json!({}), json!({"volumes": [{"name": "tmp", "ephemeral": {}}]}), ""),
         ("Job", "train", json!({}), json!({"schedulingGates": [{"name": "example.com/quota"}]}), ""),
     ];
     for (kind, name, labels, spec, expected) in table {
         let owner = json!({"apiVersion": "apps/v1", "kind": kind, "name": name, "controller": true});
         let pod = json!({"metadata": {"name": "p", "labels": labels, "ownerReferences": [owner]}, "spec": spec});
-        assert_eq!(pod_view(&serde_json::from_str(&pod.to_string()).unwrap()).workload, expected, "{pod}");
+        let view = pod_view(&serde_json::from_str(&pod.to_string()).unwrap());
+        assert!(!view.workload.is_empty(), "{pod}");
+        assert_eq!(if view.is_steerable { &view.workload } else { "" }, expected, "{pod}");
     }
 }
 

@@ -18,6 +18,12 @@ fn evicting(count: usize) -> (Execution, Vec<PodView>) {
     (execution, (0..count).map(|index| pod(&format!("p{index}"), "n1", at(-50))).collect())
 }
 
+impl Drain {
+    fn next(&mut self, execution: &Execution, pods: &[PodView], now: Timestamp) -> Vec<Action> {
+        [self.nominations(execution, pods, now), self.evictions(execution, pods, &Clearance::Granted, now)].concat()
+    }
+}
+
 fn describe(actions: &[Action]) -> String {
     let describe_one = |action: &Action| match action {
         Action::Evict(pod) => pod.name.clone(),
@@ -48,7 +54,7 @@ fn evictions_are_paced_and_denied_pods_do_not_starve_others() {
 #[test]
 fn critical_and_unsteered_pods_are_evicted_last() {
     let (execution, mut pods) = evicting(3);
-    (pods[0].is_critical, pods[1].workload) = (true, String::new());
+    (pods[0].is_critical, pods[1].is_steerable) = (true, false);
     let mut drain = Drain::new(&execution, &pods, at(0));
     assert_eq!(describe(&drain.next(&execution, &pods, at(1))), "p2 p1");
     (pods[1].is_terminating, pods[2].is_terminating) = (true, true);
@@ -90,6 +96,7 @@ fn binding_is_denied_only_briefly_and_only_for_moved_workloads() {
         ("not nominated", in_step(Step::Evicting), new(1), 1, true),
         ("nominated elsewhere", in_step(Step::Evicting), PodView { nominated_node: "d1".into(), ..new(1) }, 1, true),
         ("nominated", in_step(Step::Evicting), PodView { nominated_node: "d0".into(), ..new(1) }, 1, false),
+        ("not steerable", in_step(Step::Evicting), PodView { is_steerable: false, ..new(1) }, 1, false),
         ("old", in_step(Step::Evicting), new(1), 6, false),
         ("from the future", in_step(Step::Evicting), new(60), 1, false),
         ("other workload", in_step(Step::Evicting), PodView { workload: "Job/web".into(), ..new(1) }, 1, false),
@@ -106,16 +113,53 @@ fn binding_is_denied_only_briefly_and_only_for_moved_workloads() {
 }
 
 #[test]
-fn annotating_a_remaining_pod_cancels_the_evictions() {
-    let (execution, mut pods) = evicting(1);
-    pods[0].do_not_disrupt = true;
+fn slow_binding_pauses_evictions() {
+    let (execution, mut pods) = evicting(2);
+    let drain = Drain::new(&execution, &pods, at(0));
+    pods[0] = pod("a", "", at(1));
+    assert_eq!([5, 6].map(|second| drain.has_evictions(&execution, &pods, at(second))), [true, false]);
+}
+
+#[test]
+fn evicting_step_waits_withdraws_or_deletes() {
+    let (execution, old) = evicting(1);
     let node = NodeView { name: "n1".into(), provider_id: "n1".into(), is_tainted: true, ..NodeView::default() };
     let mut claim = super::world::claim("c1", "n1");
     claim.object.uid = "u1".into();
     let (plan, execution) = (Some(super::world::object("cluster")), Some(execution));
-    let observed = ObservedState { plan, execution, others: Vec::new(), nodes: vec![node], claims: vec![claim], pods };
-    let input = Input { observed: &observed, executes: true, steers: true, refusal: None, verdict: None, now: at(1) };
-    let Next::Write(actions) = next(&input) else { panic!("expected a withdrawal") };
-    let withdrawal = actions[0].recorded().unwrap()[0].withdrawal.clone().unwrap();
-    assert_eq!((withdrawal.reason, withdrawal.message.contains("pod shop/p0")), (Reason::NoCandidate, true));
+    let empty = ObservedState {
+        plan,
+        execution,
+        nodes: vec![node],
+        claims: vec![claim],
+        moved_since: Some(at(1)),
+        ..ObservedState::default()
+    };
+    let with = |pod| ObservedState { pods: vec![pod], ..empty.clone() };
+    let unsteered = with(PodView { is_steerable: false, ..pod("a", "", at(1)) });
+    let paused =
+        ObservedState { clearance: Clearance::Paused("in use".into()), paused_since: Some(at(10)), ..empty.clone() };
+    let table = [
+        (&with(PodView { do_not_disrupt: true, ..old[0].clone() }), 1, "NoCandidate: pod shop/p0"),
+        (&ObservedState { moved_since: None, ..empty.clone() }, 600, "Wait"),
+        (&empty, 2, "Wait"),
+        (&empty, 3, "Deleting"),
+        (&unsteered, 60, "Wait"),
+        (&unsteered, 61, "NoPlace: replacement pod shop/a"),
+        (&with(pod("a", "", at(590))), 601, "Wait"),
+        (&with(pod("pending-before", "", at(-1))), 3, "Deleting"),
+        (&paused, 70, "Wait"),
+        (&paused, 71, "NoBudget: in use"),
+    ];
+    for (observed, second, expected) in table {
+        let input = Input { observed, executes: true, steers: true, refusal: None, verdict: None, now: at(second) };
+        let found = match next(&input) {
+            Next::Write(actions) => {
+                let Execution { step, withdrawal, .. } = actions[0].recorded().unwrap().remove(0);
+                withdrawal.map_or(format!("{step:?}"), |it| format!("{:?}: {}", it.reason, it.message))
+            }
+            other => format!("{other:?}"),
+        };
+        assert!(found.starts_with(expected), "{found} instead of {expected} at {second} s");
+    }
 }

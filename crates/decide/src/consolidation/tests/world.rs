@@ -23,6 +23,8 @@ pub(super) enum Fault {
     PodLandsOnSource,
     BudgetCloses,
     PodLandsOnReplacementAndBudgetCloses,
+    DriftUsesBudget,
+    ReplacementPodIsLate,
     PlanDeleted,
     ModeChanged,
     TaintRemoved,
@@ -52,6 +54,7 @@ pub(super) fn pod(name: &str, node: &str, created: Timestamp) -> PodView {
         object: ObjectRef { namespace: "shop".into(), ..object(name) },
         workload: "Deployment/web".into(),
         node: node.into(),
+        is_steerable: true,
         nominated_node: String::new(),
         created,
         is_terminating: false,
@@ -198,7 +201,8 @@ impl World {
         let now = self.now();
         if let Some(execution) = self.api.execution.as_ref().filter(|execution| execution.is_steering(now)) {
             let drain = self.drain.get_or_insert_with(|| Drain::new(execution, &self.api.pods, now));
-            let actions = drain.next(execution, &self.api.pods, now);
+            let mut actions = drain.nominations(execution, &self.api.pods, now);
+            actions.extend(drain.evictions(execution, &self.api.pods, &self.api.clearance, now));
             if !actions.is_empty() {
                 self.perform(actions);
             }
@@ -212,7 +216,8 @@ impl World {
         for pod in self.api.pods.iter_mut().filter(|pod| pod.node.is_empty()) {
             let node = if pod.nominated_node.is_empty() { "elsewhere".to_owned() } else { pod.nominated_node.clone() };
             pod.is_unschedulable = is_full;
-            if !is_full && steered.denial(pod, &node, now).is_none() {
+            let is_late = self.fault == Fault::ReplacementPodIsLate && now.duration_since(pod.created).as_secs() < 30;
+            if !is_late && !is_full && steered.denial(pod, &node, now).is_none() {
                 self.api.nodes.iter_mut().filter(|it| it.name == node).for_each(|it| it.has_pods = true);
                 pod.node = node;
             }
@@ -225,6 +230,13 @@ impl World {
 
     fn perform(&mut self, actions: Vec<Action>) {
         self.refusal = None;
+        let is_evicting = self.api.execution.as_ref().is_some_and(|execution| execution.evicting_since.is_some());
+        let disrupts = actions.iter().any(|action| matches!(action, Action::Evict(_) | Action::DeleteSource { .. }));
+        assert!(
+            !(is_evicting && disrupts) || self.api.clearance == Clearance::Granted,
+            "{actions:?} despite {:?}",
+            self.fault
+        );
         for action in actions {
             if let Action::Event(event) = &action {
                 self.events.push(event.reason);
@@ -249,6 +261,10 @@ impl World {
         self.fault_injected = true;
         match self.fault {
             Fault::ApiServerUnavailable => self.unavailable_until = self.second + 400,
+            Fault::BudgetCloses => self.api.clearance = Clearance::Revoked(Reason::NoBudget.because("closed")),
+            Fault::DriftUsesBudget => {
+                (self.api.clearance, self.api.paused_since) = (Clearance::Paused("in use".into()), Some(self.now()));
+            }
             Fault::PlanDeleted => (self.api.plan, self.api.execution) = (None, None),
             Fault::TaintRemoved => self.update_node("n1", |node| node.is_tainted = false),
             Fault::AnnotatedAndNeverInitialized => self.update_node("n2", |node| node.do_not_disrupt = true),
@@ -277,7 +293,9 @@ impl World {
                 self.api.execution = execution;
             }
             Action::Taint { node, .. } => self.update_node(&node, |node| node.is_tainted = true),
-            Action::Untaint { node } => self.update_node(&node, |node| node.is_tainted = false),
+            Action::Untaint { node } => {
+                self.update_node(&node, |node| (node.is_tainted, node.is_excluded) = (false, false));
+            }
             Action::UnlabelNode(node) => self.update_node(&node, |node| node.is_replacement = false),
             Action::CreateNodeClaim(name) => {
                 self.created += 1;
@@ -291,6 +309,10 @@ impl World {
                 return false;
             }
             Action::DeleteSource { uid, .. } => {
+                assert!(
+                    self.api.pods.iter().all(|pod| !pod.node.is_empty()),
+                    "a node was deleted while an evicted pod had no place"
+                );
                 let has_started = self.api.claims.iter().any(|claim| claim.is_replacement && claim.is_initialized);
                 assert!(self.created == 0 || has_started, "a node was deleted before its replacement had started");
                 self.api
@@ -307,10 +329,14 @@ impl World {
             Action::Evict(_) if self.fault == Fault::EvictionsDenied => return false,
             Action::Evict(object) => {
                 self.api.pods.retain(|pod| pod.object != object);
+                self.api.moved_since = Some(self.now());
                 self.api.pods.push(pod(&format!("after-{}", object.name), "", self.now()));
             }
             Action::Nominate { pod, node } => self.nominate(&pod, node),
             Action::ClearNomination(pod) => self.nominate(&pod, String::new()),
+            Action::ExcludeFromLoadBalancers { node } => {
+                self.update_node(&node, |node| node.is_excluded = node.is_tainted);
+            }
             Action::Event(_) => {}
         }
         true

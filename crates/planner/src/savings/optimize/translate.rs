@@ -83,7 +83,7 @@ impl Translation {
         }
         let mut translation = Self { problem, pods, offers: Vec::new(), limits: Vec::new() };
         translator.finish(&mut translation);
-        translation.add_pool_limits(cluster);
+        translation.add_pool_limits(cluster, options);
         translation
     }
 
@@ -130,14 +130,19 @@ impl Translation {
         problem.groups.push(Group { topology: None, rule, counts: counts.into_iter().collect() });
     }
 
-    fn add_pool_limits(&mut self, cluster: &Cluster) {
+    fn add_pool_limits(&mut self, cluster: &Cluster, options: &PlanOptions) {
         for (index, template) in cluster.offers.templates.iter().enumerate() {
             let limits = template.limits.iter().map(|(resource, left)| (Some(*resource), *left));
             for (resource, left) in limits.chain(template.nodes_left.map(|left| (None, left))) {
                 let quota = self.problem.quotas.len();
                 let amount = |capacity: &[i64]| resource.map_or(1, |resource| capacity[usize::from(resource.0)]);
-                self.problem.quotas.push(left);
-                for node in cluster.nodes.ids().filter(|node| cluster.nodes[*node].pool == Some(template.pool)) {
+                // A pool above its limits can still lose nodes.
+                self.problem.quotas.push(if options.is_executed { left.max(0) } else { left });
+                for node in cluster
+                    .nodes
+                    .ids()
+                    .filter(|node| !options.is_executed && cluster.nodes[*node].pool == Some(template.pool))
+                {
                     self.problem.nodes[node.index()].quota_changes.push((quota, amount(cluster.capacity_of(node))));
                 }
                 let offers = self.problem.families.iter_mut().flat_map(|family| &mut family.offers);

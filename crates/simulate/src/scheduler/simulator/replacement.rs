@@ -49,14 +49,13 @@ impl Simulator<'_> {
     /// Returns a pool's next node with the pod on it.
     fn try_template(&self, template: u32, pod: PodId, level: &Level) -> Result<NewNode, NewNodeError> {
         let name = host_name(self.launched + u32::from(self.state.new_node().is_some()));
-        let mut node = NewNode::within_limits(
-            self.cluster,
-            template,
-            &[&*self.committed_removals, self.state.removed()].concat(),
-            &LimitUsage::default(),
-            name,
-        )
-        .ok_or(NewNodeError::PoolLimits)?;
+        let freed = if self.bounds.counts_removed_nodes {
+            Vec::new()
+        } else {
+            [&*self.committed_removals, self.state.removed()].concat()
+        };
+        let mut node = NewNode::within_limits(self.cluster, template, &freed, &LimitUsage::default(), name)
+            .ok_or(NewNodeError::PoolLimits)?;
         if self.bounds.isolation != Isolation::None && !self.state.removed().is_empty() {
             let pool = self.cluster.offers.templates[template as usize].pool;
             let removed = self.state.removed().iter().map(|node| &self.cluster.nodes[*node]);

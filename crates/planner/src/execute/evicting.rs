@@ -1,0 +1,49 @@
+//! Checks whether a step may continue after its evictions have started.
+
+use belay_plan_types::PlanOptions;
+use belay_simulate::ids::{NodeId, PoolId};
+use belay_simulate::model::Cluster;
+
+use super::{InvalidCommand, ValidationFailure, check_handed_over};
+use crate::blockers::limits::explain_by_pool;
+use crate::budget::{Budgets, UNDERUTILIZED};
+
+/// Returns why the evictions must pause, or an error if the step must be withdrawn.
+///
+/// Karpenter does not count these nodes as disrupted (`disruption/helpers.go`), so it can use the same budget for other
+/// nodes. The cluster needs only NodePools, NodeClaims and nodes, passed through [`super::disregard_taint`].
+pub fn eviction_pause(
+    cluster: &Cluster,
+    options: &PlanOptions,
+    nodes: &[String],
+) -> Result<Option<String>, InvalidCommand> {
+    let leaving = cluster
+        .nodes
+        .iter_enumerated()
+        .filter(|(_, node)| !node.is_deleting && nodes.iter().any(|name| name == cluster.text(node.name)));
+    let leaving: Vec<(NodeId, PoolId)> = leaving.filter_map(|(id, node)| Some((id, node.pool?))).collect();
+    leaving.iter().try_for_each(|(_, pool)| check_handed_over(cluster, options, *pool))?;
+    let mut pause = None;
+    for limit in Budgets::new(cluster, UNDERUTILIZED, options).limits() {
+        let counted = || leaving.iter().filter(|(node, pool)| limit.applies_to(cluster, *pool, *node));
+        let message = || {
+            format!(
+                "the disruption budgets no longer allow removing these nodes ({})",
+                explain_by_pool(cluster, &[limit])
+            )
+        };
+        let count = counted().count() as u32;
+        // A percentage can be rounded to fewer nodes because Karpenter has removed a few empty ones in the meantime.
+        if limit.left == limit.allowed() && count <= limit.after_growth(count as i32) {
+            continue;
+        }
+        if count > limit.allowed() {
+            return Err(ValidationFailure::NoBudget.because(message()));
+        }
+        // A node that is not ready already uses the budget.
+        if counted().filter(|(node, _)| cluster.nodes[*node].is_ready).count() > limit.left as usize {
+            pause = Some(message());
+        }
+    }
+    Ok(pause)
+}
