@@ -98,6 +98,8 @@ pub struct Domains {
     pub values: Vec<Domain>,
     /// The nodes of each domain as a set. Empty if there are more than [`MAX_DOMAIN_SETS`] domains.
     sets: Vec<NodeSet>,
+    /// The index of each value in `values`.
+    positions: HashMap<Name, usize, foldhash::fast::FixedState>,
 }
 
 /// One value of a topology key.
@@ -116,7 +118,7 @@ const MAX_DOMAIN_SETS: usize = 32;
 impl Domains {
     /// Removes the nodes that have this value from a set.
     pub(crate) fn subtract(&self, set: &mut NodeSet, value: Name) {
-        let Ok(index) = self.values.binary_search_by_key(&value, |domain| domain.value) else { return };
+        let Some(&index) = self.positions.get(&value) else { return };
         match self.sets.get(index) {
             Some(nodes) => set.subtract(nodes),
             None => self.values[index].nodes.iter().for_each(|node| set.remove(*node)),
@@ -125,7 +127,7 @@ impl Domains {
 
     /// Adds the nodes that have this value to a set.
     pub(crate) fn add(&self, set: &mut NodeSet, value: Name) {
-        let Ok(index) = self.values.binary_search_by_key(&value, |domain| domain.value) else { return };
+        let Some(&index) = self.positions.get(&value) else { return };
         self.values[index].nodes.iter().for_each(|node| set.insert(*node));
     }
 }
@@ -368,6 +370,7 @@ impl TopologyBuilder<'_> {
             node_values: value_by_node,
             counted: counted.clone(),
             labeled: labeled_nodes,
+            positions: values.iter().map(|domain| domain.value).zip(0..).collect(),
             values,
             sets,
         }

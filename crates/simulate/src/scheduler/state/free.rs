@@ -8,14 +8,17 @@ use crate::model::Resource;
 /// The number of nodes in a block, which equals the bits in a word of a [`NodeSet`](crate::node_set::NodeSet).
 const BLOCK: usize = 64;
 
-/// Up to this many nodes of a block are checked one by one.
-const FEW_NODES: u32 = 16;
+/// The highest bit of each byte, and the highest value of the other bits.
+const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
+const MAX_GRADE: u32 = 0x7f;
 
 /// The free resources of each node.
 #[derive(Debug)]
 pub(in crate::scheduler) struct FreeResources {
     width: usize,
     amounts: Vec<i64>,
+    /// Indexed by resource.
+    grades: Vec<Grades>,
     /// A cache, which a search tightens.
     peaks: RefCell<Peaks>,
 }
@@ -28,12 +31,57 @@ struct Peaks {
     is_exact: Vec<bool>,
 }
 
+/// The free amounts of one resource on a logarithmic scale, so that one subtraction compares eight nodes. Nearly full
+/// nodes would make a branch for each node unpredictable.
+#[derive(Debug)]
+struct Grades {
+    /// The logarithm that has grade 0.
+    base: u32,
+    blocks: Vec<[u8; BLOCK]>,
+}
+
+impl Grades {
+    fn new(amounts: impl Iterator<Item = i64> + Clone, blocks: usize) -> Self {
+        let base = logarithm(amounts.clone().max().unwrap_or_default()).saturating_sub(MAX_GRADE);
+        let mut grades = Self { base, blocks: vec![[0; BLOCK]; blocks] };
+        amounts.enumerate().for_each(|(node, amount)| grades.set(node, amount));
+        grades
+    }
+
+    /// A larger amount never has a lower grade.
+    fn grade(&self, amount: i64) -> u8 {
+        logarithm(amount).saturating_sub(self.base).min(MAX_GRADE) as u8
+    }
+
+    fn set(&mut self, node: usize, amount: i64) {
+        self.blocks[node / BLOCK][node % BLOCK] = self.grade(amount);
+    }
+
+    /// Returns the nodes of a block that may have this amount.
+    fn at_least(&self, block: usize, amount: i64) -> u64 {
+        // The multiplication collects the high bits in the last byte.
+        const GATHER: u64 = 0x0002_0408_1020_4081;
+        let wanted = u64::from_le_bytes([self.grade(amount); 8]);
+        self.blocks[block].as_chunks::<8>().0.iter().rev().fold(0, |nodes, grades| {
+            let enough = ((u64::from_le_bytes(*grades) | HIGH_BITS) - wanted) & HIGH_BITS;
+            (nodes << 8) | (enough.wrapping_mul(GATHER) >> 56)
+        })
+    }
+}
+
+/// Returns the exponent and three bits of the mantissa, which is eight steps for each doubling.
+fn logarithm(amount: i64) -> u32 {
+    (amount.max(0) as f32).to_bits() >> 20
+}
+
 impl FreeResources {
     pub(super) fn new(free_by_node: Vec<i64>, width: usize) -> Self {
         let blocks = free_by_node.len().div_ceil((BLOCK * width).max(1));
         let mut peaks = Peaks { amounts: vec![0; blocks * width], is_exact: vec![false; blocks] };
         (0..blocks).for_each(|block| peaks.refresh(block, &free_by_node, width));
-        Self { width, amounts: free_by_node, peaks: RefCell::new(peaks) }
+        let column = |resource| free_by_node.iter().copied().skip(resource).step_by(width);
+        let grades = (0..width).map(|resource| Grades::new(column(resource), blocks)).collect();
+        Self { width, amounts: free_by_node, grades, peaks: RefCell::new(peaks) }
     }
 
     /// Returns the free amount of a resource on a node.
@@ -57,21 +105,17 @@ impl FreeResources {
             let free = &mut free[resource.0 as usize];
             let peak = &mut peaks[resource.0 as usize];
             *free -= amount * times;
+            self.grades[resource.0 as usize].set(node.index(), *free);
             *peak = (*peak).max(*free);
         }
         cache.is_exact[block] = false;
     }
 
-    /// Removes the nodes of a block that lack one of the first two resources, which usually decide. It has no branch
-    /// for each node, because nearly full nodes make such branches unpredictable.
+    /// Removes most nodes of a block that lack one of the first two resources, which usually decide.
     fn narrow(&self, block: usize, nodes: u64, requests: &[(Resource, i64)]) -> u64 {
-        let [(first, first_amount), (second, second_amount), ..] = *requests else { return nodes };
-        let rows = self.amounts[block * BLOCK * self.width..].chunks_exact(self.width).take(BLOCK);
-        let fits = |free: &[i64]| {
-            u64::from(first_amount <= free[usize::from(first.0)])
-                & u64::from(second_amount <= free[usize::from(second.0)])
-        };
-        nodes & rows.rev().fold(0, |mask, free| mask << 1 | fits(free))
+        requests.iter().take(2).fold(nodes, |nodes, (resource, amount)| {
+            nodes & self.grades[usize::from(resource.0)].at_least(block, *amount)
+        })
     }
 
     /// Returns the first node in the bit set `open` that fits the requests and for which `accepts` returns true.
@@ -88,7 +132,7 @@ impl FreeResources {
             if requests.iter().any(|(resource, amount)| *amount > peaks[resource.0 as usize]) {
                 continue;
             }
-            let mut rest = if word.count_ones() > FEW_NODES { self.narrow(block, *word, requests) } else { *word };
+            let mut rest = self.narrow(block, *word, requests);
             while rest != 0 {
                 let node = NodeId::from_index(block * BLOCK + rest.trailing_zeros() as usize);
                 if self.fits(node, requests) && accepts(node) {
