@@ -17,10 +17,16 @@ use crate::referee::Referee;
 const SNAPSHOTS: &str = "BELAY_ORACLE_SNAPSHOTS";
 
 /// Reasons that never appear in a plan, because they apply only to pods that are not on a removable node.
-const PENDING_POD_REASONS: [Reason; 2] = [Reason::SchedulingGates, Reason::ClaimNotFound];
+const PENDING_POD_REASONS: [Reason; 5] = [
+    Reason::SchedulingGates,
+    Reason::ClaimNotFound,
+    Reason::ScaleUpFailed,
+    Reason::AutoscalerNotReady,
+    Reason::VolumeNotProvisioned,
+];
 
-/// Reasons that only the target's node verdicts use. Karpenter's code has no counterpart to compare them with.
-const TARGET_REASONS: [Reason; 3] = [Reason::DisruptionBudget, Reason::MinSize, Reason::NotSearched];
+/// Reasons of the target's node verdicts and of Belay's own rules. Karpenter's code has no counterpart for them.
+const TARGET_REASONS: [Reason; 4] = [Reason::Dedicated, Reason::DisruptionBudget, Reason::MinSize, Reason::NotSearched];
 
 /// A run continues after a disagreement, up to this many.
 const MAX_DISAGREEMENTS: usize = 20;
