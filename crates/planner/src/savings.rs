@@ -62,7 +62,7 @@ pub fn savings(
         None => {
             let start = Start { projection, current: &current, replicas: redundancy::Replicas::of(&current) };
             let (Outcome { steps, cluster, .. }, bound) = start.search(plan_options, &mut has_time);
-            losses = redundancy::warnings(&current, &cluster);
+            losses = redundancy::warnings(&current, &start.replicas, &cluster);
             let kept = remaining::explain(&cluster, plan_options, !steps.is_empty(), &mut has_time);
             is_complete = has_time();
             blockers = fixes::blocker_reports(&cluster, plan_options, &kept, &mut has_time);

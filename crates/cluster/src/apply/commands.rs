@@ -20,6 +20,9 @@ use crate::client::{node_claims, nodes};
 use belay_api::ConsolidationPlan;
 use belay_api::execution::status_patch;
 
+/// The HTTP status codes with which admission denies a change of labels.
+const DENIAL_CODES: [u16; 3] = [400, 403, 422];
+
 /// Returns the kind and name of the object that an action writes.
 pub fn target(action: &Action) -> (&'static str, &str) {
     match action {
@@ -93,7 +96,7 @@ pub async fn perform(client: &Client, action: &Action) -> kube::Result<bool> {
         }
         Action::ExcludeFromLoadBalancers { node } => match read_and_patch(&nodes(client), node, exclude_patch).await {
             // An admission policy can allow the taint but no label. Such a cluster must still be consolidated.
-            Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422) => {
+            Err(kube::Error::Api(status)) if DENIAL_CODES.contains(&status.code) => {
                 tracing::warn!(
                     node,
                     error = status.message,
@@ -106,7 +109,7 @@ pub async fn perform(client: &Client, action: &Action) -> kube::Result<bool> {
         Action::Untaint { node } => read_and_patch(&nodes(client), node, restore_patch).await,
         Action::UnlabelNode(node) => match read_and_patch(&nodes(client), node, unlabel_patch).await {
             // AKS's node webhook may deny changes to the labels that a node was created with.
-            Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422) => {
+            Err(kube::Error::Api(status)) if DENIAL_CODES.contains(&status.code) => {
                 read_and_patch(&nodes(client), node, finished_patch).await
             }
             result => result,

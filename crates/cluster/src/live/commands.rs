@@ -132,15 +132,17 @@ pub async fn live_pod(client: &Client, namespace: &str, name: &str) -> Result<Op
 
 /// Lists the pods that have a nominated node.
 pub async fn nominated_pods(client: &Client) -> Result<Vec<PodView>, ApplyError> {
-    let (pods, params) = (all_pods(client), ListParams::default().fields("status.nominatedNodeName!="));
-    let pods = with_timeout("the pods with a nominated node".to_owned(), pods.list(&params)).await?;
-    Ok(pods.iter().filter_map(read_pod).collect())
+    list_pods(client, "status.nominatedNodeName!=", "the pods with a nominated node").await
 }
 
 /// Lists the pods that have no node.
 pub async fn unscheduled_pods(client: &Client) -> Result<Vec<PodView>, ApplyError> {
-    let (pods, params) = (all_pods(client), ListParams::default().fields(UNSCHEDULED));
-    let pods = with_timeout("the pods without a node".to_owned(), pods.list(&params)).await?;
+    list_pods(client, UNSCHEDULED, "the pods without a node").await
+}
+
+async fn list_pods(client: &Client, fields: &str, description: &str) -> Result<Vec<PodView>, ApplyError> {
+    let (pods, params) = (all_pods(client), ListParams::default().fields(fields));
+    let pods = with_timeout(description.to_owned(), pods.list(&params)).await?;
     Ok(pods.iter().filter_map(read_pod).collect())
 }
 

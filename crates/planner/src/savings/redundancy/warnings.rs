@@ -11,8 +11,8 @@ use belay_simulate::model::{Cluster, Node, PoolKind};
 use super::{Replicas, Workload, spans};
 use crate::candidate::is_worker;
 
-/// Compares the cluster `now` with the cluster `after` the last step.
-pub(in crate::savings) fn warnings(now: &Cluster, after: &Cluster) -> Vec<Warning> {
+/// Compares the cluster `now` with the cluster `after` the last step. `before` has the replicas of `now`.
+pub(in crate::savings) fn warnings(now: &Cluster, before: &Replicas, after: &Cluster) -> Vec<Warning> {
     let is_single = usable_nodes(after) == 1 && usable_nodes(now) > 1;
     let message = "The plan leaves a single worker node, so one node failure would stop every workload.";
     let single = is_single.then(|| Warning::new(WarningReason::LostRedundancy, message));
@@ -22,7 +22,8 @@ pub(in crate::savings) fn warnings(now: &Cluster, after: &Cluster) -> Vec<Warnin
             format!("The plan removes all nodes {} {}.", plural(names.len(), one, several), abbreviated_list(&names));
         (!names.is_empty()).then(|| Warning::new(WarningReason::LostRedundancy, message).with_objects(names))
     };
-    let [nodes, zones] = workloads(now, after, is_single);
+    let later = Replicas::of(after);
+    let [nodes, zones] = workloads(now, before, after, &later, is_single);
     let all = [
         single,
         lost(node_groups, ["of node group", "of node groups"]),
@@ -30,16 +31,21 @@ pub(in crate::savings) fn warnings(now: &Cluster, after: &Cluster) -> Vec<Warnin
         lost(|cluster| daemon_sets(cluster).into_keys().collect(), ["of DaemonSet", "of DaemonSets"]),
         nodes,
         zones,
-        majorities(now, after),
+        majorities(before, after, &later),
     ];
     all.into_iter().flatten().collect()
 }
 
 /// Warns about the workloads that end on one node, and about the others that end in one zone.
-fn workloads(now: &Cluster, after: &Cluster, is_single: bool) -> [Option<Warning>; 2] {
-    let (before, later) = (Replicas::of(now), Replicas::of(after));
+fn workloads(
+    now: &Cluster,
+    before: &Replicas,
+    after: &Cluster,
+    later: &Replicas,
+    is_single: bool,
+) -> [Option<Warning>; 2] {
     let name = |workload: &Workload| name(now, workload);
-    let mut on_one_node: BTreeSet<String> = before.collapsed(&later).iter().map(name).collect();
+    let mut on_one_node: BTreeSet<String> = before.collapsed(later).iter().map(name).collect();
     // With a single node, this would list every agent.
     if !is_single {
         let remaining = daemon_sets(after);
@@ -68,20 +74,19 @@ fn workloads(now: &Cluster, after: &Cluster, is_single: bool) -> [Option<Warning
 }
 
 /// Warns about StatefulSets that remain on several nodes, but would no longer keep a quorum if one of them fails.
-fn majorities(now: &Cluster, after: &Cluster) -> Option<Warning> {
+fn majorities(before: &Replicas, after: &Cluster, later: &Replicas) -> Option<Warning> {
     let keeps_quorum = |pods: &[(PodId, NodeId)]| {
         let mut nodes: Vec<NodeId> = pods.iter().map(|(_, node)| *node).collect();
         nodes.sort_unstable();
         nodes.chunk_by(PartialEq::eq).all(|together| 2 * together.len() < pods.len())
     };
-    let before = Replicas::of(now);
-    let exposed = Replicas::of(after).0.into_iter().filter(|(workload, pods)| {
+    let exposed = later.0.iter().filter(|(workload, pods)| {
         after.pods[pods[0].0].eviction.controller == Controller::StatefulSet
             && spans(pods, Some)
             && !keeps_quorum(pods)
             && before.0.get(workload).is_some_and(|pods| keeps_quorum(pods))
     });
-    let mut objects: Vec<String> = exposed.map(|(workload, _)| name(now, &workload)).collect();
+    let mut objects: Vec<String> = exposed.map(|(workload, _)| name(after, workload)).collect();
     objects.sort_unstable();
     objects.first()?;
     let message = format!(
