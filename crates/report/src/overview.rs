@@ -22,9 +22,12 @@ pub(crate) fn presentable(savings: &Savings) -> Cow<'_, Savings> {
         return Cow::Borrowed(savings);
     }
     let mut shown = Savings { blockers: Vec::new(), nodes: Vec::new(), ..savings.clone() };
-    shown
-        .warnings
-        .retain(|warning| matches!(warning.reason, WarningReason::UnreadableObject | WarningReason::NodeNotReady));
+    shown.warnings.retain(|warning| match warning.reason {
+        WarningReason::UnreadableObject | WarningReason::NodeNotReady => true,
+        // A skipped or truncated file can be the reason why the pods are missing.
+        WarningReason::PartialInput => !warning.objects.is_empty(),
+        _ => false,
+    });
     (shown.target.steps, shown.target.lower_bound_per_hour) = (Vec::new(), None);
     Cow::Owned(shown)
 }

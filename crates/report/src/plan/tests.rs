@@ -134,7 +134,12 @@ fn all_formats(savings: &Savings) -> [String; 3] {
 
 #[test]
 fn savings_are_omitted_without_application_pods() {
-    for text in all_formats(&Savings { lacks_applications: true, ..Sample("").savings() }) {
+    let warnings = vec![
+        Warning::new(WarningReason::PartialInput, "Skipped pods.yaml.txt.").with_objects(["pods.yaml.txt"]),
+        Warning::new(WarningReason::PartialInput, "Budgets may block these removals."),
+    ];
+    for text in all_formats(&Savings { lacks_applications: true, warnings, ..Sample("").savings() }) {
+        assert!(text.contains("Skipped pods.yaml.txt") && !text.contains("these removals"), "{text}");
         assert!(text.contains("no application pods") && !text.contains('$') && !text.contains("Step"), "{text}");
     }
 }
