@@ -10,7 +10,7 @@ mod placement;
 pub use evicting::eviction_pause;
 pub use next::{NextStep, PlannedNode, StepQuery, next_step};
 pub use other_steps::OtherSteps;
-pub use pacing::settling_pools;
+pub use pacing::{pool_load, settling_pools};
 pub use placement::{Placement, StartedStep, place};
 
 use belay_objects::Object;

@@ -7,7 +7,9 @@ use belay_cluster::clock::Clock;
 use belay_decide::consolidation::{Execution, NewCommand, PoolRotation, Replacement};
 use belay_objects::Object;
 use belay_plan_types::PlanOptions;
-use belay_planner::{NextStep, RefusedPool, StepQuery, next_step, refused_pools, settling_pools, unread_for_commands};
+use belay_planner::{
+    NextStep, RefusedPool, StepQuery, next_step, pool_load, refused_pools, settling_pools, unread_for_commands,
+};
 use belay_simulate::Cluster;
 
 use super::Controller;
@@ -22,8 +24,6 @@ pub(super) struct Choice {
     pub(super) step: Option<NextStep>,
     /// If the search timed out, the pools that it reached.
     timed_out_after: Vec<String>,
-    /// The pools in which many nodes are about to become candidates.
-    settling: Vec<String>,
 }
 
 impl Controller {
@@ -31,7 +31,7 @@ impl Controller {
     pub(super) async fn choose(&mut self, running: &[Execution]) -> Option<Choice> {
         let (options, rotation, deadline, can_steer) =
             (self.options()?, self.pool_rotation.clone(), self.deadline, self.steers);
-        let pacing = self.pacing.clone();
+        let mut pacing = self.pacing.clone();
         let claims_in_backoff = rotation.claims_in_backoff(Clock::wall());
         let except_nodes = claims_in_backoff.iter().filter_map(|claim| node_of(&self.planner, claim)).collect();
         let busy_pools: Vec<String> = running.iter().flat_map(|one| one.node_pools.iter().cloned()).collect();
@@ -48,7 +48,12 @@ impl Controller {
             pools.retain(|pool| refused.iter().all(|refused| refused.node_pool != *pool));
             refused.extend(belay_planner::pools_without_replacements(&cluster, &pools).into_iter().map(refused_pool));
             pools.retain(|pool| !busy_pools.contains(pool));
-            let settling = if can_steer { settling_pools(&cluster, &pools) } else { Vec::new() };
+            for pool in &pools {
+                let (pods, cost_per_hour) = pool_load(&cluster, pool);
+                pacing.record_load(pool, pods, cost_per_hour, now);
+            }
+            let settling = if can_steer { settling_pools(&cluster, &plan_options, &pools) } else { Vec::new() };
+            pacing.record_settling(&settling, now);
             pools.retain(|pool| !settling.contains(pool) || pacing.has_waited_enough(pool, now));
             let query = StepQuery {
                 builder: &builder,
@@ -61,15 +66,18 @@ impl Controller {
                 recent_evictions: &pacing.recent_evictions(now),
                 can_steer,
             };
-            Choice { refused, settling, ..search(&query, &rotation, deadline, has_time) }
+            (Choice { refused, ..search(&query, &rotation, deadline, has_time) }, pacing)
         };
-        let choice = self.planner.on_model(edit, job).await?.unwrap_or_else(|message| Choice {
-            refused: refuse_all(&self.options.execute_node_pools, &message),
-            ..Choice::default()
-        });
-        self.pool_rotation.record_turn(&choice.timed_out_after);
-        self.pacing.record_settling(&choice.settling, Clock::wall());
-        Some(choice)
+        Some(match self.planner.on_model(edit, job).await? {
+            Ok((choice, pacing)) => {
+                self.pool_rotation.record_turn(&choice.timed_out_after);
+                self.pacing = pacing;
+                choice
+            }
+            Err(message) => {
+                Choice { refused: refuse_all(&self.options.execute_node_pools, &message), ..Choice::default() }
+            }
+        })
     }
 
     /// Converts a step to a command. Returns `None` if one of its nodes no longer has a NodeClaim.

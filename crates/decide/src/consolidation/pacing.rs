@@ -1,5 +1,5 @@
-//! Remembers how long each pool has waited for its nodes, and how many of its pods were evicted recently. A new leader
-//! starts with empty state.
+//! Remembers how long each pool has waited for its nodes, and how many of its pods were evicted for savings that did
+//! not last. A new leader starts with empty state.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,25 @@ const MAX_WAIT: SignedDuration = SignedDuration::from_secs(90);
 /// How long an eviction counts as recent.
 const RECENT: SignedDuration = SignedDuration::from_mins(30);
 
+/// The load has changed if the number of pods differs by more than one in this many.
+const ONE_IN: usize = 10;
+
+/// What a pool's next load is compared with.
+#[derive(Clone, Copy, Debug)]
+struct Load {
+    /// The number of pods at the last change, so that a slow drift is also noticed.
+    pods: usize,
+    cost_per_hour: f64,
+    changed_at: Timestamp,
+}
+
 /// The waits and recent evictions of all pools.
 #[derive(Clone, Debug, Default)]
 pub struct Pacing {
     settling_since: BTreeMap<String, Timestamp>,
     /// The pool, its number of moved pods, and the end of each recent command.
     evictions: Vec<(String, usize, Timestamp)>,
+    loads: BTreeMap<String, Load>,
 }
 
 impl Pacing {
@@ -28,6 +41,15 @@ impl Pacing {
         for pool in pools {
             self.settling_since.entry(pool.clone()).or_insert(now);
         }
+    }
+
+    /// Records the size of a pool in which no command is running. Commands only lower the cost, so a higher cost is a
+    /// change of the load too.
+    pub fn record_load(&mut self, pool: &str, pods: usize, cost_per_hour: f64, now: Timestamp) {
+        let current = Load { pods, cost_per_hour, changed_at: now };
+        let load = self.loads.entry(pool.to_owned()).or_insert(current);
+        let has_changed = pods.abs_diff(load.pods) * ONE_IN > load.pods || cost_per_hour > load.cost_per_hour + 1e-6;
+        *load = if has_changed { current } else { Load { cost_per_hour, ..*load } };
     }
 
     /// Returns whether a settling pool must be searched without waiting any longer.
@@ -50,11 +72,14 @@ impl Pacing {
         }
     }
 
-    /// Returns the number of recently evicted pods, by pool.
+    /// Returns the number of pods that were evicted recently and before the last change of the load, by pool. Under a
+    /// steady load, a pool can therefore take all the steps that a small budget requires.
     pub fn recent_evictions(&self, now: Timestamp) -> BTreeMap<String, usize> {
         let mut totals = BTreeMap::new();
-        for (pool, count, _) in self.evictions.iter().filter(|(_, _, at)| now.duration_since(*at) < RECENT) {
-            *totals.entry(pool.clone()).or_default() += count;
+        for (pool, count, at) in &self.evictions {
+            if now.duration_since(*at) < RECENT && self.loads.get(pool).is_none_or(|load| *at <= load.changed_at) {
+                *totals.entry(pool.clone()).or_default() += count;
+            }
         }
         totals
     }

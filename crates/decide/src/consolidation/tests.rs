@@ -254,6 +254,30 @@ fn pool_waits_for_a_limited_time_and_remembers_recent_evictions() {
 }
 
 #[test]
+fn evictions_count_only_after_the_load_has_changed() {
+    let at = |seconds| Timestamp::UNIX_EPOCH + SignedDuration::from_secs(seconds);
+    let completed = Execution { moves: vec![world::pod_move("p", "n"); 3], ..finished_execution("a", None) };
+    // The pods and costs after the first command. Before it, 100 pods cost 10.
+    let table = [
+        ("steady", [(100, 9.0), (110, 9.0)], None),
+        ("an empty node is removed", [(100, 9.0), (100, 8.0)], None),
+        ("slow scale-down", [(94, 9.0), (88, 9.0)], Some(3)),
+        ("brief scale-up", [(111, 9.0), (100, 9.0)], Some(3)),
+        ("Karpenter launches a node", [(100, 9.0), (100, 9.5)], Some(3)),
+    ];
+    for (name, loads, expected) in table {
+        let mut pacing = Pacing::default();
+        pacing.record_load("a", 100, 10.0, at(0));
+        pacing.record_finished(&completed, at(10));
+        for (pods, cost) in loads {
+            pacing.record_load("a", pods, cost, at(20));
+        }
+        pacing.record_finished(&completed, at(30));
+        assert_eq!(pacing.recent_evictions(at(30)).remove("a"), expected, "{name}");
+    }
+}
+
+#[test]
 fn withdrawn_command_backs_off_exponentially() {
     let (mut rotation, at_minute) =
         (PoolRotation::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));

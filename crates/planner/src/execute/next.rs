@@ -10,7 +10,7 @@ use belay_simulate::model::Cluster;
 use jiff::Timestamp;
 
 use super::pacing::move_cost;
-use super::{ExpectedReplacement, choose_command, exceeds_limits, validate};
+use super::{ExpectedReplacement, StartedStep, choose_command, exceeds_limits, place, validate};
 use crate::NodeClaimNeeds;
 use crate::removal::{NewNode, Removal, named_moves};
 use crate::savings::first_step;
@@ -28,7 +28,7 @@ pub struct StepQuery<'a> {
     pub pools: &'a [String],
     /// The pools in which no node can be launched.
     pub paused_pools: &'a [String],
-    /// The number of pods that Belay evicted recently, by pool.
+    /// The number of pods that Belay evicted recently and before the last change of the load, by pool.
     pub recent_evictions: &'a BTreeMap<String, usize>,
     /// Whether pods can be steered to their planned nodes. The optimizer's steps are packed too tightly to work otherwise.
     pub can_steer: bool,
@@ -76,7 +76,7 @@ pub struct PlannedNode {
     pub needs: Option<NodeClaimNeeds>,
 }
 
-/// Returns a step that can start now and that passes [`validate`].
+/// Returns a step that can start now and that passes [`validate`] or [`place`].
 ///
 /// `has_time` receives `true` during the last search, so that the caller can reserve time for it.
 pub fn next_step(query: &StepQuery<'_>, has_time: &mut dyn FnMut(bool) -> bool) -> Option<NextStep> {
@@ -106,12 +106,15 @@ fn optimized_step(query: &StepQuery<'_>, move_cost: f64, has_time: &mut dyn FnMu
     let project = || Projection::new(query.builder.clone(), query.now, query.options.clone()).0;
     let (removal, needs) = first_step(cluster, &options, &closed_pools, move_cost, &project, has_time)?;
     let step = NextStep::new(cluster, &removal, needs);
-    let expected = if step.new_nodes.is_empty() {
-        ExpectedReplacement::ExistingNodes
+    let is_valid = if step.new_nodes.is_empty() {
+        // A tight packing is only found with the planned moves.
+        let moves: Vec<_> = step.moves.iter().map(|one| (one.pod.clone(), one.to.clone())).collect();
+        place(cluster, &options, &StartedStep { nodes: &step.nodes, node_claims: &[], moves: &moves }).is_ok()
     } else {
-        ExpectedReplacement::PlannedNodesIn(step.new_nodes.iter().map(|node| node.node_pool.clone()).collect())
+        let pools = step.new_nodes.iter().map(|node| node.node_pool.clone()).collect();
+        validate(cluster, &options, &step.nodes, &ExpectedReplacement::PlannedNodesIn(pools)).is_ok()
     };
-    validate(cluster, &options, &step.nodes, &expected).is_ok().then_some(step)
+    is_valid.then_some(step)
 }
 
 /// Returns whether a command saves enough and launches no node in a paused pool. A command without a replacement needs

@@ -2,17 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use belay_plan_types::PlanOptions;
 use belay_simulate::model::{Cluster, Node};
 use jiff::SignedDuration;
+
+use crate::budget::{Budgets, UNDERUTILIZED};
 
 /// Moving a pod must save this share of the average cost of a pod. It is higher than for the target, because the pod
 /// is really evicted.
 const MIN_MOVE_COST_SHARE: f64 = 0.03;
 
-/// The share grows with recent evictions, because they show that savings do not last in the pool. At this maximum,
-/// removing a node or halving its size is still worthwhile.
-const MAX_MOVE_COST_SHARE: f64 = 0.5;
-
+/// The share grows with the recent evictions after which the load changed, because savings do not last in such a pool.
+/// Check a change to these values with `cargo xtask bench execute`.
+const MAX_MOVE_COST_SHARE: f64 = 0.3;
 /// The maximum applies if the recent evictions amount to this share of the pods.
 const EVICTED_SHARE_FOR_MAX: f64 = 0.25;
 
@@ -28,6 +30,12 @@ fn nodes_of<'a>(cluster: &'a Cluster, pool: &'a str) -> impl Iterator<Item = (&'
     nodes.map(|node| (node, node.pods.iter().filter(|pod| cluster.pods[**pod].is_movable).count()))
 }
 
+/// Returns the number of movable pods and the known hourly cost of the nodes that remain in a pool.
+pub fn pool_load(cluster: &Cluster, pool: &str) -> (usize, f64) {
+    let nodes = nodes_of(cluster, pool).filter(|(node, _)| !node.is_deleting);
+    nodes.fold((0, 0.0), |(count, cost), (node, pods)| (count + pods, cost + node.price.unwrap_or_default()))
+}
+
 /// Returns the hourly savings that justify evicting one pod of these pools.
 pub(super) fn move_cost(cluster: &Cluster, pools: &[String], recent_evictions: &BTreeMap<String, usize>) -> f64 {
     let nodes = pools.iter().flat_map(|pool| nodes_of(cluster, pool));
@@ -41,12 +49,20 @@ pub(super) fn move_cost(cluster: &Cluster, pools: &[String], recent_evictions: &
 
 /// Returns the pools in which many nodes are about to become candidates, as happens after a scale-down. A step for the
 /// first few nodes would pack them separately, and a later step would move the same pods again.
-pub fn settling_pools(cluster: &Cluster, pools: &[String]) -> Vec<String> {
+///
+/// A pool does not wait if its other nodes use up its budget, because the step could not be larger.
+pub fn settling_pools(cluster: &Cluster, options: &PlanOptions, pools: &[String]) -> Vec<String> {
+    let budgets = Budgets::new(cluster, UNDERUTILIZED, options);
     let is_settling = |pool: &&String| {
         let in_use = || nodes_of(cluster, pool).filter(|(node, pods)| *pods > 0 && !node.is_deleting);
         let ends_soon = |node: &Node| node.settles_at.is_some_and(|end| end.duration_since(cluster.now) <= SOON);
         let settling = in_use().filter(|(node, _)| node.is_settling && ends_soon(node)).count();
-        settling > 0 && settling * ONE_IN >= in_use().count()
+        let settled: Vec<_> =
+            in_use().filter(|(node, _)| !node.is_settling).filter_map(|(node, _)| node.pool).collect();
+        let uses_up_budget = settled.first().is_some_and(|pool| {
+            budgets.limits().iter().any(|limit| limit.covers(*pool) && limit.left as usize <= settled.len())
+        });
+        settling > 0 && settling * ONE_IN >= in_use().count() && !uses_up_budget
     };
     pools.iter().filter(is_settling).cloned().collect()
 }

@@ -121,7 +121,7 @@ fn step_has_several_new_nodes_with_complete_needs() {
 fn recent_evictions_raise_the_savings_that_a_move_needs() {
     // The price of the smaller type, the recent evictions, and whether the nodes are replaced.
     for (price, evicted, expected) in
-        [(0.098, 0, false), (0.095, 0, true), (0.07, 0, true), (0.07, 3, false), (0.04, 3, true)]
+        [(0.098, 0, false), (0.095, 0, true), (0.075, 0, true), (0.075, 3, false), (0.065, 3, true)]
     {
         let scene = with_nodes(pool(Scene::default()).offer("m3", 3, price, &["a"]), &["2500m"; 3]);
         let request = Request { recent_evictions: [("a".to_owned(), evicted)].into(), ..Request::default() };
@@ -130,11 +130,41 @@ fn recent_evictions_raise_the_savings_that_a_move_needs() {
 }
 
 #[test]
-fn pool_is_settling_if_many_nodes_become_candidates_soon() {
-    for (consolidate_after, nodes, expected) in
-        [("30s", 5, true), ("30s", 6, false), ("10m", 5, false), ("0s", 5, false)]
+fn limited_budget_goes_to_the_highest_savings_per_pod() {
+    for dearest in ["n1", "n2", "n3", "n4", "n5"] {
+        let scene = pool(Scene::default()).offer("m3", 3, 0.05, &["a"]).offer("dear", 4, 0.3, &["a"]);
+        let scene = with_nodes(scene, &["2500m"; 5])
+            .change(dearest, &labelled(&json!({INSTANCE_TYPE: "dear"})))
+            .change("a", &budgets(&json!([execute_budget(), {"nodes": "1"}])));
+        assert_eq!(Request::default().next(&scene).unwrap().nodes, [dearest]);
+    }
+}
+
+#[test]
+fn node_within_consolidate_after_receives_pods_except_under_karpenters_rules() {
+    let scene = with_nodes(pool(Scene::default()), &["1"; 2])
+        .change("a", &json!({"spec": {"disruption": {"consolidateAfter": "1h"}}}))
+        .change("claim-n1", &json!({"status": {"lastPodEventTime": NOW}}));
+    for (search, can_steer, expected) in
+        [(Search::Full, true, Some("n1")), (Search::Full, false, Some("n1")), (Search::Prefixes, false, None)]
     {
+        let request = Request { options: PlanOptions { search, ..executing() }, can_steer, ..Request::default() };
+        assert_eq!(request.next(&scene).as_ref().map(|step| &*step.moves[0].to), expected, "{search:?}");
+    }
+}
+
+#[test]
+fn pool_is_settling_if_many_nodes_become_candidates_soon_and_the_budget_needs_them() {
+    let table = [
+        ("30s", 5, "100%", true),
+        ("30s", 5, "4", false),
+        ("30s", 6, "100%", false),
+        ("10m", 5, "100%", false),
+        ("0s", 5, "100%", false),
+    ];
+    for (consolidate_after, nodes, budget, expected) in table {
         let scene = with_nodes(pool(Scene::default()), &vec!["1"; nodes])
+            .change("a", &budgets(&json!([execute_budget(), {"nodes": budget}])))
             .change("a", &json!({"spec": {"disruption": {"consolidateAfter": consolidate_after}}}));
         let mut builder = scene.builder();
         for mut object in scene.objects.iter().map(object_of) {
@@ -144,8 +174,8 @@ fn pool_is_settling_if_many_nodes_become_candidates_soon() {
             }
             builder.add_object(object);
         }
-        let settling = settling_pools(&builder.finish(now(), scene.options.clone()), &["a".to_owned()]);
-        assert_eq!(settling == ["a"], expected, "{consolidate_after} with {nodes} nodes");
+        let settling = settling_pools(&builder.finish(now(), scene.options.clone()), &executing(), &["a".to_owned()]);
+        assert_eq!(settling == ["a"], expected, "{consolidate_after} with {nodes} nodes and a budget of {budget}");
     }
 }
 

@@ -17,6 +17,7 @@ impl<'a> Replay<'a> {
     /// Starts without the `absent` nodes, and reserves resources for the pods that already need a node.
     pub fn new(cluster: &'a Cluster, absent: &[NodeId]) -> Self {
         let mut replay = Self { simulator: Simulator::new(cluster), awaited: cluster.selection.none() };
+        cluster.nodes.ids().for_each(|node| replay.simulator.ignore_settling(node));
         replay.set_present(absent, false);
         replay.simulator.place_unplaced_pods();
         for (_, node) in replay.simulator.state.placed_on_nodes() {
@@ -77,7 +78,6 @@ impl<'a> Replay<'a> {
     fn set_present(&mut self, nodes: &[NodeId], is_present: bool) {
         for node in nodes {
             self.simulator.state.set_present(*node, is_present);
-            self.simulator.ignore_settling(*node);
         }
     }
 }

@@ -69,6 +69,8 @@ struct Bounds {
     only_deletes: bool,
     /// Whether removed nodes still count toward their pool's limits.
     counts_removed_nodes: bool,
+    /// Whether nodes within their `consolidateAfter` period receive moved pods.
+    fills_settling: bool,
 }
 
 /// Reusable state for running many simulations on one cluster.
@@ -80,7 +82,7 @@ pub struct Simulator<'a> {
     rules: Rules,
     /// Restrictions in addition to the scheduler's rules.
     bounds: Bounds,
-    /// The nodes within their `consolidateAfter` period. They only accept pods that need a node regardless of the plan.
+    /// The nodes within their `consolidateAfter` period. Karpenter moves no pods to them.
     settling: NodeSet,
     /// Pods that need a node regardless of which nodes are removed.
     unplaced_pods: Vec<PodId>,
@@ -131,7 +133,11 @@ impl<'a> Simulator<'a> {
         };
         let avoided = is_executed.then(|| NodeSet::from_fn(nodes.len(), |node| is_removable_as_empty(&nodes[node])));
         let pools = (destinations == Destinations::NodePool).then(|| cluster.pools.ids().map(nodes_in_pool).collect());
-        self.bounds = Bounds { pools, isolation, avoided, only_deletes, counts_removed_nodes: is_executed };
+        // Otherwise each command would hide the free capacity of its destinations from the next command
+        // (kubernetes-sigs/karpenter#3225).
+        let fills_settling = is_executed && search == belay_plan_types::Search::Full;
+        self.bounds =
+            Bounds { pools, isolation, avoided, only_deletes, counts_removed_nodes: is_executed, fills_settling };
         self.rules = Rules::for_search(search);
     }
 
@@ -352,7 +358,9 @@ impl<'a> Simulator<'a> {
 
     /// Removes the nodes to which the pods of a candidate must not move.
     fn retain_destinations(&self, nodes: &mut NodeSet) {
-        nodes.subtract(&self.settling);
+        if !self.bounds.fills_settling {
+            nodes.subtract(&self.settling);
+        }
         if let Some(avoided) = &self.bounds.avoided {
             nodes.subtract(avoided);
         }

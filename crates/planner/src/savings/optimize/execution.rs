@@ -7,7 +7,7 @@ use belay_simulate::model::Cluster;
 use belay_simulate::scheduler::{PlacementLimits, Simulator};
 
 use super::translate::Translation;
-use super::{is_optimizable, needs, validate};
+use super::{is_optimizable, needs, order, validate};
 use crate::NodeClaimNeeds;
 use crate::blockers::candidates;
 use crate::budget::{BudgetQuery, Horizon, UNDERUTILIZED};
@@ -25,7 +25,7 @@ const MAX_NODES: usize = 20;
 /// The share of its savings that a step can lose if its new nodes get alternative instance types.
 const ALTERNATIVES_SHARE: f64 = 0.5;
 
-/// Returns the optimizer's first valid step, and the needs of each of its new nodes.
+/// Returns the optimizer's best valid step, and the needs of each of its new nodes.
 ///
 /// No node is launched in `closed_pools`. Each moved pod must save `move_cost` per hour.
 /// `project` returns the projection of the objects that `cluster` was built from.
@@ -48,8 +48,16 @@ pub(crate) fn first_step(
     if solution.is_empty() {
         return None;
     }
-    let valid =
-        validate::validate(cluster, &project(), &Steps::default(), options.min_savings, &translation, &solution, &[]);
+    let orders = order::first_steps(cluster, &translation, &solution);
+    let valid = validate::validate(
+        cluster,
+        &project(),
+        &Steps::default(),
+        options.min_savings,
+        &translation,
+        &solution,
+        &orders,
+    );
     let removal = valid.steps.into_iter().flatten().next()?;
     let claims = node_claims(&PlanContext::new(cluster, options, &candidates), &removal)?;
     Some((removal, claims))

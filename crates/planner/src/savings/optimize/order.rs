@@ -13,6 +13,9 @@ use super::translate::Translation;
 /// The moves of each step. A new node is launched in the first step that moves a pod to it.
 pub(super) type Order = Vec<Vec<Move>>;
 
+/// The number of steps that [`first_steps`] offers in addition to those of [`best_first`].
+const MAX_ALTERNATIVES: usize = 5;
+
 /// Nodes that are removed in the same step.
 #[derive(Default)]
 struct Part {
@@ -37,17 +40,32 @@ pub(super) fn best_first(cluster: &Cluster, translation: &Translation, steps: &[
     if steps.len() < 2 {
         return Vec::new();
     }
-    let offers =
-        steps.iter().flat_map(|step| &step.launched).map(|(family, offer)| &translation.offers[*family][*offer]);
-    let unlaunched = offers.map(|offer| Some((offer.price, offer.template(cluster).pool))).collect();
-    let start = Progress { translation, unlaunched, growth: vec![0; translation.limits.len()] };
+    let (start, parts) = (Progress::new(cluster, translation, steps), split_all(steps));
+    let whole = steps.iter().map(|step| split(step, 0).into_iter().fold(Part::default(), Part::join)).collect();
+    [parts, whole].iter().filter_map(|parts| start.clone().schedule(parts.iter().collect())).collect()
+}
+
+/// Returns orders of one step each, the best first. Execute mode plans again after each step, so a topology rule that
+/// prevents a later step of an order does not matter.
+pub(super) fn first_steps(cluster: &Cluster, translation: &Translation, steps: &[Step]) -> Vec<Order> {
+    if steps.len() < 2 {
+        return Vec::new();
+    }
+    let (start, mut parts) = (Progress::new(cluster, translation, steps), split_all(steps));
+    parts.sort_by_cached_key(|part| start.rank(part));
+    let alternatives =
+        (0..MAX_ALTERNATIVES).map(|skipped| start.clone().add_step(&mut parts.iter().skip(skipped).collect()));
+    let firsts = best_first(cluster, translation, steps).into_iter().filter_map(|order| order.into_iter().next());
+    firsts.chain(alternatives).filter(|moves| !moves.is_empty()).map(|moves| vec![moves]).collect()
+}
+
+fn split_all(steps: &[Step]) -> Vec<Part> {
     let (mut parts, mut launched) = (Vec::new(), 0);
     for step in steps {
         parts.extend(split(step, launched));
         launched += step.launched.len();
     }
-    let whole = steps.iter().map(|step| split(step, 0).into_iter().fold(Part::default(), Part::join)).collect();
-    [parts, whole].iter().filter_map(|parts| start.clone().schedule(parts.iter().collect())).collect()
+    parts
 }
 
 /// Splits a step into parts that share no new node with a number from `first_new`.
@@ -75,12 +93,24 @@ impl Part {
     }
 }
 
-impl Progress<'_> {
+impl<'a> Progress<'a> {
+    fn new(cluster: &Cluster, translation: &'a Translation, steps: &[Step]) -> Self {
+        let offers =
+            steps.iter().flat_map(|step| &step.launched).map(|(family, offer)| &translation.offers[*family][*offer]);
+        let unlaunched = offers.map(|offer| Some((offer.price, offer.template(cluster).pool))).collect();
+        Self { translation, unlaunched, growth: vec![0; translation.limits.len()] }
+    }
+
+    /// Returns a sort key that is lowest for the highest savings per moved pod.
+    fn rank(&self, part: &Part) -> i64 {
+        (-1e9 * self.savings(part) / part.moves.len() as f64) as i64
+    }
+
     /// Returns `None` if a part no longer fits into the budgets. Omits the parts that would raise the cost.
     fn schedule(mut self, mut parts: Vec<&Part>) -> Option<Order> {
         let mut order = Vec::new();
         while parts.iter().any(|part| self.savings(part) > 0.0) {
-            parts.sort_by_cached_key(|part| (-1e9 * self.savings(part) / part.moves.len() as f64) as i64);
+            parts.sort_by_cached_key(|part| self.rank(part));
             let (mut next, mut rest) = (self.clone(), parts.clone());
             let mut moves = next.add_step(&mut rest);
             // A percentage shrinks with the pool, so a large part may not be able to wait.
