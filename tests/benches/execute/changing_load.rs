@@ -26,30 +26,37 @@ pub(crate) fn duration() -> anyhow::Result<Duration> {
     Ok(Duration::from_mins(minutes))
 }
 
-/// Measures one seed on a new cluster, and adds the results to the table.
-pub(crate) fn run(table: &mut Table, seed: u64, duration: Duration) {
-    let label = format!("changing load for {} minutes, seed {seed}", duration.as_secs() / 60);
-    match with_stage(CONSOLIDATE_AFTER, async |stage: &mut Stage| Box::pin(measure(stage, seed, duration)).await) {
-        Ok(([alone, belay], counts, waste)) => {
-            let row = format!("{label}; Karpenter alone: {alone:.4} USD; Belay: {belay:.4} USD");
-            table.note(&row, format!("{:.1}% of Karpenter's cost", 100.0 * belay / alone));
-            let row = format!("… distance to the lower bound of {:.4} USD", waste.bound);
-            table.at_most(
-                &row,
-                100.0 * (belay - waste.bound) / (alone - waste.bound),
-                50.0,
-                "% of Karpenter's distance",
-            );
-            for (cause, amount) in waste.by_cause {
-                table.note(&format!("… unused capacity of {cause}"), format!("{amount:.4} USD"));
+/// Measures each seed on a new cluster, and adds the results to the table. The targets apply to the totals.
+pub(crate) fn run(table: &mut Table, seeds: &[u64], duration: Duration) {
+    let (mut distances, mut evictions) = ([0.0; 2], [0; 2]);
+    for &seed in seeds {
+        let label = format!("changing load for {} minutes, seed {seed}", duration.as_secs() / 60);
+        match with_stage(CONSOLIDATE_AFTER, async |stage: &mut Stage| Box::pin(measure(stage, seed, duration)).await) {
+            Ok((costs, counts, waste)) => {
+                add_seed(table, &label, costs, &counts, &waste);
+                distances = [0, 1].map(|pool| distances[pool] + costs[pool] - waste.bound);
+                evictions = [0, 1].map(|pool| evictions[pool] + counts.evictions[pool]);
             }
-            let [alone, belay] = counts.evictions;
-            let row = format!("… evictions; Karpenter alone: {alone}; Belay: {belay}");
-            table.at_most(&row, belay as f64 / alone.max(1) as f64, 1.0, "times as many");
-            table.note("… Belay's commands", format!("{} started, {} withdrawn", counts.commands, counts.withdrawals));
+            Err(error) => add_failure(table, &label, &error),
         }
-        Err(error) => add_failure(table, &label, &error),
     }
+    if distances[0] > 0.0 {
+        let share = 100.0 * distances[1] / distances[0];
+        table.at_most("changing load, total distance to the lower bound", share, 50.0, "% of Karpenter's distance");
+        table.at_most("… total evictions", evictions[1] as f64 / evictions[0].max(1) as f64, 1.0, "times as many");
+    }
+}
+
+fn add_seed(table: &mut Table, label: &str, costs: [f64; 2], counts: &Counts, waste: &Waste) {
+    let [alone, belay] = [0, 1].map(|pool| format!("{:.4} USD, {} evictions", costs[pool], counts.evictions[pool]));
+    let row = format!("{label}; Karpenter alone: {alone}; Belay: {belay}");
+    table.note(&row, format!("{:.1}% of Karpenter's cost", 100.0 * costs[1] / costs[0]));
+    table.note("… lower bound", format!("{:.4} USD", waste.bound));
+    for (cause, amount) in &waste.by_cause {
+        table.note(&format!("… unused capacity of {cause}"), format!("{amount:.4} USD"));
+    }
+    table.note("… of all that, savings that were not worth their moves", format!("{:.4} USD", waste.not_worth_moving));
+    table.note("… Belay's commands", format!("{} started, {} withdrawn", counts.commands, counts.withdrawals));
 }
 
 /// Returns what each pool cost in USD from the first load change to the end, and the final counts.

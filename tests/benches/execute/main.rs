@@ -41,9 +41,7 @@ fn measure(args: &[&str]) -> anyhow::Result<Table> {
         _ => bail!("{USAGE}"),
     };
     static_load::run(&mut table, static_seeds);
-    for seed in changing_seeds {
-        changing_load::run(&mut table, *seed, duration);
-    }
+    changing_load::run(&mut table, changing_seeds, duration);
     Ok(table)
 }
 

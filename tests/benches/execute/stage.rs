@@ -107,7 +107,8 @@ impl Stage {
 
         let pool = stage.namespaces[1].name();
         let consolidation = json!({"mode": "Execute", "executeNodePools": [pool], "instanceTypes": "types"});
-        cluster.install_belay(json!({"consolidation": consolidation})).await?;
+        let deletion_cost = json!({"enabled": true, "nodePools": [pool]});
+        cluster.install_belay(json!({"consolidation": consolidation, "deletionCost": deletion_cost})).await?;
         let literal = format!("--from-literal=types.json={types_json}");
         cluster.kubectl(["create", "configmap", "types", "--namespace=belay-system", literal.as_str()]).ok().await?;
         Ok(stage)

@@ -25,6 +25,8 @@ const SCALE_UP_WINDOW: Duration = Duration::from_secs(20);
 pub(crate) struct Waste {
     pub(crate) bound: f64,
     pub(crate) by_cause: BTreeMap<&'static str, f64>,
+    /// What the plan's target would have saved while no command ran and no node waited. It is part of `by_cause`.
+    pub(crate) not_worth_moving: f64,
     /// Why each NodeClaim was launched.
     origins: BTreeMap<String, &'static str>,
 }
@@ -52,6 +54,13 @@ impl Waste {
         let (claims, pods, plan) = eventually("the state of Belay's pool", RETRY_TIMEOUT, read).await?;
         let prices = unit_prices(&stage.types, requests);
         self.bound += value(prices, requests) * hours;
+        let is_consolidatable = |claim: &DynamicObject| {
+            items(&claim.data["status"]["conditions"])
+                .any(|one| one["type"] == "Consolidatable" && one["status"] == "True")
+        };
+        if plan.data["status"]["execution"].is_null() && claims.iter().all(is_consolidatable) {
+            self.not_worth_moving += target_savings(stage, &plan.data["status"]["target"], &claims.items) * hours;
+        }
         for claim in claims {
             let (status, labels) = (&claim.data["status"], claim.labels());
             let is_replacement = labels.contains_key("belay.dev/replacement");
@@ -65,8 +74,7 @@ impl Waste {
                 || items(&plan.data["status"]["execution"]["nodes"]).any(|node| *node == status["nodeName"]);
             let cause = if is_replacement || is_leaving {
                 "nodes in a running command"
-            } else if items(&status["conditions"]).any(|one| one["type"] == "Consolidatable" && one["status"] == "True")
-            {
+            } else if is_consolidatable(&claim) {
                 origin
             } else {
                 "nodes that wait for consolidateAfter"
@@ -87,6 +95,18 @@ impl Waste {
         }
         Ok(())
     }
+}
+
+/// Returns the hourly savings of the target in Belay's pool, which has these NodeClaims. A step can cover both pools.
+fn target_savings(stage: &Stage, target: &Value, claims: &[DynamicObject]) -> f64 {
+    let price = |name: &str| stage.types.iter().find(|one| one.name == name).map(|one| one.price);
+    let listed = |field: &'static str| items(&target["steps"]).flat_map(move |step| items(&step[field]));
+    let removed = claims.iter().filter(|claim| listed("nodes").any(|node| *node == claim.data["status"]["nodeName"]));
+    let launched = listed("newNodes").filter(|node| node["nodePool"] == stage.namespaces[1].name());
+    let before: f64 = removed.filter_map(|claim| price(claim.labels().get("node.kubernetes.io/instance-type")?)).sum();
+    let after: f64 = launched.filter_map(|node| price(node["instanceTypes"][0].as_str()?)).sum();
+    // An outdated target can replace nodes that no longer exist.
+    (before - after).max(0.0)
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
