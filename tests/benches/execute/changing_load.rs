@@ -28,21 +28,27 @@ pub(crate) fn duration() -> anyhow::Result<Duration> {
 
 /// Measures each seed on a new cluster, and adds the results to the table. The targets apply to the totals.
 pub(crate) fn run(table: &mut Table, seeds: &[u64], duration: Duration) {
-    let (mut distances, mut evictions) = ([0.0; 2], [0; 2]);
+    let (mut distances, mut evictions, mut measured) = ([0.0; 2], [0; 2], 0);
     for &seed in seeds {
         let label = format!("changing load for {} minutes, seed {seed}", duration.as_secs() / 60);
         match with_stage(CONSOLIDATE_AFTER, async |stage: &mut Stage| Box::pin(measure(stage, seed, duration)).await) {
             Ok((costs, counts, waste)) => {
                 add_seed(table, &label, costs, &counts, &waste);
+                measured += 1;
                 distances = [0, 1].map(|pool| distances[pool] + costs[pool] - waste.bound);
                 evictions = [0, 1].map(|pool| evictions[pool] + counts.evictions[pool]);
             }
             Err(error) => add_failure(table, &label, &error),
         }
     }
-    if distances[0] > 0.0 {
+    if measured > 0 {
         let share = 100.0 * distances[1] / distances[0];
-        table.at_most("changing load, total distance to the lower bound", share, 50.0, "% of Karpenter's distance");
+        table.at_most(
+            &format!("changing load, distance to the lower bound over {measured} seeds"),
+            share,
+            50.0,
+            "% of Karpenter's distance",
+        );
         table.at_most("… total evictions", evictions[1] as f64 / evictions[0].max(1) as f64, 1.0, "times as many");
     }
 }
@@ -55,7 +61,7 @@ fn add_seed(table: &mut Table, label: &str, costs: [f64; 2], counts: &Counts, wa
     for (cause, amount) in &waste.by_cause {
         table.note(&format!("… unused capacity of {cause}"), format!("{amount:.4} USD"));
     }
-    table.note("… of all that, savings that were not worth their moves", format!("{:.4} USD", waste.not_worth_moving));
+    table.note("… of all that, savings of the target while Belay was idle", format!("{:.4} USD", waste.unexecuted));
     table.note("… Belay's commands", format!("{} started, {} withdrawn", counts.commands, counts.withdrawals));
 }
 

@@ -26,7 +26,7 @@ pub(crate) struct Waste {
     pub(crate) bound: f64,
     pub(crate) by_cause: BTreeMap<&'static str, f64>,
     /// What the plan's target would have saved while no command ran and no node waited. It is part of `by_cause`.
-    pub(crate) not_worth_moving: f64,
+    pub(crate) unexecuted: f64,
     /// Why each NodeClaim was launched.
     origins: BTreeMap<String, &'static str>,
 }
@@ -59,7 +59,7 @@ impl Waste {
                 .any(|one| one["type"] == "Consolidatable" && one["status"] == "True")
         };
         if plan.data["status"]["execution"].is_null() && claims.iter().all(is_consolidatable) {
-            self.not_worth_moving += target_savings(stage, &plan.data["status"]["target"], &claims.items) * hours;
+            self.unexecuted += target_savings(stage, &plan.data["status"]["target"], &claims.items) * hours;
         }
         for claim in claims {
             let (status, labels) = (&claim.data["status"], claim.labels());
