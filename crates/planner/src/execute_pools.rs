@@ -4,7 +4,7 @@
 use belay_objects::{Budget, IntOrText};
 use belay_simulate::model::{Cluster, Pool, PoolKind};
 use belay_simulate::new_node::too_few_known_types;
-use belay_simulate::node_budget::UNDERUTILIZED;
+use belay_simulate::node_budget::{EMPTY, UNDERUTILIZED};
 
 /// The entry in `spec.disruption.budgets` that disables Karpenter's consolidation.
 const ENTRY: &str = r#"- {nodes: "0", reasons: [Underutilized]}"#;
@@ -17,7 +17,7 @@ pub struct RefusedPool {
     pub message: String,
 }
 
-/// Returns whether the budget leaves consolidation to Belay. A `0` with a schedule or without reasons is a freeze,
+/// Returns whether the budget leaves consolidation to Belay. A `0` with a schedule or for all reasons is a freeze,
 /// which also applies to Belay.
 pub(super) fn is_execute_budget(budget: &Budget) -> bool {
     let is_zero = match &budget.nodes {
@@ -25,8 +25,9 @@ pub(super) fn is_execute_budget(budget: &Budget) -> bool {
         Some(IntOrText::Text(text)) => text == "0",
         None => false,
     };
-    let covers_underutilized = budget.reasons.iter().flatten().any(|reason| reason == UNDERUTILIZED);
-    is_zero && covers_underutilized && budget.schedule.is_none() && budget.duration.is_none()
+    let lists = |wanted: &str| budget.reasons.iter().flatten().any(|reason| reason == wanted);
+    let is_freeze = budget.schedule.is_some() || budget.duration.is_some() || (lists(EMPTY) && lists("Drifted"));
+    is_zero && lists(UNDERUTILIZED) && !is_freeze
 }
 
 pub(super) fn has_execute_budget(pool: &Pool) -> bool {

@@ -54,6 +54,7 @@ fn execute_budget_is_ignored_but_freeze_applies() {
         (json!([execute_budget(), always]), 0, false),
         (json!([execute_budget(), {"nodes": "0", "reasons": ["Drifted", "Empty", "Underutilized"]}]), 0, false),
         (json!([{"nodes": "0", "reasons": ["Empty", "Underutilized"]}, execute_budget()]), 0, false),
+        (json!([{"nodes": "0", "reasons": ["Drifted", "Empty", "Underutilized"]}]), 0, true),
         (json!([{"nodes": "0"}]), 0, true),
         (json!([always]), 0, true),
         (json!([{"nodes": "2"}]), 2, true),
