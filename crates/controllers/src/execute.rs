@@ -356,7 +356,7 @@ impl Controller {
             self.shared.metrics.command_completed(savings);
         }
         self.pool_rotation.record_finished(finished, &unplanned, Clock::wall());
-        self.pacing.record_finished(finished, Clock::wall());
+        self.pacing.record_finished(finished, !unplanned.is_empty(), Clock::wall());
         self.next_search = Instant::now();
         self.planner.request_replan();
     }

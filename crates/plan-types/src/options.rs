@@ -28,6 +28,7 @@ pub struct PlanOptions {
     pub except_nodes: Vec<String>,
     /// Whether Belay executes the result. Pods must then avoid empty nodes, which Karpenter may be about to remove. The
     /// old nodes also count toward their NodePool's limits, because Karpenter does not know that they are leaving.
+    /// With the full search, nodes within their `consolidateAfter` period receive pods.
     pub is_executed: bool,
     /// Whether replacement nodes are disallowed.
     pub only_deletes: bool,

@@ -43,8 +43,8 @@ impl Pacing {
         }
     }
 
-    /// Records the size of a pool in which no command is running. Commands only lower the cost, so a higher cost is a
-    /// change of the load too.
+    /// Records the size of a pool in which no command is running. A higher cost also counts as a change of
+    /// the load, because pods can come and go while their number remains the same.
     pub fn record_load(&mut self, pool: &str, pods: usize, cost_per_hour: f64, now: Timestamp) {
         let current = Load { pods, cost_per_hour, changed_at: now };
         let load = self.loads.entry(pool.to_owned()).or_insert(current);
@@ -63,12 +63,16 @@ impl Pacing {
     }
 
     /// Records a completed or withdrawn command. Its pods are split evenly among its pools.
-    pub fn record_finished(&mut self, execution: &Execution, now: Timestamp) {
+    pub fn record_finished(&mut self, execution: &Execution, has_unplanned_nodes: bool, now: Timestamp) {
         self.evictions.retain(|(_, _, at)| now.duration_since(*at) < RECENT);
         self.settling_since.retain(|pool, _| !execution.node_pools.contains(pool));
         if execution.step == Step::Deleting || execution.evicting_since.is_some() {
             let share = execution.moves.len() / execution.node_pools.len().max(1);
             self.evictions.extend(execution.node_pools.iter().map(|pool| (pool.clone(), share, now)));
+            // The command may have saved nothing. Without a known load, all evictions so far count.
+            if has_unplanned_nodes || execution.withdrawal.is_some() {
+                self.loads.retain(|pool, _| !execution.node_pools.contains(pool));
+            }
         }
     }
 

@@ -243,9 +243,9 @@ fn pool_waits_for_a_limited_time_and_remembers_recent_evictions() {
     assert_eq!([89, 90].map(|second| pacing.has_waited_enough("a", at(second))), [false, true]);
     assert_eq!([89, 90].map(|second| pacing.is_waiting(at(second))), [true, false]);
     let completed = Execution { moves: vec![world::pod_move("p", "n"); 3], ..finished_execution("a", None) };
-    pacing.record_finished(&completed, at(100));
-    pacing.record_finished(&Execution { step: Step::Withdrawing, ..completed.clone() }, at(200));
-    pacing.record_finished(&completed, at(300));
+    pacing.record_finished(&completed, false, at(100));
+    pacing.record_finished(&Execution { step: Step::Withdrawing, ..completed.clone() }, false, at(200));
+    pacing.record_finished(&completed, false, at(300));
     assert!(!pacing.has_waited_enough("a", at(300)), "the next command waits again");
     assert_eq!(
         [300, 1900, 2100].map(|second| pacing.recent_evictions(at(second)).remove("a")),
@@ -268,12 +268,27 @@ fn evictions_count_only_after_the_load_has_changed() {
     for (name, loads, expected) in table {
         let mut pacing = Pacing::default();
         pacing.record_load("a", 100, 10.0, at(0));
-        pacing.record_finished(&completed, at(10));
+        pacing.record_finished(&completed, false, at(10));
         for (pods, cost) in loads {
             pacing.record_load("a", pods, cost, at(20));
         }
-        pacing.record_finished(&completed, at(30));
+        pacing.record_finished(&completed, false, at(30));
         assert_eq!(pacing.recent_evictions(at(30)).remove("a"), expected, "{name}");
+    }
+}
+
+#[test]
+fn evictions_of_a_failed_command_count_although_the_load_is_steady() {
+    let at = |seconds| Timestamp::UNIX_EPOCH + SignedDuration::from_secs(seconds);
+    for (withdrawal, has_unplanned_nodes, expected) in
+        [(None, false, None), (None, true, Some(1)), (Some(Reason::NoPlace), false, Some(1))]
+    {
+        let execution = Execution { moves: vec![world::pod_move("p", "n")], ..finished_execution("a", withdrawal) };
+        let mut pacing = Pacing::default();
+        pacing.record_load("a", 100, 10.0, at(0));
+        pacing.record_finished(&execution, has_unplanned_nodes, at(10));
+        pacing.record_load("a", 100, 10.0, at(20));
+        assert_eq!(pacing.recent_evictions(at(20)).remove("a"), expected, "{withdrawal:?}");
     }
 }
 

@@ -6,6 +6,7 @@ use belay_plan_types::PlanOptions;
 use belay_simulate::model::{Cluster, Node};
 use jiff::SignedDuration;
 
+use crate::blockers::candidates;
 use crate::budget::{Budgets, UNDERUTILIZED};
 
 /// Moving a pod must save this share of the average cost of a pod. It is higher than for the target, because the pod
@@ -14,7 +15,7 @@ const MIN_MOVE_COST_SHARE: f64 = 0.03;
 
 /// The share grows with the recent evictions after which the load changed, because savings do not last in such a pool.
 /// Check a change to these values with `cargo xtask bench execute`.
-const MAX_MOVE_COST_SHARE: f64 = 0.3;
+const MAX_MOVE_COST_SHARE: f64 = 0.4;
 /// The maximum applies if the recent evictions amount to this share of the pods.
 const EVICTED_SHARE_FOR_MAX: f64 = 0.25;
 
@@ -50,19 +51,21 @@ pub(super) fn move_cost(cluster: &Cluster, pools: &[String], recent_evictions: &
 /// Returns the pools in which many nodes are about to become candidates, as happens after a scale-down. A step for the
 /// first few nodes would pack them separately, and a later step would move the same pods again.
 ///
-/// A pool does not wait if its other nodes use up its budget, because the step could not be larger.
+/// A pool does not wait if its current candidates can use up its budget, because the step could not be larger.
 pub fn settling_pools(cluster: &Cluster, options: &PlanOptions, pools: &[String]) -> Vec<String> {
-    let budgets = Budgets::new(cluster, UNDERUTILIZED, options);
     let is_settling = |pool: &&String| {
         let in_use = || nodes_of(cluster, pool).filter(|(node, pods)| *pods > 0 && !node.is_deleting);
         let ends_soon = |node: &Node| node.settles_at.is_some_and(|end| end.duration_since(cluster.now) <= SOON);
         let settling = in_use().filter(|(node, _)| node.is_settling && ends_soon(node)).count();
-        let settled: Vec<_> =
-            in_use().filter(|(node, _)| !node.is_settling).filter_map(|(node, _)| node.pool).collect();
-        let uses_up_budget = settled.first().is_some_and(|pool| {
-            budgets.limits().iter().any(|limit| limit.covers(*pool) && limit.left as usize <= settled.len())
-        });
-        settling > 0 && settling * ONE_IN >= in_use().count() && !uses_up_budget
+        settling > 0 && settling * ONE_IN >= in_use().count() && !can_use_up_budget(cluster, options, pool)
     };
     pools.iter().filter(is_settling).cloned().collect()
+}
+
+fn can_use_up_budget(cluster: &Cluster, options: &PlanOptions, pool: &str) -> bool {
+    let mut eligible = candidates::find(cluster, options).eligible;
+    eligible.retain(|candidate| cluster.pool_name(candidate.pool) == pool);
+    let Some(first) = eligible.first() else { return false };
+    let budgets = Budgets::new(cluster, UNDERUTILIZED, options);
+    budgets.limits().iter().any(|limit| limit.covers(first.pool) && limit.left as usize <= eligible.len())
 }

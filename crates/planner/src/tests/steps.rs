@@ -121,7 +121,7 @@ fn step_has_several_new_nodes_with_complete_needs() {
 fn recent_evictions_raise_the_savings_that_a_move_needs() {
     // The price of the smaller type, the recent evictions, and whether the nodes are replaced.
     for (price, evicted, expected) in
-        [(0.098, 0, false), (0.095, 0, true), (0.075, 0, true), (0.075, 3, false), (0.065, 3, true)]
+        [(0.098, 0, false), (0.095, 0, true), (0.075, 0, true), (0.075, 3, false), (0.055, 3, true)]
     {
         let scene = with_nodes(pool(Scene::default()).offer("m3", 3, price, &["a"]), &["2500m"; 3]);
         let request = Request { recent_evictions: [("a".to_owned(), evicted)].into(), ..Request::default() };
@@ -151,6 +151,26 @@ fn node_within_consolidate_after_receives_pods_except_under_karpenters_rules() {
         let request = Request { options: PlanOptions { search, ..executing() }, can_steer, ..Request::default() };
         assert_eq!(request.next(&scene).as_ref().map(|step| &*step.moves[0].to), expected, "{search:?}");
     }
+}
+
+#[test]
+fn tight_step_onto_settling_nodes_needs_no_new_node() {
+    // First fit leaves no capacity for the last pod.
+    let mut scene = with_nodes(pool(Scene::default()), &["2", "2", "1"])
+        .change("a", &json!({"spec": {"disruption": {"consolidateAfter": "1h"}}}))
+        .change("claim-n1", &json!({"status": {"lastPodEventTime": NOW}}))
+        .change("claim-n2", &json!({"status": {"lastPodEventTime": NOW}}));
+    for (index, cpu) in ["800m", "600m", "600m", "600m", "400m"].into_iter().enumerate() {
+        scene = scene.pod(&format!("api-{index}"), "n3", cpu, &json!({}));
+    }
+    let step = Request::default().next(&scene).unwrap();
+    assert_eq!((step.nodes.join(" "), step.new_nodes.len(), step.moves.len()), ("n3".to_owned(), 0, 6));
+}
+
+#[test]
+fn load_omits_nodes_that_are_being_deleted() {
+    let scene = oversized().change("n1", &json!({"metadata": {"deletionTimestamp": NOW}}));
+    assert_eq!(crate::pool_load(&scene.cluster(), "a"), (2, 0.2));
 }
 
 #[test]

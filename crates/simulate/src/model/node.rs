@@ -48,7 +48,7 @@ pub struct Node {
     /// The NodeClaim has the `Drifted` condition.
     pub is_drifted: bool,
     pub(crate) created: Option<Timestamp>,
-    /// The node is within `consolidateAfter`. It is not a candidate, and does not accept pods from candidates.
+    /// The node is within `consolidateAfter`. It is not a candidate, and Karpenter moves no pods to it.
     pub is_settling: bool,
     /// When `consolidateAfter` expires or expired.
     pub settles_at: Option<Timestamp>,

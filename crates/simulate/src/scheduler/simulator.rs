@@ -69,8 +69,6 @@ struct Bounds {
     only_deletes: bool,
     /// Whether removed nodes still count toward their pool's limits.
     counts_removed_nodes: bool,
-    /// Whether nodes within their `consolidateAfter` period receive moved pods.
-    fills_settling: bool,
 }
 
 /// Reusable state for running many simulations on one cluster.
@@ -82,7 +80,7 @@ pub struct Simulator<'a> {
     rules: Rules,
     /// Restrictions in addition to the scheduler's rules.
     bounds: Bounds,
-    /// The nodes within their `consolidateAfter` period. Karpenter moves no pods to them.
+    /// The nodes within their `consolidateAfter` period. They only accept pods that need a node regardless of the plan.
     settling: NodeSet,
     /// Pods that need a node regardless of which nodes are removed.
     unplaced_pods: Vec<PodId>,
@@ -133,12 +131,13 @@ impl<'a> Simulator<'a> {
         };
         let avoided = is_executed.then(|| NodeSet::from_fn(nodes.len(), |node| is_removable_as_empty(&nodes[node])));
         let pools = (destinations == Destinations::NodePool).then(|| cluster.pools.ids().map(nodes_in_pool).collect());
+        self.bounds = Bounds { pools, isolation, avoided, only_deletes, counts_removed_nodes: is_executed };
+        self.rules = Rules::for_search(search);
         // Otherwise each command would hide the free capacity of its destinations from the next command
         // (kubernetes-sigs/karpenter#3225).
-        let fills_settling = is_executed && search == belay_plan_types::Search::Full;
-        self.bounds =
-            Bounds { pools, isolation, avoided, only_deletes, counts_removed_nodes: is_executed, fills_settling };
-        self.rules = Rules::for_search(search);
+        if is_executed && search == belay_plan_types::Search::Full {
+            self.settling = cluster.selection.none();
+        }
     }
 
     /// Makes a simulation's result permanent: removes `nodes` and places their pods for all later simulations.
@@ -358,9 +357,7 @@ impl<'a> Simulator<'a> {
 
     /// Removes the nodes to which the pods of a candidate must not move.
     fn retain_destinations(&self, nodes: &mut NodeSet) {
-        if !self.bounds.fills_settling {
-            nodes.subtract(&self.settling);
-        }
+        nodes.subtract(&self.settling);
         if let Some(avoided) = &self.bounds.avoided {
             nodes.subtract(avoided);
         }
