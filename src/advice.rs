@@ -23,6 +23,10 @@ pub(crate) fn with_advice(error: &kube::Error) -> anyhow::Error {
             )
         }
         kube::Error::Api(_) => anyhow!(description),
+        _ if description.contains("CaUsedAsEndEntity") => anyhow!(
+            "the API server presents a CA certificate as its own, which Belay does not support; issue a server certificate \
+             without CA:TRUE, or connect through `kubectl proxy`"
+        ),
         _ if includes_remedy(error) => anyhow!(description),
         _ => anyhow!("{description}; check that the kubeconfig context (--context) points to the right cluster"),
     }

@@ -3,16 +3,31 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, bail};
 use clap::{Args, ValueHint};
 use kube::Client;
-use kube::config::{Kubeconfig, KubeconfigError};
+use tokio::sync::OnceCell;
 
 use belay_api::config::parse_duration;
-use belay_cluster::client::{self, ClientConfig, ClientError, ProxyEnvironment};
+use belay_cluster::client::{self, ClientConfig, ProxyEnvironment};
 
 /// The `--help` heading for these flags.
 const HEADING: &str = "Cluster";
+
+/// The same limit as in client-go (`transport/cache.go`).
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What a command loads only once. A kubeconfig can be a pipe, and a login can need the user.
+#[derive(Clone, Default)]
+struct Connection {
+    config: OnceCell<Box<ClientConfig>>,
+    client: OnceCell<Client>,
+}
+
+impl std::fmt::Debug for Connection {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Connection").finish_non_exhaustive()
+    }
+}
 
 /// kubectl's flags that select the cluster and the user. Each command defines `--namespace` itself, because its meaning
 /// differs between commands.
@@ -33,6 +48,8 @@ pub(super) struct ConnectArgs {
     /// How long to wait for a response to each request, such as 10s or 2m. 0 disables the timeout.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = timeout, help_heading = HEADING)]
     request_timeout: Duration,
+    #[arg(skip)]
+    connection: Connection,
 }
 
 /// The `--belay-namespace` flag.
@@ -60,9 +77,10 @@ impl BelayNamespace {
 }
 
 impl ConnectArgs {
-    /// Creates a client. As in kubectl, its default namespace is the context's.
+    /// Returns the command's client. As in kubectl, its default namespace is the context's.
     pub(super) async fn connect(&self) -> anyhow::Result<Client> {
-        Ok(client::for_cli(&self.config().await?, &ProxyEnvironment::from_process())?)
+        let create = async || anyhow::Ok(client::for_cli(self.config().await?, &ProxyEnvironment::from_process())?);
+        self.connection.client.get_or_try_init(create).await.cloned()
     }
 
     /// Like [`Self::connect`]. Also returns the context that the user selected, or else the API server's host.
@@ -72,7 +90,7 @@ impl ConnectArgs {
             Some(context) => format!("context {context}"),
             None => format!("the cluster at {}", config.kube.cluster_url.host().unwrap_or_default()),
         };
-        Ok((client::for_cli(&config, &ProxyEnvironment::from_process())?, name))
+        Ok((self.connect().await?, name))
     }
 
     /// Returns the flags that select the same cluster for kubectl, each quoted for a shell and preceded by a space.
@@ -84,20 +102,15 @@ impl ConnectArgs {
 
     /// Returns the context's namespace, or `default` if there is no context. Reading files does not need a context.
     pub(super) async fn namespace(&self) -> String {
-        self.config().await.map_or_else(|_| "default".to_owned(), |config| config.kube.default_namespace)
+        self.config().await.map_or_else(|_| "default".to_owned(), |config| config.kube.default_namespace.clone())
     }
 
-    async fn config(&self) -> anyhow::Result<ClientConfig> {
-        let mut loaded = match (&self.kubeconfig, &self.context) {
-            (None, None) => client::infer().await.map_err(|error| match error {
-                ClientError::NoCluster { kubeconfig, reason } => anyhow!(
-                    "cannot connect to a cluster: the kubeconfig {kubeconfig} cannot be used: {reason}; specify \
-                     another file with --kubeconfig or $KUBECONFIG, or a context with --context"
-                ),
-                error => error.into(),
-            })?,
-            (file, context) => load_kubeconfig(file.as_deref(), context.as_deref()).await?,
-        };
+    async fn config(&self) -> anyhow::Result<&ClientConfig> {
+        Ok(self.connection.config.get_or_try_init(|| Box::pin(self.load())).await?)
+    }
+
+    async fn load(&self) -> anyhow::Result<Box<ClientConfig>> {
+        let mut loaded = Box::new(ClientConfig::load(self.kubeconfig.as_deref(), self.context.as_deref()).await?);
         let config = &mut loaded.kube;
         if let Some(user) = &self.user {
             config.auth_info.impersonate = Some(user.clone());
@@ -105,41 +118,11 @@ impl ConnectArgs {
         }
         let request_timeout = Some(self.request_timeout).filter(|limit| !limit.is_zero());
         (config.read_timeout, config.write_timeout) = (request_timeout, request_timeout);
-        config.connect_timeout =
-            Some(request_timeout.map_or(client::CONNECT_TIMEOUT, |limit| limit.min(client::CONNECT_TIMEOUT)));
+        config.connect_timeout = Some(request_timeout.map_or(CONNECT_TIMEOUT, |limit| limit.min(CONNECT_TIMEOUT)));
         // Otherwise the idle time of a pooled connection would count toward the read timeout.
         config.reset_reader_on_write = true;
         Ok(loaded)
     }
-}
-
-/// Loads the kubeconfig file and context that the flags specify.
-async fn load_kubeconfig(file: Option<&Path>, context: Option<&str>) -> anyhow::Result<ClientConfig> {
-    let (kubeconfig, source) = match file {
-        Some(file) => (Kubeconfig::read_from(file), format!("the kubeconfig {}", file.display())),
-        None => (Kubeconfig::read(), "the kubeconfig ($KUBECONFIG, or ~/.kube/config)".to_owned()),
-    };
-    let kubeconfig =
-        kubeconfig.with_context(|| format!("cannot use {source}; specify another file with --kubeconfig"))?;
-    let mut contexts: Vec<_> = kubeconfig.contexts.iter().map(|context| context.name.clone()).collect();
-    contexts.sort_unstable();
-    let names = if contexts.is_empty() { "none".to_owned() } else { contexts.join(", ") };
-    let context_hint = format!("available contexts: {names}");
-    if let Some(context) = context.filter(|name| !contexts.iter().any(|context| context == name)) {
-        bail!("{source} has no context {context:?}; {context_hint}");
-    }
-    ClientConfig::from_kubeconfig(kubeconfig, file, context).await.map_err(|error| match error {
-        // An empty `current-context` is treated as unset.
-        KubeconfigError::CurrentContextNotSet | KubeconfigError::LoadContext(_) if contexts.is_empty() => {
-            anyhow!("{source} has no contexts; specify another file with --kubeconfig")
-        }
-        KubeconfigError::CurrentContextNotSet | KubeconfigError::LoadContext(_) => {
-            anyhow!(
-                "the current context of {source} is unset or does not exist; select one with --context ({context_hint})"
-            )
-        }
-        error => anyhow::Error::new(error).context(format!("cannot use {source}")),
-    })
 }
 
 /// Quotes text for a POSIX shell, unless that is not needed. A control character would split the line of a command.

@@ -15,3 +15,4 @@ mod columns;
 mod command_line;
 mod edges;
 mod handover;
+mod kubeconfigs;

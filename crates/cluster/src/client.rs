@@ -1,7 +1,10 @@
 //! Construction of the Kubernetes client.
 
+mod bearer;
 mod config;
 mod error;
+mod exec;
+mod kubeconfig;
 mod oidc;
 mod proxy;
 mod retry;
@@ -11,24 +14,26 @@ use std::time::Duration;
 
 use belay_decide::hold::UNRECORDED_GRACE;
 use belay_decide::hold::stale_cache::STALE_CACHE_GRACE;
+use http::header::{HeaderValue, USER_AGENT};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
-use kube::client::ConfigExt as _;
+use kube::client::{AuthError, ConfigExt as _};
 use kube::{Api, Client};
-use tower::ServiceBuilder;
 use tower::filter::AsyncFilterLayer;
 use tower::retry::Retry;
+use tower::{BoxError, ServiceBuilder};
 
+use self::bearer::Bearer;
 pub use self::config::ClientConfig;
 pub use self::error::{ClientError, root_cause};
 use self::oidc::{Oidc, OidcError};
 use self::proxy::ProxyError;
 pub use self::proxy::{InvalidProxy, ProxyEnvironment};
-use self::retry::ThrottledReads;
+use self::retry::RetriedReads;
 use self::transport::{Connections, Transport};
 
 /// Connecting takes milliseconds inside a cluster. An API server that does not respond in this time is unavailable, and
 /// it is better to let the caller retry.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Longest time without data on a connection whose peer still acknowledges packets. kube requests a watch timeout of
 /// 290 s, so a working API server has responded by then.
@@ -63,32 +68,24 @@ pub fn describe(error: &kube::Error) -> String {
 
 /// Returns whether the description of an error already includes what to do.
 pub fn includes_remedy(error: &kube::Error) -> bool {
-    matches!(error, kube::Error::Service(error) if error.is::<ProxyError>() || error.is::<OidcError>())
-}
-
-/// Loads the client configuration from the kubeconfig or the pod's environment.
-pub async fn infer() -> Result<ClientConfig, ClientError> {
-    ClientConfig::infer().await.map_err(|error| ClientError::NoCluster {
-        kubeconfig: std::env::var("KUBECONFIG").unwrap_or_else(|_| "~/.kube/config".to_owned()),
-        reason: root_cause(&error),
-    })
+    matches!(error, kube::Error::Service(error) if error.is::<ProxyError>() || error.is::<OidcError>() || error.is::<ClientError>())
 }
 
 /// Creates a client for the webhook and the controller, which detects silent connections and does not retry.
 pub async fn connect() -> Result<Client, ClientError> {
-    for_server(&infer().await?, &ProxyEnvironment::from_process(), Connections::default())
+    for_server(&ClientConfig::load(None, None).await?, &ProxyEnvironment::from_process(), Connections::default())
 }
 
 /// Like [`connect`], but the client opens a new connection for every request.
 pub async fn connect_unpooled() -> Result<Client, ClientError> {
     let mut connections = Connections::default();
     connections.pool.pool_max_idle_per_host(0);
-    for_server(&infer().await?, &ProxyEnvironment::from_process(), connections)
+    for_server(&ClientConfig::load(None, None).await?, &ProxyEnvironment::from_process(), connections)
 }
 
-/// Creates a client for a CLI command, which retries throttled reads.
+/// Creates a client for a CLI command, which retries reads.
 pub fn for_cli(config: &ClientConfig, proxies: &ProxyEnvironment) -> Result<Client, ClientError> {
-    let service = Retry::new(ThrottledReads::default(), api_transport(config, proxies, Connections::default())?);
+    let service = Retry::new(RetriedReads::default(), api_transport(config, proxies, Connections::default())?);
     Ok(Client::new(service, &config.kube.default_namespace))
 }
 
@@ -124,13 +121,25 @@ fn api_transport(
     let proxies = if is_in_cluster { &ProxyEnvironment::default() } else { proxies };
     let proxy = proxies.select(&config.kube.cluster_url, config.proxy_url.as_deref())?;
     let oidc = Oidc::new(config, proxies);
-    let other_credentials = if oidc.is_some() { None } else { config.kube.auth_layer()? };
+    let mut kube = config.kube.clone();
+    kube.headers.push((USER_AGENT, HeaderValue::from_static(concat!("belay/", env!("CARGO_PKG_VERSION")))));
+    let bearer = if is_in_cluster || kube.auth_info.auth_provider.is_some() {
+        None
+    } else {
+        Bearer::take_from(&mut kube.auth_info).map_err(ClientError::Credentials)?
+    };
+    let other_credentials = if oidc.is_some() { None } else { kube.auth_layer()? };
     let service = ServiceBuilder::new()
-        .layer(config.kube.base_uri_layer())
+        .map_err(|error: BoxError| match error.downcast::<AuthError>() {
+            Ok(error) => ClientError::from(kube::Error::Auth(*error)).into(),
+            Err(other) => other,
+        })
+        .layer(kube.base_uri_layer())
         .option_layer(oidc.map(AsyncFilterLayer::new))
+        .option_layer(bearer.map(AsyncFilterLayer::new))
         .option_layer(other_credentials)
-        .layer(config.kube.extra_headers_layer()?)
-        .service(connections.transport(&config.kube, proxy)?);
+        .layer(kube.extra_headers_layer()?)
+        .service(connections.transport(&kube, proxy)?);
     Ok(Transport::new(service))
 }
 

@@ -33,7 +33,7 @@ async fn config(dir: &TempDir, current: &str, args: &[&str]) -> Result<kube::Con
     let file = dir.write("kubeconfig", &kubeconfig(current));
     let kubeconfig_flag = ["--kubeconfig", file.to_str().unwrap()];
     let args = parsed(&[&kubeconfig_flag, args].concat()).unwrap();
-    args.config().await.map(|config| config.kube).map_err(|error| format!("{error:#}"))
+    args.config().await.map(|config| config.kube.clone()).map_err(|error| format!("{error:#}"))
 }
 
 #[tokio::test]
@@ -54,7 +54,7 @@ async fn flags_select_cluster_namespace_and_user() {
         (Some(Duration::from_secs(2)), Some(Duration::from_secs(2)))
     );
     let without_timeout = config(&dir, "first", &["--request-timeout", "0"]).await.unwrap();
-    assert_eq!((without_timeout.read_timeout, without_timeout.connect_timeout), (None, Some(client::CONNECT_TIMEOUT)));
+    assert_eq!((without_timeout.read_timeout, without_timeout.connect_timeout), (None, Some(CONNECT_TIMEOUT)));
 }
 
 #[tokio::test]
@@ -66,7 +66,7 @@ async fn kubeconfig_error_includes_remedy() {
     assert!(none_current.contains("select one with --context (available contexts: first, second)"), "{none_current}");
     let missing = parsed(&["--kubeconfig", "/nowhere/config"]).unwrap();
     let missing = format!("{:#}", missing.config().await.err().unwrap());
-    assert!(missing.starts_with("cannot use the kubeconfig /nowhere/config; specify another"), "{missing}");
+    assert!(missing.starts_with("cannot use the kubeconfig /nowhere/config: the file does not exist"), "{missing}");
 }
 
 #[test]

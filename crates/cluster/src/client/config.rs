@@ -7,7 +7,10 @@ use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use kube::Config;
-use kube::config::{Kubeconfig, KubeconfigError, LoadDataError};
+use kube::config::{Context, Kubeconfig, KubeconfigError, LoadDataError};
+
+use super::error::ClientError;
+use super::kubeconfig::Files;
 
 /// Everything that is needed to connect to one cluster.
 #[derive(Clone)]
@@ -29,21 +32,36 @@ pub(super) struct UserEntry {
 }
 
 impl ClientConfig {
-    /// Selects `context`, or the current context. `file` is the file that `kubeconfig` was read from, or `None` for the
-    /// default files.
-    pub async fn from_kubeconfig(
-        kubeconfig: Kubeconfig,
-        file: Option<&Path>,
+    /// Loads `file` or the default kubeconfig, and selects `context` or the current context. Uses the pod's
+    /// ServiceAccount if nothing is configured.
+    pub async fn load(file: Option<&Path>, context: Option<&str>) -> Result<Self, ClientError> {
+        let files = file.map_or_else(Files::from_process, |file| Files::Flag(file.to_owned()));
+        Self::from_files(&files, context, || Config::incluster().ok()).await
+    }
+
+    pub(super) async fn from_files(
+        files: &Files,
         context: Option<&str>,
-    ) -> Result<Self, KubeconfigError> {
-        let name = context.or(kubeconfig.current_context.as_deref()).ok_or(KubeconfigError::CurrentContextNotSet)?;
-        let context = kubeconfig.contexts.into_iter().find(|named| named.name == name).and_then(|named| named.context);
-        let context = context.ok_or_else(|| KubeconfigError::LoadContext(name.to_owned()))?;
+        in_cluster: impl FnOnce() -> Option<Config>,
+    ) -> Result<Self, ClientError> {
+        let Some(kubeconfig) = files.merge()? else {
+            let is_default = context.is_none() && !matches!(files, Files::Flag(_));
+            let kube = is_default.then(in_cluster).flatten().ok_or_else(|| ClientError::NoCluster(files.names()))?;
+            return Ok(Self { kube, proxy_url: None, user: None });
+        };
+        let selected = select(&kubeconfig, files, context)?;
+        Self::from_context(kubeconfig, selected, files).await.map_err(|error| files.error(error.to_string()))
+    }
+
+    async fn from_context(kubeconfig: Kubeconfig, context: Context, files: &Files) -> Result<Self, KubeconfigError> {
         let cluster = kubeconfig.clusters.into_iter().find(|named| named.name == context.cluster);
         let cluster =
             cluster.and_then(|named| named.cluster).ok_or(KubeconfigError::LoadClusterOfContext(context.cluster))?;
         let server = cluster.server.as_deref().ok_or(KubeconfigError::MissingClusterUrl)?;
 
+        // kubectl uses HTTP and no credentials for such a server (client-go, `rest/url_utils.go`).
+        let has_scheme = server.contains("://");
+        let server = if has_scheme { server.to_owned() } else { format!("http://{server}") };
         let mut kube = Config::new(server.parse().map_err(KubeconfigError::ParseClusterUrl)?);
         if let Some(namespace) = context.namespace.filter(|namespace| !namespace.is_empty()) {
             kube.default_namespace = namespace;
@@ -51,41 +69,33 @@ impl ClientConfig {
         kube.root_cert =
             load_ca(cluster.certificate_authority_data.as_deref(), cluster.certificate_authority.as_deref()).await?;
         kube.accept_invalid_certs = cluster.insecure_skip_tls_verify.unwrap_or(false);
-        kube.tls_server_name = cluster.tls_server_name.clone().filter(|name| !name.is_empty());
+        kube.tls_server_name.clone_from(&cluster.tls_server_name);
 
         // As in kubectl, a user that does not exist has no credentials.
         let name = context.user.unwrap_or_default();
         let user = kubeconfig.auth_infos.into_iter().find(|named| named.name == name);
-        kube.auth_info = user.and_then(|named| named.auth_info).unwrap_or_default();
+        kube.auth_info = user.and_then(|named| named.auth_info).filter(|_| has_scheme).unwrap_or_default();
         if let Some(exec) = kube.auth_info.exec.as_mut().filter(|exec| exec.provide_cluster_info) {
             exec.cluster = Some((&cluster).try_into()?);
         }
-        let files = file.map_or_else(default_files, |file| vec![file.to_owned()]);
-        Ok(Self {
-            kube,
-            proxy_url: cluster.proxy_url.filter(|url| !url.is_empty()),
-            user: Some(UserEntry { name, files }),
-        })
-    }
-
-    /// Loads the default kubeconfig, or otherwise the pod's ServiceAccount. The error is the kubeconfig's.
-    pub(super) async fn infer() -> Result<Self, KubeconfigError> {
-        let loaded = async { Self::from_kubeconfig(Kubeconfig::read()?, None, None).await }.await;
-        loaded.or_else(|error| match Config::incluster() {
-            Ok(kube) => Ok(Self { kube, proxy_url: None, user: None }),
-            Err(_) => Err(error),
-        })
+        Ok(Self { kube, proxy_url: cluster.proxy_url, user: Some(UserEntry { name, files: files.paths().to_vec() }) })
     }
 }
 
-/// Returns the files that [`Kubeconfig::read`] merges.
-fn default_files() -> Vec<PathBuf> {
-    let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
-    let mut files: Vec<_> = std::env::split_paths(&listed).filter(|file| !file.as_os_str().is_empty()).collect();
-    if files.is_empty() {
-        files.extend(std::env::home_dir().map(|home| home.join(".kube").join("config")));
-    }
-    files
+fn select(kubeconfig: &Kubeconfig, files: &Files, context: Option<&str>) -> Result<Context, ClientError> {
+    let name = context.or(kubeconfig.current_context.as_deref());
+    let found = kubeconfig.contexts.iter().find(|named| Some(named.name.as_str()) == name);
+    found.and_then(|named| named.context.clone()).ok_or_else(|| {
+        let mut names: Vec<&str> = kubeconfig.contexts.iter().map(|named| named.name.as_str()).collect();
+        names.sort_unstable();
+        match context {
+            _ if names.is_empty() => files.error("it has no contexts".to_owned()),
+            Some(name) => {
+                ClientError::UnknownContext { files: files.names(), name: name.to_owned(), available: names.join(", ") }
+            }
+            None => ClientError::NoCurrentContext { files: files.names(), available: names.join(", ") },
+        }
+    })
 }
 
 /// Returns the DER certificates of a PEM bundle in base64 or in a file, or `None` if neither is set.

@@ -1,23 +1,32 @@
 //! Errors of the client.
 
+use kube::client::{AuthError, RustlsTlsError};
 use thiserror::Error;
 
 use super::proxy::InvalidProxy;
 
-/// A failure to create the client.
+/// A failure to create the client or to renew its credentials. No message contains a credential.
 #[derive(Debug, Error)]
 pub enum ClientError {
-    /// Neither a kubeconfig nor an in-cluster configuration is usable.
+    /// These files are empty or missing, and no in-cluster configuration applies.
+    #[error("no cluster is configured in {0}; specify a kubeconfig with --kubeconfig or $KUBECONFIG")]
+    NoCluster(String),
     #[error(
-        "no cluster is configured: not running in a pod, and the kubeconfig {kubeconfig} cannot be used: {reason}; \
-         set KUBECONFIG"
+        "cannot use the kubeconfig {files}: {problem}; fix it, or specify another with --kubeconfig or $KUBECONFIG"
     )]
-    NoCluster {
-        /// The file that was tried.
-        kubeconfig: String,
-        /// Why the file cannot be used.
-        reason: String,
-    },
+    Kubeconfig { files: String, problem: String },
+    #[error("the kubeconfig {files} has no context {name:?}; available contexts: {available}")]
+    UnknownContext { files: String, name: String, available: String },
+    #[error(
+        "the current context of the kubeconfig {files} is unset or does not exist; select one with --context (available \
+         contexts: {available})"
+    )]
+    NoCurrentContext { files: String, available: String },
+    #[error(
+        "the client certificate uses X.509 version 1, which Belay does not support; use a token, or issue the certificate \
+         again with an extension such as extendedKeyUsage=clientAuth"
+    )]
+    CertificateVersion,
     /// The URL of the proxy cannot be used.
     #[error(transparent)]
     Proxy(#[from] InvalidProxy),
@@ -32,6 +41,16 @@ pub enum ClientError {
 impl From<kube::Error> for ClientError {
     fn from(error: kube::Error) -> Self {
         match error {
+            // kube's messages for these errors quote a command's arguments and output, or a line of the private key.
+            kube::Error::Auth(AuthError::AuthExecRun { out, .. }) => {
+                Self::Credentials(format!("the command of the auth-provider failed ({})", out.status))
+            }
+            kube::Error::RustlsTls(RustlsTlsError::InvalidIdentityPem(_)) => {
+                Self::Credentials("the client certificate or its key is not in PEM format".to_owned())
+            }
+            kube::Error::RustlsTls(error) if error.to_string().contains("UnsupportedCertVersion") => {
+                Self::CertificateVersion
+            }
             kube::Error::Auth(error) => Self::Credentials(error.to_string()),
             other => Self::Build(other),
         }

@@ -10,7 +10,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use kube::Client;
-use kube::config::Kubeconfig;
+
 use parking_lot::Mutex;
 use rcgen::{CertifiedKey, KeyPair};
 use serde_json::{Value, json};
@@ -52,7 +52,7 @@ pub(super) fn write_kubeconfig(dir: &TempDir, cluster: &Value, user: &Value) -> 
 }
 
 pub(super) async fn load(file: &Path) -> ClientConfig {
-    ClientConfig::from_kubeconfig(Kubeconfig::read_from(file).unwrap(), Some(file), None).await.unwrap()
+    ClientConfig::load(Some(file), None).await.unwrap()
 }
 
 /// Sends a request, and returns the body of the response or the description of the error.

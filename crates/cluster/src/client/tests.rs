@@ -2,6 +2,7 @@ use belay_testing::TempDir;
 use http::Response;
 use serde_json::{Value, json};
 
+use super::kubeconfig::Files;
 use super::testing::{Mock, PROXIED_HOST, ca, environment, load, send, write_kubeconfig};
 use super::*;
 
@@ -127,4 +128,53 @@ async fn exec_plugin_gets_the_cluster_and_provides_the_token() {
 
     let failed = for_cli(&config(&server.cluster(), &user("exit 1")).await, &environment(&[]));
     assert!(matches!(failed, Err(ClientError::Credentials(_))));
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn expired_token_is_renewed_and_a_failed_renewal_shows_no_secret() {
+    let (server, dir) = (Mock::api_server().await, TempDir::new());
+    let credential = |token: &str| json!({"status": {"token": token, "expirationTimestamp": "2000-01-01T00:00:00Z"}});
+    let file = dir.write("output", &credential("first").to_string());
+    let user = json!({"exec": {"command": "cat", "args": [file]}});
+    let client = for_cli(&config(&server.cluster(), &user).await, &environment(&[])).unwrap();
+    dir.write("output", &credential("second").to_string());
+    send(&client, "GET").await.unwrap();
+    assert_eq!(server.take_log(), ["GET /version Bearer second"]);
+
+    dir.write("output", "{\"status\": {\"token\": \"planted\"");
+    let error = client.apiserver_version().await.unwrap_err();
+    assert!(describe(&error).starts_with("cannot get credentials") && !format!("{error:?}").contains("planted"));
+}
+
+#[tokio::test]
+async fn requests_have_a_user_agent() {
+    let server = Mock::server(|request| Response::new(request.headers()["user-agent"].to_str().unwrap().into())).await;
+    for client in clients(&config(&server.cluster(), &json!({})).await, &environment(&[])) {
+        assert_eq!(send(&client, "GET").await.unwrap(), format!("belay/{}", env!("CARGO_PKG_VERSION")));
+    }
+}
+
+#[tokio::test]
+async fn pod_uses_its_own_cluster_only_if_nothing_is_configured() {
+    let dir = TempDir::new();
+    let (empty, broken) = (dir.write("empty", ""), dir.write("broken", "clusters: ["));
+    let (missing, dangling) = (empty.with_file_name("missing"), dir.write("dangling", "current-context: prod"));
+    let unselected = dir.write("unselected", "clusters: [{name: prod, cluster: {server: 'https://127.0.0.1:2'}}]");
+    let table = [
+        (Files::Home(None), None, true),
+        (Files::Home(Some(missing.clone())), None, true),
+        (Files::Listed(vec![empty.clone()]), None, true),
+        (Files::Home(None), Some("prod"), false),
+        (Files::Home(Some(broken.clone())), None, false),
+        (Files::Listed(vec![broken]), None, false),
+        (Files::Listed(vec![empty.clone(), missing]), None, false),
+        (Files::Listed(vec![dangling]), None, false),
+        (Files::Listed(vec![unselected]), None, false),
+        (Files::Flag(empty), None, false),
+    ];
+    for (files, context, expected) in table {
+        let own_cluster = || Some(kube::Config::new("https://127.0.0.1:1".parse().unwrap()));
+        assert_eq!(ClientConfig::from_files(&files, context, own_cluster).await.is_ok(), expected, "{files:?}");
+    }
 }

@@ -1,4 +1,3 @@
-use std::convert::Infallible;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use tokio::time::Instant;
@@ -18,7 +17,8 @@ async fn throttled_reads_are_retried_within_limits() {
         ("GET", 429, Some("1"), 99, (429, 11, 10)),
         ("GET", 429, Some("32"), 99, (429, 3, 60)),
         ("GET", 429, Some("18446744073709551615"), 1, (200, 2, 60)),
-        ("GET", 503, Some("1"), 1, (503, 1, 0)),
+        ("GET", 503, Some("1"), 1, (200, 2, 1)),
+        ("GET", 503, None, 1, (503, 1, 0)),
         ("POST", 429, Some("1"), 1, (429, 1, 0)),
         ("PATCH", 429, Some("1"), 1, (429, 1, 0)),
     ] {
@@ -33,13 +33,27 @@ async fn throttled_reads_are_retried_within_limits() {
             if let Some(value) = retry_after {
                 response = response.header(RETRY_AFTER, value);
             }
-            std::future::ready(Ok::<_, Infallible>(response.body(()).unwrap()))
+            std::future::ready(Ok::<_, BoxError>(response.body(()).unwrap()))
         });
         let request = Request::builder().method(method).uri("/api/v1/pods?continue=2");
         let request = request.header("accept", "application/json").body(Body::empty()).unwrap();
         let started = Instant::now();
-        let response = Retry::new(ThrottledReads::default(), server).oneshot(request).await.unwrap();
+        let response = Retry::new(RetriedReads::default(), server).oneshot(request).await.unwrap();
         let actual = (response.status().as_u16(), requests.load(Ordering::Relaxed), started.elapsed().as_secs());
         assert_eq!(actual, expected, "{method} {status} {retry_after:?}");
+    }
+}
+
+#[tokio::test]
+async fn lost_connection_is_retried_but_not_a_refused_one() {
+    for (kind, is_retried) in [
+        (io::ErrorKind::ConnectionReset, true),
+        (io::ErrorKind::UnexpectedEof, true),
+        (io::ErrorKind::ConnectionRefused, false),
+        (io::ErrorKind::TimedOut, false),
+    ] {
+        let mut result = Err::<Response<()>, _>(io::Error::from(kind).into());
+        let wait = RetriedReads::default().retry(&mut Request::new(Body::empty()), &mut result);
+        assert_eq!(wait.is_some(), is_retried, "{kind}");
     }
 }

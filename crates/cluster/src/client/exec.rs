@@ -1,0 +1,64 @@
+//! Runs a kubeconfig's exec plugin as client-go does (`plugin/pkg/client/auth/exec`).
+//!
+//! kube's implementation runs the plugin twice. Its errors include the plugin's environment, arguments and output.
+
+use std::io::IsTerminal as _;
+use std::process::{Command, Stdio};
+
+use jiff::Timestamp;
+use kube::config::{ExecConfig, ExecInteractiveMode};
+use serde::Deserialize;
+use serde_json::json;
+
+/// The `status` of an ExecCredential.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Status {
+    pub(super) token: Option<String>,
+    pub(super) client_certificate_data: Option<String>,
+    pub(super) client_key_data: Option<String>,
+    pub(super) expiration_timestamp: Option<Timestamp>,
+}
+
+#[derive(Deserialize)]
+struct ExecCredential {
+    status: Status,
+}
+
+/// Blocks until the plugin exits. The plugin shares Belay's standard error, on which it can ask the user to log in.
+pub(super) fn run(exec: &ExecConfig) -> Result<Status, String> {
+    let name = exec.command.as_deref().ok_or("the exec plugin has no command")?;
+    let is_interactive = exec.interactive_mode != Some(ExecInteractiveMode::Never) && std::io::stdin().is_terminal();
+    if exec.interactive_mode == Some(ExecInteractiveMode::Always) && !is_interactive {
+        return Err(format!(
+            "the exec plugin {name} has interactiveMode: Always, but standard input is not a terminal"
+        ));
+    }
+    let mut info =
+        json!({"apiVersion": exec.api_version, "kind": "ExecCredential", "spec": {"interactive": is_interactive}});
+    if let Some(cluster) = &exec.cluster {
+        info["spec"]["cluster"] = json!(cluster);
+    }
+    let mut command = Command::new(name);
+    command.args(exec.args.iter().flatten());
+    command.envs(exec.env.iter().flatten().filter_map(|variable| variable.get("name").zip(variable.get("value"))));
+    command.env("KUBERNETES_EXEC_INFO", info.to_string());
+    command.stdin(if is_interactive { Stdio::inherit() } else { Stdio::null() }).stderr(Stdio::inherit());
+    let output = command.output().map_err(|error| {
+        let hint = exec.install_hint.as_ref().map(|hint| format!(" ({})", hint.trim())).unwrap_or_default();
+        format!("cannot start the exec plugin {name}: {error}{hint}")
+    })?;
+    if !output.status.success() {
+        return Err(format!("the exec plugin {name} failed ({})", output.status));
+    }
+    // The parser's error would quote the output.
+    let ExecCredential { mut status } = serde_saphyr::from_slice(&output.stdout)
+        .map_err(|_| format!("the exec plugin {name} did not print a valid ExecCredential with a status"))?;
+    for field in [&mut status.token, &mut status.client_certificate_data, &mut status.client_key_data] {
+        field.take_if(|text| text.is_empty());
+    }
+    if status.token.is_none() && status.client_key_data.is_none() {
+        return Err(format!("the exec plugin {name} returned neither a token nor a client certificate with its key"));
+    }
+    Ok(status)
+}

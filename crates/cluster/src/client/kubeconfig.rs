@@ -1,0 +1,129 @@
+//! Reads and merges kubeconfig files by client-go's rules (`tools/clientcmd/loader.go`).
+//!
+//! kube's loader is not used. It fails if a listed file is missing, treats empty strings as values, and quotes the lines
+//! around a syntax error, which can contain a token.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use kube::config::{Kubeconfig, KubeconfigError};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+
+use super::error::ClientError;
+
+/// The fields of clusters and users that are relative to their kubeconfig.
+const PATH_FIELDS: [&str; 4] = ["certificate-authority", "client-certificate", "client-key", "tokenFile"];
+
+/// The files to merge, in order of precedence.
+#[derive(Clone, Debug)]
+pub(super) enum Files {
+    /// `--kubeconfig`.
+    Flag(PathBuf),
+    /// `$KUBECONFIG`.
+    Listed(Vec<PathBuf>),
+    /// `~/.kube/config`, if there is a home directory.
+    Home(Option<PathBuf>),
+}
+
+impl Files {
+    pub(super) fn from_process() -> Self {
+        let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
+        let files: Vec<_> = std::env::split_paths(&listed).filter(|file| !file.as_os_str().is_empty()).collect();
+        if files.is_empty() {
+            Self::Home(std::env::home_dir().map(|home| home.join(".kube").join("config")))
+        } else {
+            Self::Listed(files)
+        }
+    }
+
+    pub(super) fn paths(&self) -> &[PathBuf] {
+        match self {
+            Self::Flag(file) => std::slice::from_ref(file),
+            Self::Listed(files) => files,
+            Self::Home(file) => file.as_slice(),
+        }
+    }
+
+    /// Returns the paths for a message.
+    pub(super) fn names(&self) -> String {
+        self.paths().iter().map(|file| file.to_string_lossy()).collect::<Vec<_>>().join(", ")
+    }
+
+    pub(super) fn error(&self, problem: String) -> ClientError {
+        ClientError::Kubeconfig { files: self.names(), problem }
+    }
+
+    /// Returns `None` if the user configured no cluster. Only then may Belay use the cluster of its own pod.
+    pub(super) fn merge(&self) -> Result<Option<Kubeconfig>, ClientError> {
+        let (mut merged, mut missing) = (Kubeconfig::default(), None);
+        for file in self.paths() {
+            let error = |problem: String| ClientError::Kubeconfig { files: file.display().to_string(), problem };
+            let next = match std::fs::read(file) {
+                Ok(bytes) => parse(&bytes, file.parent().unwrap_or(file)).map_err(error)?,
+                // A container often has no usable home directory.
+                Err(_) if matches!(self, Self::Home(_)) && !file.exists() => continue,
+                Err(cause) if cause.kind() == ErrorKind::NotFound => {
+                    missing = missing.or(Some(error("the file does not exist".to_owned())));
+                    continue;
+                }
+                Err(cause) => return Err(error(cause.to_string())),
+            };
+            merged = merged.merge(next).map_err(|cause| error(cause.to_string()))?;
+        }
+        let is_empty = merged.clusters.is_empty() && merged.current_context.is_none();
+        if is_empty { missing.map_or(Ok(None), Err) } else { Ok(Some(merged)) }
+    }
+}
+
+fn parse(bytes: &[u8], dir: &Path) -> Result<Kubeconfig, String> {
+    let text = decode(bytes).ok_or("the file is not text in UTF-8 or UTF-16")?;
+    let mut config = Kubeconfig::from_yaml(&text).map_err(|error| match error {
+        KubeconfigError::Parse(error) => {
+            let line = error.location().map(|location| format!(" at line {}", location.line())).unwrap_or_default();
+            format!("the syntax or the type of a field is invalid{line}")
+        }
+        other => other.to_string(),
+    })?;
+    for cluster in config.clusters.iter_mut().filter_map(|named| named.cluster.as_mut()) {
+        *cluster = normalize(cluster, dir).ok_or("a cluster is invalid")?;
+    }
+    for user in config.auth_infos.iter_mut().filter_map(|named| named.auth_info.as_mut()) {
+        *user = normalize(user, dir).ok_or("a user is invalid")?;
+        let command = user.exec.as_mut().and_then(|exec| exec.command.as_mut());
+        if let Some(command) = command.filter(|command| command.contains(std::path::is_separator)) {
+            *command = dir.join(&*command).to_string_lossy().into_owned();
+        }
+    }
+    let current_context = config.current_context.filter(|name| !name.is_empty());
+    Ok(Kubeconfig { current_context, kind: None, api_version: None, ..config })
+}
+
+/// Windows PowerShell writes UTF-16.
+fn decode(bytes: &[u8]) -> Option<String> {
+    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (pairs, []) = rest.as_chunks() else { return None };
+        char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>().ok()
+    };
+    match bytes {
+        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xEF, 0xBB, 0xBF, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
+    }
+}
+
+/// Unsets empty fields, resolves paths, and joins the lines of base64 data.
+fn normalize<T: Serialize + DeserializeOwned>(entry: &T, dir: &Path) -> Option<T> {
+    let mut fields: Map<String, Value> = serde_json::from_value(json!(entry)).ok()?;
+    fields.retain(|_, value| *value != "");
+    for (name, value) in &mut fields {
+        let Value::String(text) = value else { continue };
+        if PATH_FIELDS.contains(&name.as_str()) {
+            *text = dir.join(&*text).to_string_lossy().into_owned();
+        } else if name.ends_with("-data") {
+            text.retain(|letter| !matches!(letter, '\r' | '\n'));
+        }
+    }
+    serde_json::from_value(fields.into()).ok()
+}
