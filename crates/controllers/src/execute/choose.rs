@@ -75,6 +75,7 @@ impl Controller {
                 choice
             }
             Err(message) => {
+                self.pacing.record_settling(&[], Clock::wall());
                 Choice { refused: refuse_all(&self.options.execute_node_pools, &message), ..Choice::default() }
             }
         })
