@@ -67,6 +67,7 @@ async fn kubeconfig_error_includes_remedy() {
     let missing = parsed(&["--kubeconfig", "/nowhere/config"]).unwrap();
     let missing = format!("{:#}", missing.config().await.err().unwrap());
     assert!(missing.starts_with("cannot use the kubeconfig /nowhere/config: the file does not exist"), "{missing}");
+    assert!(missing.contains("specify another"), "{missing}");
 }
 
 #[test]

@@ -121,7 +121,7 @@ fn step_has_several_new_nodes_with_complete_needs() {
 fn recent_evictions_raise_the_savings_that_a_move_needs() {
     // The price of the smaller type, the recent evictions, and whether the nodes are replaced.
     for (price, evicted, expected) in
-        [(0.098, 0, false), (0.095, 0, true), (0.075, 0, true), (0.075, 3, false), (0.055, 3, true)]
+        [(0.098, 0, false), (0.095, 0, true), (0.07, 0, true), (0.07, 3, false), (0.055, 3, true)]
     {
         let scene = with_nodes(pool(Scene::default()).offer("m3", 3, price, &["a"]), &["2500m"; 3]);
         let request = Request { recent_evictions: [("a".to_owned(), evicted)].into(), ..Request::default() };
