@@ -4,7 +4,7 @@
 use belay_objects::{Budget, IntOrText};
 use belay_simulate::model::{Cluster, Pool, PoolKind};
 use belay_simulate::new_node::too_few_known_types;
-use belay_simulate::node_budget::{EMPTY, UNDERUTILIZED};
+use belay_simulate::node_budget::{DRIFTED, EMPTY, UNDERUTILIZED};
 
 /// The entry in `spec.disruption.budgets` that disables Karpenter's consolidation.
 const ENTRY: &str = r#"- {nodes: "0", reasons: [Underutilized]}"#;
@@ -26,7 +26,7 @@ pub(super) fn is_execute_budget(budget: &Budget) -> bool {
         None => false,
     };
     let lists = |wanted: &str| budget.reasons.iter().flatten().any(|reason| reason == wanted);
-    let is_freeze = budget.schedule.is_some() || budget.duration.is_some() || (lists(EMPTY) && lists("Drifted"));
+    let is_freeze = budget.schedule.is_some() || budget.duration.is_some() || (lists(EMPTY) && lists(DRIFTED));
     is_zero && lists(UNDERUTILIZED) && !is_freeze
 }
 

@@ -21,7 +21,7 @@ pub const UNDERUTILIZED: &str = "Underutilized";
 pub const EMPTY: &str = "Empty";
 
 /// The disruption reason of an upgrade (Karpenter, `pkg/apis/v1/nodepool.go`, `DisruptionReasonDrifted`).
-pub(crate) const DRIFTED: &str = "Drifted";
+pub const DRIFTED: &str = "Drifted";
 
 /// The disruption budgets of one NodePool.
 #[derive(Debug)]

@@ -19,6 +19,7 @@ use tower::filter::AsyncPredicate;
 
 use super::error::ClientError;
 use super::exec;
+use super::transport::bearer_auth;
 use crate::clock::Clock;
 
 /// How often a token file is read, as in client-go (`transport/token_source.go`).
@@ -50,9 +51,8 @@ struct Token {
 
 impl Token {
     fn new(text: &str, expires: Option<Timestamp>) -> Result<Self, String> {
-        let mut header = HeaderValue::try_from(format!("Bearer {}", text.trim()))
-            .map_err(|_| "the token contains a line break or another control character")?;
-        header.set_sensitive(true);
+        let header =
+            bearer_auth(text.trim()).map_err(|_| "the token contains a line break or another control character")?;
         Ok(Self { header, expires })
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use futures::future::BoxFuture;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderValue, Request, StatusCode};
+use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use kube::Config;
 use kube::client::Body;
@@ -26,7 +26,7 @@ use tower::{BoxError, ServiceExt as _};
 use super::config::{ClientConfig, UserEntry, load_ca};
 use super::error::root_cause;
 use super::proxy::ProxyEnvironment;
-use super::transport::{Connections, basic_auth};
+use super::transport::{Connections, basic_auth, bearer_auth};
 use crate::clock::Clock;
 
 const ID_TOKEN: &str = "id-token";
@@ -99,8 +99,7 @@ impl AsyncPredicate<Request<Body>> for Oidc {
     fn check(&mut self, mut request: Request<Body>) -> Self::Future {
         let oidc = self.clone();
         Box::pin(async move {
-            let mut value = HeaderValue::try_from(format!("Bearer {}", oidc.id_token().await?))?;
-            value.set_sensitive(true);
+            let value = bearer_auth(&oidc.id_token().await?)?;
             request.headers_mut().insert(AUTHORIZATION, value);
             Ok(request)
         })

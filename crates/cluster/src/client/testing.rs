@@ -10,7 +10,6 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use kube::Client;
-
 use parking_lot::Mutex;
 use rcgen::{CertifiedKey, KeyPair};
 use serde_json::{Value, json};

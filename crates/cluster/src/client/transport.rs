@@ -1,6 +1,7 @@
 //! The HTTP connections to one server: TCP, the proxy, TLS and timeouts.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use http::header::InvalidHeaderValue;
 use http::{HeaderValue, Request, Response, Uri};
 use hyper::body::Incoming;
 use hyper_rustls::MaybeHttpsStream;
@@ -89,6 +90,13 @@ fn with_port(server: Uri) -> Uri {
 /// Returns the header value for basic authentication (RFC 7617).
 pub(super) fn basic_auth(user: &str, password: &str) -> http::Result<HeaderValue> {
     let mut value = HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}"))))?;
+    value.set_sensitive(true);
+    Ok(value)
+}
+
+/// Returns the header value for a bearer token (RFC 6750).
+pub(super) fn bearer_auth(token: &str) -> Result<HeaderValue, InvalidHeaderValue> {
+    let mut value = HeaderValue::try_from(format!("Bearer {token}"))?;
     value.set_sensitive(true);
     Ok(value)
 }

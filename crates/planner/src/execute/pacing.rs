@@ -8,6 +8,7 @@ use jiff::SignedDuration;
 
 use crate::blockers::candidates;
 use crate::budget::{Budgets, UNDERUTILIZED};
+use crate::candidate::Candidate;
 
 /// Moving a pod must save this share of the average cost of a pod. It is higher than for the target, because the pod
 /// is really evicted.
@@ -16,6 +17,7 @@ const MIN_MOVE_COST_SHARE: f64 = 0.03;
 /// The share grows with the recent evictions after which the load changed, because savings do not last in such a pool.
 /// Check a change to these values with `cargo xtask bench execute`.
 const MAX_MOVE_COST_SHARE: f64 = 0.4;
+
 /// The maximum applies if the recent evictions amount to this share of the pods.
 const EVICTED_SHARE_FOR_MAX: f64 = 0.25;
 
@@ -57,15 +59,19 @@ pub fn settling_pools(cluster: &Cluster, options: &PlanOptions, pools: &[String]
         let in_use = || nodes_of(cluster, pool).filter(|(node, pods)| *pods > 0 && !node.is_deleting);
         let ends_soon = |node: &Node| node.settles_at.is_some_and(|end| end.duration_since(cluster.now) <= SOON);
         let settling = in_use().filter(|(node, _)| node.is_settling && ends_soon(node)).count();
-        settling > 0 && settling * ONE_IN >= in_use().count() && !can_use_up_budget(cluster, options, pool)
+        settling > 0 && settling * ONE_IN >= in_use().count()
     };
-    pools.iter().filter(is_settling).cloned().collect()
+    let mut settling: Vec<String> = pools.iter().filter(is_settling).cloned().collect();
+    if !settling.is_empty() {
+        let eligible = candidates::find(cluster, options).eligible;
+        let budgets = Budgets::new(cluster, UNDERUTILIZED, options);
+        settling.retain(|pool| !can_use_up_budget(cluster, &eligible, &budgets, pool));
+    }
+    settling
 }
 
-fn can_use_up_budget(cluster: &Cluster, options: &PlanOptions, pool: &str) -> bool {
-    let mut eligible = candidates::find(cluster, options).eligible;
-    eligible.retain(|candidate| cluster.pool_name(candidate.pool) == pool);
-    let Some(first) = eligible.first() else { return false };
-    let budgets = Budgets::new(cluster, UNDERUTILIZED, options);
-    budgets.limits().iter().any(|limit| limit.covers(first.pool) && limit.left as usize <= eligible.len())
+fn can_use_up_budget(cluster: &Cluster, eligible: &[Candidate], budgets: &Budgets, pool: &str) -> bool {
+    let in_pool: Vec<_> = eligible.iter().filter(|candidate| cluster.pool_name(candidate.pool) == pool).collect();
+    let Some(first) = in_pool.first() else { return false };
+    budgets.limits().iter().any(|limit| limit.covers(first.pool) && limit.left as usize <= in_pool.len())
 }
