@@ -2,8 +2,8 @@
 # Builds the image's static binary, and prints its path.
 #
 # Static linking leaves no libraries in the image to update. Static glibc still reads /etc/resolv.conf and /etc/hosts,
-# which Kubernetes mounts in every container. It cannot load nsswitch.conf plugins. `--target` prevents the flags from
-# applying to build scripts and procedural macros, which cannot be static.
+# which Kubernetes mounts in every container. It can crash if it loads an NSS plugin, so this binary is only for the
+# image, which has none. `--target` keeps the flags from build scripts and procedural macros, which cannot be static.
 set -eu
 cd "$(dirname "$0")/.."
 

@@ -30,8 +30,8 @@ fail() {
 # Prints the operating system and architecture of a Rust target, as krew names them.
 platform() {
     case $1 in
-        x86_64-unknown-linux-gnu) echo linux amd64 ;;
-        aarch64-unknown-linux-gnu) echo linux arm64 ;;
+        x86_64-unknown-linux-musl) echo linux amd64 ;;
+        aarch64-unknown-linux-musl) echo linux arm64 ;;
         x86_64-apple-darwin) echo darwin amd64 ;;
         aarch64-apple-darwin) echo darwin arm64 ;;
         x86_64-pc-windows-msvc) echo windows amd64 ;;

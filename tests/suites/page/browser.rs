@@ -16,8 +16,9 @@ use belay_e2e::programs::which;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 
-/// The names of the Chromium binary in different packages.
-const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
+/// The names of the Chromium binary in different packages. On GitHub's Ubuntu runners, only Chrome can start its sandbox
+/// (actions/runner-images#12096).
+const NAMES: [&str; 4] = ["google-chrome", "google-chrome-stable", "chromium", "chromium-browser"];
 
 /// A shell command that connects stdin and stdout to file descriptors 3 and 4, which Chromium uses for the protocol.
 const EXEC_WITH_PIPES: &str = r#"exec "$0" "$@" 3<&0 4>&1 </dev/null >/dev/null"#;
