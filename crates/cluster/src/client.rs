@@ -4,6 +4,7 @@ mod bearer;
 mod config;
 mod error;
 mod exec;
+mod gzip;
 mod kubeconfig;
 mod oidc;
 mod proxy;
@@ -14,13 +15,13 @@ use std::time::Duration;
 
 use belay_decide::hold::UNRECORDED_GRACE;
 use belay_decide::hold::stale_cache::STALE_CACHE_GRACE;
-use http::header::{HeaderValue, USER_AGENT};
+use http::header::{ACCEPT_ENCODING, HeaderValue, USER_AGENT};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::client::{AuthError, ConfigExt as _};
 use kube::{Api, Client};
 use tower::filter::AsyncFilterLayer;
 use tower::retry::Retry;
-use tower::{BoxError, ServiceBuilder};
+use tower::{BoxError, ServiceBuilder, ServiceExt as _};
 
 use self::bearer::Bearer;
 pub use self::config::ClientConfig;
@@ -83,9 +84,14 @@ pub async fn connect_unpooled() -> Result<Client, ClientError> {
     for_server(&ClientConfig::load(None, None).await?, &ProxyEnvironment::from_process(), connections)
 }
 
-/// Creates a client for a CLI command, which retries reads.
+/// Creates a client for a CLI command, which retries reads and accepts compressed responses.
 pub fn for_cli(config: &ClientConfig, proxies: &ProxyEnvironment) -> Result<Client, ClientError> {
-    let service = Retry::new(RetriedReads::default(), api_transport(config, proxies, Connections::default())?);
+    let mut config = config.clone();
+    if !config.kube.disable_compression {
+        config.kube.headers.push((ACCEPT_ENCODING, HeaderValue::from_static("gzip")));
+    }
+    let service = Retry::new(RetriedReads::default(), api_transport(&config, proxies, Connections::default())?)
+        .and_then(|response| gzip::decompress(response, gzip::MAX_RESPONSE_BYTES));
     Ok(Client::new(service, &config.kube.default_namespace))
 }
 
@@ -123,7 +129,10 @@ fn api_transport(
     let oidc = Oidc::new(config, proxies);
     let mut kube = config.kube.clone();
     kube.headers.push((USER_AGENT, HeaderValue::from_static(concat!("belay/", env!("CARGO_PKG_VERSION")))));
-    let bearer = if is_in_cluster || kube.auth_info.auth_provider.is_some() {
+    let bearer = if is_in_cluster {
+        None
+    } else if let Some(provider) = &kube.auth_info.auth_provider {
+        bearer::check_provider(provider).map_err(ClientError::Credentials)?;
         None
     } else {
         Bearer::take_from(&mut kube.auth_info).map_err(ClientError::Credentials)?

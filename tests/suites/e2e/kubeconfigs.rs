@@ -79,7 +79,8 @@ impl Access {
         let with_key = |data: Value| json!({"client-certificate-data": base64(cert), "client-key-data": data});
         let (valid, denied) = (|| issuing(&json!({"token": token})), Err("authentication to the API server failed"));
         let wrapped = base64(key).as_str().unwrap_or_default().replace('L', "\nL");
-        let gcp = json!({"name": "gcp", "config": {"cmd-path": "false", "cmd-args": PLANTED}});
+        let gcp = json!({"name": "gcp", "config": {"cmd-path": "false", "cmd-args": PLANTED, "token-key": "{.a}"}});
+        let raw = json!({"name": "gcp", "config": {"cmd-path": "echo", "cmd-args": PLANTED}});
         let oidc = json!({"name": "oidc", "config": {"id-token": PLANTED, "refresh-token": PLANTED, "client-secret": PLANTED}});
         vec![
             ("certificate files", json!({"client-certificate": "cert", "client-key": "key"}), Ok(())),
@@ -107,6 +108,7 @@ impl Access {
             ("interactive plugin", with(valid(), &["exec", "interactiveMode"], "Always"), Err("not a terminal")),
             ("token and failing plugin", with(plugin("", "3"), &["token"], &**token), Ok(())),
             ("failing provider", json!({"auth-provider": gcp}), Err("auth-provider failed")),
+            ("provider that prints a line", json!({"auth-provider": raw}), Err("needs token-key")),
             ("incomplete OIDC", json!({"auth-provider": oidc}), Err("client-id is not set")),
             ("user of the wrong type", json!(PLANTED), Err("at line")),
         ]

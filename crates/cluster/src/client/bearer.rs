@@ -10,7 +10,7 @@ use http::header::AUTHORIZATION;
 use http::{HeaderValue, Request};
 use jiff::{SignedDuration, Timestamp};
 use kube::client::Body;
-use kube::config::{AuthInfo, ExecConfig};
+use kube::config::{AuthInfo, AuthProviderConfig, ExecConfig};
 use serde_json::json;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -59,8 +59,25 @@ impl Token {
     fn from_file(file: &str) -> Result<Self, String> {
         let text =
             std::fs::read_to_string(file).map_err(|error| format!("cannot read the token file {file}: {error}"))?;
-        Self::new(&text, Clock::wall().checked_add(FILE_LIFETIME).ok())
+        Self::new(&text, next_read())
     }
+}
+
+fn next_read() -> Option<Timestamp> {
+    Clock::wall().checked_add(FILE_LIFETIME).ok()
+}
+
+/// Rejects the settings of the `gcp` provider with which kube would use a token with a line break, and panic.
+pub(super) fn check_provider(provider: &AuthProviderConfig) -> Result<(), String> {
+    let uses_raw_output = provider.config.contains_key("cmd-path") && !provider.config.contains_key("token-key");
+    if provider.name == "gcp"
+        && provider.config.get("id-token").map_or(uses_raw_output, |token| bearer_auth(token).is_err())
+    {
+        return Err(
+            "the gcp auth-provider needs token-key or a valid id-token (or use gke-gcloud-auth-plugin)".to_owned()
+        );
+    }
+    Ok(())
 }
 
 impl Source {
@@ -68,7 +85,7 @@ impl Source {
         match self {
             Self::Inline => Ok(current),
             // Some programs delete the file after the start, so client-go also keeps the last token.
-            Self::File(file) => Ok(Token::from_file(file).unwrap_or(current)),
+            Self::File(file) => Ok(Token::from_file(file).unwrap_or(Token { expires: next_read(), ..current })),
             Self::Plugin(plugin) => {
                 let status = exec::run(plugin)?;
                 Token::new(&status.token.ok_or("the exec plugin returned no new token")?, status.expiration_timestamp)

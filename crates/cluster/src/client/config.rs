@@ -69,6 +69,7 @@ impl ClientConfig {
         kube.root_cert =
             load_ca(cluster.certificate_authority_data.as_deref(), cluster.certificate_authority.as_deref()).await?;
         kube.accept_invalid_certs = cluster.insecure_skip_tls_verify.unwrap_or(false);
+        kube.disable_compression = cluster.disable_compression.unwrap_or(false);
         kube.tls_server_name.clone_from(&cluster.tls_server_name);
 
         // As in kubectl, a user that does not exist has no credentials.

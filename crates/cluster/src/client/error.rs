@@ -5,7 +5,7 @@ use thiserror::Error;
 
 use super::proxy::InvalidProxy;
 
-/// A failure to create the client or to renew its credentials. No message contains a credential.
+/// A failure to create the client, renew its credentials or decode a response. No message contains a credential.
 #[derive(Debug, Error)]
 pub enum ClientError {
     /// These files are empty or missing, and no in-cluster configuration applies.
@@ -27,6 +27,8 @@ pub enum ClientError {
          again with an extension such as extendedKeyUsage=clientAuth"
     )]
     CertificateVersion,
+    #[error("cannot decompress a response: {0}; set disable-compression: true for the cluster in the kubeconfig")]
+    Decompression(String),
     /// The URL of the proxy cannot be used.
     #[error(transparent)]
     Proxy(#[from] InvalidProxy),

@@ -62,7 +62,7 @@ impl<B> Policy<Request<Body>, Response<B>, BoxError> for RetriedReads {
     }
 }
 
-fn is_connection_lost(error: &(dyn Error + 'static)) -> bool {
+pub(super) fn is_connection_lost(error: &(dyn Error + 'static)) -> bool {
     std::iter::successors(Some(error), |error| (*error).source()).any(|cause| {
         let kind = cause.downcast_ref().map(io::Error::kind);
         matches!(kind, Some(io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof))

@@ -80,7 +80,9 @@ impl Mock {
     }
 
     /// Starts an HTTPS server. It records the method, path, `Authorization` header and body.
-    pub(super) async fn server(respond: impl Fn(&Request<String>) -> Response<String> + Send + Sync + 'static) -> Self {
+    pub(super) async fn server<B: Into<hyper::body::Bytes> + 'static>(
+        respond: impl Fn(&Request<String>) -> Response<B> + Send + Sync + 'static,
+    ) -> Self {
         let respond = Arc::new(respond);
         Self::listen(true, move |stream, log| {
             let respond = respond.clone();
@@ -91,7 +93,9 @@ impl Mock {
                     let body = String::from_utf8(body.collect().await?.to_bytes().to_vec()).unwrap();
                     let authorization = head.headers.get("authorization").map_or("-", |value| value.to_str().unwrap());
                     log.lock().push(format!("{} {} {authorization} {body}", head.method, head.uri).trim_end().into());
-                    Ok::<_, hyper::Error>(respond(&Request::from_parts(head, body)))
+                    Ok::<_, hyper::Error>(
+                        respond(&Request::from_parts(head, body)).map(|body| http_body_util::Full::new(body.into())),
+                    )
                 }
             });
             let connection = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service);

@@ -178,3 +178,34 @@ async fn pod_uses_its_own_cluster_only_if_nothing_is_configured() {
         assert_eq!(ClientConfig::from_files(&files, context, own_cluster).await.is_ok(), expected, "{files:?}");
     }
 }
+
+#[tokio::test]
+async fn cli_accepts_gzip_unless_the_kubeconfig_disables_it() {
+    use std::io::Read as _;
+    let server = Mock::server(|request| {
+        if request.headers().get(ACCEPT_ENCODING).is_none() && request.method() == "GET" {
+            return Response::new(b"plain".to_vec());
+        }
+        let mut body = Vec::new();
+        flate2::read::GzEncoder::new(&b"compressed"[..], flate2::Compression::fast()).read_to_end(&mut body).unwrap();
+        if request.method() == "PUT" {
+            body.pop();
+        }
+        Response::builder().header("content-encoding", "gzip").body(body).unwrap()
+    })
+    .await;
+    let (mut cluster, proxies) = (server.cluster(), environment(&[]));
+    let [cli, controller] = clients(&config(&cluster, &json!({})).await, &proxies);
+    assert_eq!(send(&cli, "GET").await.unwrap(), "compressed");
+    assert_eq!(send(&controller, "GET").await.unwrap(), "plain");
+    assert!(send(&cli, "PUT").await.unwrap_err().starts_with("cannot decompress a response"));
+
+    cluster["disable-compression"] = true.into();
+    let config = config(&cluster, &json!({})).await;
+    assert_eq!(send(&for_cli(&config, &proxies).unwrap(), "GET").await.unwrap(), "plain");
+    for (limit, is_accepted) in [(10, true), (9, false)] {
+        let transport = api_transport(&config, &proxies, Connections::default()).unwrap();
+        let response = transport.oneshot(http::Request::post("/").body(Vec::new().into()).unwrap()).await.unwrap();
+        assert_eq!(gzip::decompress(response, limit).await.is_ok(), is_accepted, "{limit}");
+    }
+}

@@ -18,6 +18,7 @@ use tower::{BoxError, ServiceExt as _};
 
 use super::error::root_cause;
 use super::proxy::{Protocol, Proxy, port_of};
+use super::retry::is_connection_lost;
 
 /// Sends requests that have an absolute URL.
 pub(super) type Transport = BoxCloneSyncService<Request<Body>, Response<Incoming>, BoxError>;
@@ -53,8 +54,11 @@ impl Connections {
         connector.set_reset_reader_on_write(config.reset_reader_on_write);
         let host = config.cluster_url.host().unwrap_or_default().to_owned();
         Ok(Transport::new(self.pool.build::<_, Body>(connector).map_err(move |error: legacy::Error| match &proxy {
-            Some(proxy) => BoxError::from(proxy.error(&host, &root_cause(&error))),
-            None => BoxError::from(error),
+            // A connection that the proxy opened and that was then lost keeps its cause, so that a read is retried.
+            Some(proxy) if error.is_connect() || !is_connection_lost(&error) => {
+                BoxError::from(proxy.error(&host, &root_cause(&error)))
+            }
+            _ => BoxError::from(error),
         })))
     }
 }

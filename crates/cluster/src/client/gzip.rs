@@ -1,0 +1,39 @@
+//! Compressed responses, which shorten the CLI's lists on a slow link.
+//!
+//! A compressed body is buffered, so this is not for watches.
+
+use std::io::Read as _;
+
+use flate2::read::MultiGzDecoder;
+use http::Response;
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
+use http_body_util::{BodyExt as _, Either, Full};
+use hyper::body::{Bytes, Incoming};
+use tower::BoxError;
+
+/// A page has 500 objects, and etcd limits each to 1.5 MiB.
+pub(super) const MAX_RESPONSE_BYTES: u64 = 1 << 30;
+
+/// Decompresses a response if it is compressed. Fails if it expands to more than `limit` bytes.
+pub(super) async fn decompress(
+    response: Response<Incoming>,
+    limit: u64,
+) -> Result<Response<Either<Incoming, Full<Bytes>>>, BoxError> {
+    if response
+        .headers()
+        .get(CONTENT_ENCODING)
+        .is_none_or(|encoding| !encoding.as_bytes().eq_ignore_ascii_case(b"gzip"))
+    {
+        return Ok(response.map(Either::Left));
+    }
+    let (mut head, body) = response.into_parts();
+    head.headers.remove(CONTENT_ENCODING);
+    head.headers.remove(CONTENT_LENGTH);
+    let (compressed, mut plain) = (body.collect().await?.to_bytes(), Vec::new());
+    let problem = match MultiGzDecoder::new(&*compressed).take(limit + 1).read_to_end(&mut plain) {
+        Ok(length) if length as u64 <= limit => return Ok(Response::from_parts(head, Either::Right(plain.into()))),
+        Ok(_) => format!("it exceeds {limit} bytes"),
+        Err(error) => error.to_string(),
+    };
+    Err(super::ClientError::Decompression(problem).into())
+}
