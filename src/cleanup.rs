@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, anyhow, bail};
 use belay_decide::busy::hints;
 use belay_decide::cost::{COST_ANNOTATION, HELD_POD_COST};
+use belay_decide::hold::is_in_scope;
 use belay_decide::ownership::{Key, MANAGED_ANNOTATION, Record, remove_owned};
 use belay_decide::view::cost::parse_cost;
 use k8s_openapi::api::core::v1::Pod;
@@ -47,7 +48,7 @@ const WRITES_PER_SECOND: u32 = 50;
 pub(crate) struct Options<'a> {
     pub(crate) stop_controller: bool,
     pub(crate) as_hook: bool,
-    pub(crate) keep: Keep,
+    pub(crate) keep: Keep<'a>,
     pub(crate) keep_holds: bool,
     pub(crate) keep_consolidation: bool,
     pub(crate) dry_run: bool,
@@ -58,14 +59,21 @@ pub(crate) struct Options<'a> {
 /// The capabilities that are still enabled. The cleanup keeps the annotations, labels and surges that they maintain.
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
-pub(crate) struct Keep {
+pub(crate) struct Keep<'a> {
+    /// If not empty, the capabilities are enabled only in these namespaces.
+    pub(crate) scope: &'a [String],
     pub(crate) busy_hints: bool,
     pub(crate) deletion_costs: bool,
     pub(crate) handovers: bool,
     pub(crate) held_pods: bool,
 }
 
-impl Keep {
+impl Keep<'_> {
+    /// Returns what to keep in one namespace.
+    fn in_namespace(self, namespace: &str) -> Self {
+        if is_in_scope(self.scope, namespace) { self } else { Self { scope: self.scope, ..Self::default() } }
+    }
+
     /// Returns whether to keep a key that Belay set to `value`.
     fn keeps(self, key: &Key, value: Option<&str>) -> bool {
         if key.name() != COST_ANNOTATION {
@@ -183,11 +191,11 @@ struct FullPass {
 
 impl FullPass {
     /// Processes surges before pods, because the pods' deletion costs decide which pods the scale-down removes.
-    async fn run(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow::Result<Self> {
-        let surges = if keep.handovers {
+    async fn run(client: &Client, rate: Option<&TokenBucket>, keep: Keep<'_>) -> anyhow::Result<Self> {
+        let surges = if keep.handovers && keep.scope.is_empty() {
             Pass { is_complete: true, ..Pass::default() }
         } else {
-            surges::pass(client, rate).await?
+            surges::pass(client, rate, keep).await?
         };
         Ok(Self { surges, pods: pass(client, rate, keep).await? })
     }
@@ -209,6 +217,23 @@ struct Pass {
 }
 
 impl Pass {
+    /// Records the result of cleaning up an object. A failure does not stop the pass.
+    fn record(&mut self, cleaned: Cleaned, result: Result<(), ApplyError>, is_in_scope: bool) {
+        match result {
+            Ok(()) => self.objects.push(cleaned),
+            Err(error) if error.is_benign() || matches!(error, ApplyError::Unreachable { .. }) => {
+                tracing::debug!(%error, "failed to clean up an object; retrying in the next pass");
+            }
+            // Otherwise, any user could fail an upgrade or an uninstall by labeling a pod.
+            Err(error) if error.is_missing_permission() && !is_in_scope => {
+                tracing::warn!(object = %cleaned, "skipping an object outside the scope; add its namespace to scope.previousNamespaces");
+                return;
+            }
+            Err(error) => self.rejected.push(error.to_string()),
+        }
+        self.found += 1;
+    }
+
     fn add(&mut self, other: Self) {
         self.found += other.found;
         self.objects.extend(other.objects);
@@ -234,7 +259,7 @@ fn read_error(error: ApplyError) -> anyhow::Error {
 }
 
 /// Cleans up every pod once. If `rate` is `None`, only lists the pods that need it.
-async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow::Result<Pass> {
+async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep<'_>) -> anyhow::Result<Pass> {
     let api: Api<Pod> = Api::all(client.clone());
     let mut params = ListParams::default().limit(PAGE_SIZE);
     let mut pass = Pass::default();
@@ -246,29 +271,24 @@ async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow
             Err(error) => return Err(read_error(error)),
         };
         for pod in &pods.items {
+            let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+            let keep = keep.in_namespace(namespace);
             let mut changes = if keep.held_pods { Changes::default() } else { held_pod::unmark(&pod.metadata) };
             changes.keys.extend(cleanup_changes(&pod.metadata, keep).into_iter().flatten());
             if changes.is_empty() {
                 continue;
             }
-            pass.found += 1;
             let object = object_ref(&pod.metadata);
             let owners = changes.owners.as_ref().map(|_| "metadata.ownerReferences");
             let cleaned = Cleaned::new("Pod", &object, changes.keys.keys().map(Key::name).chain(owners));
-            let Some(rate) = rate else {
-                pass.objects.push(cleaned);
-                continue;
-            };
-            rate.take().await;
-            match with_timeout(cleaned.to_string(), patch_held_pod(client, &object, &changes)).await {
-                Ok(()) => pass.objects.push(cleaned),
-                // The next pass retries this pod.
-                Err(error) if error.is_benign() || matches!(error, ApplyError::Unreachable { .. }) => {
-                    tracing::debug!(%error, "failed to clean up pod; retrying");
+            let result = match rate {
+                None => Ok(()),
+                Some(rate) => {
+                    rate.take().await;
+                    with_timeout(cleaned.to_string(), patch_held_pod(client, &object, &changes)).await
                 }
-                // Continue with the other pods.
-                Err(error) => pass.rejected.push(error.to_string()),
-            }
+            };
+            pass.record(cleaned, result, is_in_scope(keep.scope, namespace));
         }
         match pods.metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => params = params.continue_token(&token),
@@ -282,7 +302,7 @@ async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow
 /// The ownership record is the `belay.dev/managed` annotation, which lists the keys that Belay set. Anyone who can edit
 /// the pod can add other keys to it, and the cleanup may run with more permissions than that user. So a listed key is
 /// removed only if it is one that Belay can write (`hints::keys`).
-fn cleanup_changes(meta: &ObjectMeta, keep: Keep) -> Option<BTreeMap<Key, Option<String>>> {
+fn cleanup_changes(meta: &ObjectMeta, keep: Keep<'_>) -> Option<BTreeMap<Key, Option<String>>> {
     let annotations = meta.annotations.as_ref()?;
     let text = annotations.get(MANAGED_ANNOTATION)?;
     let mut record = Record::parse(Some(text));

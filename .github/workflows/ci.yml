@@ -161,6 +161,7 @@ jobs:
           kubectl --kubeconfig "$RUNNER_TEMP/kubeconfig" wait nodes --all --for=condition=Ready --timeout=5m
           kind load docker-image "$IMAGE"
       - run: cargo xtask conformance --kubeconfig "$RUNNER_TEMP/kubeconfig" --image "$IMAGE"
+      - run: cargo xtask conformance --kubeconfig "$RUNNER_TEMP/kubeconfig" --image "$IMAGE" --scoped
 
   # One check with a fixed name, for branch protection.
   passed:

@@ -64,7 +64,7 @@ async fn serve(pods: usize) -> anyhow::Result<()> {
     // Both servers use the binary's limits and fallback, and share one certificate.
     let resolver = CertResolver::new();
     resolver.set_certified(certificate()?);
-    let tls = resolver.server_config()?;
+    let tls = resolver.server_config(None)?;
     let bare = Router::new().route(BARE_PATH, post(bare_handler));
     for router in [endpoints, bare] {
         let listener = TcpListener::bind("127.0.0.1:0").await?;

@@ -66,6 +66,14 @@ rbac:
   # permission is not granted if `consolidation.instanceTypes` is set.
   karpenterNamespace: ""
 
+scope:
+  # If not empty, Belay holds and modifies pods and workloads only in these namespaces, and its permissions to write
+  # them are Roles there. The namespaces must exist. Belay still reads the whole cluster.
+  namespaces: []
+  # Namespaces that have left the scope, in which the cleanup Job also gets write permissions while it runs. `"*"` means
+  # all. If null, that is all namespaces in a `helm upgrade` with `cleanup.onUpgrade`, and none otherwise.
+  previousNamespaces: null
+
 evictionHold:
   # Enable the eviction hold. Belay denies the eviction of a protected pod with HTTP 429, which eviction clients retry,
   # until a replacement pod is available or the deadline passes.
@@ -288,9 +296,9 @@ cleanup:
   # capabilities. Values that another client has changed are not removed. The Jobs use the controller's image, resources
   # and scheduling settings.
   enabled: true
-  # Run a cleanup Job after each upgrade in which busy hints or the eviction hold are disabled, because an earlier
-  # revision may have enabled them or deletion costs. The Job makes a few cluster-wide list requests. You can disable it
-  # if you have never disabled a capability.
+  # Run a cleanup Job after each upgrade that may have disabled a capability or narrowed the scope. The Job makes a few
+  # cluster-wide list requests. If disabled, the uninstall Job gets the permissions to clean up after disabled
+  # capabilities.
   onUpgrade: true
 
 admission:
@@ -332,10 +340,14 @@ admission:
     timeoutSeconds: 2
 
 admissionPolicy:
-  # Create ValidatingAdmissionPolicies that allow only Belay to change its state annotations (such as
-  # `belay.dev/managed` and `belay.dev/surge`) on pods, Deployments and autoscalers. They also restrict Belay's
-  # ServiceAccounts to changing hints, Belay's annotations and replica counts on those objects. See
-  # docs/operations/rbac.md.
+  # Create a ValidatingAdmissionPolicy that restricts Belay's own ServiceAccounts to the writes that Belay makes. If
+  # null, it is created if `warnings` or `enabled` is true. See docs/operations/security.md.
+  limits: null
+  # Label and annotation keys that your mutating webhooks change when an object is updated. The policy of `limits`
+  # attributes those changes to Belay, and denies the update unless the key is listed here.
+  extraKeys: []
+  # Create a ValidatingAdmissionPolicy that allows only Belay to change its state annotations (such as
+  # `belay.dev/managed` and `belay.dev/surge`) on pods, Deployments and autoscalers.
   enabled: false
   # Additional users who can change Belay's state annotations, such as administrators who run `belay cleanup` manually.
   exemptUsers: []
@@ -384,6 +396,12 @@ webhook:
   # Use the host network, for control planes that cannot reach the pod network, such as EKS with an overlay network.
   # Each replica then needs a separate node, and a rollout stops one replica before its replacement is Ready.
   hostNetwork: false
+  clientAuth:
+    # PEM certificates of the CAs that sign the API server's client certificate. If set, the webhook rejects all other
+    # clients. The API server must be configured to present the certificate; see docs/operations/security.md.
+    caBundle: ""
+    # Common names that the client certificate can have. Required with `caBundle`.
+    commonNames: []
   service:
     # `ipFamilyPolicy` of the webhook's Services, such as `PreferDualStack` with `bindAddress: "[::]"`. If empty, the
     # cluster's default applies.
@@ -582,13 +600,20 @@ dashboard:
   annotations: {}
 
 networkPolicy:
-  # Create NetworkPolicies that allow ingress to the webhook and admin ports, and egress to DNS and the API server.
+  # Create NetworkPolicies that allow ingress only to the webhook and admin ports, and egress only to port 53 and
+  # `apiServerPorts`. They allow any address unless you set the peers below.
   enabled: false
   # NetworkPolicy peers that can reach the webhook port, such as `ipBlock`s of the API servers. If empty, all sources
   # are allowed.
   webhookFrom: []
   # NetworkPolicy peers that can reach the admin port. If empty, all sources are allowed.
   metricsFrom: []
+  # NetworkPolicy peers that Belay can reach on `apiServerPorts`, such as `ipBlock`s of the endpoints behind the
+  # `kubernetes` Service. If empty, all destinations are allowed.
+  apiServerTo: []
+  # NetworkPolicy peers that Belay can reach on port 53. If empty, all destinations are allowed, or none if
+  # `apiServerTo` is set. Belay needs DNS only if `KUBERNETES_SERVICE_HOST` is a host name.
+  dnsTo: []
   # Ports of the API server endpoints behind the `kubernetes` Service.
   apiServerPorts:
     - 443

@@ -6,13 +6,14 @@
 
 use anyhow::Context as _;
 use belay_decide::handover::min_ready::{self, MIN_READY_LABEL};
+use belay_decide::hold::is_in_scope;
 use belay_decide::view::ScalerKind;
 use belay_decide::view::surge::{self, SURGE_ANNOTATION, SURGE_LABEL, SurgeRecord};
 use kube::api::{DynamicObject, ListParams, ObjectMeta, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 
 use super::report::Cleaned;
-use super::{PAGE_SIZE, Pass, read_error};
+use super::{Keep, PAGE_SIZE, Pass, read_error};
 use crate::advice::with_advice;
 use belay_cluster::apply::{ApplyError, min_ready_patch, scaled_object, scaler_resource, with_timeout, write_surge};
 use belay_cluster::clock::Clock;
@@ -27,7 +28,7 @@ const SCALER_KINDS: [ScalerKind; 4] =
     [ScalerKind::HorizontalPodAutoscaler, ScalerKind::ScaledObject, ScalerKind::Deployment, ScalerKind::Rollout];
 
 /// Reverts every surge once. If `rate` is `None`, only lists the objects that have one.
-pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow::Result<Pass> {
+pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep<'_>) -> anyhow::Result<Pass> {
     let resources = Resources::default();
     for kind in [scaled_object(), project::rollout::kind()] {
         let served = look_up(client, &kind).await.map_err(|error| with_advice(&error));
@@ -36,7 +37,7 @@ pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow:
     let mut pass = Pass { is_complete: true, ..Pass::default() };
     for scaler_kind in SCALER_KINDS {
         if let Some(kind) = scaler_resource(scaler_kind, &resources) {
-            pass.add(pass_for_kind(client, scaler_kind, &kind, rate).await?);
+            pass.add(pass_for_kind(client, scaler_kind, &kind, rate, keep).await?);
         }
     }
     Ok(pass)
@@ -47,6 +48,7 @@ async fn pass_for_kind(
     scaler_kind: ScalerKind,
     kind: &ServedKind,
     rate: Option<&TokenBucket>,
+    keep: Keep<'_>,
 ) -> anyhow::Result<Pass> {
     let cluster_api = kind.all(client);
     let mut params = ListParams::default().limit(PAGE_SIZE);
@@ -73,27 +75,20 @@ async fn pass_for_kind(
                 has_surge(scaler_kind, &object.metadata).then_some(SURGE_ANNOTATION),
                 min_ready_label(scaler_kind, &object.metadata).map(|_| MIN_READY_LABEL),
             ];
-            if keys == [None, None] {
-                continue;
-            }
             let namespace = object.namespace().unwrap_or_default();
-            let cleaned = Cleaned::new(scaler_kind.kind(), &object_ref(&object.metadata), keys.into_iter().flatten());
-            pass.found += 1;
-            let Some(rate) = rate else {
-                pass.objects.push(cleaned);
+            if keys == [None, None] || keep.in_namespace(&namespace).handovers {
                 continue;
-            };
-            rate.take().await;
-            let api = kind.api(client, &namespace);
-            match undo_surge(&api, scaler_kind, &object.name_any(), cleaned.to_string()).await {
-                Ok(()) => pass.objects.push(cleaned),
-                // The next pass retries this object.
-                Err(error) if error.is_benign() || matches!(error, ApplyError::Unreachable { .. }) => {
-                    tracing::debug!(%error, "failed to revert surge; retrying");
-                }
-                // Continue with the other objects.
-                Err(error) => pass.rejected.push(error.to_string()),
             }
+            let cleaned = Cleaned::new(scaler_kind.kind(), &object_ref(&object.metadata), keys.into_iter().flatten());
+            let result = match rate {
+                None => Ok(()),
+                Some(rate) => {
+                    rate.take().await;
+                    undo_surge(&kind.api(client, &namespace), scaler_kind, &object.name_any(), cleaned.to_string())
+                        .await
+                }
+            };
+            pass.record(cleaned, result, is_in_scope(keep.scope, &namespace));
         }
         match listed.metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => params = params.continue_token(&token),

@@ -295,9 +295,9 @@ fn keys_of_enabled_capabilities_are_kept() {
         Keep { deletion_costs: true, ..Keep::default() },
         Keep { handovers: true, ..Keep::default() },
     );
-    let all = Keep { busy_hints: true, deletion_costs: true, handovers: true, held_pods: true };
+    let all = Keep { busy_hints: true, deletion_costs: true, handovers: true, held_pods: true, scope: &[] };
     // The keys removed from a pod with a rank, and from a pod that is being handed over.
-    let table: [(Keep, &[&str], &[&str]); 5] = [
+    let table: [(Keep<'_>, &[&str], &[&str]); 5] = [
         (Keep::default(), &[COST, HINT], &[COST, HINT]),
         // Busy rules can also set the deletion cost.
         (hints, &[], &[COST]),
@@ -323,5 +323,25 @@ fn keys_of_enabled_capabilities_are_kept() {
             };
             assert_eq!(remaining_keys, kept, "{keep:?} {cost}: the record lists the kept keys");
         }
+    }
+}
+
+#[tokio::test]
+async fn nothing_is_kept_outside_the_scope_unless_a_permission_is_missing() {
+    // Expected: the objects that are found, cleaned up and rejected.
+    for (scope, busy_hints, denial, expected) in [
+        ("ci", true, None, (0, 0, 0)),
+        ("shop", true, None, (2, 2, 0)),
+        ("shop", true, Some("pods \"quota\" is forbidden: cannot patch resource"), (0, 0, 0)),
+        ("shop", true, Some("a policy denied request"), (2, 0, 2)),
+        ("ci", false, Some("cannot patch resource"), (2, 0, 2)),
+    ] {
+        let api = cluster(move |request| {
+            denial.filter(|_| request.method_and_path.starts_with("PATCH")).map(|text| Reply::Status(403, text))
+        })
+        .await;
+        let keep = Keep { scope: &[scope.to_owned()], busy_hints, ..Keep::default() };
+        let result = pass(&api.client, Some(&rate()), keep).await.unwrap();
+        assert_eq!((result.found, result.objects.len(), result.rejected.len()), expected, "{scope} {denial:?}");
     }
 }

@@ -50,6 +50,10 @@ pub(super) struct CleanupArgs {
     /// Execute.
     #[arg(long, conflicts_with = "stop_controller")]
     keep_consolidation: bool,
+    /// The value of scope.namespaces. The --keep flags then keep changes to pods and workloads only in these namespaces.
+    /// Objects in other namespaces are cleaned up completely, or skipped with a warning if you lack permission.
+    #[arg(long, value_name = "NAMESPACES", value_delimiter = ',')]
+    scope: Vec<String>,
     /// List what would be cleaned up, without changing anything.
     #[arg(long, conflicts_with = "stop_controller")]
     dry_run: bool,
@@ -92,7 +96,13 @@ pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
     let options = Options {
         stop_controller: args.stop_controller,
         as_hook: args.as_hook,
-        keep: Keep { busy_hints, deletion_costs, handovers, held_pods: handovers || args.keep_held_pods },
+        keep: Keep {
+            scope: &args.scope,
+            busy_hints,
+            deletion_costs,
+            handovers,
+            held_pods: handovers || args.keep_held_pods,
+        },
         keep_holds: args.keep_holds,
         keep_consolidation: args.keep_consolidation,
         dry_run: args.dry_run,

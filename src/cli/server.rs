@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use anyhow::Context as _;
 use clap::Args;
+use webhook_certs::ClientAuth;
 
 use super::block_on;
 use super::logging::{self, LogArgs};
@@ -30,6 +32,12 @@ pub(super) struct WebhookArgs {
     /// Address that serves admission requests from the API server, over HTTPS.
     #[arg(long, env = "BELAY_LISTEN", default_value = "0.0.0.0:8443")]
     listen: SocketAddr,
+    /// PEM file with the CAs of the API server's client certificate. If set, all other clients are rejected.
+    #[arg(long, value_name = "FILE", requires = "client_name")]
+    client_ca: Option<PathBuf>,
+    /// Common name that the client certificate can have. Repeat the flag for several names.
+    #[arg(long, value_name = "NAME", requires = "client_ca")]
+    client_name: Vec<String>,
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -85,7 +93,13 @@ impl ServerArgs {
 }
 
 pub(super) fn webhook(args: WebhookArgs) -> anyhow::Result<()> {
-    server::webhook::run(&args.server.start_logging()?, args.listen)
+    let clients = args.client_ca.map(|file| {
+        let load = || anyhow::Ok(ClientAuth::new(&std::fs::read(&file)?, args.client_name)?);
+        load().with_context(|| {
+            format!("cannot use the client CAs in {} (check webhook.clientAuth.caBundle)", file.display())
+        })
+    });
+    server::webhook::run(&args.server.start_logging()?, args.listen, clients.transpose()?)
 }
 
 pub(super) fn controller(args: ControllerArgs) -> anyhow::Result<()> {

@@ -10,7 +10,7 @@ use futures::FutureExt as _;
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
-use webhook_certs::{CertResolver, Jitter, LeafRequest};
+use webhook_certs::{CertResolver, ClientAuth, Jitter, LeafRequest};
 
 use super::Options;
 use super::admin::{self, Admin};
@@ -49,7 +49,7 @@ const LIST_NICENESS: i32 = 10;
 ///
 /// A watch occupies its thread for milliseconds per page of a list, and much longer for the complete list. In a shared
 /// runtime, a request would wait for it even if another thread were idle.
-pub(crate) fn run(options: &Options, listen: SocketAddr) -> anyhow::Result<()> {
+pub(crate) fn run(options: &Options, listen: SocketAddr, clients: Option<ClientAuth>) -> anyhow::Result<()> {
     let low_priority_runtime = |name: &str, niceness: i32| {
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(BACKGROUND_THREADS).thread_name(name).enable_all();
@@ -59,13 +59,20 @@ pub(crate) fn run(options: &Options, listen: SocketAddr) -> anyhow::Result<()> {
     let (background, lists) =
         (low_priority_runtime("background", BACKGROUND_NICENESS)?, low_priority_runtime("lists", LIST_NICENESS)?);
     let requests = runtime().context("cannot start the thread for requests")?;
-    let result = requests.block_on(serve(options, listen, background.handle().clone(), lists.handle().clone()));
+    let result =
+        requests.block_on(serve(options, listen, clients, background.handle().clone(), lists.handle().clone()));
     background.shutdown_background();
     lists.shutdown_background();
     result
 }
 
-async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists: Handle) -> anyhow::Result<()> {
+async fn serve(
+    options: &Options,
+    listen: SocketAddr,
+    clients: Option<ClientAuth>,
+    background: Handle,
+    lists: Handle,
+) -> anyhow::Result<()> {
     let mut startup = StartupConfig::load(options)?;
     let index = Index::new(std::mem::take(&mut startup.rules));
     let cluster = startup.cluster().map(Cluster::only_ranks);
@@ -101,7 +108,7 @@ async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists:
     let resolver = CertResolver::new();
     let source = source(&config.certs, options);
     let leaf = ServingLeaf::spawn(trust, source, Arc::clone(&resolver), Arc::clone(&metrics), &tasks, stop.clone());
-    let tls = resolver.server_config().context("cannot set up TLS")?;
+    let tls = resolver.server_config(clients).context("cannot set up TLS")?;
 
     let recorder = Recorder::start(&client, config.writes_per_second, Arc::clone(&metrics), &tasks, &stop);
     // Steering fails open, so its watch is not a readiness condition.

@@ -25,5 +25,6 @@ mod rbac;
 mod refusals;
 mod render;
 mod schemas;
+mod security;
 mod upgrade;
 mod warnings;

@@ -305,7 +305,8 @@ fn everything_but_monitoring() -> Value {
         },
         "probe": { "interval": "2m" },
         "admission": admission(),
-        "admissionPolicy": { "enabled": true, "exemptUsers": ["alice@example.com", "it's \"bob\""] },
+        "admissionPolicy": { "enabled": true, "extraKeys": ["example.com/stamp"],
+            "exemptUsers": ["alice@example.com", "it's \"bob\""] },
         "certs": external_issuer(),
         "podSecurityContext": {
             "runAsNonRoot": true,
@@ -324,6 +325,8 @@ fn everything_but_monitoring() -> Value {
             "enabled": true,
             "webhookFrom": [{ "ipBlock": { "cidr": "192.0.2.0/24" } }],
             "metricsFrom": [{ "podSelector": { "matchLabels": { "example.com/prometheus": "yes" } } }],
+            "apiServerTo": [{ "ipBlock": { "cidr": "10.0.0.0/28" } }],
+            "dnsTo": [{ "namespaceSelector": {} }],
             "apiServerPorts": [6443],
         },
     })

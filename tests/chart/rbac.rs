@@ -344,7 +344,8 @@ fn cleanup_jobs_get_only_the_permissions_they_need() {
     for values in [matrix::busy_alone(), matrix::cost_alone()] {
         let objects = Objects::render(&values);
         assert_eq!(granted(&objects, "belay-leftovers"), with_surges());
-        assert_eq!(granted(&objects, "belay-cleanup"), before_uninstallation);
+        let workloads = "apps/deployments, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch";
+        assert_eq!(granted(&objects, "belay-cleanup"), &before_uninstallation - &grant("cluster", &[workloads]));
     }
     let off = Objects::render(&json!({ "evictionHold": { "enabled": false } }));
     assert_eq!(granted(&off, "belay-cleanup"), with_surges());

@@ -9,7 +9,7 @@ use crate::chart;
 use crate::matrix;
 
 /// Asserts that each set of values is rejected with a message that contains all of its phrases.
-fn assert_rejected(cases: &[(Value, &[&str])]) {
+pub(crate) fn assert_rejected(cases: &[(Value, &[&str])]) {
     assert_rejected_by(&chart::folder(), cases);
 }
 

@@ -38,6 +38,8 @@ const EVICTION_HOLD: &[&str] = &[
     "Service/belay-webhook-b",
     "ServiceAccount/belay-controller",
     "ServiceAccount/belay-webhook",
+    "ValidatingAdmissionPolicy/belay-limits",
+    "ValidatingAdmissionPolicyBinding/belay-limits",
     "ValidatingAdmissionPolicy/belay-warnings",
     "ValidatingAdmissionPolicyBinding/belay-warnings",
     "ValidatingWebhookConfiguration/belay",
@@ -116,7 +118,11 @@ fn defaults_render_the_expected_objects() {
 
 #[test]
 fn disabled_capabilities_render_no_objects() {
-    assert_eq!(Objects::render(&json!({ "evictionHold": { "enabled": false } })).names(), BASE);
+    let for_cleanup_job = ["ValidatingAdmissionPolicy/belay-limits", "ValidatingAdmissionPolicyBinding/belay-limits"];
+    assert_eq!(
+        Objects::render(&json!({ "evictionHold": { "enabled": false } })).names(),
+        [BASE, &for_cleanup_job].concat()
+    );
     let mut everything = matrix::everything();
     everything["evictionHold"]["enabled"] = json!(false);
     everything["busyHints"]["enabled"] = json!(false);
@@ -398,6 +404,13 @@ fn every_value_has_an_effect() {
             // `everything` omits extra objects, because other tests check every rendered object.
             "extraObjects" => json!({ "extraObjects": [{ "apiVersion": "v1", "kind": "ConfigMap", "metadata": {} }] }),
             "admission.eviction.standby" => json!({ "admission": { "eviction": { "standby": "Never" } } }),
+            "admissionPolicy.limits" => json!({ "admissionPolicy": { "limits": false } }),
+            path if path.starts_with("scope.") => {
+                json!({ "scope": { "namespaces": ["a"], "previousNamespaces": ["b"] } })
+            }
+            path if path.starts_with("webhook.clientAuth.") => {
+                json!({ "webhook": { "clientAuth": { "caBundle": "-----BEGIN CERTIFICATE-----a", "commonNames": ["a"] } } })
+            }
             _ => everything.clone(),
         };
         let mut changed = before.clone();
@@ -407,6 +420,10 @@ fn every_value_has_an_effect() {
         } else if row.path == "certs.existingSecret.name" {
             // An empty name is rejected.
             changed["certs"]["existingSecret"]["name"] = json!("other");
+        } else if let Some(key) = row.path.strip_prefix("webhook.clientAuth.") {
+            // Each of the two values requires the other.
+            changed["webhook"]["clientAuth"][key] =
+                json!({ "caBundle": "-----BEGIN CERTIFICATE-----b", "commonNames": ["b"] })[key].take();
         } else if before.pointer(&pointer).is_some() {
             changed = without(&before, &pointer);
         } else {

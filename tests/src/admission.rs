@@ -1,4 +1,4 @@
-//! A validating webhook served by the test itself, which allows or denies each write that it is registered for.
+//! An admission webhook that the test itself serves.
 
 use std::sync::Arc;
 
@@ -33,6 +33,25 @@ impl Webhook {
         service: &str,
         deny: impl Fn(Value) -> F + Clone + Send + Sync + 'static,
     ) -> anyhow::Result<Self> {
+        Self::respond(ns, service, move |request| {
+            let status = deny(request);
+            async {
+                let status = status.await;
+                json!({"allowed": status.is_none(), "status": status})
+            }
+        })
+        .await
+    }
+
+    /// Like [`Self::serve`], but `respond` returns the whole `response` except its UID.
+    ///
+    /// # Errors
+    /// If the API server rejects the Service.
+    pub async fn respond<F: Future<Output = Value> + Send + 'static>(
+        ns: &Namespace,
+        service: &str,
+        respond: impl Fn(Value) -> F + Clone + Send + Sync + 'static,
+    ) -> anyhow::Result<Self> {
         let certified = rcgen::generate_simple_self_signed([format!("{service}.{}.svc", ns.name())])?;
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der()));
         let config = rustls::ServerConfig::builder()
@@ -41,10 +60,10 @@ impl Webhook {
         let (acceptor, listener) = (TlsAcceptor::from(Arc::new(config)), ns.endpoint(service, 443).await?);
         let server = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (acceptor, deny) = (acceptor.clone(), deny.clone());
+                let (acceptor, respond) = (acceptor.clone(), respond.clone());
                 tokio::spawn(async move {
                     let Ok(stream) = acceptor.accept(stream).await else { return };
-                    let service = service_fn(move |request| review(request, deny.clone()));
+                    let service = service_fn(move |request| review(request, respond.clone()));
                     // The API server closes the connection when its own client disconnects.
                     drop(
                         hyper::server::conn::http1::Builder::new()
@@ -60,14 +79,14 @@ impl Webhook {
     }
 }
 
-async fn review<F: Future<Output = Option<Value>>>(
+async fn review<F: Future<Output = Value>>(
     request: http::Request<Incoming>,
-    deny: impl Fn(Value) -> F,
+    respond: impl Fn(Value) -> F,
 ) -> anyhow::Result<http::Response<Full<Bytes>>> {
     let mut review: Value = serde_json::from_slice(&request.into_body().collect().await?.to_bytes())?;
     let uid = review["request"]["uid"].clone();
-    let status = deny(review["request"].take()).await;
-    let response = json!({"uid": uid, "allowed": status.is_none(), "status": status});
+    let mut response = respond(review["request"].take()).await;
+    response["uid"] = uid;
     let body = json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response});
     Ok(http::Response::new(Full::new(Bytes::from(body.to_string()))))
 }

@@ -22,6 +22,7 @@ mod page;
 mod plan;
 mod requests;
 mod rollouts;
+mod security;
 mod setbacks;
 mod soak;
 mod support;

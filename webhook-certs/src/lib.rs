@@ -20,6 +20,7 @@
 
 pub mod ca;
 pub mod cert;
+pub mod client_auth;
 pub mod crypto;
 pub mod external;
 pub mod leaf;
@@ -33,6 +34,7 @@ mod switchover;
 pub mod verify;
 
 pub use ca::Ca;
+pub use client_auth::ClientAuth;
 pub use external::ExternalCa;
 pub use leaf::{Jitter, Leaf, LeafRequest};
 pub use mounted::MountedReplica;

@@ -9,9 +9,10 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use rustls::ServerConfig;
-use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 
+use crate::client_auth::ClientAuth;
 use crate::crypto::provider;
 use crate::leaf::Leaf;
 
@@ -53,14 +54,16 @@ impl CertResolver {
         self.current.load().is_some()
     }
 
-    /// Builds the server configuration: TLS 1.2 and 1.3, `h2` and `http/1.1`, no client certificates.
+    /// Builds the server configuration: TLS 1.2 and 1.3, `h2` and `http/1.1`. Without `clients`, it accepts any client.
     ///
     /// # Errors
     /// Fails if the provider does not support those TLS versions, which cannot happen with the fixed provider.
-    pub fn server_config(self: Arc<Self>) -> Result<Arc<ServerConfig>, rustls::Error> {
+    pub fn server_config(self: Arc<Self>, clients: Option<ClientAuth>) -> Result<Arc<ServerConfig>, rustls::Error> {
         let mut config = ServerConfig::builder_with_provider(Arc::clone(provider()))
             .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
-            .with_no_client_auth()
+            .with_client_cert_verifier(
+                clients.map_or_else(WebPkiClientVerifier::no_client_auth, |clients| Arc::new(clients)),
+            )
             .with_cert_resolver(self);
         config.alpn_protocols = ALPN.map(<[u8]>::to_vec).to_vec();
         Ok(Arc::new(config))

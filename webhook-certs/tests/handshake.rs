@@ -36,7 +36,7 @@ fn leaf(secret: &CaSecret) -> Leaf {
 
 /// Starts an echo server that uses one `ServerConfig` for all connections.
 fn serve(resolver: &Arc<CertResolver>) -> SocketAddr {
-    let config = Arc::clone(resolver).server_config().unwrap();
+    let config = Arc::clone(resolver).server_config(None).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     thread::spawn(move || {

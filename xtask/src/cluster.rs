@@ -61,6 +61,9 @@ pub struct ConformanceArgs {
     /// The chart to install, instead of this repository's.
     #[arg(long)]
     pub chart: Option<String>,
+    /// Install with `scope.namespaces` and only Detach handovers.
+    #[arg(long)]
+    pub scoped: bool,
     /// The image of the web server and of the client. The client needs BusyBox's sh, timeout, usleep and wget.
     #[arg(long, value_name = "IMAGE", default_value = "nginx:alpine")]
     pub web_image: String,

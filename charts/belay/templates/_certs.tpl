@@ -54,6 +54,14 @@ secret:
 {{/* Rejects conflicting certificate values. */}}
 {{- define "belay.validate.certs" -}}
 {{- $certs := .Values.certs -}}
+{{- with .Values.webhook.clientAuth -}}
+{{- if ne (empty .caBundle) (empty .commonNames) -}}
+{{- fail "webhook.clientAuth needs both caBundle and commonNames, because a CA can also sign certificates of other clients. Set both, or neither" -}}
+{{- end -}}
+{{- if and .caBundle (or (contains "PRIVATE KEY" .caBundle) (not (contains "-----BEGIN CERTIFICATE-----" .caBundle))) -}}
+{{- fail "webhook.clientAuth.caBundle must contain PEM certificates and no private key. Set it with --set-file webhook.clientAuth.caBundle=ca.crt" -}}
+{{- end -}}
+{{- end -}}
 {{- $inject := "cert-manager.io/inject-ca-from" -}}
 {{- if hasKey .Values.admission.annotations $inject -}}
 {{- fail (printf "admission.annotations sets %s, so cainjector and Belay could overwrite each other's caBundle. Remove the annotation and set certs.mode to certManager, which adds it" $inject) -}}

@@ -6,7 +6,8 @@ The Jobs and their RBAC objects are hooks, so the permissions exist only while a
 {{/*
 The Jobs as a JSON list, each with its hook and its arguments after `cleanup`. After an upgrade or rollback, a Job skips
 the enabled capabilities. If Scale handovers and busy hints are both enabled, the controller removes stale values itself,
-so that Job is not needed. The two Jobs have different names, because Argo CD and Kustomize identify objects by name.
+so that Job is needed only for namespaces that have left the scope.
+The two Jobs have different names, because Argo CD and Kustomize identify objects by name.
 */}}
 {{- define "belay.cleanup.jobs" -}}
 {{- $jobs := list -}}
@@ -18,7 +19,7 @@ so that Job is not needed. The two Jobs have different names, because Argo CD an
 {{- if include "belay.enabled" . -}}
 {{- $jobs = append $jobs (dict "component" "cleanup" "hook" "pre-delete" "args" (list "--stop-controller")) -}}
 {{- end -}}
-{{- if and .Values.cleanup.onUpgrade (or (not (and $scales $busy)) (include "belay.executedBefore" .)) -}}
+{{- if and .Values.cleanup.onUpgrade (or (not (and $scales $busy)) (include "belay.previousNamespaces" . | fromJsonArray) (include "belay.executedBefore" .)) -}}
 {{- $args := list -}}
 {{- range $flag, $is := dict "--keep-busy-hints" $busy "--keep-consolidation" (eq (toString .Values.consolidation.mode) "Execute") "--keep-deletion-costs" $cost "--keep-handovers" $scales "--keep-held-pods" (and (not $scales) (eq (include "belay.detaches" .) "true")) "--keep-holds" (and $hold (not $scales)) -}}
 {{- if $is -}}

@@ -41,6 +41,10 @@ evictionHold:
     {{- if ne $hold.defaultPolicy.onBlocked "Release" }}
     onBlocked: {{ $hold.defaultPolicy.onBlocked }}
     {{- end }}
+{{- with .Values.scope.namespaces }}
+scope:
+  namespaces: {{ toJson . }}
+{{- end }}
 {{- if .Values.busyHints.enabled }}
 busyHints:
   enabled: true

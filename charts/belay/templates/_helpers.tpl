@@ -43,6 +43,11 @@
 {{- $account.name | default (printf "%s-%s" (include "belay.fullname" .root) .component) -}}
 {{- end -}}
 
+{{/* belay.username (dict "root" $ "component" "webhook") */}}
+{{- define "belay.username" -}}
+system:serviceaccount:{{ .root.Release.Namespace }}:{{ include "belay.serviceAccountName" . }}
+{{- end -}}
+
 {{/* "true" if any capability is enabled. Otherwise, the chart creates no workloads and grants no permissions. */}}
 {{- define "belay.enabled" -}}
 {{- if or .Values.evictionHold.enabled .Values.busyHints.enabled .Values.deletionCost.enabled (include "belay.plans" .) -}}true{{- end -}}
@@ -84,6 +89,11 @@
 {{/* "true" if Scale handovers are enabled. */}}
 {{- define "belay.scales" -}}
 {{- if and .Values.evictionHold.enabled .Values.evictionHold.scale.enabled -}}true{{- end -}}
+{{- end -}}
+
+{{/* "true" if an enabled capability patches the users' pods. */}}
+{{- define "belay.patchesPods" -}}
+{{- if or (include "belay.scales" .) (include "belay.detaches" .) .Values.busyHints.enabled .Values.deletionCost.enabled -}}true{{- end -}}
 {{- end -}}
 
 {{/*
@@ -166,7 +176,7 @@ because the cluster depends on it; and those in the values. The binary also excl
 
 {{/*
 The namespaceSelector of every webhook. Excluded namespaces and the belay.dev/ignore label apply to all capabilities.
-belay.namespaceSelector (dict "root" $ "only" list). An empty `only` selects all other namespaces.
+belay.namespaceSelector (dict "root" $ "only" list). An empty `only` selects the whole scope.
 */}}
 {{- define "belay.namespaceSelector" -}}
 {{- $selector := .root.Values.admission.namespaceSelector -}}
@@ -182,7 +192,7 @@ matchExpressions:
   - key: belay.dev/ignore
     operator: NotIn
     values: ["true"]
-  {{- with .only }}
+  {{- with .only | default .root.Values.scope.namespaces }}
   - key: kubernetes.io/metadata.name
     operator: In
     values:
@@ -237,8 +247,7 @@ The users that modify pods and workloads, as a JSON list: the controller, and th
 {{- define "belay.writers" -}}
 {{- $users := list -}}
 {{- range $component := list "controller" "cleanup" "leftovers" -}}
-{{- $account := include "belay.serviceAccountName" (dict "root" $ "component" $component) -}}
-{{- $users = append $users (printf "system:serviceaccount:%s:%s" $.Release.Namespace $account) -}}
+{{- $users = append $users (include "belay.username" (dict "root" $ "component" $component)) -}}
 {{- end -}}
 {{- $users | toJson -}}
 {{- end -}}

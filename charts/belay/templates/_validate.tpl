@@ -12,6 +12,7 @@ value and the fix. config.yaml calls this template in every render.
 
 {{- include "belay.validate.image" . -}}
 {{- include "belay.validate.logLevel" . -}}
+{{- include "belay.validate.scope" . -}}
 
 {{- range $component := list "webhook" "controller" -}}
 {{- $values := index $.Values $component -}}

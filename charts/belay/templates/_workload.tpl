@@ -145,7 +145,7 @@ securityContext:
 {{- end -}}
 {{/* The checksum in the pod template restarts the pods when the configuration changes. */}}
 {{- $annotations := merge (dict
-      "checksum/config" (include "belay.config" $root | sha256sum)
+      "checksum/config" (print (include "belay.config" $root) (dig "clientAuth" "caBundle" "" $values) | sha256sum)
       "kubectl.kubernetes.io/default-container" .component) $values.podAnnotations -}}
 apiVersion: apps/v1
 kind: Deployment
@@ -204,6 +204,12 @@ spec:
             - {{ .component }}
             - --config
             - /etc/belay/config.yaml
+            {{- with dig "clientAuth" "commonNames" list $values }}
+            - --client-ca=/etc/belay/client-ca.crt
+            {{- range . }}
+            - {{ printf "--client-name=%s" . | replace "$" "$$" | toJson }}
+            {{- end }}
+            {{- end }}
             {{- with $values.extraArgs }}
             {{- toYaml . | nindent 12 }}
             {{- end }}

@@ -11,4 +11,7 @@ metadata:
 data:
   config.yaml: |
     {{- include "belay.config" . | nindent 4 }}
+  {{- with .Values.webhook.clientAuth.caBundle }}
+  client-ca.crt: {{ toJson . }}
+  {{- end }}
 {{- end }}

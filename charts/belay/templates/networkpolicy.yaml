@@ -1,14 +1,27 @@
 {{- include "belay.defaults" . -}}
 {{- define "belay.networkPolicy.egress" -}}
+{{- $values := .Values.networkPolicy -}}
+- ports:
+    {{- range $values.apiServerPorts }}
+    - port: {{ int . }}
+      protocol: TCP
+    {{- end }}
+  {{- with $values.apiServerTo }}
+  to:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+{{- /* A pod normally has the API server's IP address, so restricted egress needs no DNS. */}}
+{{- if or $values.dnsTo (not $values.apiServerTo) }}
 - ports:
     - port: 53
       protocol: UDP
     - port: 53
       protocol: TCP
-    {{- range .Values.networkPolicy.apiServerPorts }}
-    - port: {{ int . }}
-      protocol: TCP
-    {{- end }}
+  {{- with $values.dnsTo }}
+  to:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+{{- end }}
 {{- end -}}
 {{- if and .Values.networkPolicy.enabled (include "belay.enabled" .) }}
 {{- range $component := list "webhook" "controller" }}

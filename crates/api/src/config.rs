@@ -67,6 +67,8 @@ pub enum ConfigError {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Config {
     #[serde(default)]
+    pub scope: Scope,
+    #[serde(default)]
     pub eviction_hold: EvictionHold,
     #[serde(default)]
     pub busy_hints: BusyHints,
@@ -85,6 +87,14 @@ pub struct Config {
     /// hand over a node full of single-replica workloads within seconds.
     #[serde(default = "default_writes_per_second")]
     pub writes_per_second: u32,
+}
+
+/// The `scope` section.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Scope {
+    /// If not empty, Belay holds and modifies pods and workloads only in these namespaces.
+    pub namespaces: Vec<String>,
 }
 
 /// The `evictionHold` section.
@@ -232,6 +242,11 @@ impl Config {
         if self.writes_per_second == 0 {
             return Err(("writesPerSecond", "must be 1 or more".to_owned()));
         }
+        if !self.scope.namespaces.is_empty() && self.consolidation.steers_pods() {
+            let problem =
+                "must be false if scope.namespaces is set, because steering evicts the pods of all namespaces";
+            return Err(("consolidation.steerPods", problem.to_owned()));
+        }
         self.certs.check()?;
         self.busy_hints.compile()?;
         self.deletion_cost.check()?;
@@ -267,6 +282,7 @@ impl Config {
         let always_excluded = [ALWAYS_EXCLUDED.to_owned(), own_namespace.to_owned()];
         Rules {
             excluded_namespaces: always_excluded.into_iter().chain(hold.excluded_namespaces.iter().cloned()).collect(),
+            scope: self.scope.namespaces.clone(),
             ignore_evictors: hold.ignore_evictors.clone(),
             ignore_restarters: hold.ignore_restarters,
             abandon_after: hold.scale.abandon_after(),

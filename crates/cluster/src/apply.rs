@@ -18,6 +18,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use belay_decide::action::{Action, Event, Report};
 use belay_decide::ownership::Key;
@@ -30,6 +31,7 @@ use kube::api::{DeleteParams, DynamicObject, Patch, Preconditions};
 use kube::runtime::events::Reporter;
 use kube::{Api, Client};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use super::lease::Leadership;
 use super::watch::discovery::{Resources, ServedKind};
@@ -46,6 +48,10 @@ use patches::{responder_patch, template_patch};
 pub use pods::{patch_held_pod, patch_pod};
 use surges::{copy_patch, record_patch, replicas_patch, surge_patch};
 pub use surges::{scaled_object, scaler_display_name, scaler_resource, write_surge};
+
+/// How long after the start Belay's admission policy can still be that of the previous revision. Helm and Argo CD apply
+/// it after the Deployments.
+const POLICY_UPDATE_WINDOW: Duration = Duration::from_mins(1);
 
 /// An object version that one of Belay's writes has replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,6 +72,7 @@ impl Superseded {
 
 /// The executor of actions.
 pub struct Applier {
+    started: Instant,
     client: Client,
     events: mpsc::Sender<QueuedEvent>,
     leadership: Arc<Leadership>,
@@ -88,7 +95,7 @@ impl Applier {
         let reporter = Reporter { controller: "belay".to_owned(), instance: pod_name };
         let (events, queue) = mpsc::channel(EVENT_QUEUE);
         tasks.spawn("Events", publish_all(client.clone(), reporter, queue, Arc::clone(&metrics)));
-        Arc::new(Self { client, events, leadership, rate, resources, metrics })
+        Arc::new(Self { started: Instant::now(), client, events, leadership, rate, resources, metrics })
     }
 
     /// Performs one write with the rate limit, leadership check and timeout, and counts the result.
@@ -105,7 +112,7 @@ impl Applier {
             Err(ApplyError::NotLeading { object })
         };
         self.metrics.count_write(kind, result.as_ref().err().map_or("Ok", ApplyError::label));
-        result
+        if self.started.elapsed() < POLICY_UPDATE_WINDOW { result.map_err(ApplyError::during_upgrade) } else { result }
     }
 
     /// Performs actions in order and stops at the first failed write. Events are queued and never block.

@@ -50,6 +50,8 @@ pub struct Request<'a> {
 pub struct Rules {
     /// Namespaces whose pods are never held: Belay's own, `kube-system`, and any in the configuration.
     pub excluded_namespaces: Vec<String>,
+    /// If not empty, all other namespaces are excluded too.
+    pub scope: Vec<String>,
     /// Users whose evictions are always allowed. A trailing `*` matches a prefix.
     pub ignore_evictors: Vec<String>,
     /// Whether to allow evictions by tools that restart or resize pods, except for busy pods.
@@ -62,6 +64,7 @@ impl Default for Rules {
     fn default() -> Self {
         Self {
             excluded_namespaces: Vec::new(),
+            scope: Vec::new(),
             ignore_evictors: Vec::new(),
             ignore_restarters: false,
             abandon_after: drain::DEFAULT_ABANDON_AFTER,
@@ -78,8 +81,13 @@ impl Rules {
 
     /// Returns whether the namespace is excluded. Its pods are never held, and Belay reports nothing about them.
     pub fn excludes(&self, namespace: &str) -> bool {
-        self.excluded_namespaces.iter().any(|excluded| excluded == namespace)
+        self.excluded_namespaces.iter().any(|excluded| excluded == namespace) || !is_in_scope(&self.scope, namespace)
     }
+}
+
+/// Returns whether `scope.namespaces` includes a namespace. An empty scope includes all.
+pub fn is_in_scope(scope: &[String], namespace: &str) -> bool {
+    scope.is_empty() || scope.iter().any(|listed| listed == namespace)
 }
 
 /// The cached state of the pod being evicted.

@@ -146,7 +146,7 @@ pub fn conditions(
             reason: "NamespaceExcluded",
             message: format!(
                 "evictions in namespace {} are never held: Belay excludes kube-system, its own namespace, namespaces \
-                 excluded in its configuration, and namespaces with the label belay.dev/ignore",
+                 excluded in its configuration or outside scope.namespaces, and namespaces with the label belay.dev/ignore",
                 policy.namespace
             ),
         };

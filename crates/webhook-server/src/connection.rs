@@ -41,6 +41,9 @@ const PING: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs
 /// The handshake failure that is logged as a warning, because calls keep failing until an operator intervenes.
 pub(super) const PEER_REFUSED: &str = "PeerRefused";
 
+/// The handshake failure for a client without an acceptable certificate.
+const CLIENT_REJECTED: &str = "ClientRejected";
+
 /// Serves one connection until it closes.
 pub(super) async fn run(shared: Arc<Shared>, stream: TcpStream, phase: watch::Receiver<Phase>) {
     let _open = shared.telemetry.connection();
@@ -64,6 +67,11 @@ pub(super) async fn run(shared: Arc<Shared>, stream: TcpStream, phase: watch::Re
             shared.telemetry.handshake_failed(reason);
             if reason == PEER_REFUSED {
                 log_refusal(&shared);
+            } else if reason == CLIENT_REJECTED && shared.refusal_log.is_due() {
+                tracing::warn!(
+                    "rejected a client without an acceptable certificate; if it is the API server, compare its admission \
+                     configuration with webhook.clientAuth"
+                );
             }
         }
     }
@@ -85,6 +93,7 @@ fn handshake_failure(error: &io::Error) -> &'static str {
             Alert::UnknownCA | Alert::BadCertificate | Alert::CertificateUnknown | Alert::CertificateExpired,
         )) => PEER_REFUSED,
         Some(rustls::Error::General(reason)) if reason.contains("no server certificate chain") => "NoCertificate",
+        Some(rustls::Error::NoCertificatesPresented | rustls::Error::InvalidCertificate(_)) => CLIENT_REJECTED,
         Some(_) => "Protocol",
         None => "PeerClosed",
     }

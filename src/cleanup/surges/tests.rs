@@ -60,7 +60,7 @@ fn patches(api: &ApiServer) -> Vec<(String, Value)> {
 #[tokio::test]
 async fn surges_are_reverted_unless_count_was_changed() {
     let api = ApiServer::serving(KEDA, answer).await;
-    let result = pass(&api.client, Some(&TokenBucket::new(1000))).await.unwrap();
+    let result = pass(&api.client, Some(&TokenBucket::new(1000)), Keep::default()).await.unwrap();
     assert_eq!((result.found, result.objects.len(), result.rejected.len(), result.is_complete), (5, 5, 0, true));
     let expected = |name: &str, spec: Value| {
         let mut patch = json!({"spec": spec, "metadata": {"uid": format!("uid of {name}"), "resourceVersion": "7",
@@ -83,7 +83,7 @@ async fn surges_are_reverted_unless_count_was_changed() {
 #[tokio::test]
 async fn dry_run_without_keda_only_lists_surges() {
     let api = ApiServer::start(answer).await;
-    let result = pass(&api.client, None).await.unwrap();
+    let result = pass(&api.client, None, Keep::default()).await.unwrap();
     assert_eq!((result.found, result.objects.len(), result.is_complete), (4, 4, true));
     assert_eq!(patches(&api), []);
 }
@@ -97,7 +97,7 @@ async fn transient_errors_are_retried_and_rejections_reported() {
             if should_fail { Reply::Status(code, "words") } else { answer(request) }
         })
         .await;
-        let result = pass(&api.client, Some(&TokenBucket::new(1000))).await.unwrap();
+        let result = pass(&api.client, Some(&TokenBucket::new(1000)), Keep::default()).await.unwrap();
         assert_eq!((result.found, result.objects.len(), result.rejected.len()), (5, 4, refused), "{code}");
         assert!(result.rejected.iter().all(|refusal| refusal.contains("Deployment shop/web")), "{:?}", result.rejected);
     }
@@ -138,7 +138,7 @@ async fn raised_min_ready_seconds_is_restored() {
         }
     })
     .await;
-    pass(&api.client, Some(&TokenBucket::new(1000))).await.unwrap();
+    pass(&api.client, Some(&TokenBucket::new(1000)), Keep::default()).await.unwrap();
     let patch = json!({"spec": {"minReadySeconds": 1},
         "metadata": {"uid": "uid of web", "resourceVersion": "7", "labels": {MIN_READY_LABEL: null}}});
     assert_eq!(patches(&api), [("web deployments".to_owned(), patch)]);

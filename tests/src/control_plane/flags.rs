@@ -110,6 +110,7 @@ impl Layout {
         }
         layout.write_egress_selector()?;
         layout.write_audit_policy()?;
+        layout.write_admission_configuration()?;
         Ok(layout)
     }
 
@@ -180,6 +181,7 @@ impl Layout {
             .arg("--allow-privileged=true")
             .arg("--profiling=false")
             .arg(flag("egress-selector-config-file", self.work_dir.join("egress-selector.yaml").display()))
+            .arg(flag("admission-control-config-file", self.work_dir.join("admission.yaml").display()))
             .arg(flag("audit-policy-file", self.work_dir.join("audit-policy.yaml").display()))
             .arg(flag("audit-log-path", self.audit_log().display()))
             // Writes each entry before the response is sent, so that a test can read it immediately.
@@ -246,6 +248,23 @@ impl Layout {
                     },
                 }],
             }),
+        )
+    }
+
+    /// Gives the API server a client certificate with the name `webhook-client`, for webhooks that request one.
+    fn write_admission_configuration(&self) -> anyhow::Result<()> {
+        let pair = self.pki.client("webhook-client", "webhook-client", None)?;
+        let user = json!({ "client-certificate": pair.certificate, "client-key": pair.key });
+        let users = json!([{ "name": "*.belay-system.svc", "user": user }]);
+        self.write("webhooks.kubeconfig", &json!({ "apiVersion": "v1", "kind": "Config", "users": users }))?;
+        let (version, file) = ("apiserver.config.k8s.io/v1", self.work_dir.join("webhooks.kubeconfig"));
+        let configuration =
+            json!({ "apiVersion": version, "kind": "WebhookAdmissionConfiguration", "kubeConfigFile": file });
+        let plugins = ["ValidatingAdmissionWebhook", "MutatingAdmissionWebhook"]
+            .map(|name| json!({ "name": name, "configuration": configuration }));
+        self.write(
+            "admission.yaml",
+            &json!({ "apiVersion": version, "kind": "AdmissionConfiguration", "plugins": plugins }),
         )
     }
 

@@ -53,12 +53,21 @@ impl ReplicaClient {
         Ok(self.0.connect(ServerName::try_from(NAME)?, stream).await?)
     }
 
-    /// Sends a dry-run eviction review to a replica, and returns the response text.
-    async fn dry_run_eviction(&self, address: SocketAddr, ns: &Namespace, pod: &str) -> anyhow::Result<String> {
+    /// Sends an eviction review to a replica, and returns the response text.
+    ///
+    /// # Errors
+    /// If the connection fails.
+    pub async fn review_eviction(
+        &self,
+        address: SocketAddr,
+        ns: &Namespace,
+        pod: &str,
+        dry_run: bool,
+    ) -> anyhow::Result<String> {
         let review = json!({
             "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview",
             "request": {
-                "uid": "0", "namespace": ns.name(), "name": pod, "dryRun": true,
+                "uid": "0", "namespace": ns.name(), "name": pod, "dryRun": dry_run,
                 "userInfo": {"username": "belay-admin"},
                 "object": {"metadata": {"namespace": ns.name(), "name": pod}},
             },
@@ -98,7 +107,7 @@ impl Belay {
         eventually(&format!("every replica would hold {pod}"), within, async || {
             let client = ReplicaClient::from_ca_bundle(ns).await?;
             for address in self.replicas(ns).await? {
-                let response = client.dry_run_eviction(address, ns, pod).await?;
+                let response = client.review_eviction(address, ns, pod, true).await?;
                 ensure!(response.contains("would be held"), "{address}: {response}");
             }
             Ok(())

@@ -1,5 +1,4 @@
-//! The chart's admission policies. Only Belay can change its records, Belay can change nothing else, and normal
-//! operations on those objects still work.
+//! With `admissionPolicy.enabled`, only Belay can change its records, and normal operations on those objects still work.
 
 use std::time::Duration;
 
@@ -14,12 +13,8 @@ use crate::handover::stage::values;
 use crate::handover::surge::{self, PATIENCE};
 use crate::support::{SOON, hold_in_phase, protected_web, restarts};
 
-/// The controller's user name.
-const CONTROLLER: &str = "system:serviceaccount:belay-system:belay-controller";
-
-/// The prefixes that the API server puts before each policy's message.
+/// The prefix that the API server puts before the policy's message.
 const RECORDS_POLICY: &str = "ValidatingAdmissionPolicy 'belay-records'";
-const LIMITS_POLICY: &str = "ValidatingAdmissionPolicy 'belay-limits'";
 
 /// Returns chart values that enable all features and the admission policies.
 fn all_features() -> anyhow::Result<Value> {
@@ -45,7 +40,7 @@ async fn ensure_allowed(ns: &Namespace, args: &[&str]) -> anyhow::Result<()> {
 }
 
 #[test]
-fn policies_protect_records_and_limit_controller_writes() {
+fn policy_protects_records() {
     let cluster = Cluster::start(Options::default()).unwrap();
     test_on(&cluster, "policies", async |ns: &Namespace| {
         keda::install_crd(&cluster).await?;
@@ -63,7 +58,6 @@ fn policies_protect_records_and_limit_controller_writes() {
             surge_is_allowed(&other, scaler_resource).await?;
         }
         keda_annotation_copy_is_allowed(ns).await?;
-        controller_writes_are_limited(ns, &deployment_ns).await?;
 
         belay.uninstall().await?;
         let pod = ns.pod_info("busy").await?.pod;
@@ -228,90 +222,6 @@ async fn keda_exception_cannot_forge_records(ns: &Namespace, uid: &str) -> anyho
             &[RECORDS_POLICY],
         )
         .await?;
-    }
-    Ok(())
-}
-
-/// Sends a dry-run patch as the controller. It sends no GET, because the controller cannot read all that it can patch.
-async fn patch_as_controller(ns: &Namespace, resource: &str, name: &str, body: String) -> kube::Result<()> {
-    let group = match resource {
-        "pod" => "api/v1",
-        "deployment" => "apis/apps/v1",
-        _ => "apis/autoscaling/v2",
-    };
-    let path = format!("/{group}/namespaces/{}/{resource}s/{name}?dryRun=All", ns.name());
-    let request = http::Request::patch(path)
-        .header("Impersonate-User", CONTROLLER)
-        .header("Content-Type", "application/strategic-merge-patch+json")
-        .body(body.into_bytes());
-    ns.client().request::<Value>(request.map_err(kube::Error::HttpError)?).await.map(drop)
-}
-
-/// Checks which patches the controller is allowed to send. The Deployment is in the namespace `deployment_ns`.
-async fn controller_writes_are_limited(ns: &Namespace, deployment_ns: &Namespace) -> anyhow::Result<()> {
-    let namespace_of = |resource: &str| if resource == "deployment" { deployment_ns } else { ns };
-    let template_denial = "only the belay.dev/restart annotation in the pod template";
-    let spec_denial = "only the replica count in the spec";
-    let metadata_denial = "only belay.dev/ annotations and the labels belay.dev/surge";
-    let patch = |patch: &Value| patch.to_string();
-    let image =
-        patch(&json!({ "spec": { "template": { "spec": { "containers": [{ "name": "web", "image": "x" }] } } } }));
-    let cases = [
-        ("deployment", "solo", image, template_denial),
-        (
-            "deployment",
-            "solo",
-            patch(&json!({ "spec": { "template": { "metadata": { "labels": { "x": "y" } } } } })),
-            template_denial,
-        ),
-        (
-            "deployment",
-            "solo",
-            patch(&json!({ "spec": { "template": { "metadata": { "annotations": { "x": "y" } } } } })),
-            template_denial,
-        ),
-        ("deployment", "solo", patch(&json!({ "spec": { "paused": true } })), spec_denial),
-        ("deployment", "solo", patch(&json!({ "spec": { "minReadySeconds": 7 } })), "only between 0 and 3"),
-        ("deployment", "solo", patch(&json!({ "metadata": { "labels": { "x": "y" } } })), metadata_denial),
-        ("deployment", "solo", patch(&json!({ "metadata": { "annotations": { "x": "y" } } })), metadata_denial),
-        (
-            "deployment",
-            "solo",
-            patch(&json!({ "metadata": { "finalizers": ["example.com/x"] } })),
-            "owners or finalizers",
-        ),
-        ("horizontalpodautoscaler", "keda-hpa-web", patch(&json!({ "spec": { "maxReplicas": 7 } })), spec_denial),
-        (
-            "pod",
-            "busy",
-            patch(&json!({ "spec": { "containers": [{ "name": "main", "image": "x" }] } })),
-            "no field in the spec of a pod",
-        ),
-    ];
-    let container = ns.pod_info("busy").await?.pod.spec.map(|spec| spec.containers[0].name.clone()).unwrap_or_default();
-    for (resource, name, patch, expected) in cases {
-        let patch = patch.replace("\"main\"", &format!("\"{container}\""));
-        let denial = patch_as_controller(namespace_of(resource), resource, name, patch)
-            .await
-            .err()
-            .map(|error| error.to_string())
-            .unwrap_or_default();
-        ensure!(
-            denial.contains(LIMITS_POLICY) && denial.contains(expected),
-            "{resource} {name}: `{expected}` is not in `{denial}`"
-        );
-    }
-    for (resource, name, patch) in [
-        ("deployment", "solo", json!({ "spec": { "replicas": 2 } })),
-        (
-            "deployment",
-            "solo",
-            json!({ "spec": { "template": { "metadata": { "annotations": { "belay.dev/restart": "b" } } } } }),
-        ),
-        ("horizontalpodautoscaler", "keda-hpa-web", json!({ "spec": { "minReplicas": 2 } })),
-        ("pod", "busy", json!({ "metadata": { "annotations": { "example.com/hint": "true" } } })),
-    ] {
-        patch_as_controller(namespace_of(resource), resource, name, patch.to_string()).await?;
     }
     Ok(())
 }

@@ -81,8 +81,13 @@ impl Suite<'_> {
     async fn run_steps(&self, measurements: &mut Vec<Measurement>) -> anyhow::Result<()> {
         let [without_belay, restart, scale, detach] = [None, Some("Restart"), Some("Scale"), Some("Detach")]
             .map(|handover| [false, true].map(|has_pre_stop| Case { handover, has_pre_stop }));
-        let mut measure = async |cases: [Case; 2]| {
-            for case in cases {
+        let (before_upgrade, after_upgrade) = if self.args.scoped {
+            (&detach[..1], detach[1..].to_vec())
+        } else {
+            (&restart[..], [scale, detach].concat())
+        };
+        let mut measure = async |cases: &[Case]| {
+            for &case in cases {
                 measurements.push(drain::measure(self, case).await.with_context(|| format!("drain {case}"))?);
             }
             anyhow::Ok(())
@@ -90,15 +95,14 @@ impl Suite<'_> {
         let version = self.client.apiserver_version().await?.git_version;
         self.log(&format!("Creating the Deployments on Kubernetes {version}."));
         self.tools.kubectl(&["create", "namespace", NAMESPACE]).ok().await?;
-        drain::create_workloads(self, [without_belay, restart, scale, detach].as_flattened()).await?;
+        drain::create_workloads(self, &[&without_belay[..], before_upgrade, &after_upgrade].concat()).await?;
         let original_workloads = release::workloads(self).await?;
 
-        measure(without_belay).await?;
+        measure(&without_belay).await?;
         release::install(self).await?;
-        measure(restart).await?;
+        measure(before_upgrade).await?;
         release::upgrade(self).await?;
-        measure(scale).await?;
-        measure(detach).await?;
+        measure(&after_upgrade).await?;
         release::uninstall(self, &original_workloads).await
     }
 

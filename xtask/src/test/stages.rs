@@ -166,6 +166,7 @@ pub(super) static STAGES: &[Stage] = &[
     planning("steering", Tier::Extended, &["execute::several::"], [1, 1, 100]),
     suite("timeouts", Tier::Slow, &["setbacks::abandoned::"], [1, 7, 25]),
     suite("soak", Tier::Slow, &["soak::"], [1, 1, 100]),
+    suite("security", Tier::Prebuilt, &["security::"], [1, 2, 80]),
     suite("e2e", Tier::Prebuilt, &["e2e::"], [1, 4, 100]),
     planning("plan", Tier::Prebuilt, &["plan::"], [1, 2, 50]),
     planning("forecast", Tier::Prebuilt, &["forecast::"], [1, 2, 100]),

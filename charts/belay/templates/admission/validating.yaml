@@ -100,7 +100,7 @@ webhooks:
     {{- end }}
   {{- end }}
   {{- $excluded := without (include "belay.excludedNamespaces" . | fromJsonArray) .Release.Namespace }}
-  {{- if and .Values.evictionHold.enabled $excluded }}
+  {{- if and .Values.evictionHold.enabled $excluded (not .Values.scope.namespaces) }}
   # Matches only dry runs in excluded namespaces, so that a dry-run drain warns about an opt-in that has no effect there.
   - name: dry-run.hold.belay.dev
     admissionReviewVersions: [v1]

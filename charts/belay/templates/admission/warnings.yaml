@@ -38,6 +38,7 @@ spec:
     - name: isExcluded
       expression: >-
         !variables.isNamespace && (request.namespace in {{ include "belay.excludedNamespaces" . }}
+        {{- with .Values.scope.namespaces }} || !(request.namespace in {{ toJson . }}){{ end }}
         || dyn(namespaceObject).metadata.?labels[?"belay.dev/ignore"].orValue("") == "true")
     # The keys that Belay reads or writes, by where they are set.
     - name: known

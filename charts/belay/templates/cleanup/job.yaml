@@ -26,6 +26,9 @@ template:
           {{- with .job.args }}
           {{- toYaml . | nindent 10 }}
           {{- end }}
+          {{- with $root.Values.scope.namespaces }}
+          - --scope={{ join "," . }}
+          {{- end }}
         env:
           - name: POD_NAMESPACE
             valueFrom:

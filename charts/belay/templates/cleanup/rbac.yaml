@@ -1,7 +1,8 @@
 {{- include "belay.defaults" . -}}
 {{- /*
 The permissions of the cleanup Jobs. These objects are hooks, so they exist only while their Job runs.
-The post-upgrade Job cleans up after disabled capabilities. The pre-delete Job stops Belay and cleans up everything.
+The post-upgrade Job cleans up after disabled capabilities and removed namespaces. The pre-delete Job stops Belay, and
+cleans up after the enabled capabilities. It takes over the other Job's work if cleanup.onUpgrade is false.
 */ -}}
 {{- if .Values.rbac.create }}
 {{- range $job := include "belay.cleanup.jobs" . | fromJsonArray }}
@@ -9,6 +10,16 @@ The post-upgrade Job cleans up after disabled capabilities. The pre-delete Job s
 {{- $name := printf "%s-%s" (include "belay.fullname" $) $job.component }}
 {{- $annotations := include "belay.cleanup.annotations" (dict "job" $job "weight" "-5") }}
 {{- $uninstall := eq $job.hook "pre-delete" }}
+{{- $cleansEarlierRevisions := not (and $uninstall $.Values.cleanup.onUpgrade) }}
+{{- $previous := ternary (include "belay.previousNamespaces" $ | fromJsonArray) list $cleansEarlierRevisions }}
+{{- $namespaces := ternary list (concat $.Values.scope.namespaces $previous | uniq) (has "*" $previous) }}
+{{- $scales := include "belay.scales" $ }}
+{{- $surges := ternary (or $uninstall $previous (not $scales)) $scales $cleansEarlierRevisions }}
+{{- $commands := or (include "belay.executedBefore" $) (and $uninstall (eq (toString $.Values.consolidation.mode) "Execute")) }}
+{{- $writes := include "belay.cleanup.writes" (dict "surges" $surges "commands" $commands
+      "pods" (or $cleansEarlierRevisions (include "belay.patchesPods" $))
+      "restarts" (and $uninstall (include "belay.restarts" $))) }}
+{{- include "belay.scopedRoles" (merge (dict "namespaces" $namespaces "rules" $writes "annotations" $annotations) $component) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -19,24 +30,26 @@ metadata:
   annotations:
     {{- $annotations | nindent 4 }}
 rules:
-  # Removes the fields listed in belay.dev/managed, and waits until Belay's old pods have terminated.
+  {{- if not $namespaces }}
+  {{- $writes }}
+  {{- end }}
+  # Finds Belay's records, and waits until Belay's old pods have terminated.
   - apiGroups: [""]
     resources: [pods]
-    verbs: [list, patch]
-  {{- if or $uninstall (not (include "belay.scales" $)) }}
-  # Restores replica counts that a handover raised.
+    verbs: [list]
+  {{- if or $uninstall $surges $.Values.scope.namespaces }}
   - apiGroups: [apps]
     resources: [deployments]
-    verbs: [get, list, patch]
+    verbs: [get, list]
   - apiGroups: [autoscaling]
     resources: [horizontalpodautoscalers]
-    verbs: [get, list, patch]
+    verbs: [get, list]
   - apiGroups: [keda.sh]
     resources: [scaledobjects]
-    verbs: [get, list, patch]
+    verbs: [get, list]
   - apiGroups: [argoproj.io]
     resources: [rollouts]
-    verbs: [get, list, patch]
+    verbs: [get, list]
   {{- end }}
   {{- if or $uninstall (not $.Values.evictionHold.enabled) }}
   # Deletes holds, so that they have no effect if Belay is enabled again.
@@ -44,11 +57,8 @@ rules:
     resources: [evictionholds]
     verbs: [list, delete]
   {{- end }}
-  {{- if or (include "belay.executedBefore" $) (and $uninstall (eq (toString $.Values.consolidation.mode) "Execute")) }}
-  # Reverts an unfinished consolidation: its taints, replacement nodes, pod nominations and record in the plan.
-  - apiGroups: [""]
-    resources: [pods/status]
-    verbs: [patch]
+  {{- if $commands }}
+  # Reverts an unfinished consolidation: its taints, replacement nodes and record in the plan.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, patch]
@@ -130,4 +140,37 @@ subjects:
     name: {{ include "belay.serviceAccountName" $component }}
     namespace: {{ $.Release.Namespace | quote }}
 {{- end }}
+{{- end }}
+
+{{- /* The rules for writes to the users' pods and workloads, which scope.namespaces limits. */}}
+{{- define "belay.cleanup.writes" }}
+  {{- if .pods }}
+  # Removes the fields listed in belay.dev/managed, and returns detached pods.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [patch]
+  {{- end }}
+  {{- if or .surges .restarts }}
+  # Restores the replica counts and minReadySeconds that a handover raised.
+  - apiGroups: [apps]
+    resources: [deployments]
+    verbs: [patch]
+  {{- end }}
+  {{- if .surges }}
+  - apiGroups: [autoscaling]
+    resources: [horizontalpodautoscalers]
+    verbs: [patch]
+  - apiGroups: [keda.sh]
+    resources: [scaledobjects]
+    verbs: [patch]
+  - apiGroups: [argoproj.io]
+    resources: [rollouts]
+    verbs: [patch]
+  {{- end }}
+  {{- if .commands }}
+  # Clears the nominations of an unfinished consolidation.
+  - apiGroups: [""]
+    resources: [pods/status]
+    verbs: [patch]
+  {{- end }}
 {{- end }}

@@ -7,7 +7,7 @@ Both components run the same caches, so keep the read rules in sync with webhook
 {{- if and .Values.rbac.create (include "belay.enabled" .) }}
 {{- $component := dict "root" . "component" "controller" }}
 {{- $name := include "belay.controllerName" . }}
-{{- $patchesPods := or (include "belay.scales" .) (include "belay.detaches" .) .Values.busyHints.enabled .Values.deletionCost.enabled }}
+{{- $scope := .Values.scope.namespaces }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -156,54 +156,14 @@ rules:
     resources: [poddisruptionbudgets]
     verbs: [list]
   {{- end }}
-  {{- if or (include "belay.restarts" .) (include "belay.scales" .) }}
-  # A handover changes a pod template annotation, minReadySeconds or the replica count, and records the change.
-  - apiGroups: [apps]
-    resources: [deployments]
-    verbs: [patch]
-  {{- end }}
-  {{- if include "belay.restarts" . }}
-  # Deletes the empty ReplicaSet that a restart leaves, which `kubectl rollout undo` would otherwise select.
-  - apiGroups: [apps]
-    resources: [replicasets]
-    verbs: [delete]
-  {{- end }}
-  {{- if include "belay.detaches" . }}
-  # Evicts a detached pod after its replacement is available, because no controller deletes it.
-  - apiGroups: [""]
-    resources: [pods/eviction]
-    verbs: [create]
-  {{- end }}
-  {{- if include "belay.scales" . }}
-  # A Scale handover changes the object that controls the replica count.
-  - apiGroups: [argoproj.io]
-    resources: [rollouts]
-    verbs: [patch]
-  - apiGroups: [autoscaling]
-    resources: [horizontalpodautoscalers]
-    verbs: [patch]
-  - apiGroups: [keda.sh]
-    resources: [scaledobjects]
-    verbs: [patch]
-  {{- end }}
   - apiGroups: [belay.dev]
     resources: [handoverpolicies/status]
     verbs: [patch]
   {{- end }}
-  {{- if $patchesPods }}
-  # Sets busy hints and deletion costs. Handovers label held pods, set their deletion cost or detach them.
-  - apiGroups: [""]
-    resources: [pods]
-    verbs: [patch]
+  {{- if not $scope }}
+  {{- include "belay.controller.writes" . }}
   {{- end }}
-  {{- if .Values.busyHints.enabled }}
-  {{- range $group, $resources := include "belay.ownerResources" (dict "root" . "deleted" true) | fromJson }}
-  # Deletes the owner of an idle pod if its busy rule specifies DeleteOwner.
-  - apiGroups: [{{ $group | quote }}]
-    resources: {{ toJson $resources }}
-    verbs: [delete]
-  {{- end }}
-  {{- end }}
+{{- include "belay.scopedRoles" (merge (dict "namespaces" $scope "rules" (include "belay.controller.writes" .)) $component) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -249,7 +209,7 @@ rules:
     verbs: [get]
   {{- end }}
   {{- end }}
-  {{- if and (include "belay.standbys" . | fromJsonArray) (not $patchesPods) }}
+  {{- if and (include "belay.standbys" . | fromJsonArray) (or $scope (not (include "belay.patchesPods" .))) }}
   # Sets the label that assigns each webhook replica to a standby group.
   - apiGroups: [""]
     resources: [pods]
@@ -286,4 +246,52 @@ subjects:
   - kind: ServiceAccount
     name: {{ include "belay.serviceAccountName" $component }}
     namespace: {{ .Release.Namespace | quote }}
+{{- end }}
+
+{{- /* The rules for writes to the users' pods and workloads, which scope.namespaces limits. */}}
+{{- define "belay.controller.writes" }}
+  {{- if or (include "belay.restarts" .) (include "belay.scales" .) }}
+  # A handover changes a pod template annotation, minReadySeconds or the replica count, and records the change.
+  - apiGroups: [apps]
+    resources: [deployments]
+    verbs: [patch]
+  {{- end }}
+  {{- if include "belay.restarts" . }}
+  # Deletes the empty ReplicaSet that a restart leaves, which `kubectl rollout undo` would otherwise select.
+  - apiGroups: [apps]
+    resources: [replicasets]
+    verbs: [delete]
+  {{- end }}
+  {{- if include "belay.detaches" . }}
+  # Evicts a detached pod after its replacement is available, because no controller deletes it.
+  - apiGroups: [""]
+    resources: [pods/eviction]
+    verbs: [create]
+  {{- end }}
+  {{- if include "belay.scales" . }}
+  # A Scale handover changes the object that controls the replica count.
+  - apiGroups: [argoproj.io]
+    resources: [rollouts]
+    verbs: [patch]
+  - apiGroups: [autoscaling]
+    resources: [horizontalpodautoscalers]
+    verbs: [patch]
+  - apiGroups: [keda.sh]
+    resources: [scaledobjects]
+    verbs: [patch]
+  {{- end }}
+  {{- if include "belay.patchesPods" . }}
+  # Sets busy hints and deletion costs. Handovers label held pods, set their deletion cost or detach them.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [patch]
+  {{- end }}
+  {{- if .Values.busyHints.enabled }}
+  {{- range $group, $resources := include "belay.ownerResources" (dict "root" . "deleted" true) | fromJson }}
+  # Deletes the owner of an idle pod if its busy rule specifies DeleteOwner.
+  - apiGroups: [{{ $group | quote }}]
+    resources: {{ toJson $resources }}
+    verbs: [delete]
+  {{- end }}
+  {{- end }}
 {{- end }}

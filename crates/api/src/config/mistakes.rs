@@ -54,6 +54,7 @@ impl Config {
         let pool_format = "a pool name, a pattern such as gpu-*, or labels such as \"tier=batch,arch=arm64\"";
         let problems_by_key = [
             ("busyHints.rules", rule_problems.collect()),
+            ("scope.namespaces", check_list(&self.scope.namespaces, is_dns_label, NAMESPACE)),
             ("deletionCost.nodePools", check_list(&self.deletion_cost.node_pools, pools::is_valid, pool_format)),
             ("evictionHold.excludedNamespaces", check_list(&hold.excluded_namespaces, is_dns_label, NAMESPACE)),
             (

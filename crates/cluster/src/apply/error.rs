@@ -22,15 +22,19 @@ pub enum ApplyError {
     /// The API server rejected the request.
     #[error("the API server rejected the request for {object}: {message}")]
     Refused { object: String, message: String },
-    /// The API server is unreachable, overloaded or failing.
+    /// The API server is unreachable, overloaded or failing, or still has the previous revision's policy.
     #[error("the API request for {object} failed: {message}")]
     Unreachable { object: String, message: String },
 }
 
-/// Formats a 403 error. RBAC is not the only cause: admission policies, webhooks, quotas and terminating namespaces
-/// also return 403.
+/// RBAC is not the only cause of a 403: admission policies, webhooks, quotas and terminating namespaces also return it.
+/// Each phrase has a space, so that no object's name matches.
+fn is_from_admission(message: &str) -> bool {
+    [" denied", " quota", "being terminated"].iter().any(|phrase| message.contains(phrase))
+}
+
 fn forbidden(object: &str, message: &str) -> String {
-    if ["denied", "quota", "being terminated"].iter().any(|word| message.contains(word)) {
+    if is_from_admission(message) {
         format!("the API server rejected the request for {object}: {message}")
     } else {
         format!("missing permission for {object}: {message}; grant it in the chart's RBAC")
@@ -53,6 +57,21 @@ impl ApplyError {
     /// Returns whether the error is expected in normal operation and the next reconcile resolves it.
     pub fn is_benign(&self) -> bool {
         matches!(self, Self::NotLeading { .. } | Self::Conflict { .. } | Self::Gone { .. })
+    }
+
+    /// Returns whether RBAC denied the request.
+    pub fn is_missing_permission(&self) -> bool {
+        matches!(self, Self::Forbidden { message, .. } if !is_from_admission(message))
+    }
+
+    /// Makes a denial by the chart's policy transient, so that the write is retried and its handover or command continues.
+    pub(super) fn during_upgrade(self) -> Self {
+        match self {
+            Self::Forbidden { object, message } if message.contains("denied request: Belay may") => {
+                Self::Unreachable { object, message }
+            }
+            other => other,
+        }
     }
 
     /// Classifies a client error for an object.

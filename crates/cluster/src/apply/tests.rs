@@ -337,3 +337,18 @@ fn api_errors_are_classified() {
         assert!(error.to_string().contains("Pod ci/w"), "{error}");
     }
 }
+
+#[tokio::test]
+async fn denial_by_own_policy_is_transient_only_after_the_start() {
+    let fixture = start_fixture([]).await;
+    let classify = async |denial: &str| {
+        let message = format!("ValidatingAdmissionPolicy 'limits' with binding 'limits' denied request: {denial}");
+        let error = kube::Error::Api(Box::new(kube::core::Status { code: 403, message, ..Default::default() }));
+        fixture.applier.write::<()>("Pod", "Pod ci/w".to_owned(), async { Err(error) }).await.unwrap_err().label()
+    };
+    tokio::time::pause();
+    assert_eq!(classify("Belay may not change owners").await, "Unreachable");
+    assert_eq!(classify("every change needs a ticket").await, "Forbidden");
+    tokio::time::advance(POLICY_UPDATE_WINDOW).await;
+    assert_eq!(classify("Belay may not change owners").await, "Forbidden");
+}

@@ -106,7 +106,7 @@ async fn start_with(router: Router, options: Options, set_up: impl FnOnce(Server
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let telemetry = Telemetry::default();
-    let tls = Arc::clone(&authority.resolver).server_config().unwrap();
+    let tls = Arc::clone(&authority.resolver).server_config(None).unwrap();
     let server = set_up(Server::https(tls, router).options(options).telemetry(telemetry.clone()));
     let terminate = CancellationToken::new();
     let task = tokio::spawn(server.serve(listener, terminate.clone()));

@@ -21,7 +21,7 @@ plan obstacles and self-probe results. Other labels have these values:
   `EvictionHold`, `EvictionHoldStatus`, `EvictionStatus` (responses to EvictionRequests), `HandoverPolicyStatus`,
   `Node`, `NodeClaim`, `Owner` (deletions of the owners of idle pods), `Pod` (hints and deletion costs),
   `PodEviction`, `PodStatus` (nominated nodes) and `ReplicaSet`.
-- `reason` of `belay_webhook_handshake_failures_total`: `PeerRefused`, `NoCertificate`, `Timeout`, `Protocol` and
+- `reason` of `belay_webhook_handshake_failures_total`: `PeerRefused`, `ClientRejected`, `NoCertificate`, `Timeout`, `Protocol` and
   `PeerClosed`.
 - `reason` of `belay_webhook_requests_unserved_total`: `Overloaded`, `Panicked` and `TimedOut`, and for requests that
   could not be read `TooLarge`, `NoRoom`, `SlowBody` and `BrokenBody`.

@@ -28,7 +28,7 @@ const REMAINING_OBJECTS: [&str; 6] = [
 
 pub(super) async fn install(suite: &Suite<'_>) -> anyhow::Result<()> {
     suite.log("Running helm install.");
-    suite.tools.install_belay(&suite.chart, &suite.args.image, &[]).await?;
+    apply_chart(suite, &[]).await?;
     helm_test(suite).await
 }
 
@@ -38,7 +38,7 @@ pub(super) async fn upgrade(suite: &Suite<'_>) -> anyhow::Result<()> {
     let selector = "app.kubernetes.io/component in (webhook,controller)";
     let old_pods = suite.pods(BELAY_NAMESPACE, selector).await?;
     let flags = ["--set=webhook.podAnnotations.upgraded=yes,controller.podAnnotations.upgraded=yes"];
-    suite.tools.install_belay(&suite.chart, &suite.args.image, &flags).await?;
+    apply_chart(suite, &flags).await?;
     eventually("the upgrade to replace Belay's pods", SETTLED_WITHIN, async || {
         let pods = suite.pods(BELAY_NAMESPACE, selector).await?;
         for pod in &pods {
@@ -50,6 +50,14 @@ pub(super) async fn upgrade(suite: &Suite<'_>) -> anyhow::Result<()> {
     })
     .await?;
     helm_test(suite).await
+}
+
+async fn apply_chart(suite: &Suite<'_>, flags: &[&str]) -> anyhow::Result<()> {
+    let scope = format!("--set=scope.namespaces={{{NAMESPACE}}}");
+    let only_detach =
+        "--set=evictionHold.restart.enabled=false,evictionHold.scale.enabled=false,evictionHold.detach.enabled=true";
+    let flags = if suite.args.scoped { [flags, &[&scope, only_detach]].concat() } else { flags.to_vec() };
+    suite.tools.install_belay(&suite.chart, &suite.args.image, &flags).await
 }
 
 async fn helm_test(suite: &Suite<'_>) -> anyhow::Result<()> {

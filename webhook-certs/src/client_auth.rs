@@ -1,0 +1,102 @@
+//! Authenticates the API server by its client certificate.
+
+use std::sync::Arc;
+
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme};
+use rustls_pki_types::pem::{self, PemObject as _};
+use rustls_pki_types::{CertificateDer, UnixTime};
+use thiserror::Error;
+
+use crate::crypto::provider;
+
+/// An unusable bundle of client CAs.
+#[derive(Debug, Error)]
+pub enum ClientCaError {
+    /// The bundle is malformed.
+    #[error("invalid PEM")]
+    Pem(#[from] pem::Error),
+    /// A certificate is malformed.
+    #[error("invalid certificate")]
+    Certificate(#[from] rustls::Error),
+    /// The bundle is empty.
+    #[error("no PEM certificate was found")]
+    Empty(#[from] VerifierBuilderError),
+}
+
+/// Accepts a client whose certificate has a trusted issuer and one of the allowed common names.
+///
+/// The name is required because a cluster's CA also signs the certificates of kubelets and users.
+#[derive(Debug)]
+pub struct ClientAuth {
+    chain: Arc<dyn ClientCertVerifier>,
+    common_names: Vec<String>,
+}
+
+impl ClientAuth {
+    /// Creates a verifier that trusts the CAs of a PEM bundle.
+    ///
+    /// # Errors
+    /// Fails if the bundle is malformed or has no certificate.
+    pub fn new(ca_bundle: &[u8], common_names: Vec<String>) -> Result<Self, ClientCaError> {
+        let mut roots = RootCertStore::empty();
+        for certificate in
+            CertificateDer::pem_slice_iter(ca_bundle.strip_prefix("\u{feff}".as_bytes()).unwrap_or(ca_bundle))
+        {
+            roots.add(certificate?)?;
+        }
+        let chain = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider())).build()?;
+        Ok(Self { chain, common_names })
+    }
+}
+
+impl ClientCertVerifier for ClientAuth {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.chain.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        let verified = self.chain.verify_client_cert(end_entity, intermediates, now)?;
+        let (_, certificate) =
+            x509_parser::parse_x509_certificate(end_entity).map_err(|_| CertificateError::BadEncoding)?;
+        // Of several common names, Kubernetes' signers check only the last (Go's `pkix.Name.FillFromRDNSequence`).
+        let name = certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
+        if self.common_names.iter().any(|allowed| Some(allowed.as_str()) == name) {
+            Ok(verified)
+        } else {
+            Err(CertificateError::NotValidForName.into())
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.chain.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.chain.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.chain.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests;
