@@ -31,16 +31,15 @@ pub(super) struct SnapshotArgs {
     /// File to write. It is compressed with gzip if its name ends in .gz. Defaults to standard output.
     #[arg(short, long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     file: Option<PathBuf>,
-    /// Replace object names, UIDs and label values with generated values that sort in the same order.
+    /// Replace every string and key that is not on a list of known ones with a generated name.
     ///
-    /// The plan, fit and template commands give the same results, except for the names. Review the file before you
-    /// share it, because some values are not replaced.
+    /// The plan, fit and template commands give the same results, except for the names. Flags such as --group-label,
+    /// and manifests, must use the new names. Review the file before you share it, because some values are kept.
     ///
-    /// Zones, instance types, architectures, capacity types, numbers, times, volume driver names, owner kinds and the
-    /// values of karpenter.sh/do-not-disrupt are kept. The keys of labels, taints and scheduling gates are kept unless
-    /// they start with your own domain; in that case, pass the new key to --group-label. CEL device selectors are kept,
-    /// along with everything they can read: drivers, attributes (including serial numbers and addresses), capacities
-    /// and counters. Well-known condition types and reasons, and the node class kinds of public providers, are kept.
+    /// Kubernetes keywords, quantities, times, zones, regions, instance types and their hardware labels are kept, as
+    /// are well-known keys, kinds and volume drivers. Other label values are kept if they are true or false, or numbers
+    /// that a selector compares. CEL device selectors are kept, along with the drivers, attributes (including serial
+    /// numbers and addresses), capacities and counters of devices.
     #[arg(long)]
     anonymise: bool,
     #[command(flatten)]

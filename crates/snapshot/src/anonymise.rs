@@ -1,20 +1,20 @@
 //! Anonymizes a cluster by replacing its names.
 //!
 //! All names are sorted together and numbered in that order. This preserves equality and ordering, so a plan is the
-//! same except for its names. The field determines whether a string is a name ([`fields`]), and strings in unknown
-//! fields are treated as names.
+//! same except for its names. Every string and map key is treated as a name, unless it is on a list ([`known`]).
+//! If a command starts to read another field, keyword or label, add it to `fields.txt` or `keys.txt`.
 
 mod autoscaler;
 mod claims;
-mod conditions;
 mod configuration;
 mod fields;
-mod quota;
+mod keys;
+mod known;
 mod related;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{HashMap, HashSet};
 
 use belay_core::drainability::SYSTEM_NAMESPACE;
 use serde_json::Value;
@@ -25,45 +25,38 @@ use super::error::LineError;
 use super::store::{Entry, Store};
 use super::{Cause, Cluster, Header, ReadError};
 
-/// A mapping from names to their replacements.
-trait Rename {
-    fn name(&mut self, name: &str) -> String;
-}
+/// The namespace and the PriorityClasses that every cluster has. The simulation has rules for them.
+const SYSTEM_NAMES: [&str; 3] = [SYSTEM_NAMESPACE, "system-cluster-critical", "system-node-critical"];
 
-/// The first pass, which collects names without changing them.
+/// A mapping from names to pseudonyms. The first pass over the cluster only collects the names.
 #[derive(Default)]
-struct NameCollector(BTreeSet<String>);
+struct Names {
+    pseudonyms: HashMap<String, String>,
+    /// The keys whose values a selector or toleration compares as numbers.
+    compared_keys: HashSet<String>,
+}
 
-impl Rename for NameCollector {
+impl Names {
+    /// Records a name and returns its pseudonym, which is empty before [`Self::assign_pseudonyms`].
     fn name(&mut self, name: &str) -> String {
-        if !self.0.contains(name) {
-            self.0.insert(name.to_owned());
-        }
-        name.to_owned()
-    }
-}
-
-/// The second pass, which replaces each name with its number.
-struct NumberedNames {
-    numbers: HashMap<String, usize>,
-    width: usize,
-}
-
-impl From<NameCollector> for NumberedNames {
-    fn from(NameCollector(names): NameCollector) -> Self {
-        let width = names.len().to_string().len();
-        Self { numbers: names.into_iter().zip(1..).collect(), width }
-    }
-}
-
-impl Rename for NumberedNames {
-    fn name(&mut self, name: &str) -> String {
-        // Cluster Autoscaler has a rule for the pods in this namespace, and every cluster has it.
-        if name == SYSTEM_NAMESPACE {
+        if SYSTEM_NAMES.contains(&name) {
             return name.to_owned();
         }
-        let number = self.numbers.get(name).copied().unwrap_or_default();
-        format!("n{number:0width$}", width = self.width)
+        self.pseudonyms.entry(name.to_owned()).or_default().clone()
+    }
+
+    /// Replaces each name in a list.
+    fn list(&mut self, names: &str, separator: &str) -> String {
+        names.split(separator).map(|name| self.name(name)).collect::<Vec<_>>().join(separator)
+    }
+
+    fn assign_pseudonyms(&mut self) {
+        let width = self.pseudonyms.len().to_string().len();
+        let mut sorted: Vec<_> = self.pseudonyms.iter_mut().collect();
+        sorted.sort_unstable();
+        for ((_, pseudonym), number) in sorted.into_iter().zip(1_usize..) {
+            *pseudonym = format!("n{number:0width$}");
+        }
     }
 }
 
@@ -78,7 +71,7 @@ impl Cluster {
     }
 
     fn rename(&mut self) -> Result<(), LineError> {
-        let (mut names, mut claims) = (NameCollector::default(), Claims::default());
+        let (mut names, mut claims) = (Names::default(), Claims::default());
         let mut groups = Groups::new(self.info.autoscaler_status.as_deref());
         for (kind, json) in self.objects.lines() {
             let mut object = parse_json(&json)?;
@@ -95,7 +88,7 @@ impl Cluster {
             autoscaler::renamed_status(status, &mut names);
         }
 
-        let mut names = NumberedNames::from(names);
+        names.assign_pseudonyms();
         // The patterns contain parts of names, and would not match the new names.
         self.info.autoscaler_priorities = None;
         if let Some(status) = &mut self.info.autoscaler_status {
@@ -122,6 +115,7 @@ impl Cluster {
         self.objects = renamed;
         let header = self.info.header.get_or_insert_with(|| Header::new(None));
         header.anonymised = true;
+        header.server_version = header.server_version.as_deref().and_then(fields::plain_version);
         // The API server's error messages include the user name.
         header.unread.iter_mut().for_each(|unread| "could not be read".clone_into(&mut unread.message));
         Ok(())

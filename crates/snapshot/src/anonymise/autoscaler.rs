@@ -7,7 +7,7 @@ use belay_objects::{Annotations, AutoscalerGroup, Kind, Meta};
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::Rename;
+use super::Names;
 
 /// The groups in the status ConfigMap and in the autoscaler's flags.
 pub(super) struct Groups(Vec<AutoscalerGroup>);
@@ -36,7 +36,7 @@ impl Groups {
 }
 
 /// Returns the status with only the sizes and the replaced names of its groups.
-pub(super) fn renamed_status(status: &str, names: &mut dyn Rename) -> String {
+pub(super) fn renamed_status(status: &str, names: &mut Names) -> String {
     let mut groups = AutoscalerGroup::from_status(status);
     for group in &mut groups {
         group.name = names.name(&group.name);
@@ -45,7 +45,7 @@ pub(super) fn renamed_status(status: &str, names: &mut dyn Rename) -> String {
 }
 
 /// Replaces the name in `--nodes`. The other retained flags have only numbers, durations and keywords.
-pub(super) fn renamed_flag(flag: &str, names: &mut dyn Rename) -> String {
+pub(super) fn renamed_flag(flag: &str, names: &mut Names) -> String {
     match AutoscalerGroup::from_flag(flag) {
         Some(group) => AutoscalerGroup { name: names.name(&group.name), ..group }.to_flag(),
         None => flag.to_owned(),

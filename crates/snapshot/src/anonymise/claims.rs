@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use belay_objects::Kind;
 use serde_json::Value;
 
-use super::Rename;
+use super::Names;
 
 /// The ephemeral PersistentVolumeClaims of all pods, by namespace and name.
 #[derive(Default)]
@@ -56,7 +56,7 @@ fn claim_pointer(kind: Kind) -> Option<&'static str> {
 
 impl Claim {
     /// Rebuilds the claim's name from the new names of its pod and volume.
-    pub(super) fn rename(&self, kind: Kind, object: &mut Value, names: &mut dyn Rename) {
+    pub(super) fn rename(&self, kind: Kind, object: &mut Value, names: &mut Names) {
         if let Some(claim) = claim_pointer(kind).and_then(|pointer| object.pointer_mut(pointer)) {
             claim["name"] = format!("{}-{}", names.name(&self.pod), names.name(&self.volume)).into();
         }

@@ -1,25 +1,31 @@
+mod markers;
+
 use belay_plan_types::PlanOptions;
 use belay_planner::savings;
 use belay_simulate::Builder;
 use belay_testing::TempDir;
 use serde_json::{Value, json};
 
-use crate::{Cluster, Source};
+use crate::{Cluster, Progress, ReadError, Source};
 
-fn read(text: &str) -> Cluster {
+fn try_read(text: &str) -> Result<Cluster, ReadError> {
     let directory = TempDir::new();
-    Cluster::read(&[Source::from(directory.write("cluster.json", text))]).unwrap()
+    Cluster::read_with_related(&[Source::from(directory.write("cluster.json", text))], &Progress::default())
+}
+
+fn written(cluster: &Cluster) -> String {
+    let mut text = Vec::new();
+    cluster.write(&mut text).unwrap();
+    String::from_utf8(text).unwrap()
 }
 
 fn anonymised(items: &Value) -> String {
-    let mut text = Vec::new();
-    read(&items.to_string()).anonymised().unwrap().write(&mut text).unwrap();
-    String::from_utf8(text).unwrap()
+    written(&try_read(&items.to_string()).unwrap().anonymised().unwrap())
 }
 
 /// Returns the node counts, and each node's verdicts.
 fn headline(text: &str) -> Vec<String> {
-    let (cluster, mut builder) = (read(text), Builder::default());
+    let (cluster, mut builder) = (try_read(text).unwrap(), Builder::default());
     builder.set_context(cluster.info.context());
     let options = cluster.info.options();
     cluster.for_each_object(&mut |object| builder.add_object(object)).unwrap();
@@ -49,17 +55,26 @@ fn pod(name: &str, namespace: &str, node: &str, mut spec: Value) -> Value {
 }
 
 #[test]
-fn keys_with_private_domains_are_replaced() {
+fn keys_keep_only_their_known_parts() {
     let table = [
-        ("com.acme.k8s.runtime", false),
-        ("acme.com/runtime", false),
-        ("team/com.acme", false),
-        ("team", true),
-        ("lke.linode.com/pool-id", true),
+        ("com.acme.k8s.runtime", "N"),
+        ("acme.com/runtime", "N/N"),
+        ("team", "N"),
+        ("kubernetes.io/cluster/acme", "kubernetes.io/cluster/N"),
+        ("node-role.kubernetes.io/acme", "node-role.kubernetes.io/N"),
+        ("acme.kubernetes.io/zone", "N.kubernetes.io/zone"),
+        ("acme.com/acme-not-ready", "N/N.not-ready"),
+        ("acme.com/vgpu-count", "N/N.gpu"),
+        ("csi.acme.com", "N.csi"),
+        ("karpenter.k8s.aws/instance-acme", "karpenter.k8s.aws/instance-N"),
+        ("nvidia.com/mig-1g.5gb", "nvidia.com/mig-1g.5gb"),
+        ("nvidia.com/mig-acme", "nvidia.com/N"),
+        ("lke.linode.com/pool-id", "lke.linode.com/pool-id"),
     ];
-    for (key, is_preserved) in table {
+    let pseudonym = regex::Regex::new("n[0-9]+").unwrap();
+    for (key, expected) in table {
         let text = anonymised(&json!([node("a", &json!({"labels": {key: "x"}}))]));
-        assert_eq!(text.contains(key), is_preserved, "{text}");
+        assert!(pseudonym.replace_all(&text, "N").contains(&format!(r#"{{"{expected}":"N"}}"#)), "{key}: {text}");
     }
 }
 

@@ -88,7 +88,7 @@ fn empty_list_marks_only_its_kind_as_read() {
     assert!(cluster.info.has_read(Kind::Pod) && !cluster.info.has_read(Kind::PodDisruptionBudget));
 }
 
-/// Collects all strings in a value by path. Keys that anonymization replaces appear in paths as `renamed`.
+/// Collects all strings in a value by path. Keys that anonymization replaces appear in paths as `renamed-<parts>`.
 fn collect_strings(value: &Value, path: &str, strings: &mut BTreeMap<String, String>) {
     match value {
         Value::String(text) => drop(strings.insert(path.to_owned(), text.clone())),
@@ -100,9 +100,10 @@ fn collect_strings(value: &Value, path: &str, strings: &mut BTreeMap<String, Str
         }
         Value::Object(map) => {
             for (key, item) in map {
-                let is_renamed =
-                    key.starts_with("acme.example") || key.starts_with(['n']) && key[1..].parse::<u32>().is_ok();
-                collect_strings(item, &format!("{path}/{}", if is_renamed { "renamed" } else { key }), strings);
+                let is_renamed = ["acme.example", "blue"].iter().any(|name| key.starts_with(name))
+                    || key.strip_prefix('n').is_some_and(|rest| rest.starts_with(char::is_numeric));
+                let key = if is_renamed { format!("renamed-{}", key.split('/').count()) } else { key.clone() };
+                collect_strings(item, &format!("{path}/{key}"), strings);
             }
         }
         _ => {}
@@ -114,13 +115,12 @@ fn anonymization_hides_names_and_preserves_their_order() {
     let (_dir, cluster) = cluster(&shop());
     let before = written(&cluster);
     let after = written(&cluster.anonymised().unwrap());
-    for secret in ["acme", "payments", "shop", "web", "node-a", "node-b", "uid-of", "belay-system", "\"data\"}", "fast"]
+    for secret in
+        ["acme", "payments", "shop", "web", "node-a", "node-b", "uid-of", "belay-system", "\"data\"}", "fast", "blue"]
     {
         assert!(before.contains(secret) && !after.contains(secret), "{secret}: {after}");
     }
-    for word in
-        ["eu-west-1a", "10%", "ebs.csi.aws.com", "Advise", "NoSchedule", "karpenter.sh/nodepool", "\"blue\":\"true\""]
-    {
+    for word in ["eu-west-1a", "10%", "ebs.csi.aws.com", "Advise", "NoSchedule", "karpenter.sh/nodepool", ":\"true\""] {
         assert!(before.contains(word) && after.contains(word), "{word}: {after}");
     }
 
@@ -141,8 +141,8 @@ fn anonymization_hides_names_and_preserves_their_order() {
     assert!(renamed.len() > 40, "{}", renamed.len());
     for (old, new) in &renamed {
         for (other, other_new) in &renamed {
-            // Ephemeral claim names and messages are built from several names.
-            if [new, other_new].iter().all(|name| !name.contains(['-', ' '])) {
+            // Ephemeral claim names, keys and messages are built from several names.
+            if [new, other_new].iter().all(|name| !name.contains(['-', ' ', '/'])) {
                 assert_eq!(old.cmp(other), new.cmp(other_new), "{old} {other}: {new} {other_new}");
             }
         }
