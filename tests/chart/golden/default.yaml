@@ -223,6 +223,9 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [list]
+  - apiGroups: [belay.dev]
+    resources: [handoverpolicies/status]
+    verbs: [patch]
   # A handover changes a pod template annotation, minReadySeconds or the replica count, and records the change.
   - apiGroups: [apps]
     resources: [deployments]
@@ -244,9 +247,6 @@ rules:
     verbs: [patch]
   - apiGroups: [keda.sh]
     resources: [scaledobjects]
-    verbs: [patch]
-  - apiGroups: [belay.dev]
-    resources: [handoverpolicies/status]
     verbs: [patch]
   # Sets busy hints and deletion costs. Handovers label held pods, set their deletion cost or detach them.
   - apiGroups: [""]
@@ -1129,6 +1129,254 @@ webhooks:
       - name: belay.dev/dry-run
         expression: request.?dryRun.orValue(false) || size(object.?deleteOptions.?dryRun.orValue([])) > 0
 ---
+# Source: belay/templates/admission/limits.yaml
+# RBAC grants permissions on whole objects. This policy restricts Belay's ServiceAccounts to the writes that Belay makes.
+# Every message starts with "Belay", by which the controller recognizes the policy of an earlier revision.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: belay-limits
+  labels:
+    app.kubernetes.io/name: "belay"
+    app.kubernetes.io/instance: "belay"
+    app.kubernetes.io/part-of: belay
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: belay-0.2.0
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [UPDATE]}
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods/eviction, secrets], operations: [CREATE]}
+      - {apiGroups: [apps], apiVersions: [v1], resources: [deployments, deployments/scale], operations: [UPDATE]}
+      - {apiGroups: [apps], apiVersions: [v1], resources: [replicasets], operations: [DELETE]}
+      - {apiGroups: [autoscaling], apiVersions: [v2], resources: [horizontalpodautoscalers], operations: [UPDATE]}
+      - {apiGroups: [keda.sh], apiVersions: ["*"], resources: [scaledobjects], operations: [UPDATE]}
+      - {apiGroups: [argoproj.io], apiVersions: ["*"], resources: [rollouts], operations: [UPDATE]}
+      - {apiGroups: [coordination.k8s.io], apiVersions: [v1], resources: [leases], operations: [CREATE]}
+      - {apiGroups: [belay.dev], apiVersions: ["*"], resources: [evictionholds], operations: [CREATE]}
+      - {apiGroups: [lifecycle.k8s.io], apiVersions: ["*"], resources: [evictions/status], operations: [UPDATE]}
+      - apiGroups: [admissionregistration.k8s.io]
+        apiVersions: [v1]
+        resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
+        operations: [UPDATE]
+  matchConditions:
+    - name: by-belay
+      expression: "request.userInfo.username in [\"system:serviceaccount:belay-system:belay-controller\",\"system:serviceaccount:belay-system:belay-cleanup\",\"system:serviceaccount:belay-system:belay-leftovers\",\"system:serviceaccount:belay-system:belay-webhook\"]"
+  variables:
+    - name: resource
+      expression: >-
+        request.resource.resource + (request.?subResource.orValue("") == "" ? "" : "/" + request.subResource)
+    - name: write
+      expression: request.operation + " " + variables.resource
+    # Untyped, because the expressions cover several kinds, and fields that future Kubernetes versions add.
+    - name: was
+      expression: dyn(oldObject)
+    - name: now
+      expression: dyn(object)
+    - name: annotationsBefore
+      expression: dyn(variables.was.metadata.?annotations.orValue({}))
+    - name: annotationsAfter
+      expression: dyn(variables.now.metadata.?annotations.orValue({}))
+    - name: annotationsChanged
+      expression: "(variables.annotationsAfter.filter(key, variables.annotationsAfter[?key] != variables.annotationsBefore[?key]) + variables.annotationsBefore.filter(key, !(key in variables.annotationsAfter)))"
+    - name: labelsBefore
+      expression: dyn(variables.was.metadata.?labels.orValue({}))
+    - name: labelsAfter
+      expression: dyn(variables.now.metadata.?labels.orValue({}))
+    - name: labelsChanged
+      expression: "(variables.labelsAfter.filter(key, variables.labelsAfter[?key] != variables.labelsBefore[?key]) + variables.labelsBefore.filter(key, !(key in variables.labelsAfter)))"
+    - name: specBefore
+      expression: dyn(variables.was.?spec.orValue({}))
+    - name: specAfter
+      expression: dyn(variables.now.?spec.orValue({}))
+    - name: specChanged
+      expression: "(variables.specAfter.filter(key, variables.specAfter[?key] != variables.specBefore[?key]) + variables.specBefore.filter(key, !(key in variables.specAfter)))"
+    - name: statusBefore
+      expression: dyn(variables.was.?status.orValue({}))
+    - name: statusAfter
+      expression: dyn(variables.now.?status.orValue({}))
+    - name: statusChanged
+      expression: "(variables.statusAfter.filter(key, variables.statusAfter[?key] != variables.statusBefore[?key]) + variables.statusBefore.filter(key, !(key in variables.statusAfter)))"
+    - name: templateBefore
+      expression: dyn(variables.was.spec.template.?metadata.orValue({}))
+    - name: templateAfter
+      expression: dyn(variables.now.spec.template.?metadata.orValue({}))
+    - name: templateChanged
+      expression: "(variables.templateAfter.filter(key, variables.templateAfter[?key] != variables.templateBefore[?key]) + variables.templateBefore.filter(key, !(key in variables.templateAfter)))"
+    - name: templateAnnotationsBefore
+      expression: dyn(variables.was.spec.template.?metadata.?annotations.orValue({}))
+    - name: templateAnnotationsAfter
+      expression: dyn(variables.now.spec.template.?metadata.?annotations.orValue({}))
+    - name: templateAnnotationsChanged
+      expression: "(variables.templateAnnotationsAfter.filter(key, variables.templateAnnotationsAfter[?key] != variables.templateAnnotationsBefore[?key]) + variables.templateAnnotationsBefore.filter(key, !(key in variables.templateAnnotationsAfter)))"
+    - name: isController
+      expression: request.userInfo.username == "system:serviceaccount:belay-system:belay-controller"
+    - name: isInExecutedPool
+      expression: >-
+        string(variables.labelsBefore[?"karpenter.sh/nodepool"].orValue("")) in []
+    # Whether the client can start a change. The Jobs, and the controller elsewhere, can only undo recorded changes.
+    - name: mayStart
+      expression: >-
+        variables.isController && (variables.resource in ["nodes", "nodeclaims"] ? variables.isInExecutedPool
+        : !(request.?namespace.orValue("") in ["belay-system","kube-system"]))
+    - name: keys
+      expression: "dyn({\"deployments\":{\"annotation belay.dev/handovers\":true,\"annotation belay.dev/surge\":true,\"label belay.dev/min-ready-seconds\":true,\"label belay.dev/surge\":true},\"horizontalpodautoscalers\":{\"annotation belay.dev/surge\":true},\"nodeclaims\":{\"annotation karpenter.sh/do-not-disrupt\":false,\"label belay.dev/replacement\":false},\"nodes\":{\"annotation karpenter.sh/do-not-disrupt\":false,\"label belay.dev/replacement\":false,\"label node.kubernetes.io/exclude-from-external-load-balancers\":false},\"pods\":{\"annotation belay.dev/busy-since\":false,\"annotation belay.dev/detached-from\":true,\"annotation belay.dev/detached-since\":true,\"annotation belay.dev/held-annotations\":true,\"annotation belay.dev/managed\":true,\"annotation cluster-autoscaler.kubernetes.io/pod-scale-up-delay\":true,\"annotation cluster-autoscaler.kubernetes.io/safe-to-evict\":true,\"annotation controller.kubernetes.io/pod-deletion-cost\":true,\"annotation descheduler.alpha.kubernetes.io/prefer-no-eviction\":false,\"annotation karpenter.sh/do-not-disrupt\":false,\"label autoscaling.cast.ai/removal-disabled\":false,\"label belay.dev/busy\":false,\"label belay.dev/detached\":true,\"label belay.dev/held\":true,\"label spotinst.io/restrict-scale-down\":false},\"rollouts\":{\"annotation belay.dev/surge\":true,\"label belay.dev/surge\":true},\"scaledobjects\":{\"annotation belay.dev/surge\":true}})[?variables.resource].orValue({})"
+    - name: extraKeys
+      expression: "dyn([])"
+    - name: hasRecord
+      expression: >-
+        variables.labelsBefore.exists(key, key.startsWith("belay.dev/") && ("label " + key) in variables.keys)
+        || variables.annotationsBefore.exists(key, key.startsWith("belay.dev/") && ("annotation " + key) in variables.keys)
+    - name: deniedKeys
+      expression: >-
+        variables.labelsChanged.filter(key, !(key in variables.extraKeys
+        || variables.mayStart && variables.keys[?("label " + key)].orValue(false)
+        || variables.hasRecord && ("label " + key) in variables.keys && key in variables.labelsBefore
+        && (key.startsWith("belay.dev/") || !(key in variables.labelsAfter))
+        )).map(key, "label " + string(key))
+        + variables.annotationsChanged.filter(key, !(key in variables.extraKeys
+        || variables.mayStart && variables.keys[?("annotation " + key)].orValue(false)
+        || variables.hasRecord && ("annotation " + key) in variables.keys && key in variables.annotationsBefore
+        && (key.startsWith("belay.dev/") || !(key in variables.annotationsAfter))
+        )).map(key, "annotation " + string(key))
+    # The keys that Belay changes on objects that it otherwise does not modify.
+    - name: exceptions
+      expression: >-
+        (variables.isController && variables.resource == "pods" && request.namespace == "belay-system"
+        ? ["label belay.dev/standby"] : [])
+        + (variables.resource == "nodes" && "belay.dev/replacement" in variables.labelsBefore
+        ? ["annotation belay.dev/replacement-finished"] : [])
+        + (variables.resource == "nodes"
+        && variables.labelsBefore[?"node.kubernetes.io/exclude-from-external-load-balancers"].orValue("") == "belay"
+        ? ["label node.kubernetes.io/exclude-from-external-load-balancers"] : [])
+    - name: countField
+      expression: >-
+        {"deployments": "replicas", "rollouts": "replicas", "horizontalpodautoscalers": "minReplicas",
+        "scaledobjects": "minReplicaCount"}[?variables.resource].orValue("")
+    - name: countAfter
+      expression: 'int(variables.specAfter[?variables.countField].orValue(variables.resource == "scaledobjects" ? 0 : 1))'
+    - name: ownersAfter
+      expression: variables.now.metadata.?ownerReferences.orValue([])
+    - name: controllerAfter
+      expression: variables.ownersAfter.filter(owner, owner.?controller.orValue(false))
+    - name: countBefore
+      expression: 'int(variables.specBefore[?variables.countField].orValue(variables.resource == "scaledobjects" ? 0 : 1))'
+    - name: ownersBefore
+      expression: variables.was.metadata.?ownerReferences.orValue([])
+    - name: controllerBefore
+      expression: variables.ownersBefore.filter(owner, owner.?controller.orValue(false))
+    - name: mayScale
+      expression: variables.mayStart && true
+    - name: mayRestart
+      expression: variables.mayStart && true
+    # A Detach handover moves a pod from its ReplicaSet to a Deployment. Their names are not compared, because a
+    # Deployment can adopt a ReplicaSet of any name, and a false UID would still pass.
+    - name: detaches
+      expression: >-
+        variables.mayStart && true && "belay.dev/detached" in variables.labelsAfter
+        && variables.controllerBefore.exists(set, set.apiVersion == "apps/v1" && set.kind == "ReplicaSet")
+        && variables.controllerAfter.exists(owner, owner.apiVersion == "apps/v1" && owner.kind == "Deployment")
+    - name: returns
+      expression: >-
+        ("belay.dev/detached" in variables.labelsBefore || "belay.dev/detached-from" in variables.annotationsBefore)
+        && variables.controllerBefore.exists(owner, owner.apiVersion == "apps/v1" && owner.kind == "Deployment")
+        && variables.controllerAfter.all(set, set.apiVersion == "apps/v1" && set.kind == "ReplicaSet")
+  validations:
+    - expression: request.operation != "UPDATE" || variables.deniedKeys.all(key, key in variables.exceptions)
+      messageExpression: >-
+        "Belay may not change the " + variables.deniedKeys.join(", ") +
+        "; if a mutating webhook sets the key, add it to the Helm value admissionPolicy.extraKeys"
+      message: "Belay may not change these labels or annotations"
+      reason: Forbidden
+    - expression: >-
+        request.operation != "UPDATE" || variables.specChanged.all(key, key == variables.countField || key in
+        {"deployments": ["minReadySeconds", "template"], "deployments/scale": ["replicas"], "nodes": ["taints"]}[?variables.resource].orValue([]))
+      message: "Belay may not change this field of the spec"
+      reason: Forbidden
+    - expression: >-
+        request.operation != "UPDATE" || variables.statusChanged.all(key,
+        variables.resource == "pods/status" && key == "nominatedNodeName"
+        && (variables.isController || !(key in variables.statusAfter))
+        || variables.resource == "evictions/status" && key == "responders"
+        && variables.statusAfter.responders.filter(responder, responder.name != "belay.dev/hold")
+        == variables.statusBefore.responders.filter(responder, responder.name != "belay.dev/hold"))
+      message: "Belay may not change this field of the status"
+      reason: Forbidden
+    - expression: >-
+        request.operation != "UPDATE" || variables.now.metadata.?finalizers == variables.was.metadata.?finalizers && (
+        variables.ownersAfter == variables.ownersBefore
+        || variables.resource == "pods" && (variables.detaches || variables.returns)
+        && variables.ownersAfter.filter(owner, !owner.?controller.orValue(false))
+        == variables.ownersBefore.filter(owner, !owner.?controller.orValue(false)))
+      message: "Belay may not change owners or finalizers, except to detach a pod from its ReplicaSet and to return it"
+      reason: Forbidden
+    # The record of a workload with an autoscaler is on the autoscaler, so the controller needs none to lower `replicas`.
+    - expression: >-
+        request.operation != "UPDATE" || variables.countField == "" || variables.countAfter == variables.countBefore
+        || (variables.countAfter > variables.countBefore
+        ? variables.mayScale && "belay.dev/surge" in variables.annotationsAfter
+        : (variables.countAfter > 0 || variables.countField != "replicas")
+        && ("belay.dev/surge" in variables.annotationsBefore || "belay.dev/surge" in variables.labelsBefore
+        || variables.mayScale && variables.countField == "replicas"))
+      message: "Belay may change a replica count only to start or end a surge, and never scales a workload to zero"
+      reason: Forbidden
+    - expression: >-
+        variables.write != "UPDATE deployments" || !("minReadySeconds" in variables.specChanged)
+        || (variables.mayRestart || "belay.dev/min-ready-seconds" in variables.labelsBefore)
+        && variables.specAfter.?minReadySeconds.orValue(0) <= 3 && variables.specBefore.?minReadySeconds.orValue(0) <= 3
+      message: "Belay may change minReadySeconds only between 0 and 3, during a restart"
+      reason: Forbidden
+    - expression: >-
+        variables.write != "UPDATE deployments" || !("template" in variables.specChanged)
+        || variables.mayRestart && variables.now.spec.template.spec == variables.was.spec.template.spec
+        && variables.templateChanged.all(key, key == "annotations")
+        && variables.templateAnnotationsChanged.all(key, key == "belay.dev/restart" || key in variables.extraKeys)
+      message: "Belay may change only the belay.dev/restart annotation in the pod template, for a Restart handover"
+      reason: Forbidden
+    - expression: >-
+        variables.write != "UPDATE deployments/scale" || variables.specAfter.?replicas.orValue(0) == 0
+        && request.namespace == "belay-system" && request.name == "belay-controller"
+      message: "Belay may use the scale subresource only to stop its controller"
+      reason: Forbidden
+    # Entries are compared by name, because a strategic merge patch can reorder them.
+    - expression: >-
+        !variables.resource.endsWith("webhookconfigurations")
+        || size(variables.now.?webhooks.orValue([])) == size(variables.was.?webhooks.orValue([]))
+        && variables.now.?webhooks.orValue([]).all(entry, variables.was.webhooks.exists(old, old.name == entry.name
+        && (entry.filter(key, entry[?key] != old[?key]) + old.filter(key, !(key in entry))).all(key, key == "clientConfig")
+        && (entry.clientConfig.filter(key, entry.clientConfig[?key] != old.clientConfig[?key]) + old.clientConfig.filter(key, !(key in entry.clientConfig))).all(key, key == "caBundle")))
+      message: "Belay may change only the caBundle in a webhook configuration"
+      reason: Forbidden
+    # A policy cannot read the pod of an eviction, so it cannot require that the pod is detached.
+    - expression: >-
+        variables.write != "CREATE pods/eviction"
+        || request.namespace == "belay-system" && request.name == "belay-canary"
+        || variables.mayStart && variables.now.?deleteOptions.?preconditions.?uid.hasValue()
+      message: "Belay may evict a pod only by its UID, and in an excluded namespace only to remove its node"
+      reason: Forbidden
+    # Kubernetes would fill a Secret of another type with the token of any ServiceAccount in the namespace.
+    - expression: >-
+        variables.write != "CREATE secrets"
+        || variables.now.metadata.name == "belay-ca" && variables.now.type == "kubernetes.io/tls"
+      message: "Belay may create only the Secret of its CA"
+      reason: Forbidden
+    - expression: variables.write != "CREATE leases" || variables.now.metadata.name == "belay-controller"
+      message: "Belay may create only the Lease of its controller"
+      reason: Forbidden
+    - expression: variables.write != "CREATE evictionholds" || size(variables.now.metadata.?finalizers.orValue([])) == 0
+      message: "Belay may not create an EvictionHold with finalizers"
+      reason: Forbidden
+    - expression: >-
+        request.operation != "DELETE"
+        || variables.resource == "replicasets" && variables.was.spec.replicas == 0
+        && !(request.namespace in ["kube-system", "belay-system"])
+        || variables.resource == "nodeclaims" && (variables.mayStart || variables.hasRecord)
+        || variables.mayStart && variables.resource in dyn({})[?request.resource.group].orValue([])
+      message: "Belay may delete only empty ReplicaSets, the owners of idle pods, its replacement NodeClaims and those of consolidation.executeNodePools"
+      reason: Forbidden
+---
 # Source: belay/templates/admission/warnings.yaml
 # Warns about belay.dev/ keys that have no effect. It never denies a request.
 apiVersion: admissionregistration.k8s.io/v1
@@ -1234,6 +1482,22 @@ spec:
         || variables.versions[0]["label"]["belay.dev/ignore"] in ["true", "false"]
       message: "belay: the label belay.dev/ignore has no effect unless its value is true, in lowercase"
 ---
+# Source: belay/templates/admission/limits.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: belay-limits
+  labels:
+    app.kubernetes.io/name: "belay"
+    app.kubernetes.io/instance: "belay"
+    app.kubernetes.io/part-of: belay
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: belay-0.2.0
+spec:
+  policyName: belay-limits
+  validationActions: [Deny]
+---
 # Source: belay/templates/admission/warnings.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -1308,23 +1572,39 @@ metadata:
     helm.sh/hook-weight: "-5"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 rules:
-  # Removes the fields listed in belay.dev/managed, and waits until Belay's old pods have terminated.
+  # Removes the fields listed in belay.dev/managed, and returns detached pods.
   - apiGroups: [""]
     resources: [pods]
-    verbs: [list, patch]
-  # Restores replica counts that a handover raised.
+    verbs: [patch]
+  # Restores the replica counts and minReadySeconds that a handover raised.
   - apiGroups: [apps]
     resources: [deployments]
-    verbs: [get, list, patch]
+    verbs: [patch]
   - apiGroups: [autoscaling]
     resources: [horizontalpodautoscalers]
-    verbs: [get, list, patch]
+    verbs: [patch]
   - apiGroups: [keda.sh]
     resources: [scaledobjects]
-    verbs: [get, list, patch]
+    verbs: [patch]
   - apiGroups: [argoproj.io]
     resources: [rollouts]
-    verbs: [get, list, patch]
+    verbs: [patch]
+  # Finds Belay's records, and waits until Belay's old pods have terminated.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [list]
+  - apiGroups: [apps]
+    resources: [deployments]
+    verbs: [get, list]
+  - apiGroups: [autoscaling]
+    resources: [horizontalpodautoscalers]
+    verbs: [get, list]
+  - apiGroups: [keda.sh]
+    resources: [scaledobjects]
+    verbs: [get, list]
+  - apiGroups: [argoproj.io]
+    resources: [rollouts]
+    verbs: [get, list]
   # Deletes holds, so that they have no effect if Belay is enabled again.
   - apiGroups: [belay.dev]
     resources: [evictionholds]
@@ -1353,10 +1633,14 @@ metadata:
     helm.sh/hook-weight: "-5"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 rules:
-  # Removes the fields listed in belay.dev/managed, and waits until Belay's old pods have terminated.
+  # Removes the fields listed in belay.dev/managed, and returns detached pods.
   - apiGroups: [""]
     resources: [pods]
-    verbs: [list, patch]
+    verbs: [patch]
+  # Finds Belay's records, and waits until Belay's old pods have terminated.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [list]
 ---
 # Source: belay/templates/cleanup/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1

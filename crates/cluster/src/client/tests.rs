@@ -149,7 +149,8 @@ async fn expired_token_is_renewed_and_a_failed_renewal_shows_no_secret() {
 
 #[tokio::test]
 async fn requests_have_a_user_agent() {
-    let server = Mock::server(|request| Response::new(request.headers()["user-agent"].to_str().unwrap().into())).await;
+    let server =
+        Mock::server(|request| Response::new(request.headers()["user-agent"].to_str().unwrap().to_owned())).await;
     for client in clients(&config(&server.cluster(), &json!({})).await, &environment(&[])) {
         assert_eq!(send(&client, "GET").await.unwrap(), format!("belay/{}", env!("CARGO_PKG_VERSION")));
     }

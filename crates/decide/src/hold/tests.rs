@@ -40,6 +40,7 @@ impl Case {
         Self {
             scene,
             rules: Rules {
+                scope: Vec::new(),
                 excluded_namespaces: vec!["kube-system".into(), "belay-system".into()],
                 ignore_evictors: vec!["vpa".into()],
                 ignore_restarters: true,

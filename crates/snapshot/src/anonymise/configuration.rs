@@ -10,8 +10,9 @@ use crate::Configuration;
 const RETAINED_SECTIONS: [&str; 3] = ["consolidation", "certs", "webhookConfigurations"];
 
 /// The sections that a forecast also reads, with their retained keys.
-const FORECAST_SECTIONS: [(&str, &[&str]); 2] = [
-    ("evictionHold", &["enabled", "excludedNamespaces", "defaultPolicy", "scale"]),
+const FORECAST_SECTIONS: [(&str, &[&str]); 3] = [
+    ("scope", &["namespaces"]),
+    ("evictionHold", &["enabled", "excludedNamespaces", "defaultPolicy", "restart", "scale", "detach"]),
     ("leaderElection", &["leaseName"]),
 ];
 

@@ -6,6 +6,7 @@ use belay_simulate::Builder;
 use belay_testing::TempDir;
 use serde_json::{Value, json};
 
+use super::{Names, configuration, parse_json};
 use crate::{Cluster, Progress, ReadError, Source};
 
 fn try_read(text: &str) -> Result<Cluster, ReadError> {
@@ -187,4 +188,17 @@ fn private_conditions_and_node_classes_are_replaced() {
         let text = anonymised(&items);
         assert!(text.contains(kept) && !text.to_lowercase().contains("acme"), "{text}");
     }
+}
+
+#[test]
+fn scope_and_enabled_methods_are_kept_for_a_forecast() {
+    let methods = serde_json::json!({"restart": {"enabled": false}, "detach": {"enabled": true}});
+    let text = serde_json::json!({"scope": {"namespaces": ["shop"]}, "evictionHold": methods}).to_string();
+    let (original, mut names) =
+        (crate::Configuration { namespace: "a".into(), name: "b".into(), text }, Names::default());
+    configuration::renamed(&original, true, &mut names).unwrap();
+    names.assign_pseudonyms();
+    let renamed = parse_json(&configuration::renamed(&original, true, &mut names).unwrap().text).unwrap();
+    assert_eq!(renamed["scope"]["namespaces"][0], names.name("shop"));
+    assert_eq!(renamed["evictionHold"], methods);
 }

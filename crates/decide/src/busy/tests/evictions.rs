@@ -91,6 +91,7 @@ impl Case {
             grace_period_seconds: None,
         };
         let rules = Rules {
+            scope: Vec::new(),
             excluded_namespaces: Vec::new(),
             ignore_evictors: vec!["vpa*".into()],
             ignore_restarters: true,
