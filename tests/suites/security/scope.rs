@@ -93,6 +93,7 @@ fn upgrade_undoes_handovers_only_in_namespaces_that_leave_the_scope() {
         for (ns, pod) in [(detached, &original), (surged, &surged_pod)] {
             ensure_read_only(ns, &ACCOUNTS, &["/api/v1/~/pods", WORKLOADS[0]]).await?;
             ensure!(evict(ns, &pod.name).await?.is_none(), "{} is still held", pod.name);
+            ns.nodes(1).await?;
             hold_in_phase(ns, pod, "Completed").await?;
         }
         ensure!(surge::begun(kept, "deployment", "web").await? == record, "the surge in the scope was changed");
