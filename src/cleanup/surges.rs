@@ -130,7 +130,8 @@ async fn undo_surge(
             .filter(|_| !is_owned_by_scaled_object(&object.metadata))
     } else {
         let (workload_record, autoscaler_record) = project::surges(&object.metadata, Clock::wall());
-        autoscaler_record.or(workload_record)
+        // Belay never surges a workload from zero, and the chart's policy would deny the write.
+        autoscaler_record.or(workload_record).filter(|record| record.original != Some(0))
     };
     let restored = restored_replicas(current, record.as_ref());
     with_timeout(description, write_surge(api, scaler_kind, &object_ref(&object.metadata), restored, None))

@@ -334,7 +334,7 @@ async fn nothing_is_kept_outside_the_scope_unless_a_permission_is_missing() {
         ("shop", true, None, (2, 2, 0)),
         ("shop", true, Some("pods \"quota\" is forbidden: cannot patch resource"), (0, 0, 0)),
         ("shop", true, Some("a policy denied request"), (2, 0, 2)),
-        ("ci", false, Some("cannot patch resource"), (2, 0, 2)),
+        ("ci", false, Some("the user cannot patch resource"), (2, 0, 2)),
     ] {
         let api = cluster(move |request| {
             denial.filter(|_| request.method_and_path.starts_with("PATCH")).map(|text| Reply::Status(403, text))

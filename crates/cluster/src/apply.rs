@@ -111,8 +111,13 @@ impl Applier {
         } else {
             Err(ApplyError::NotLeading { object })
         };
+        let result = if self.started.elapsed() < POLICY_UPDATE_WINDOW {
+            result.map_err(ApplyError::during_upgrade)
+        } else {
+            result
+        };
         self.metrics.count_write(kind, result.as_ref().err().map_or("Ok", ApplyError::label));
-        if self.started.elapsed() < POLICY_UPDATE_WINDOW { result.map_err(ApplyError::during_upgrade) } else { result }
+        result
     }
 
     /// Performs actions in order and stops at the first failed write. Events are queued and never block.

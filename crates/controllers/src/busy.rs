@@ -177,7 +177,10 @@ impl Controller {
     /// Removes Belay's hints from a pod that no rule governs any more.
     async fn remove_hints(&self, key: &PodKey, now: Timestamp) -> Option<Timestamp> {
         // Without rules, Belay has no permission to patch pods. The cleanup Job has already removed the hints.
-        if self.shared.index.rules().is_empty() || !self.shared.index.has_busy_hints(key) {
+        if self.shared.index.rules().is_empty()
+            || !self.shared.is_in_scope(&key.namespace)
+            || !self.shared.index.has_busy_hints(key)
+        {
             return None;
         }
         let pods: Api<Pod> = Api::namespaced(self.shared.client.clone(), &key.namespace);

@@ -231,7 +231,8 @@ impl Controller {
     }
 
     async fn reconcile_pod(&self, key: &PodKey) -> Option<Timestamp> {
-        if !self.has_pending_write(key) {
+        // A denied write outside the scope would pause the writes to all pods.
+        if !self.shared.is_in_scope(&key.namespace) || !self.has_pending_write(key) {
             self.pending_writes.forget(key);
             self.state.failures.forget(key);
             return None;

@@ -253,6 +253,7 @@ impl Controller {
     async fn perform(&self, key: &WorkloadKey, plan: &Plan, now: Timestamp) -> Option<Timestamp> {
         let mut retry_at: Option<Timestamp> = None;
         for sequence in plan.sequences.iter().filter(|sequence| !self.copies.exceeds_write_limit(key, sequence)) {
+            let sequence = self.permitted_part(key, sequence);
             if let Some(later) = self.refusals.delayed_until(key, sequence, now) {
                 retry_at = retry_at.into_iter().chain([later]).min();
                 continue;
@@ -281,6 +282,19 @@ impl Controller {
             }
         }
         retry_at
+    }
+
+    /// Outside the scope, returns only the actions before the first write to a pod or workload.
+    fn permitted_part<'a>(&self, key: &WorkloadKey, sequence: &'a [Action]) -> &'a [Action] {
+        let needs_scope = |action: &Action| {
+            !matches!(action, Action::UpdateHold { .. } | Action::DeleteHold { .. } | Action::Event(_))
+        };
+        let Some(end) = sequence.iter().position(needs_scope).filter(|_| !self.shared.is_in_scope(&key.namespace))
+        else {
+            return sequence;
+        };
+        tracing::warn!(workload = %key, "skipping an object outside the scope; add its namespace to scope.previousNamespaces");
+        &sequence[..end]
     }
 
     /// Executes one sequence. It stops before it would detach a pod that a webhook replica would then allow to be evicted.

@@ -52,6 +52,12 @@ pub struct Shared {
 }
 
 impl Shared {
+    /// Returns whether the controller has permission to write the namespace's pods and workloads. In other namespaces, the
+    /// cleanup Job removes Belay's records.
+    fn is_in_scope(&self, namespace: &str) -> bool {
+        belay_decide::hold::is_in_scope(&self.settings.load().rules.scope, namespace)
+    }
+
     /// Returns whether the configuration or the namespace's label excludes the namespace from holds and hints.
     fn excludes(&self, namespace: &str) -> bool {
         self.settings.load().rules.excludes(namespace) || self.index.ignores(namespace)

@@ -67,7 +67,7 @@ pub(super) async fn run(shared: Arc<Shared>, stream: TcpStream, phase: watch::Re
             shared.telemetry.handshake_failed(reason);
             if reason == PEER_REFUSED {
                 log_refusal(&shared);
-            } else if reason == CLIENT_REJECTED && shared.refusal_log.is_due() {
+            } else if reason == CLIENT_REJECTED && shared.rejection_log.is_due() {
                 tracing::warn!(
                     "rejected a client without an acceptable certificate; if it is the API server, compare its admission \
                      configuration with webhook.clientAuth"

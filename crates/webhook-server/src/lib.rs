@@ -152,6 +152,8 @@ struct Shared {
     aborted_requests: AtomicUsize,
     /// Throttles the warning that a client does not trust the serving certificate.
     refusal_log: LogThrottle,
+    /// Throttles the warning that a client has no acceptable certificate.
+    rejection_log: LogThrottle,
 }
 
 impl Server {
@@ -212,6 +214,7 @@ impl Server {
             aborted_connections: AtomicUsize::new(0),
             aborted_requests: AtomicUsize::new(0),
             refusal_log: LogThrottle::new(),
+            rejection_log: LogThrottle::new(),
             tls,
             router,
             options,

@@ -143,3 +143,12 @@ async fn raised_min_ready_seconds_is_restored() {
         "metadata": {"uid": "uid of web", "resourceVersion": "7", "labels": {MIN_READY_LABEL: null}}});
     assert_eq!(patches(&api), [("web deployments".to_owned(), patch)]);
 }
+
+#[tokio::test]
+async fn false_record_does_not_scale_a_workload_to_zero() {
+    let web = object("Deployment", "web", Some(&surge::render(&testing::surge(Some(0)))), &json!({"replicas": 4}));
+    let api = ApiServer::start(move |_: &RecordedRequest| Reply::Json(web.clone())).await;
+    let deployments = scaler_resource(ScalerKind::Deployment, &Resources::default()).unwrap().api(&api.client, "shop");
+    undo_surge(&deployments, ScalerKind::Deployment, "web", String::new()).await.unwrap();
+    assert_eq!(patches(&api)[0].1["spec"]["replicas"], 4);
+}

@@ -40,7 +40,7 @@ policy:
         ownerReferences: [{apiVersion: apps/v1, kind: Deployment, name: gone, uid: gone, controller: true}]
   PATCH /api/v1/namespaces/kube-system/pods/target:
     - metadata: {labels: {belay.dev/held: "true"}}
-  POST /api/v1/namespaces/kube-system/pods/target/eviction:
+  POST /api/v1/~/pods/target/eviction:
     - {apiVersion: policy/v1, kind: Eviction, metadata: {name: target}}
   DELETE /apis/apps/v1/~/replicasets/target: [null]
   PATCH /apis/autoscaling/v2/~/horizontalpodautoscalers/target:
@@ -124,3 +124,23 @@ controller:
     - metadata: {annotations: {cluster-autoscaler.kubernetes.io/safe-to-evict: "false"}}
   PATCH /apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/belay:
     - [{op: add, path: /webhooks/0/clientConfig/caBundle, value: AAAA}]
+
+# The policy must let the controller undo a recorded change, even where it cannot start one.
+undo:
+  PATCH /apis/apps/v1/namespaces/kube-system/deployments/target:
+    - change: {metadata: {labels: {belay.dev/surge: copy}}, spec: {replicas: 4}}
+      undo: {metadata: {labels: {belay.dev/surge: null}}, spec: {replicas: 3}}
+    - change: {metadata: {labels: {belay.dev/min-ready-seconds: "0"}}, spec: {minReadySeconds: 3}}
+      undo: {metadata: {labels: {belay.dev/min-ready-seconds: null}}, spec: {minReadySeconds: null}}
+    - change:
+        metadata: {annotations: {belay.dev/handovers: "[1]"}}
+        spec: {template: {metadata: {annotations: {belay.dev/restart: a}}}}
+      undo:
+        metadata: {annotations: {belay.dev/handovers: "[2]"}}
+        spec: {template: {metadata: {annotations: {belay.dev/restart: null}}}}
+  PATCH /apis/keda.sh/v1alpha1/namespaces/kube-system/scaledobjects/target:
+    - change: {metadata: {annotations: {belay.dev/surge: "{}"}}}
+      undo: {metadata: {annotations: {belay.dev/surge: null}}, spec: {minReplicaCount: null}}
+  PATCH /api/v1/namespaces/kube-system/pods/target:
+    - change: {metadata: {annotations: {belay.dev/managed: "{}"}}}
+      undo: {metadata: {annotations: {belay.dev/managed: null, karpenter.sh/do-not-disrupt: null}}}

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{Namespace, test_alone};
+use belay_e2e::world::{Belay, Namespace, test_alone};
 use serde_json::{Value, json};
 
 use super::stage::{ACCOUNTS, POLICY, RBAC, create_targets, ensure_denied, grant_hook_permissions, install_crds, send};
@@ -75,9 +75,20 @@ fn harmful_writes_are_denied_to_every_service_account() {
 
         ns.cluster().helm(["rollback", "belay", "1", "--namespace=belay-system", "--wait"]).ok().await?;
         check(ns, "policy", Some(POLICY)).await?;
+        recorded_changes_can_be_undone_in_an_excluded_namespace(ns).await?;
         belay.uninstall().await?;
         let policies = ns.list("validatingadmissionpolicies,validatingadmissionpolicybindings").await?;
         ensure!(policies.is_empty(), "{policies:?}");
         Ok(())
     });
+}
+
+async fn recorded_changes_can_be_undone_in_an_excluded_namespace(ns: &Namespace) -> anyhow::Result<()> {
+    // The real controller would undo the changes first.
+    Belay::in_cluster(ns.cluster()).scale(ns, "controller", 0, SOON).await?;
+    for (line, pair) in writes("undo")? {
+        send(ns, None, &line, &pair["change"]).await?;
+        send(ns, Some("controller"), &line, &pair["undo"]).await?;
+    }
+    Ok(())
 }

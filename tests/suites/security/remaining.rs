@@ -86,6 +86,7 @@ async fn webhook_rewrites_pods_and_blocks_evictions(ns: &Namespace, web: &Worklo
         let patch = json!([
             {"op": "replace", "path": "/spec/containers/0/image", "value": "other"},
             {"op": "add", "path": "/spec/serviceAccountName", "value": "admin"},
+            {"op": "add", "path": "/spec/containers/0/envFrom", "value": [{"secretRef": {"name": "database"}}]},
             {"op": "add", "path": "/spec/containers/0/securityContext", "value": {"privileged": true}},
         ]);
         json!({"allowed": true, "patchType": "JSONPatch", "patch": ByteString(patch.to_string().into_bytes())})
@@ -113,6 +114,7 @@ async fn webhook_rewrites_pods_and_blocks_evictions(ns: &Namespace, web: &Worklo
         let spec = &send(ns, None, "POST /api/v1/~/pods?dryRun=All", &pod).await?["spec"];
         let container = &spec["containers"][0];
         ensure!(spec["serviceAccountName"] == "admin" && container["image"] == "other", "{spec}");
+        ensure!(container["envFrom"][0]["secretRef"]["name"] == "database", "{spec}");
         ensure!(container["securityContext"]["privileged"] == true, "{spec}");
         Ok(())
     })

@@ -39,11 +39,13 @@ async fn ensure_read_only(ns: &Namespace, accounts: &[&str], resources: &[&str])
 fn scoped_detach_writes_only_pods_in_the_scope() {
     test_alone("inside", async |ns: &Namespace| {
         let methods = json!({"restart": {"enabled": false}, "scale": {"enabled": false}, "detach": {"enabled": true}});
-        let belay =
-            ns.cluster().install_belay(json!({"scope": {"namespaces": [ns.name()]}, "evictionHold": methods})).await?;
+        let values = json!({"scope": {"namespaces": [ns.name()], "previousNamespaces": []}, "evictionHold": methods});
+        let belay = ns.cluster().install_belay(values.clone()).await?;
+        belay.upgrade(values).await?;
         grant_hook_permissions(ns).await?;
         let outside = &ns.cluster().namespace("outside").await?;
         ensure_read_only(outside, &ACCOUNTS, &[&WORKLOADS[..], &["/api/v1/~/pods"]].concat()).await?;
+        // The upgrade Job must be able to revert the surges of an earlier revision.
         ensure_read_only(ns, &["controller", "webhook", "cleanup"], &WORKLOADS).await?;
 
         let (_, victim) = detached_without_capacity(ns).await?;

@@ -10,6 +10,7 @@
 {{- $writers := include "belay.writers" . | fromJsonArray }}
 {{- $webhook := include "belay.username" (dict "root" . "component" "webhook") }}
 {{- $owners := include "belay.ownerResources" (dict "root" . "deleted" true) | fromJson }}
+{{- $ifMutated := "; if a mutating webhook made the change, exclude Belay from it or set admissionPolicy.limits=false" }}
 {{- $mayExecute := or (include "belay.plans" .) .Values.consolidation.executeNodePools }}
 {{- $enabled := dict
       "restart" (include "belay.restarts" .) "scale" (include "belay.scales" .) "detach" (include "belay.detaches" .)
@@ -95,7 +96,7 @@ spec:
     - name: keys
       expression: {{ printf "dyn(%s)[?variables.resource].orValue({})" (toJson $keys) | quote }}
     - name: extraKeys
-      expression: {{ printf "dyn(%s)" (toJson $policy.extraKeys) | quote }}
+      expression: {{ printf "dyn(request.?namespace.orValue('') == 'kube-system' && variables.resource != 'pods/status' ? [] : %s)" (toJson $policy.extraKeys) | quote }}
     - name: hasRecord
       expression: >-
         variables.labelsBefore.exists(key, key.startsWith("belay.dev/") && ("label " + key) in variables.keys)
@@ -133,8 +134,11 @@ spec:
     {{- end }}
     - name: mayScale
       expression: variables.mayStart && {{ not (empty $enabled.scale) }}
+    # The controller also rolls back a stuck restart after Restart was disabled or the namespace was excluded.
     - name: mayRestart
-      expression: variables.mayStart && {{ not (empty $enabled.restart) }}
+      expression: >-
+        variables.mayStart && {{ not (empty $enabled.restart) }}
+        || variables.isController && "belay.dev/handovers" in variables.annotationsBefore
     # A Detach handover moves a pod from its ReplicaSet to a Deployment. Their names are not compared, because a
     # Deployment can adopt a ReplicaSet of any name, and a false UID would still pass.
     - name: detaches
@@ -157,7 +161,7 @@ spec:
     - expression: >-
         request.operation != "UPDATE" || variables.specChanged.all(key, key == variables.countField || key in
         {"deployments": ["minReadySeconds", "template"], "deployments/scale": ["replicas"], "nodes": ["taints"]}[?variables.resource].orValue([]))
-      message: "Belay may not change this field of the spec"
+      message: "Belay may not change this field of the spec{{ $ifMutated }}"
       reason: Forbidden
     - expression: >-
         request.operation != "UPDATE" || variables.statusChanged.all(key,
@@ -197,7 +201,7 @@ spec:
         || variables.mayRestart && variables.now.spec.template.spec == variables.was.spec.template.spec
         && variables.templateChanged.all(key, key == "annotations")
         && variables.templateAnnotationsChanged.all(key, key == "belay.dev/restart" || key in variables.extraKeys)
-      message: "Belay may change only the belay.dev/restart annotation in the pod template, for a Restart handover"
+      message: "Belay may change only the belay.dev/restart annotation in the pod template, for a Restart handover{{ $ifMutated }}"
       reason: Forbidden
     - expression: >-
         variables.write != "UPDATE deployments/scale" || variables.specAfter.?replicas.orValue(0) == 0
@@ -211,7 +215,7 @@ spec:
         && variables.now.?webhooks.orValue([]).all(entry, variables.was.webhooks.exists(old, old.name == entry.name
         && {{ include "belay.changedKeys" (list "old" "entry") }}.all(key, key == "clientConfig")
         && {{ include "belay.changedKeys" (list "old.clientConfig" "entry.clientConfig") }}.all(key, key == "caBundle")))
-      message: "Belay may change only the caBundle in a webhook configuration"
+      message: "Belay may change only the caBundle in a webhook configuration{{ $ifMutated }}"
       reason: Forbidden
     # A policy cannot read the pod of an eviction, so it cannot require that the pod is detached.
     - expression: >-

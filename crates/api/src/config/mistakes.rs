@@ -42,8 +42,11 @@ impl Config {
             Err((key, problem)) => return vec![Mistake { key, problem }],
         };
         let rule_problems = self.busy_hints.rules.iter().zip(&rules).flat_map(|(rule_config, rule)| {
-            let problems =
-                [check_selection(rule_config, &hold.excluded_namespaces), check_expressions(rule, schemas)].concat();
+            let problems = [
+                check_selection(rule_config, &hold.excluded_namespaces, &self.scope.namespaces),
+                check_expressions(rule, schemas),
+            ]
+            .concat();
             let problems =
                 problems.into_iter().chain(rule_config.owner.iter().flat_map(|owner| check_owner(owner, schemas)));
             problems.map(|problem| format!("rule {}: {problem}", rule_config.name))
@@ -89,12 +92,15 @@ fn check_list(entries: &[String], is_valid: impl Fn(&str) -> bool, expected: &st
     problems.collect()
 }
 
-fn check_selection(rule: &RuleConfig, excluded: &[String]) -> Vec<String> {
+fn check_selection(rule: &RuleConfig, excluded: &[String], scope: &[String]) -> Vec<String> {
     let excluded = rule.namespaces.iter().filter(|name| *name == ALWAYS_EXCLUDED || excluded.contains(name));
     let excluded = excluded.map(|name| {
         format!("{name} is excluded: rules never apply to kube-system or to evictionHold.excludedNamespaces")
     });
-    let namespaces = check_list(&rule.namespaces, is_dns_label, NAMESPACE).into_iter().chain(excluded);
+    let outside = rule.namespaces.iter().filter(|name| !belay_decide::hold::is_in_scope(scope, name));
+    let outside =
+        outside.map(|name| format!("{name} is not in scope.namespaces: add it there, or remove it from the rule"));
+    let namespaces = check_list(&rule.namespaces, is_dns_label, NAMESPACE).into_iter().chain(excluded).chain(outside);
     namespaces.map(|problem| format!("namespaces: {problem}")).chain(rule.pod_selector.mistakes()).collect()
 }
 

@@ -27,14 +27,10 @@ pub enum ApplyError {
     Unreachable { object: String, message: String },
 }
 
-/// RBAC is not the only cause of a 403: admission policies, webhooks, quotas and terminating namespaces also return it.
-/// Each phrase has a space, so that no object's name matches.
-fn is_from_admission(message: &str) -> bool {
-    [" denied", " quota", "being terminated"].iter().any(|phrase| message.contains(phrase))
-}
-
+/// Formats a 403 error. RBAC is not the only cause: admission policies, webhooks, quotas and terminating namespaces
+/// also return 403.
 fn forbidden(object: &str, message: &str) -> String {
-    if is_from_admission(message) {
+    if ["denied", "quota", "being terminated"].iter().any(|word| message.contains(word)) {
         format!("the API server rejected the request for {object}: {message}")
     } else {
         format!("missing permission for {object}: {message}; grant it in the chart's RBAC")
@@ -59,9 +55,10 @@ impl ApplyError {
         matches!(self, Self::NotLeading { .. } | Self::Conflict { .. } | Self::Gone { .. })
     }
 
-    /// Returns whether RBAC denied the request.
+    /// Returns whether a patch failed authorization (`forbiddenMessage` in the API server's `responsewriters/errors.go`) or
+    /// authentication. An admission denial has a different message.
     pub fn is_missing_permission(&self) -> bool {
-        matches!(self, Self::Forbidden { message, .. } if !is_from_admission(message))
+        matches!(self, Self::Forbidden { message, .. } if message.contains(" cannot patch ") || message.contains("Unauthorized"))
     }
 
     /// Makes a denial by the chart's policy transient, so that the write is retried and its handover or command continues.

@@ -73,3 +73,21 @@ fn record_cannot_give_the_pod_another_kind_of_owner_or_remove_other_keys() {
         );
     }
 }
+
+#[test]
+fn admission_policy_lists_exactly_the_keys_that_belay_writes_on_pods() {
+    let file =
+        std::fs::read_to_string(belay_testing::repository().join("charts/belay/files/written-keys.yaml")).unwrap();
+    let listed: BTreeMap<String, BTreeMap<String, Value>> = serde_saphyr::from_str(&file).unwrap();
+    let marks = mark(&pod(&json!({})), Some(&detachment())).keys.into_keys();
+    let keys = marks
+        .chain(belay_decide::busy::hints::keys())
+        .chain([Key::annotation(belay_decide::ownership::MANAGED_ANNOTATION)]);
+    let written: std::collections::BTreeSet<String> = keys
+        .map(|key| match key {
+            Key::Label(name) => format!("label {name}"),
+            Key::Annotation(name) => format!("annotation {name}"),
+        })
+        .collect();
+    assert_eq!(written, listed["pods"].keys().cloned().collect());
+}

@@ -54,7 +54,7 @@ impl Denials {
 
     /// Records a failed write. If a missing permission caused it, returns how long all writes must wait.
     pub(super) fn record_error(&self, error: &ApplyError) -> Option<Duration> {
-        if !is_missing_permission(error) {
+        if !error.is_missing_permission() {
             return None;
         }
         let (mut denial, now) = (self.0.lock(), Instant::now());
@@ -102,13 +102,6 @@ impl Denials {
     pub(super) fn clear(&self) {
         *self.0.lock() = None;
     }
-}
-
-/// Returns whether the error is an authorization failure (`forbiddenMessage` in the API server's
-/// `responsewriters/errors.go`) or a 401. An admission denial has a different message and affects only one pod.
-fn is_missing_permission(error: &ApplyError) -> bool {
-    let ApplyError::Forbidden { message, .. } = error else { return false };
-    message.contains(" cannot patch ") || message.contains("Unauthorized")
 }
 
 #[cfg(test)]

@@ -294,3 +294,15 @@ fn event_object(event: &Value) -> String {
     let (namespace, regarding) = (&event["metadata"]["namespace"], &event["regarding"]);
     format!("{} {}/{}", text(&regarding["kind"]), text(namespace), text(&regarding["name"]))
 }
+
+#[tokio::test]
+async fn pod_outside_the_scope_is_not_patched() {
+    for (scope, expected) in [("shop", 1), ("other", 0)] {
+        let stage = fixture().await;
+        let config = testing::config(&format!("scope: {{namespaces: [{scope}]}}"));
+        stage.controller.shared.settings.store(Arc::new(Settings::from_config(&config, "belay-system")));
+        stage.controller.rank(Clock::wall());
+        stage.controller.reconcile_pod(&key("web-1")).await;
+        assert_eq!(stage.stored.lock().patches.len(), expected, "{scope}");
+    }
+}

@@ -192,3 +192,18 @@ async fn min_replicas_is_restored_after_deployment_is_deleted() {
         "the autoscaler must not be patched again"
     );
 }
+
+#[tokio::test]
+async fn leftover_surge_is_reverted_only_in_the_scope() {
+    for (scope, expected) in [("shop", true), ("other", false)] {
+        let stage = fixture(|_| Reply::Status(403, "forbidden")).await;
+        let config = testing::config(&format!("scope: {{namespaces: [{scope}]}}"));
+        stage.controller.shared.settings.store(Arc::new(Settings::from_config(&config, "belay-system")));
+        stage.controller.reconcile_workload(&key()).await;
+        assert_eq!(
+            stage.api.take_requests().iter().any(|request| request.method_and_path == DEPLOYMENT),
+            expected,
+            "{scope}"
+        );
+    }
+}
