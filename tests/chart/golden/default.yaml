@@ -1224,7 +1224,7 @@ spec:
     - name: keys
       expression: "dyn({\"deployments\":{\"annotation belay.dev/handovers\":true,\"annotation belay.dev/surge\":true,\"label belay.dev/min-ready-seconds\":true,\"label belay.dev/surge\":true},\"horizontalpodautoscalers\":{\"annotation belay.dev/surge\":true},\"nodeclaims\":{\"annotation karpenter.sh/do-not-disrupt\":false,\"label belay.dev/replacement\":false},\"nodes\":{\"annotation karpenter.sh/do-not-disrupt\":false,\"label belay.dev/replacement\":false,\"label node.kubernetes.io/exclude-from-external-load-balancers\":false},\"pods\":{\"annotation belay.dev/busy-since\":false,\"annotation belay.dev/detached-from\":true,\"annotation belay.dev/detached-since\":true,\"annotation belay.dev/held-annotations\":true,\"annotation belay.dev/managed\":true,\"annotation cluster-autoscaler.kubernetes.io/pod-scale-up-delay\":true,\"annotation cluster-autoscaler.kubernetes.io/safe-to-evict\":true,\"annotation controller.kubernetes.io/pod-deletion-cost\":true,\"annotation descheduler.alpha.kubernetes.io/prefer-no-eviction\":false,\"annotation karpenter.sh/do-not-disrupt\":false,\"label autoscaling.cast.ai/removal-disabled\":false,\"label belay.dev/busy\":false,\"label belay.dev/detached\":true,\"label belay.dev/held\":true,\"label spotinst.io/restrict-scale-down\":false},\"rollouts\":{\"annotation belay.dev/surge\":true,\"label belay.dev/surge\":true},\"scaledobjects\":{\"annotation belay.dev/surge\":true}})[?variables.resource].orValue({})"
     - name: extraKeys
-      expression: "dyn([])"
+      expression: "dyn(request.?namespace.orValue('') == 'kube-system' && variables.resource != 'pods/status' ? [] : [])"
     - name: hasRecord
       expression: >-
         variables.labelsBefore.exists(key, key.startsWith("belay.dev/") && ("label " + key) in variables.keys)
@@ -1269,8 +1269,11 @@ spec:
       expression: variables.ownersBefore.filter(owner, owner.?controller.orValue(false))
     - name: mayScale
       expression: variables.mayStart && true
+    # The controller also rolls back a stuck restart after Restart was disabled or the namespace was excluded.
     - name: mayRestart
-      expression: variables.mayStart && true
+      expression: >-
+        variables.mayStart && true
+        || variables.isController && "belay.dev/handovers" in variables.annotationsBefore
     # A Detach handover moves a pod from its ReplicaSet to a Deployment. Their names are not compared, because a
     # Deployment can adopt a ReplicaSet of any name, and a false UID would still pass.
     - name: detaches
@@ -1293,7 +1296,7 @@ spec:
     - expression: >-
         request.operation != "UPDATE" || variables.specChanged.all(key, key == variables.countField || key in
         {"deployments": ["minReadySeconds", "template"], "deployments/scale": ["replicas"], "nodes": ["taints"]}[?variables.resource].orValue([]))
-      message: "Belay may not change this field of the spec"
+      message: "Belay may not change this field of the spec; if a mutating webhook made the change, exclude Belay from it or set admissionPolicy.limits=false"
       reason: Forbidden
     - expression: >-
         request.operation != "UPDATE" || variables.statusChanged.all(key,
@@ -1333,7 +1336,7 @@ spec:
         || variables.mayRestart && variables.now.spec.template.spec == variables.was.spec.template.spec
         && variables.templateChanged.all(key, key == "annotations")
         && variables.templateAnnotationsChanged.all(key, key == "belay.dev/restart" || key in variables.extraKeys)
-      message: "Belay may change only the belay.dev/restart annotation in the pod template, for a Restart handover"
+      message: "Belay may change only the belay.dev/restart annotation in the pod template, for a Restart handover; if a mutating webhook made the change, exclude Belay from it or set admissionPolicy.limits=false"
       reason: Forbidden
     - expression: >-
         variables.write != "UPDATE deployments/scale" || variables.specAfter.?replicas.orValue(0) == 0
@@ -1347,7 +1350,7 @@ spec:
         && variables.now.?webhooks.orValue([]).all(entry, variables.was.webhooks.exists(old, old.name == entry.name
         && (entry.filter(key, entry[?key] != old[?key]) + old.filter(key, !(key in entry))).all(key, key == "clientConfig")
         && (entry.clientConfig.filter(key, entry.clientConfig[?key] != old.clientConfig[?key]) + old.clientConfig.filter(key, !(key in entry.clientConfig))).all(key, key == "caBundle")))
-      message: "Belay may change only the caBundle in a webhook configuration"
+      message: "Belay may change only the caBundle in a webhook configuration; if a mutating webhook made the change, exclude Belay from it or set admissionPolicy.limits=false"
       reason: Forbidden
     # A policy cannot read the pod of an eviction, so it cannot require that the pod is detached.
     - expression: >-

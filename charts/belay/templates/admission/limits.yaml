@@ -70,15 +70,15 @@ spec:
     - name: write
       expression: request.operation + " " + variables.resource
     # Untyped, because the expressions cover several kinds, and fields that future Kubernetes versions add.
-    - name: was
+    - name: old
       expression: dyn(oldObject)
-    - name: now
+    - name: new
       expression: dyn(object)
     {{- range $variable, $path := dict "labels" "metadata.?labels" "annotations" "metadata.?annotations" "spec" "?spec" "status" "?status" "template" "spec.template.?metadata" "templateAnnotations" "spec.template.?metadata.?annotations" }}
     - name: {{ $variable }}Before
-      expression: dyn(variables.was.{{ $path }}.orValue({}))
+      expression: dyn(variables.old.{{ $path }}.orValue({}))
     - name: {{ $variable }}After
-      expression: dyn(variables.now.{{ $path }}.orValue({}))
+      expression: dyn(variables.new.{{ $path }}.orValue({}))
     - name: {{ $variable }}Changed
       expression: {{ include "belay.changedKeys" (list (printf "variables.%sBefore" $variable) (printf "variables.%sAfter" $variable)) | quote }}
     {{- end }}
@@ -124,7 +124,7 @@ spec:
       expression: >-
         {"deployments": "replicas", "rollouts": "replicas", "horizontalpodautoscalers": "minReplicas",
         "scaledobjects": "minReplicaCount"}[?variables.resource].orValue("")
-    {{- range $suffix, $version := dict "Before" "was" "After" "now" }}
+    {{- range $suffix, $version := dict "Before" "old" "After" "new" }}
     - name: count{{ $suffix }}
       expression: 'int(variables.spec{{ $suffix }}[?variables.countField].orValue(variables.resource == "scaledobjects" ? 0 : 1))'
     - name: owners{{ $suffix }}
@@ -173,7 +173,7 @@ spec:
       message: "Belay may not change this field of the status"
       reason: Forbidden
     - expression: >-
-        request.operation != "UPDATE" || variables.now.metadata.?finalizers == variables.was.metadata.?finalizers && (
+        request.operation != "UPDATE" || variables.new.metadata.?finalizers == variables.old.metadata.?finalizers && (
         variables.ownersAfter == variables.ownersBefore
         || variables.resource == "pods" && (variables.detaches || variables.returns)
         && variables.ownersAfter.filter(owner, !owner.?controller.orValue(false))
@@ -198,7 +198,7 @@ spec:
       reason: Forbidden
     - expression: >-
         variables.write != "UPDATE deployments" || !("template" in variables.specChanged)
-        || variables.mayRestart && variables.now.spec.template.spec == variables.was.spec.template.spec
+        || variables.mayRestart && variables.new.spec.template.spec == variables.old.spec.template.spec
         && variables.templateChanged.all(key, key == "annotations")
         && variables.templateAnnotationsChanged.all(key, key == "belay.dev/restart" || key in variables.extraKeys)
       message: "Belay may change only the belay.dev/restart annotation in the pod template, for a Restart handover{{ $ifMutated }}"
@@ -211,8 +211,8 @@ spec:
     # Entries are compared by name, because a strategic merge patch can reorder them.
     - expression: >-
         !variables.resource.endsWith("webhookconfigurations")
-        || size(variables.now.?webhooks.orValue([])) == size(variables.was.?webhooks.orValue([]))
-        && variables.now.?webhooks.orValue([]).all(entry, variables.was.webhooks.exists(old, old.name == entry.name
+        || size(variables.new.?webhooks.orValue([])) == size(variables.old.?webhooks.orValue([]))
+        && variables.new.?webhooks.orValue([]).all(entry, variables.old.webhooks.exists(old, old.name == entry.name
         && {{ include "belay.changedKeys" (list "old" "entry") }}.all(key, key == "clientConfig")
         && {{ include "belay.changedKeys" (list "old.clientConfig" "entry.clientConfig") }}.all(key, key == "caBundle")))
       message: "Belay may change only the caBundle in a webhook configuration{{ $ifMutated }}"
@@ -221,24 +221,24 @@ spec:
     - expression: >-
         variables.write != "CREATE pods/eviction"
         || request.namespace == {{ quote .Release.Namespace }} && request.name == "belay-canary"
-        || variables.{{ if include "belay.steers" . }}isController{{ else }}mayStart{{ end }} && variables.now.?deleteOptions.?preconditions.?uid.hasValue()
+        || variables.{{ if include "belay.steers" . }}isController{{ else }}mayStart{{ end }} && variables.new.?deleteOptions.?preconditions.?uid.hasValue()
       message: "Belay may evict a pod only by its UID, and in an excluded namespace only to remove its node"
       reason: Forbidden
     # Kubernetes would fill a Secret of another type with the token of any ServiceAccount in the namespace.
     - expression: >-
         variables.write != "CREATE secrets"
-        || variables.now.metadata.name == {{ include "belay.caSecretName" . | quote }} && variables.now.type == "kubernetes.io/tls"
+        || variables.new.metadata.name == {{ include "belay.caSecretName" . | quote }} && variables.new.type == "kubernetes.io/tls"
       message: "Belay may create only the Secret of its CA"
       reason: Forbidden
-    - expression: variables.write != "CREATE leases" || variables.now.metadata.name == {{ include "belay.leaseName" . | quote }}
+    - expression: variables.write != "CREATE leases" || variables.new.metadata.name == {{ include "belay.leaseName" . | quote }}
       message: "Belay may create only the Lease of its controller"
       reason: Forbidden
-    - expression: variables.write != "CREATE evictionholds" || size(variables.now.metadata.?finalizers.orValue([])) == 0
+    - expression: variables.write != "CREATE evictionholds" || size(variables.new.metadata.?finalizers.orValue([])) == 0
       message: "Belay may not create an EvictionHold with finalizers"
       reason: Forbidden
     - expression: >-
         request.operation != "DELETE"
-        || variables.resource == "replicasets" && variables.was.spec.replicas == 0
+        || variables.resource == "replicasets" && variables.old.spec.replicas == 0
         && !(request.namespace in ["kube-system", {{ quote .Release.Namespace }}])
         || variables.resource == "nodeclaims" && (variables.mayStart || variables.hasRecord)
         || variables.mayStart && variables.resource in dyn({{ toJson $owners }})[?request.resource.group].orValue([])
