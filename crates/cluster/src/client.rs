@@ -7,6 +7,8 @@ mod exec;
 mod gzip;
 mod kubeconfig;
 mod oidc;
+#[cfg(any(test, feature = "testing"))]
+pub mod parsers;
 mod proxy;
 mod retry;
 mod transport;

@@ -51,8 +51,13 @@ pub(super) fn run(exec: &ExecConfig) -> Result<Status, String> {
     if !output.status.success() {
         return Err(format!("the exec plugin {name} failed ({})", output.status));
     }
+    parse_output(name, &output.stdout)
+}
+
+/// Parses the ExecCredential that the plugin `name` printed.
+pub(super) fn parse_output(name: &str, output: &[u8]) -> Result<Status, String> {
     // The parser's error would quote the output.
-    let ExecCredential { mut status } = serde_saphyr::from_slice(&output.stdout)
+    let ExecCredential { mut status } = serde_saphyr::from_slice(output)
         .map_err(|_| format!("the exec plugin {name} did not print a valid ExecCredential with a status"))?;
     for field in [&mut status.token, &mut status.client_certificate_data, &mut status.client_key_data] {
         field.take_if(|text| text.is_empty());

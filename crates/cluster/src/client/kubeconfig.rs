@@ -77,7 +77,7 @@ impl Files {
     }
 }
 
-fn parse(bytes: &[u8], dir: &Path) -> Result<Kubeconfig, String> {
+pub(super) fn parse(bytes: &[u8], dir: &Path) -> Result<Kubeconfig, String> {
     let text = decode(bytes).ok_or("the file is not text in UTF-8 or UTF-16")?;
     let mut config = Kubeconfig::from_yaml(&text).map_err(|error| match error {
         KubeconfigError::Parse(error) => {

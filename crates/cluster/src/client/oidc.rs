@@ -3,7 +3,7 @@
 //! The behavior is that of client-go (`plugin/pkg/client/auth/oidc`). kube's implementation ignores proxies and the
 //! issuer's CA, requires a client secret, and discards a rotated refresh token, which logs the user out of kubectl.
 
-mod save;
+pub(super) mod save;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -190,12 +190,13 @@ fn escape(value: &str) -> String {
 }
 
 /// Reads the `exp` claim of a JWT. The API server verifies the signature.
+pub(super) fn expiry(token: &str) -> Option<f64> {
+    let claims = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?.trim_end_matches('=')).ok()?;
+    serde_json::from_slice::<Value>(&claims).ok()?.get("exp")?.as_f64()
+}
+
 fn is_unexpired(token: &str) -> bool {
-    let expiry = || {
-        let claims = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?.trim_end_matches('=')).ok()?;
-        serde_json::from_slice::<Value>(&claims).ok()?.get("exp")?.as_f64()
-    };
-    expiry().is_some_and(|expiry| Clock::wall().as_second() as f64 + EXPIRY_MARGIN < expiry)
+    expiry(token).is_some_and(|expiry| Clock::wall().as_second() as f64 + EXPIRY_MARGIN < expiry)
 }
 
 #[cfg(test)]

@@ -25,11 +25,20 @@ pub(super) fn save_tokens(user: &UserEntry, tokens: Vec<(String, String)>) -> Re
 
 /// Writes in place, which preserves the file's owner, permissions and links.
 fn rewrite(file: &Path, user: &str, tokens: Vec<(String, String)>) -> Result<(), BoxError> {
+    Ok(fs::write(file, with_tokens(&fs::read(file)?, user, tokens)?)?)
+}
+
+/// Returns a kubeconfig with `tokens` set in the auth provider of `user`.
+pub(in crate::client) fn with_tokens(
+    bytes: &[u8],
+    user: &str,
+    tokens: Vec<(String, String)>,
+) -> Result<String, BoxError> {
     // `read_from` would make relative paths absolute. The parser's error could quote a token.
-    let mut config = Kubeconfig::from_yaml(&fs::read_to_string(file)?).map_err(|_| "the file is not valid")?;
+    let mut config = Kubeconfig::from_yaml(std::str::from_utf8(bytes)?).map_err(|_| "the file is not valid")?;
     let user = config.auth_infos.iter_mut().find(|named| named.name == user);
     let provider = user.and_then(|named| named.auth_info.as_mut()?.auth_provider.as_mut());
     provider.ok_or("the user has no auth-provider")?.config.extend(tokens);
     // `Value` sorts the keys.
-    Ok(fs::write(file, serde_saphyr::to_string(&serde_json::to_value(config)?)?)?)
+    Ok(serde_saphyr::to_string(&serde_json::to_value(config)?)?)
 }
