@@ -38,14 +38,17 @@ pub(super) fn read_file(mut text: Text<'_>, collector: &mut Collector) -> Result
 fn read(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError> {
     loop {
         let section = next_section(text, collector);
-        let first_line = text.line();
+        let (first_line, consumed) = (text.line(), text.consumed());
         let result = match section {
             Ok(None) => return Ok(()),
             Ok(Some(Section::Document(syntax))) => read_document(text, collector, syntax),
             Ok(Some(Section::Log)) => skip_log(text),
             Err(error) => Err(error),
         };
-        if let Err(error) = result {
+        // A section that consumes nothing, such as a final `-`, would be read forever.
+        let is_stalled = text.consumed() == consumed;
+        let stall = || is_stalled.then(|| LineError::at(first_line, Cause::Truncated("a document")));
+        if let Some(error) = result.err().or_else(stall) {
             let resume_line = error.line.unwrap_or_default().max(first_line + 1);
             collector.skip(error.into())?;
             skip_to_document(text, resume_line)?;

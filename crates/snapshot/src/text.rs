@@ -57,6 +57,11 @@ impl<'a> Text<'a> {
         &self.buffer[self.position..]
     }
 
+    /// Returns the number of bytes before the current position, plus those of all removed byte order marks.
+    pub(super) fn consumed(&self) -> u64 {
+        (limits::MAX_FILE_BYTES - self.remaining_bytes).saturating_sub(self.rest().len() as u64)
+    }
+
     /// Reads another chunk into the buffer. Returns `false` at the end of the input.
     pub(super) fn read_more(&mut self) -> Result<bool, Cause> {
         if self.ended {

@@ -210,3 +210,13 @@ fn plan_reports_old_snapshot_and_ignores_manifest_without_namespace() {
         assert_eq!(gaps.concat().contains(text), expected, "{gaps:?}");
     }
 }
+
+#[test]
+fn input_that_ends_after_a_dash_is_truncated() {
+    for end in ["-", "---\n-", "---\n  -", "--- -"] {
+        assert!(read_bytes("f", end.as_bytes()).unwrap_err().contains("unexpected end of input"), "{end}");
+        let (objects, info) = read_bytes("f", format!("{}\n{end}", node("a")).as_bytes()).unwrap();
+        assert_eq!(names(&objects), ["Node a"], "{end}");
+        assert!(info.input_warnings()[0].message.contains("1 file is truncated"), "{end}");
+    }
+}
