@@ -102,8 +102,8 @@ fn next_section(text: &mut Text<'_>, collector: &mut Collector) -> Result<Option
         let after_marker = line.get(3..).unwrap_or_default().trim_ascii_start();
         if is_marker && !after_marker.is_empty() && !after_marker.starts_with(b"#") {
             // A document can start on the same line as its `---` marker.
-            let content_offset = end - indent - after_marker.len();
-            text.advance(indent + content_offset.min(end - indent));
+            let content_offset = line.len() - after_marker.len();
+            text.advance(indent + content_offset);
         } else if is_marker || line.starts_with(b"#") || line.starts_with(b"%") || line == b"null" {
             text.advance(end);
         } else if line.starts_with(CLOSING_LINE) {

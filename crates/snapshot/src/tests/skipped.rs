@@ -220,3 +220,12 @@ fn input_that_ends_after_a_dash_is_truncated() {
         assert!(info.input_warnings()[0].message.contains("1 file is truncated"), "{end}");
     }
 }
+
+#[test]
+fn document_on_the_line_of_its_marker_is_not_skipped() {
+    for end in ["", "\n", " \r\n"] {
+        let (objects, info) = read_bytes("f", format!("--- {}{end}", node("a")).as_bytes()).unwrap();
+        assert_eq!(names(&objects), ["Node a"], "{end:?}");
+        assert!(info.input_warnings().is_empty(), "{end:?}");
+    }
+}
