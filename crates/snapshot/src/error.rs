@@ -12,13 +12,18 @@ pub(super) const TAB: &str = "found a tab, but YAML must be indented with spaces
 
 /// Input that cannot be read.
 #[derive(Debug, Error)]
-#[error("cannot read {file}{}: {cause}", LineSuffix(*line))]
+#[error("cannot read {}{}: {cause}", one_line(file), LineSuffix(*line))]
 pub struct ReadError {
     /// The name of the file or source.
     pub file: String,
     /// The 1-based line number, or `None` if the error does not belong to a line.
     pub line: Option<u64>,
     pub cause: Cause,
+}
+
+/// Escapes the line feeds in text from the input, such as the name of an archive member.
+fn one_line(text: &str) -> String {
+    text.replace('\n', "\\n")
 }
 
 struct LineSuffix(Option<u64>);
@@ -109,7 +114,7 @@ pub enum Cause {
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (problem, advice) = self.problem_and_advice();
-        write!(f, "{problem}; {advice}")
+        write!(f, "{}; {advice}", one_line(&problem))
     }
 }
 

@@ -193,3 +193,10 @@ fn v7_tar_is_read() {
     archive.append_data(&mut header, "node.json", text.as_bytes()).unwrap();
     assert_eq!(names(&read_bytes("f", &archive.into_inner().unwrap()).unwrap().0), ["Node a"]);
 }
+
+#[test]
+fn line_feeds_from_the_input_are_escaped_in_errors() {
+    let error = read_bytes("f", &tar(&files(&[("a\nb.json", "{")]))).unwrap_err();
+    assert!(error.contains(r"f/a\nb.json, line 1"), "{error}");
+    assert!(Cause::Malformed("a\nb".to_owned()).to_string().starts_with(r"a\nb; "));
+}
