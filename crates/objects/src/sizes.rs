@@ -27,7 +27,7 @@ pub struct Size {
 impl Size {
     /// Returns the size of an AWS, Azure or Google Cloud type, or `None` if the name does not determine it.
     pub fn from_name(name: &str) -> Option<Self> {
-        aws(name).or_else(|| azure(name)).or_else(|| google(name)).filter(|size| size.cpus > 0)
+        aws(name).or_else(|| azure(name)).or_else(|| google(name)).filter(|size| size.cpus > 0 && size.gibibytes > 0.0)
     }
 
     fn per_cpu(cpus: u32, gibibytes: f64) -> Self {

@@ -54,3 +54,8 @@ fn architecture_is_known_without_a_size() {
         assert_eq!((Size::from_name(name), architecture(name)), (None, Some(arch)), "{name}");
     }
 }
+
+#[test]
+fn name_without_cpus_or_memory_has_no_size() {
+    assert_eq!(["custom-0-1024", "n2-custom-2-0"].map(Size::from_name), [None, None]);
+}

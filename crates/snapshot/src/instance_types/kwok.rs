@@ -76,7 +76,12 @@ fn problem(instance_type: &InstanceType) -> Option<String> {
     let offerings = &instance_type.offerings;
     let mut requirements = offerings.iter().flat_map(|offering| &offering.requirements);
     let mut devices = instance_type.resource_slices.iter().flat_map(|slice| &slice.devices);
-    if offerings.iter().filter_map(|offering| offering.price).any(|price| !price.is_finite() || price < 0.0) {
+    let mut resources = instance_type.resources.iter().chain(instance_type.allocatable.iter().flatten());
+    if instance_type.name.is_empty() {
+        Some("has an empty name".to_owned())
+    } else if let Some((resource, _)) = resources.find(|(_, amount)| **amount < Quantity::ZERO) {
+        Some(format!("has a negative amount of {resource:?}"))
+    } else if offerings.iter().filter_map(|offering| offering.price).any(|price| !price.is_finite() || price < 0.0) {
         Some("has a negative or non-finite price".to_owned())
     } else if offerings.is_empty() {
         Some("has no offerings".to_owned())
