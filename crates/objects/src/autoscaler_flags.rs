@@ -90,8 +90,12 @@ impl CommandLine<'_> {
             return Some((image, flags(words(), &CLUSTER_AUTOSCALER_FLAGS)));
         }
         // Karpenter's image and container are both named `controller`, so only its settings identify it.
-        let is_karpenter = words().any(|word| word.contains(SPOT_TO_SPOT) || word.starts_with("--preference-policy"));
-        is_karpenter.then(|| (KARPENTER.to_owned(), flags(words(), &KARPENTER_FLAGS)))
+        // A snapshot has the retained image name, which still identifies it if the settings are unreadable.
+        let is_karpenter = self.image == Some(KARPENTER)
+            || words().any(|word| word.contains(SPOT_TO_SPOT) || word.starts_with("--preference-policy"));
+        is_karpenter
+            .then(|| (KARPENTER.to_owned(), flags(words(), &KARPENTER_FLAGS)))
+            .filter(|(_, flags)| !flags.is_empty())
     }
 }
 

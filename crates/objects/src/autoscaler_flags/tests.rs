@@ -24,6 +24,8 @@ fn only_known_flags_of_autoscalers_are_retained() {
             json!({"env": env("FEATURE_GATES", "NodeRepair=true, SpotToSpotConsolidation=true")}),
             "karpenter --feature-gates=SpotToSpotConsolidation=true",
         ),
+        (json!({"env": env("FEATURE_GATES", "SpotToSpotConsolidation=$(SPOT)")}), "karpenter --feature-gates=?"),
+        (json!({"args": ["grep", "SpotToSpotConsolidation"]}), ""),
         (json!({"env": env("PREFERENCE_POLICY", "Ignore")}), "karpenter --preference-policy=Ignore"),
         (json!({"env": env("FEATURE_GATES", "Secret=true"), "args": ["--nodes=1:2:a"]}), ""),
         (json!({"image": "cluster-autoscaler-operator", "args": ["restart", "deploy/cluster-autoscaler"]}), ""),
