@@ -101,7 +101,7 @@ pub(super) fn parse(bytes: &[u8], dir: &Path) -> Result<Kubeconfig, String> {
 }
 
 /// Windows PowerShell writes UTF-16.
-fn decode(bytes: &[u8]) -> Option<String> {
+pub(super) fn decode(bytes: &[u8]) -> Option<String> {
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, []) = rest.as_chunks() else { return None };
         char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>().ok()

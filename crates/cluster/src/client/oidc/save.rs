@@ -7,6 +7,7 @@ use kube::config::Kubeconfig;
 use tower::BoxError;
 
 use crate::client::config::UserEntry;
+use crate::client::kubeconfig;
 
 /// Sets `tokens` in the auth provider of `user`, in the first file that defines the user.
 pub(super) fn save_tokens(user: &UserEntry, tokens: Vec<(String, String)>) -> Result<(), BoxError> {
@@ -34,8 +35,9 @@ pub(in crate::client) fn with_tokens(
     user: &str,
     tokens: Vec<(String, String)>,
 ) -> Result<String, BoxError> {
-    // `read_from` would make relative paths absolute. The parser's error could quote a token.
-    let mut config = Kubeconfig::from_yaml(std::str::from_utf8(bytes)?).map_err(|_| "the file is not valid")?;
+    let text = kubeconfig::decode(bytes).ok_or("the file is not text")?;
+    // `kubeconfig::parse` would make relative paths absolute. The parser's error could quote a token.
+    let mut config = Kubeconfig::from_yaml(&text).map_err(|_| "the file is not valid")?;
     let user = config.auth_infos.iter_mut().find(|named| named.name == user);
     let provider = user.and_then(|named| named.auth_info.as_mut()?.auth_provider.as_mut());
     provider.ok_or("the user has no auth-provider")?.config.extend(tokens);

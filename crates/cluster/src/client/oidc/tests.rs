@@ -131,3 +131,13 @@ async fn failed_refresh_reports_the_cause_and_is_shared() {
         assert_eq!((issuer.take_log().len(), server.take_log().len()), (requests, 0));
     }
 }
+
+#[test]
+fn tokens_are_saved_in_every_supported_encoding() {
+    let text = "\u{feff}users: [{name: me, user: {auth-provider: {name: oidc}}}]";
+    let utf16 = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
+    for bytes in [text.as_bytes().to_vec(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+        let saved = save::with_tokens(&bytes, "me", vec![(ID_TOKEN.to_owned(), "new".to_owned())]).unwrap();
+        assert!(saved.contains("id-token: new"), "{saved}");
+    }
+}
