@@ -10,8 +10,12 @@
     reason = "a fuzz target reports a bug by panicking"
 )]
 
+pub mod archives;
+pub mod connection;
 mod fill;
+pub mod prices;
 mod seeds;
+pub mod simulation;
 mod stage;
 
 use std::collections::BTreeSet;
@@ -21,6 +25,7 @@ use belay_api::config::Config;
 use belay_cluster::settings::Settings;
 use belay_decide::busy::expression::{Expression, Inputs};
 use belay_snapshot::{Cluster, Manifests};
+use belay_testing::TempDir;
 use belay_webhook::review::{AdmissionResponse, Eviction, Review};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -30,6 +35,36 @@ pub use seeds::{TARGETS, seeds};
 /// Returns the input as text, or `None` if it is not UTF-8. Such input is skipped, because a user cannot have typed it.
 fn text(data: &[u8]) -> Option<&str> {
     std::str::from_utf8(data).ok()
+}
+
+/// Splits the input of a target with several parsers into its first line, which selects the parser, and the rest.
+fn split_first_line(data: &[u8]) -> Option<(&str, &[u8])> {
+    let end = data.iter().position(|byte| *byte == b'\n')?;
+    Some((text(&data[..end])?, &data[end + 1..]))
+}
+
+/// Calls `read` with a temporary file that contains `data`. The path does not depend on the input.
+fn with_file<T>(data: &[u8], read: impl FnOnce(&Path) -> T) -> T {
+    let dir = TempDir::new();
+    let path = dir.path().join("input");
+    std::fs::write(&path, data).expect("the temporary directory is writable");
+    read(&path)
+}
+
+/// Encodes text as Windows PowerShell does.
+fn utf16(text: &str) -> Vec<u8> {
+    std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect()
+}
+
+/// Returns the snapshot of a cluster.
+fn written(cluster: &Cluster) -> Vec<u8> {
+    let mut text = Vec::new();
+    cluster.write(&mut text).expect("writing to memory succeeds");
+    text
+}
+
+fn assert_one_line(message: &str) {
+    assert!(!message.contains('\n'), "{message:?}");
 }
 
 /// Checks that the review parser agrees with serde_json, and that the response is valid JSON with the request's UID.
@@ -102,11 +137,6 @@ pub fn expression(data: &[u8]) {
 
 /// Checks that a parsed cluster dump round-trips through a snapshot, and that a parse error is one line.
 pub fn snapshot(data: &[u8]) {
-    let written = |cluster: &Cluster| {
-        let mut text = Vec::new();
-        cluster.write(&mut text).expect("writing to memory succeeds");
-        text
-    };
     match Cluster::from_reader("a file", data) {
         Ok(cluster) => {
             let text = written(&cluster);
@@ -138,4 +168,24 @@ pub fn manifests(data: &[u8]) {
             assert!(error.starts_with("cannot read a file") && !error.contains('\n'), "{error}");
         }
     }
+}
+
+/// Reads a dump in an archive or another encoding. See [`archives::check`].
+pub fn archives(data: &[u8]) {
+    archives::check(data);
+}
+
+/// Reads a price table and Karpenter's metrics. See [`prices::check`].
+pub fn prices(data: &[u8]) {
+    prices::check(data);
+}
+
+/// Reads a kubeconfig, proxy settings or credentials. See [`connection::check`].
+pub fn connection(data: &[u8]) {
+    connection::check(data);
+}
+
+/// Reads a selector, a schedule or another value that the simulation parses. See [`simulation::check`].
+pub fn simulation(data: &[u8]) {
+    simulation::check(data);
 }

@@ -5,7 +5,18 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The names of the fuzz targets.
-pub const TARGETS: [&str; 6] = ["review", "answer", "config", "expression", "snapshot", "manifests"];
+pub const TARGETS: [&str; 10] = [
+    "review",
+    "answer",
+    "config",
+    "expression",
+    "snapshot",
+    "manifests",
+    "archives",
+    "prices",
+    "connection",
+    "simulation",
+];
 
 /// AdmissionReviews recorded from an API server.
 const REVIEWS: &str = "tests/fixtures/admission-reviews";
@@ -13,6 +24,10 @@ const REVIEWS: &str = "tests/fixtures/admission-reviews";
 const CHART: &str = "tests/chart/golden/default.yaml";
 /// Lists of busy rules.
 const PRESETS: &str = "charts/belay/files/presets";
+/// A cluster with workloads, a Service and a webhook.
+const UPGRADE_CLUSTER: &str = "docs/examples/upgrade-cluster.yaml";
+/// One device selector per line. `%` is a placeholder for an attribute.
+const DEVICE_SELECTORS: &str = "tests/oracles/devices/expressions.txt";
 
 /// Returns the named seeds of a target, or none if the target is unknown.
 ///
@@ -24,6 +39,10 @@ pub fn seeds(repository: &Path, target: &str) -> io::Result<Vec<(String, Vec<u8>
         "config" => configurations(repository),
         "expression" => expressions(repository),
         "snapshot" | "manifests" => clusters(repository),
+        "archives" => archives(repository).map(numbered),
+        "prices" => prices(repository).map(numbered),
+        "connection" => connection(repository).map(numbered),
+        "simulation" => simulation(repository).map(numbered),
         _ => Ok(Vec::new()),
     }
 }
@@ -120,5 +139,136 @@ fn expressions(repository: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
             all.push((format!("{name}-{}", all.len()), text.trim().as_bytes().to_vec()));
         }
     }
+    Ok(all)
+}
+
+fn numbered(seeds: Vec<String>) -> Vec<(String, Vec<u8>)> {
+    seeds.into_iter().enumerate().map(|(index, seed)| (format!("seed-{index}"), seed.into_bytes())).collect()
+}
+
+/// Returns the string literals in the unit tests of a module that contain `marker`. Only common escapes are decoded.
+fn test_literals(repository: &Path, module: &str, marker: &str) -> io::Result<Vec<String>> {
+    let source = fs::read_to_string(repository.join("crates").join(module).join("tests.rs"))?;
+    // Hide escaped quotation marks, so that they do not end a literal.
+    let source = source.replace("\\\"", "\0");
+    let escapes = [("\0", "\""), ("\\\n", ""), ("\\n", "\n"), ("\\r", "\r"), ("\\t", "\t"), ("\\u{feff}", "\u{feff}")];
+    let (mut rest, mut literals) = (source.as_str(), Vec::new());
+    while let Some((before, opened)) = rest.split_once('"')
+        && let Some((literal, after)) = opened.split_once(if before.ends_with("r#") { "\"#" } else { "\"" })
+    {
+        if literal.contains(marker) {
+            literals.push(escapes.iter().fold(literal.to_owned(), |text, (from, to)| text.replace(from, to)));
+        }
+        rest = after;
+    }
+    literals.sort();
+    literals.dedup();
+    Ok(literals)
+}
+
+/// Returns a node in each format, both intact and corrupt, and an object of each kind that only a forecast reads.
+fn archives(repository: &Path) -> io::Result<Vec<String>> {
+    let node = "apiVersion: v1\nkind: Node\nmetadata: {name: a}\n";
+    let long_name = format!("tar {}/cluster-resources/nodes.json", "a".repeat(100));
+    let first_lines = [
+        "utf16 -",
+        "gz -",
+        "tar a.yaml",
+        "tar.gz a.yaml",
+        "gz.tar a.yaml.gz",
+        "zip a.yaml",
+        "zip64 a.yaml",
+        "zip a.yaml.txt",
+        "tar cluster-resources/pods-errors.json",
+        &long_name,
+    ];
+    let mut all = Vec::new();
+    for first_line in first_lines {
+        all.extend(["", "\0\0\x0a1\0\x7f7"].map(|edits| format!("{first_line}\n{node}{edits}")));
+    }
+    let cluster = fs::read_to_string(repository.join(UPGRADE_CLUSTER))?;
+    all.extend(cluster.split("\n- ").skip(1).map(|item| format!("plain -\n{}\n", item.replace("\n  ", "\n"))));
+    let target = "{apiVersion: apps/v1, kind: Deployment, name: a}";
+    let scaler = format!("spec: {{scaleTargetRef: {target}, minReplicas: 1, maxReplicaCount: 2}}");
+    let update = "spec: {template: {spec: {containers: [{name: a}]}}}\nstatus: {currentRevision: a, updateRevision: b}";
+    let webhooks = "webhooks: [{name: a.example, rules: [{apiGroups: ['*'], operations: ['*'], resources: ['*']}]}]";
+    for (version, kind, fields) in [
+        ("v1", "ReplicationController", "spec: {replicas: 1}"),
+        ("apps/v1", "StatefulSet", update),
+        ("argoproj.io/v1alpha1", "Rollout", "spec: {strategy: {canary: {maxSurge: 1}}}\nstatus: {stableRS: a}"),
+        ("autoscaling/v2", "HorizontalPodAutoscaler", &scaler),
+        ("keda.sh/v1alpha1", "ScaledObject", &scaler),
+        ("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration", webhooks),
+        ("belay.dev/v1alpha1", "HandoverPolicy", &format!("spec: {{targetRef: {target}, ignoreEvictors: [a]}}")),
+        ("belay.dev/v1alpha1", "EvictionHold", "spec: {}"),
+    ] {
+        all.push(format!(
+            "plain -\napiVersion: {version}\nkind: {kind}\nmetadata: {{name: a, namespace: b}}\n{fields}\n"
+        ));
+    }
+    Ok(all)
+}
+
+/// Returns the price tables and the metrics of the unit tests.
+fn prices(repository: &Path) -> io::Result<Vec<String>> {
+    let mut all = test_literals(repository, "snapshot/src/instance_types", "large")?;
+    all.extend(test_literals(repository, "snapshot/src/karpenter_metrics", "karpenter_")?);
+    all.push("type,vcpu,memory,arch,price,timestamp\nbig,4,16 GiB,x86_64,0.2,2026-01-01T00:00:00Z\n".to_owned());
+    Ok(all)
+}
+
+/// Returns a kubeconfig for each type of credentials, the proxy URLs of the unit tests, and other credentials.
+fn connection(repository: &Path) -> io::Result<Vec<String>> {
+    let kubeconfig = "kubeconfig\ncurrent-context: a\ncontexts: [{name: a, context: {cluster: a, user: a}}]\n\
+        clusters: [{name: a, cluster: {server: 'https://api.example', certificate-authority: ca.crt, proxy-url: ''}}]\n";
+    let users = [
+        "{token: hunter2, tokenFile: token}",
+        r#"{client-certificate: a.crt, client-key-data: "hunter2\n"}"#,
+        "exec: {command: bin/login, args: [hunter2], env: [{name: A, value: hunter2}], interactiveMode: Never}",
+        "auth-provider: {name: oidc, config: {id-token: hunter2, client-id: '1'}}",
+        "auth-provider: {name: oidc}\n    as: |\n      a\n    extensions: [{name: a, extension: [1.5, null, \"b\\n\"]}]",
+    ];
+    let mut all = Vec::from(users.map(|user| format!("{kubeconfig}users:\n- name: a\n  user:\n    {user}\n")));
+    for url in test_literals(repository, "cluster/src/client/proxy", "://")? {
+        all.push(format!("proxy\nhttps://api.example\n{url}\n"));
+        all.push(format!("proxy\n{url}\nme:hunter2@proxy.example:1\n*.example:443, 10.0.0.0/8,[fd00::1]:1"));
+    }
+    all.push("claims\n{\"exp\": 1800000000}".to_owned());
+    all.push(
+        "exec\n{\"status\": {\"token\": \"hunter2\", \"expirationTimestamp\": \"2027-01-01T00:00:00Z\"}}".to_owned(),
+    );
+    Ok(all)
+}
+
+/// Returns values for each parser of the simulation.
+fn simulation(repository: &Path) -> io::Result<Vec<String>> {
+    let values = [
+        "selector\ntier=web,zone notin (a,b),!spot,a.example/b>1,c!=d",
+        "schedule\n@daily\n1h30m",
+        "schedule\n5/15 0-8,22 ? jan-mar mon-fri\n10m",
+        "schedule\n0 0 29 2 *\n48h",
+        "duration\n-1h2.5m3µs",
+        "quantity\n1.5Gi",
+        "quantity\n-12e-3",
+        "version\nv1.36.1-eks-a1b2c3",
+        "type\nm6gd.2xlarge",
+        "type\nt3.nano",
+        "type\nStandard_D4as_v5",
+        "type\nStandard_NC4as_T4_v3",
+        "type\nn2-standard-4",
+        "type\nn2-custom-2-4096",
+        "flags\ncluster-autoscaler:v1.34.0\n--nodes=1:5:a\n--expander 'priority, random' --scale-down-enabled",
+        "flags\ncluster-autoscaler\n--scale-down-unneeded-time=5m\n--scale-down-utilization-threshold\n0.5",
+        "flags\ncontroller\n--feature-gates=A=1,SpotToSpotConsolidation=true\n--preference-policy=Ignore",
+    ];
+    let mut all = Vec::from(values.map(str::to_owned));
+    for (parser, module, marker) in
+        [("status", "objects/src/autoscaler_groups", "odeGroups"), ("priorities", "snapshot/src/priorities", ":")]
+    {
+        all.extend(test_literals(repository, module, marker)?.iter().map(|text| format!("{parser}\n{text}")));
+    }
+    let selectors = fs::read_to_string(repository.join(DEVICE_SELECTORS))?;
+    let selectors = selectors.replace('%', "device.attributes[device.driver].value");
+    all.extend(selectors.lines().map(|selector| format!("device\n{selector}")));
     Ok(all)
 }

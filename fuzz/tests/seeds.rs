@@ -6,6 +6,7 @@ pub mod fuzz;
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use belay_snapshot::RelatedKind;
 use fuzz::{TARGETS, seeds};
 
 fn repository() -> &'static Path {
@@ -20,6 +21,10 @@ fn target_fn(target: &str) -> Option<fn(&[u8])> {
         "expression" => Some(fuzz::expression),
         "snapshot" => Some(fuzz::snapshot),
         "manifests" => Some(fuzz::manifests),
+        "archives" => Some(fuzz::archives),
+        "prices" => Some(fuzz::prices),
+        "connection" => Some(fuzz::connection),
+        "simulation" => Some(fuzz::simulation),
         _ => None,
     }
 }
@@ -82,5 +87,25 @@ fn target_list_matches_fuzz_manifest() {
     for target in TARGETS {
         let program = std::fs::read_to_string(repository().join(format!("fuzz/fuzz_targets/{target}.rs"))).unwrap();
         assert!(program.contains(&format!("belay_fuzz::{target}(data)")), "{program}");
+    }
+}
+
+#[test]
+fn seeds_reach_every_parser() {
+    let outcomes = |target: &str, check: fn(&[u8]) -> Option<&'static str>| -> BTreeSet<&str> {
+        seeds(repository(), target).unwrap().iter().filter_map(|(_, seed)| check(seed)).collect()
+    };
+    assert_eq!(outcomes("prices", fuzz::prices::check), ["metrics", "table"].into());
+    let connection = ["claims", "direct", "exec", "kubeconfig", "proxy", "rewrite"];
+    assert_eq!(outcomes("connection", fuzz::connection::check), connection.into());
+    assert_eq!(outcomes("simulation", fuzz::simulation::check), fuzz::simulation::PARSERS.map(|(name, _)| name).into());
+}
+
+#[test]
+fn archive_seeds_cover_every_format_and_related_kind() {
+    let seeds = seeds(repository(), "archives").unwrap();
+    let reached: BTreeSet<&str> = seeds.iter().filter_map(|(_, seed)| fuzz::archives::check(seed)).flatten().collect();
+    for expected in fuzz::archives::LOSSLESS.into_iter().chain(RelatedKind::ALL.map(RelatedKind::name)) {
+        assert!(reached.contains(expected), "{expected} is not among {reached:?}");
     }
 }

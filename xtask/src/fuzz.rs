@@ -20,7 +20,7 @@ use seeds::{TARGETS, seeds};
 /// expression over 2 KiB is rejected before it is parsed.
 fn max_input_len(target: &str) -> usize {
     match target {
-        "expression" => 2048,
+        "expression" | "simulation" => 2048,
         _ => 16 << 10,
     }
 }
