@@ -1,6 +1,7 @@
 //! `belay cleanup`: arguments and output.
 
-use clap::Args;
+use belay_core::names::is_dns_label;
+use clap::{ArgGroup, Args};
 
 use super::LogArgs;
 use super::connect::{BelayNamespace, ConnectArgs};
@@ -19,6 +20,8 @@ Exit codes:
 
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
+// Alone, `--scope` would read as a limit, although everything is cleaned up.
+#[command(group = ArgGroup::new("uses_scope").multiple(true).args(["as_hook", "busy_hints", "deletion_costs", "handovers", "keep_held_pods"]))]
 pub(super) struct CleanupArgs {
     /// Before the cleanup, delete both webhook configurations and scale the controller to zero. Use this to uninstall
     /// Belay.
@@ -52,7 +55,7 @@ pub(super) struct CleanupArgs {
     keep_consolidation: bool,
     /// The value of scope.namespaces. The --keep flags then keep changes to pods and workloads only in these namespaces.
     /// Objects in other namespaces are cleaned up completely, or skipped with a warning if you lack permission.
-    #[arg(long, value_name = "NAMESPACES", value_delimiter = ',')]
+    #[arg(long, value_name = "NAMESPACES", value_delimiter = ',', value_parser = namespace, requires = "uses_scope")]
     scope: Vec<String>,
     /// List what would be cleaned up, without changing anything.
     #[arg(long, conflicts_with = "stop_controller")]
@@ -83,6 +86,11 @@ struct KeepArgs {
     handovers: bool,
 }
 
+/// Rejects a name that matches no namespace, with which the cleanup would revert running handovers.
+fn namespace(name: &str) -> Result<String, &'static str> {
+    is_dns_label(name).then(|| name.to_owned()).ok_or("list the namespaces by name, separated only by commas")
+}
+
 pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
     let client = args.connect.connect().await?;
     let installation = Installation {
@@ -110,3 +118,6 @@ pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
     };
     cleanup::run(&installation, &options).await
 }
+
+#[cfg(test)]
+mod tests;

@@ -100,7 +100,8 @@ fn injector_annotation_is_merged_with_custom_annotations() {
 #[test]
 fn no_certificate_is_requested_without_a_capability() {
     let mut values = cert_manager(&json!({}));
-    values["cleanup": { "enabled": false }, "evictionHold"] = json!({ "enabled": false });
+    values["evictionHold"] = json!({ "enabled": false });
+    values["cleanup"] = json!({ "enabled": false });
     let names = Objects::render(&values).names();
     assert!(names.iter().all(|name| name.starts_with("CustomResourceDefinition/")), "{names:?}");
 }

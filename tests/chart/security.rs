@@ -99,6 +99,7 @@ fn values_that_defeat_a_restriction_are_rejected() {
             ),
             &["b, which is not in scope"],
         ),
+        (json!({"networkPolicy": {"dnsTo": [{"namespaceSelector": {"name": "a"}}]}}), &["matchLabels"]),
         (client(""), &["both caBundle and commonNames"]),
         (client("ca.crt"), &["--set-file"]),
     ]);

@@ -3,27 +3,24 @@
 use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
+use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme};
-use rustls_pki_types::pem::{self, PemObject as _};
+use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, UnixTime};
 use thiserror::Error;
 
 use crate::crypto::provider;
 
-/// An unusable bundle of client CAs.
-#[derive(Debug, Error)]
+/// An unusable bundle of client CAs. The messages of rustls are omitted, because they describe a peer or list bytes.
+#[derive(Debug, Error, PartialEq, Eq)]
 pub enum ClientCaError {
     /// The bundle is malformed.
-    #[error("invalid PEM")]
-    Pem(#[from] pem::Error),
-    /// A certificate is malformed.
-    #[error("invalid certificate")]
-    Certificate(#[from] rustls::Error),
-    /// The bundle is empty.
-    #[error("no PEM certificate was found")]
-    Empty(#[from] VerifierBuilderError),
+    #[error("a certificate is truncated or damaged")]
+    Damaged,
+    /// The bundle has no certificate.
+    #[error("no line starts with -----BEGIN CERTIFICATE-----")]
+    Empty,
 }
 
 /// Accepts a client whose certificate has a trusted issuer and one of the allowed common names.
@@ -45,9 +42,11 @@ impl ClientAuth {
         for certificate in
             CertificateDer::pem_slice_iter(ca_bundle.strip_prefix("\u{feff}".as_bytes()).unwrap_or(ca_bundle))
         {
-            roots.add(certificate?)?;
+            certificate.ok().and_then(|der| roots.add(der).ok()).ok_or(ClientCaError::Damaged)?;
         }
-        let chain = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider())).build()?;
+        let chain = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider()))
+            .build()
+            .map_err(|_| ClientCaError::Empty)?;
         Ok(Self { chain, common_names })
     }
 }

@@ -56,10 +56,10 @@ secret:
 {{- $certs := .Values.certs -}}
 {{- with .Values.webhook.clientAuth -}}
 {{- if ne (empty .caBundle) (empty .commonNames) -}}
-{{- fail "webhook.clientAuth needs both caBundle and commonNames, because a CA can also sign certificates of other clients. Set both, or neither" -}}
+{{- fail "webhook.clientAuth needs both caBundle and commonNames, because a CA can also sign certificates of other clients. Set both, or disable it with --set-json 'webhook.clientAuth={\"caBundle\":\"\",\"commonNames\":[]}'" -}}
 {{- end -}}
 {{- if and .caBundle (or (contains "PRIVATE KEY" .caBundle) (not (contains "-----BEGIN CERTIFICATE-----" .caBundle))) -}}
-{{- fail "webhook.clientAuth.caBundle must contain PEM certificates and no private key. Set it with --set-file webhook.clientAuth.caBundle=ca.crt" -}}
+{{- fail "webhook.clientAuth.caBundle must contain PEM certificates as UTF-8 text, without base64 encoding of the file and without a private key. Set it with --set-file webhook.clientAuth.caBundle=ca.crt" -}}
 {{- end -}}
 {{- end -}}
 {{- $inject := "cert-manager.io/inject-ca-from" -}}

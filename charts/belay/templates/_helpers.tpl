@@ -74,6 +74,13 @@ system:serviceaccount:{{ .root.Release.Namespace }}:{{ include "belay.serviceAcc
 {{- if or .Values.evictionHold.enabled .Values.busyHints.enabled -}}true{{- end -}}
 {{- end -}}
 
+{{/* "true" if the chart limits Belay's writes with an admission policy. */}}
+{{- define "belay.limits" -}}
+{{- with .Values.admissionPolicy -}}
+{{- if ternary .limits (or .warnings .enabled) (kindIs "bool" .limits) -}}true{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* "true" if Restart handovers are enabled. */}}
 {{- define "belay.restarts" -}}
 {{- if and .Values.evictionHold.enabled .Values.evictionHold.restart.enabled -}}true{{- end -}}

@@ -87,7 +87,11 @@ pub async fn reload_on_change(
                 settings
                     .store(Arc::new(Settings { costs_are_ranked, ..Settings::from_config(&config, &own_namespace) }));
                 changed();
-                let needs_restart = Config { eviction_hold: config.eviction_hold.clone(), ..current.clone() } != config;
+                let needs_restart = Config {
+                    scope: config.scope.clone(),
+                    eviction_hold: config.eviction_hold.clone(),
+                    ..current.clone()
+                } != config;
                 if needs_restart {
                     tracing::warn!(
                         "configuration reloaded; changes outside evictionHold take effect when this pod restarts"

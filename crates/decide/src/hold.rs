@@ -138,9 +138,13 @@ pub fn decide(
         let opted_in =
             facts.workload.zip(facts.protection).filter(|(_, protection)| protection.source != Source::Default);
         return Decision::allow(opted_in.map_or(Allowed::ExcludedNamespace, |(workload, _)| {
+            let remedy = if rules.excluded_namespaces.iter().any(|excluded| excluded == request.namespace) {
+                "run several replicas with a PodDisruptionBudget instead"
+            } else {
+                "add the namespace to the Helm value scope.namespaces"
+            };
             Allowed::ExcludedOptIn(format!(
-                "{} is opted in, but Belay never holds evictions in namespace {}; run several replicas with a \
-                 PodDisruptionBudget instead",
+                "{} is opted in, but Belay never holds evictions in namespace {}; {remedy}",
                 workload.deployment.title(),
                 request.namespace
             ))

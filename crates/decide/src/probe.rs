@@ -150,7 +150,8 @@ impl fmt::Display for NotReachedReason {
             Self::Silent => write!(
                 f,
                 "no webhook replica answered the API server; check that the webhook pods are Ready, that no \
-                 NetworkPolicy or firewall blocks the API server, and that the caBundle matches their certificate"
+                 NetworkPolicy or firewall blocks the API server, that the caBundle matches their certificate, and \
+                 webhook.clientAuth if it is set"
             ),
             Self::ReplicaNotReached { replicas } => write!(
                 f,

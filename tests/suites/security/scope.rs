@@ -41,6 +41,14 @@ fn scoped_detach_writes_only_pods_in_the_scope() {
         let methods = json!({"restart": {"enabled": false}, "scale": {"enabled": false}, "detach": {"enabled": true}});
         let values = json!({"scope": {"namespaces": [ns.name()], "previousNamespaces": []}, "evictionHold": methods});
         let belay = ns.cluster().install_belay(values.clone()).await?;
+        let typo = belay.upgrade(json!({"scope": {"namespaces": ["misspelled"]}})).await;
+        ensure!(typo.is_err_and(|error| error.to_string().contains("\"misspelled\" not found")));
+        let config = ns
+            .cluster()
+            .kubectl(["get", "configmap/belay-config", "--namespace=belay-system", "--output=yaml"])
+            .ok()
+            .await?;
+        ensure!(config.contains(ns.name()), "the failed upgrade changed the scope: {config}");
         belay.upgrade(values).await?;
         grant_hook_permissions(ns).await?;
         let outside = &ns.cluster().namespace("outside").await?;

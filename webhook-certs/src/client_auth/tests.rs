@@ -27,10 +27,10 @@ fn client_needs_a_trusted_issuer_and_an_allowed_name() {
 #[test]
 fn unusable_bundle_is_rejected() {
     for (bundle, expected) in [
-        ("", "no PEM certificate was found"),
-        ("-----BEGIN CERTIFICATE-----\n", "invalid PEM"),
-        ("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", "invalid certificate"),
+        ("", ClientCaError::Empty),
+        ("-----BEGIN CERTIFICATE-----\n", ClientCaError::Damaged),
+        ("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", ClientCaError::Damaged),
     ] {
-        assert_eq!(ClientAuth::new(bundle.as_bytes(), Vec::new()).unwrap_err().to_string(), expected);
+        assert_eq!(ClientAuth::new(bundle.as_bytes(), Vec::new()).unwrap_err(), expected);
     }
 }

@@ -4,8 +4,7 @@
 {{- printf "(%[2]s.filter(key, %[2]s[?key] != %[1]s[?key]) + %[1]s.filter(key, !(key in %[2]s)))" (first .) (last .) -}}
 {{- end -}}
 {{- $policy := .Values.admissionPolicy }}
-{{- $limits := ternary $policy.limits (or $policy.warnings $policy.enabled) (kindIs "bool" $policy.limits) }}
-{{- if and $limits (or (include "belay.enabled" .) (include "belay.cleanup.jobs" . | fromJsonArray)) }}
+{{- if and (include "belay.limits" .) (or (include "belay.enabled" .) (include "belay.cleanup.jobs" . | fromJsonArray)) }}
 {{- $name := printf "%s-limits" (include "belay.fullname" .) }}
 {{- $writers := include "belay.writers" . | fromJsonArray }}
 {{- $webhook := include "belay.username" (dict "root" . "component" "webhook") }}

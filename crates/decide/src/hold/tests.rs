@@ -457,6 +457,7 @@ fn dry_run_warns_about_budgets_the_template_and_excluded_namespaces() {
             dry_run.clone().with(|case| case.scene.deployment.template.lacks_readiness_probe = true),
             "no readiness probe",
         ),
+        (dry_run.clone().with(|case| case.rules.scope = vec!["other".into()]), "to the Helm value scope.namespaces"),
         (dry_run.with(|case| case.namespace = "kube-system"), "never holds evictions in namespace kube-system"),
     ];
     for (case, expected) in table {

@@ -23,7 +23,7 @@ pub enum Unsupported {
     /// A KEDA annotation pauses the autoscaler, so raising its minimum has no effect. Remove the annotation, or set
     /// `handover: Auto`.
     AutoscalerPaused,
-    /// The Helm value `evictionHold.scale.enabled` is false. Enable it, or set `handover: Restart`.
+    /// The Helm value `evictionHold.scale.enabled` is false. Enable it, or set `handover: Auto`.
     ScaleDisabled,
     /// The Helm value `evictionHold.restart.enabled` is false. Enable it, or set `handover: Auto`.
     RestartDisabled,
@@ -95,7 +95,7 @@ impl Unsupported {
                  raise its maximum by one, or set handover: Auto"
             ),
             Self::ScaleDisabled => "handover: Scale is disabled in this cluster (Helm value \
-                 evictionHold.scale.enabled); set handover: Restart for one replica, or use a PodDisruptionBudget"
+                 evictionHold.scale.enabled); set handover: Auto to use an enabled method"
                 .to_owned(),
             Self::RestartDisabled => "handover: Restart is disabled in this cluster (Helm value \
                  evictionHold.restart.enabled); set handover: Auto to use an enabled method"
