@@ -1171,44 +1171,44 @@ spec:
     - name: write
       expression: request.operation + " " + variables.resource
     # Untyped, because the expressions cover several kinds, and fields that future Kubernetes versions add.
-    - name: was
+    - name: old
       expression: dyn(oldObject)
-    - name: now
+    - name: new
       expression: dyn(object)
     - name: annotationsBefore
-      expression: dyn(variables.was.metadata.?annotations.orValue({}))
+      expression: dyn(variables.old.metadata.?annotations.orValue({}))
     - name: annotationsAfter
-      expression: dyn(variables.now.metadata.?annotations.orValue({}))
+      expression: dyn(variables.new.metadata.?annotations.orValue({}))
     - name: annotationsChanged
       expression: "(variables.annotationsAfter.filter(key, variables.annotationsAfter[?key] != variables.annotationsBefore[?key]) + variables.annotationsBefore.filter(key, !(key in variables.annotationsAfter)))"
     - name: labelsBefore
-      expression: dyn(variables.was.metadata.?labels.orValue({}))
+      expression: dyn(variables.old.metadata.?labels.orValue({}))
     - name: labelsAfter
-      expression: dyn(variables.now.metadata.?labels.orValue({}))
+      expression: dyn(variables.new.metadata.?labels.orValue({}))
     - name: labelsChanged
       expression: "(variables.labelsAfter.filter(key, variables.labelsAfter[?key] != variables.labelsBefore[?key]) + variables.labelsBefore.filter(key, !(key in variables.labelsAfter)))"
     - name: specBefore
-      expression: dyn(variables.was.?spec.orValue({}))
+      expression: dyn(variables.old.?spec.orValue({}))
     - name: specAfter
-      expression: dyn(variables.now.?spec.orValue({}))
+      expression: dyn(variables.new.?spec.orValue({}))
     - name: specChanged
       expression: "(variables.specAfter.filter(key, variables.specAfter[?key] != variables.specBefore[?key]) + variables.specBefore.filter(key, !(key in variables.specAfter)))"
     - name: statusBefore
-      expression: dyn(variables.was.?status.orValue({}))
+      expression: dyn(variables.old.?status.orValue({}))
     - name: statusAfter
-      expression: dyn(variables.now.?status.orValue({}))
+      expression: dyn(variables.new.?status.orValue({}))
     - name: statusChanged
       expression: "(variables.statusAfter.filter(key, variables.statusAfter[?key] != variables.statusBefore[?key]) + variables.statusBefore.filter(key, !(key in variables.statusAfter)))"
     - name: templateBefore
-      expression: dyn(variables.was.spec.template.?metadata.orValue({}))
+      expression: dyn(variables.old.spec.template.?metadata.orValue({}))
     - name: templateAfter
-      expression: dyn(variables.now.spec.template.?metadata.orValue({}))
+      expression: dyn(variables.new.spec.template.?metadata.orValue({}))
     - name: templateChanged
       expression: "(variables.templateAfter.filter(key, variables.templateAfter[?key] != variables.templateBefore[?key]) + variables.templateBefore.filter(key, !(key in variables.templateAfter)))"
     - name: templateAnnotationsBefore
-      expression: dyn(variables.was.spec.template.?metadata.?annotations.orValue({}))
+      expression: dyn(variables.old.spec.template.?metadata.?annotations.orValue({}))
     - name: templateAnnotationsAfter
-      expression: dyn(variables.now.spec.template.?metadata.?annotations.orValue({}))
+      expression: dyn(variables.new.spec.template.?metadata.?annotations.orValue({}))
     - name: templateAnnotationsChanged
       expression: "(variables.templateAnnotationsAfter.filter(key, variables.templateAnnotationsAfter[?key] != variables.templateAnnotationsBefore[?key]) + variables.templateAnnotationsBefore.filter(key, !(key in variables.templateAnnotationsAfter)))"
     - name: isController
@@ -1258,13 +1258,13 @@ spec:
     - name: countAfter
       expression: 'int(variables.specAfter[?variables.countField].orValue(variables.resource == "scaledobjects" ? 0 : 1))'
     - name: ownersAfter
-      expression: variables.now.metadata.?ownerReferences.orValue([])
+      expression: variables.new.metadata.?ownerReferences.orValue([])
     - name: controllerAfter
       expression: variables.ownersAfter.filter(owner, owner.?controller.orValue(false))
     - name: countBefore
       expression: 'int(variables.specBefore[?variables.countField].orValue(variables.resource == "scaledobjects" ? 0 : 1))'
     - name: ownersBefore
-      expression: variables.was.metadata.?ownerReferences.orValue([])
+      expression: variables.old.metadata.?ownerReferences.orValue([])
     - name: controllerBefore
       expression: variables.ownersBefore.filter(owner, owner.?controller.orValue(false))
     - name: mayScale
@@ -1308,7 +1308,7 @@ spec:
       message: "Belay may not change this field of the status"
       reason: Forbidden
     - expression: >-
-        request.operation != "UPDATE" || variables.now.metadata.?finalizers == variables.was.metadata.?finalizers && (
+        request.operation != "UPDATE" || variables.new.metadata.?finalizers == variables.old.metadata.?finalizers && (
         variables.ownersAfter == variables.ownersBefore
         || variables.resource == "pods" && (variables.detaches || variables.returns)
         && variables.ownersAfter.filter(owner, !owner.?controller.orValue(false))
@@ -1333,7 +1333,7 @@ spec:
       reason: Forbidden
     - expression: >-
         variables.write != "UPDATE deployments" || !("template" in variables.specChanged)
-        || variables.mayRestart && variables.now.spec.template.spec == variables.was.spec.template.spec
+        || variables.mayRestart && variables.new.spec.template.spec == variables.old.spec.template.spec
         && variables.templateChanged.all(key, key == "annotations")
         && variables.templateAnnotationsChanged.all(key, key == "belay.dev/restart" || key in variables.extraKeys)
       message: "Belay may change only the belay.dev/restart annotation in the pod template, for a Restart handover; if a mutating webhook made the change, exclude Belay from it or set admissionPolicy.limits=false"
@@ -1346,8 +1346,8 @@ spec:
     # Entries are compared by name, because a strategic merge patch can reorder them.
     - expression: >-
         !variables.resource.endsWith("webhookconfigurations")
-        || size(variables.now.?webhooks.orValue([])) == size(variables.was.?webhooks.orValue([]))
-        && variables.now.?webhooks.orValue([]).all(entry, variables.was.webhooks.exists(old, old.name == entry.name
+        || size(variables.new.?webhooks.orValue([])) == size(variables.old.?webhooks.orValue([]))
+        && variables.new.?webhooks.orValue([]).all(entry, variables.old.webhooks.exists(old, old.name == entry.name
         && (entry.filter(key, entry[?key] != old[?key]) + old.filter(key, !(key in entry))).all(key, key == "clientConfig")
         && (entry.clientConfig.filter(key, entry.clientConfig[?key] != old.clientConfig[?key]) + old.clientConfig.filter(key, !(key in entry.clientConfig))).all(key, key == "caBundle")))
       message: "Belay may change only the caBundle in a webhook configuration; if a mutating webhook made the change, exclude Belay from it or set admissionPolicy.limits=false"
@@ -1356,24 +1356,24 @@ spec:
     - expression: >-
         variables.write != "CREATE pods/eviction"
         || request.namespace == "belay-system" && request.name == "belay-canary"
-        || variables.mayStart && variables.now.?deleteOptions.?preconditions.?uid.hasValue()
+        || variables.mayStart && variables.new.?deleteOptions.?preconditions.?uid.hasValue()
       message: "Belay may evict a pod only by its UID, and in an excluded namespace only to remove its node"
       reason: Forbidden
     # Kubernetes would fill a Secret of another type with the token of any ServiceAccount in the namespace.
     - expression: >-
         variables.write != "CREATE secrets"
-        || variables.now.metadata.name == "belay-ca" && variables.now.type == "kubernetes.io/tls"
+        || variables.new.metadata.name == "belay-ca" && variables.new.type == "kubernetes.io/tls"
       message: "Belay may create only the Secret of its CA"
       reason: Forbidden
-    - expression: variables.write != "CREATE leases" || variables.now.metadata.name == "belay-controller"
+    - expression: variables.write != "CREATE leases" || variables.new.metadata.name == "belay-controller"
       message: "Belay may create only the Lease of its controller"
       reason: Forbidden
-    - expression: variables.write != "CREATE evictionholds" || size(variables.now.metadata.?finalizers.orValue([])) == 0
+    - expression: variables.write != "CREATE evictionholds" || size(variables.new.metadata.?finalizers.orValue([])) == 0
       message: "Belay may not create an EvictionHold with finalizers"
       reason: Forbidden
     - expression: >-
         request.operation != "DELETE"
-        || variables.resource == "replicasets" && variables.was.spec.replicas == 0
+        || variables.resource == "replicasets" && variables.old.spec.replicas == 0
         && !(request.namespace in ["kube-system", "belay-system"])
         || variables.resource == "nodeclaims" && (variables.mayStart || variables.hasRecord)
         || variables.mayStart && variables.resource in dyn({})[?request.resource.group].orValue([])
