@@ -45,6 +45,8 @@ pub(crate) fn written_by_belay(ns: &Namespace, resource: &str, field: &str) -> a
     let mut writes = ns.cluster().writes_by("")?;
     writes.retain(|write| write.namespace == ns.name() && write.code < 300 && !write.dry_run);
     writes.retain(|write| write.resource == resource || write.resource == scale);
+    // The log is in the order of the responses, in which Belay's reaction can precede the write that caused it.
+    writes.sort_by_key(|write| write.at);
     // These tests have one object per kind. Writes are merge patches or full objects, and a write that omits the field
     // is treated as not changing it.
     let numbers =
