@@ -20,6 +20,7 @@ use belay_decide::policy_status::{self, Condition, Outage, Reachability};
 use belay_objects::PodSpec;
 use belay_simulate::builder::rejects_another_pod;
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition as ApiCondition, Time};
 use kube::Api;
 use kube::api::Patch;
@@ -32,7 +33,7 @@ use tokio_util::sync::CancellationToken;
 use self::quotas::Quotas;
 use super::{Shared, probe};
 use belay_api as api;
-use belay_cluster::apply::{ApplyError, belay_patch_params};
+use belay_cluster::apply::{ApplyError, belay_patch_params, with_custom_timeout};
 use belay_cluster::cache::index::{PolicyState, Target, WorkloadKey};
 use belay_cluster::clock::Clock;
 use belay_cluster::watch::synced;
@@ -46,7 +47,7 @@ const RETRY: Duration = Duration::from_secs(5);
 /// A delay that effectively never expires, used when there is nothing to retry.
 const NEVER: Duration = Duration::from_hours(24 * 365);
 
-/// How long the last status updates can delay shutdown.
+/// How long the last read, and then the last status updates, can each delay shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The controller for HandoverPolicy status.
@@ -88,22 +89,37 @@ impl Controller {
             self.reconcile_changes(&stop).await;
             // After any other shutdown a new leader takes over, and an update would make the status flap.
             if self.shared.leadership.is_leader()
-                && self.is_scaled_to_zero()
-                && tokio::time::timeout(SHUTDOWN_TIMEOUT, self.reconcile_all()).await != Ok(true)
+                && (self.is_scaled_to_zero() || self.read_replicas().await == Some(0))
+                && tokio::time::timeout(SHUTDOWN_TIMEOUT, self.report_stop()).await != Ok(true)
             {
                 tracing::warn!("failed to report in every HandoverPolicy that the controller is scaled to zero");
             }
         })
     }
 
-    /// Updates every policy once. Returns whether all writes succeeded.
-    async fn reconcile_all(&self) -> bool {
+    /// Reports in every policy that the controller is scaled to zero. Returns whether all writes succeeded.
+    async fn report_stop(&self) -> bool {
         self.shared.index.enqueue_policies();
         let mut succeeded = true;
         for namespace in self.shared.dirty.take_policies() {
-            succeeded &= self.reconcile_namespace(&namespace).await;
+            succeeded &= self.reconcile_namespace(&namespace, true).await;
         }
         succeeded
+    }
+
+    /// Reads the controller's replica count from the API server, because SIGTERM can arrive before the watch event.
+    async fn read_replicas(&self) -> Option<i32> {
+        // Without the eviction hold, there are no policies to update, and no permission for this read.
+        if !self.shared.settings.load().hold_enabled {
+            return None;
+        }
+        let WorkloadKey { namespace, name } = &self.own_deployment;
+        let api: Api<Deployment> = Api::namespaced(self.shared.client.clone(), namespace);
+        let read = with_custom_timeout(SHUTDOWN_TIMEOUT, format!("Deployment {namespace}/{name}"), api.get(name)).await;
+        read.inspect_err(|error| tracing::info!(%error, "cannot check whether the controller is scaled to zero"))
+            .ok()?
+            .spec
+            .replicas
     }
 
     fn is_scaled_to_zero(&self) -> bool {
@@ -145,7 +161,7 @@ impl Controller {
                     return;
                 }
                 self.report_ignored_annotations(&namespace, &mut reported);
-                if !self.reconcile_namespace(&namespace).await {
+                if !self.reconcile_namespace(&namespace, self.is_scaled_to_zero()).await {
                     retry_namespaces.insert(namespace);
                     retry_at = Instant::now() + RETRY;
                 }
@@ -198,7 +214,7 @@ impl Controller {
     }
 
     /// Updates the status of the policies in a namespace. Returns `false` if a write must be retried.
-    async fn reconcile_namespace(&self, namespace: &str) -> bool {
+    async fn reconcile_namespace(&self, namespace: &str, is_scaled_to_zero: bool) -> bool {
         let rejections = self.quota_rejections(namespace).await;
         let mut succeeded = rejections.is_ok();
         let rejections = rejections.unwrap_or_else(|error| {
@@ -210,7 +226,7 @@ impl Controller {
         let settings = self.shared.settings.load();
         let now = Clock::wall();
         let excluded = !settings.hold_enabled || self.shared.excludes(namespace);
-        let stopped = self.is_scaled_to_zero().then(Outage::controller_scaled_to_zero);
+        let stopped = is_scaled_to_zero.then(Outage::controller_scaled_to_zero);
         let reachability = self.reachability.borrow().clone();
         let updates = self.shared.index.map_policies(namespace, &settings.default_policy, |state| {
             let mut conditions = state.policy.status.iter().flat_map(|status| &status.conditions);
