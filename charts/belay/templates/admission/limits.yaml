@@ -138,13 +138,14 @@ spec:
       expression: >-
         variables.mayStart && {{ not (empty $enabled.restart) }}
         || variables.isController && "belay.dev/handovers" in variables.annotationsBefore
-    # A Detach handover moves a pod from its ReplicaSet to a Deployment. Their names are not compared, because a
-    # Deployment can adopt a ReplicaSet of any name, and a false UID would still pass.
+    # A Detach handover moves a pod from its ReplicaSet to that ReplicaSet's Deployment. A ReplicaSet's name starts with
+    # the name of its Deployment.
     - name: detaches
       expression: >-
         variables.mayStart && {{ not (empty $enabled.detach) }} && "belay.dev/detached" in variables.labelsAfter
-        && variables.controllerBefore.exists(set, set.apiVersion == "apps/v1" && set.kind == "ReplicaSet")
-        && variables.controllerAfter.exists(owner, owner.apiVersion == "apps/v1" && owner.kind == "Deployment")
+        && variables.controllerBefore.exists(set, set.apiVersion == "apps/v1" && set.kind == "ReplicaSet"
+        && variables.controllerAfter.exists(owner, owner.apiVersion == "apps/v1" && owner.kind == "Deployment"
+        && set.name.startsWith(owner.name + "-")))
     - name: returns
       expression: >-
         ("belay.dev/detached" in variables.labelsBefore || "belay.dev/detached-from" in variables.annotationsBefore)
