@@ -1285,8 +1285,9 @@ spec:
     - name: returns
       expression: >-
         ("belay.dev/detached" in variables.labelsBefore || "belay.dev/detached-from" in variables.annotationsBefore)
-        && variables.controllerBefore.exists(owner, owner.apiVersion == "apps/v1" && owner.kind == "Deployment")
-        && variables.controllerAfter.all(set, set.apiVersion == "apps/v1" && set.kind == "ReplicaSet")
+        && variables.controllerBefore.exists(owner, owner.apiVersion == "apps/v1" && owner.kind == "Deployment"
+        && variables.controllerAfter.all(set, set.apiVersion == "apps/v1" && set.kind == "ReplicaSet"
+        && set.name.startsWith(owner.name + "-")))
   validations:
     - expression: request.operation != "UPDATE" || variables.deniedKeys.all(key, key in variables.exceptions)
       messageExpression: >-

@@ -14,7 +14,7 @@ policy:
     - {metadata: {annotations: {belay.dev/surge: "{}"}}, spec: {replicas: 0}}
     - spec: {replicas: 1000}
     - spec: {paused: true}
-    - spec: {minReadySeconds: 500}
+    - spec: {minReadySeconds: 7}
     - spec: {strategy: {type: Recreate, rollingUpdate: null}}
     - metadata: {labels: {team: null}}
     - metadata: {annotations: {belay.dev/handover: Restart}}
