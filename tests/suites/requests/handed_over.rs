@@ -10,8 +10,7 @@ use serde_json::Value;
 
 use crate::busy_support::{DOING, set_activity, worker};
 use crate::requests::stage::{
-    REQUESTER, RESPONDER, eviction, eviction_status_codes, has_condition, protected_before, report, requested,
-    responders,
+    REQUESTER, RESPONDER, eviction, eviction_status_codes, is_evicted, protected_before, report, requested, responders,
 };
 use crate::support::{SOON, hold_in_phase, hold_of, restarts};
 
@@ -51,7 +50,6 @@ fn request_starts_handover_and_reports_progress() {
         let interval = time(&later["heartbeatTime"])?.duration_since(time(&reported["heartbeatTime"])?);
         ensure!(interval.as_secs() >= 20, "the reports are only {interval:#} apart");
 
-        let is_evicted = |eviction: &Value| has_condition(eviction, "TargetEvicted", "PodDeleted");
         let last = eviction(ns, simulator, &victim, "has succeeded", is_evicted).await?;
         let (state, reported) = report(&last, RESPONDER)?;
         let message = reported["message"].as_str().unwrap_or_default();
@@ -79,7 +77,7 @@ fn request_with_scale_completes_when_surge_pod_is_ready() {
         let load = ns.load("web", 50).await?;
         load.wait_for_successes(20, SOON).await?;
         simulator.request(&victim, REQUESTER).await?;
-        let is_evicted = |eviction: &Value| has_condition(eviction, "TargetEvicted", "PodDeleted");
+
         let last = eviction(ns, simulator, &victim, "has succeeded", is_evicted).await?;
         let (state, reported) = report(&last, RESPONDER)?;
         let message = reported["message"].as_str().unwrap_or_default();
@@ -114,7 +112,7 @@ fn request_for_busy_pod_completes_when_job_ends() {
         ensure!(hold["spec"]["reason"] == "Busy" && hold["spec"]["trigger"] == "EvictionRequest", "{hold}");
         ensure!(eviction_status_codes(ns)?.is_empty());
         set_activity(ns, "worker", "nothing").await?;
-        let is_evicted = |eviction: &Value| has_condition(eviction, "TargetEvicted", "PodDeleted");
+
         let last = eviction(ns, simulator, &pod, "has succeeded", is_evicted)
             .await
             .with_context(|| format!("after {DOING}=nothing"))?;

@@ -3,17 +3,12 @@
 use anyhow::ensure;
 use belay_e2e::eviction_requests::{EvictionRequestSimulator, IMPERATIVE};
 use belay_e2e::world::Namespace;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::requests::stage::{
-    REQUESTER, RESPONDER, eviction, eviction_status_codes, has_condition, protected_before, report, requested,
-    responders,
+    REQUESTER, RESPONDER, eviction, eviction_status_codes, is_evicted, protected_before, report, requested, responders,
 };
 use crate::support::{SOON, hold_in_phase, holds};
-
-fn is_done(eviction: &Value) -> bool {
-    has_condition(eviction, "TargetEvicted", "PodDeleted")
-}
 
 #[test]
 fn unprotected_pod_has_no_responder_and_is_evicted() {
@@ -24,7 +19,7 @@ fn unprotected_pod_has_no_responder_and_is_evicted() {
         let pod = web.only_pod().await?;
         ensure!(responders(&pod).is_empty(), "unexpected responders: {:?}", responders(&pod));
         simulator.request(&pod, REQUESTER).await?;
-        let last = eviction(ns, simulator, &pod, "has succeeded", is_done).await?;
+        let last = eviction(ns, simulator, &pod, "has succeeded", is_evicted).await?;
         ensure!(report(&last, RESPONDER).is_err() && report(&last, IMPERATIVE)?.0 == "Completed", "{last}");
         ensure!(holds(ns).await?.is_empty() && eviction_status_codes(ns)? == [201]);
         Ok(())
@@ -39,7 +34,7 @@ fn unsupported_pod_is_passed_on_with_reason() {
         web.patch(json!({ "spec": { "paused": true } })).await?;
         crate::support::condition(ns, "web", "TargetSupported", "False", "Paused").await?;
         simulator.request(&pod, REQUESTER).await?;
-        let last = eviction(ns, simulator, &pod, "has succeeded", is_done).await?;
+        let last = eviction(ns, simulator, &pod, "has succeeded", is_evicted).await?;
         let (state, reported) = report(&last, RESPONDER)?;
         let message = reported["message"].as_str().unwrap_or_default();
         ensure!(state == "Completed" && message.starts_with("Paused: not protected"), "{state}: {reported}");
@@ -59,7 +54,7 @@ fn expired_handover_is_passed_on_at_deadline() {
             belay_e2e::node_agent::READY_AFTER: "never" } } } } }))
             .await?;
         simulator.request(&victim, REQUESTER).await?;
-        let last = eviction(ns, simulator, &victim, "has succeeded", is_done).await?;
+        let last = eviction(ns, simulator, &victim, "has succeeded", is_evicted).await?;
         let (state, reported) = report(&last, RESPONDER)?;
         let message = reported["message"].as_str().unwrap_or_default();
         ensure!(state == "Completed" && message.starts_with("Expired: "), "{state}: {reported}");
@@ -77,7 +72,7 @@ fn pod_older_than_policy_is_held_by_webhook() {
         let (_, victim) = crate::support::protected_web(ns.web("web").grace(1), "").await?;
         ensure!(responders(&victim).is_empty(), "unexpected responders: {:?}", responders(&victim));
         simulator.request(&victim, REQUESTER).await?;
-        eviction(ns, simulator, &victim, "has succeeded", is_done).await?;
+        eviction(ns, simulator, &victim, "has succeeded", is_evicted).await?;
         let status_codes = eviction_status_codes(ns)?;
         ensure!(status_codes.first() == Some(&429), "the eviction API returned {status_codes:?}");
         let hold = hold_in_phase(ns, &victim, "Completed").await?;

@@ -97,6 +97,12 @@ pub(crate) fn has_condition(eviction: &Value, kind: &str, reason: &str) -> bool 
         .any(|one| one["type"] == *kind && one["status"] == "True" && one["reason"] == *reason)
 }
 
+/// Returns whether the Eviction has succeeded. The kubelet sets a final phase just before it deletes a pod, and the
+/// controller reports whichever it observes first.
+pub(crate) fn is_evicted(eviction: &Value) -> bool {
+    ["PodDeleted", "PodTerminal"].iter().any(|reason| has_condition(eviction, "TargetEvicted", reason))
+}
+
 /// Returns the status codes of the namespace's eviction API calls, oldest first.
 pub(crate) fn eviction_status_codes(ns: &Namespace) -> anyhow::Result<Vec<u16>> {
     let all = ns.cluster().writes_by("")?;
