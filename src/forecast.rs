@@ -8,6 +8,7 @@ mod defects;
 mod evictor;
 mod handovers;
 pub(crate) mod installation;
+pub(crate) mod manifests;
 mod parse;
 mod security;
 mod services;
@@ -173,6 +174,7 @@ impl FactsBuilder {
                 self.control_planes.add_node(node);
                 self.terminations.add_node(node);
             }
+            Object::DaemonSet(set) => self.workloads.add_daemon_set(&set.metadata),
             Object::PodDisruptionBudget(budget) => self.workloads.add_budget(budget),
             _ => {}
         }
@@ -205,7 +207,7 @@ impl FactsBuilder {
             is_task: pod.spec.runs_to_completion() && pod.metadata.pod_controller() == Controller::Custom,
             security_violation: None,
             update: self.updates.add_pod(pod, &tracked.workload, ready.is_some()),
-            lacks_pre_stop: self.shows_hooks && tracked.workload.has_service && !has_hook && !is_belay,
+            lacks_pre_stop: self.shows_hooks && tracked.workload.has_service() && !has_hook && !is_belay,
             busy: None,
             handover: None,
         };
@@ -228,7 +230,7 @@ impl FactsBuilder {
     fn finish(self, now: Timestamp, is_time_known: bool) -> Facts {
         let Self {
             installation,
-            workloads,
+            mut workloads,
             claims,
             control_planes,
             security,
@@ -248,6 +250,7 @@ impl FactsBuilder {
         }
         warnings.extend(defects.into_warnings());
         warnings.extend(warnings::missing_pods(workloads.without_pods()));
+        warnings.extend(workloads.parse_accepted());
         let workloads = workloads.finish();
         warnings.extend(warnings::inferred_replicas(&workloads));
         let control_plane = control_planes.finish();

@@ -41,7 +41,12 @@ impl Input {
         let about = cluster.info.clone();
         cluster.for_each_object(&mut |object| {
             on_object(&object);
-            builder.add_object(object);
+            // A class from a manifest does not show that the cluster has no other classes.
+            if matches!(object, Object::PriorityClass(_) | Object::RuntimeClass(_)) && !about.has_read(object.kind()) {
+                builder.add_new_object(object);
+            } else {
+                builder.add_object(object);
+            }
         })?;
         builder.set_context(about.context());
         let options = about.options();

@@ -33,6 +33,9 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     for (pods, time_limit, memory_limit) in TARGETS {
         let size = Size { pods };
         write_dump(&dump, size)?;
+        if size.nodes() == 500 {
+            measure_chart(table, directory.path(), size)?;
+        }
         for (query, expected) in QUERIES {
             let Run { elapsed, peak, output, .. } =
                 cli::run(directory.path(), &format!("forecast -o json --from dump.json {query}"))?;
@@ -47,6 +50,33 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
             }
         }
     }
+    Ok(())
+}
+
+/// Checks a chart against a snapshot. The chart raises the requests of ten Deployments, and closes one budget.
+fn measure_chart(table: &mut Table, directory: &Path, size: Size) -> anyhow::Result<()> {
+    let objects = (0..10).flat_map(|index| workload(size, index));
+    let mut chart: Vec<Value> =
+        objects.filter(|object| object["kind"] != "Pod" && object["kind"] != "ReplicaSet").collect();
+    for object in chart.iter_mut().filter(|object| object["kind"] == "Deployment") {
+        let template = &mut object["spec"]["template"];
+        template["spec"]["containers"][0]["resources"]["requests"]["memory"] = json!("512Mi");
+    }
+    chart[2]["spec"]["maxUnavailable"] = json!(0);
+    std::fs::write(
+        directory.join("chart.json"),
+        json!({"apiVersion": "v1", "kind": "List", "items": chart}).to_string(),
+    )?;
+    cli::run(directory, "snapshot --from dump.json --file snapshot.json.gz")?;
+    let Run { elapsed, output, .. } =
+        cli::run(directory, "forecast --all --from snapshot.json.gz -f chart.json -o github")?;
+    ensure!(output.matches("::error file=chart.json").count() == 1 && output.contains("BudgetAllowsNone"), "{output}");
+    table.at_most(
+        "forecast --all -f with one chart and a snapshot of 500 nodes, on one core",
+        millis(elapsed),
+        2000.0,
+        "ms",
+    );
     Ok(())
 }
 

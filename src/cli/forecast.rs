@@ -3,23 +3,22 @@
 //! It reads the cluster or a dump of it, and changes nothing.
 
 mod args;
+mod compute;
 #[cfg(test)]
 mod tests;
 
 use std::process::ExitCode;
 
-use belay_forecast::{Forecast, Query};
-use belay_report::forecast::{write_screen, write_wide};
+use belay_forecast::Forecast;
+use belay_report::forecast::{github_annotations, markdown, write_screen, write_wide};
 use belay_report::html;
 use belay_report::page::{HumanReadable, Page};
 use serde::Serialize;
 
 use super::output::{OutputArgs, write_out};
-use super::source::print_warnings;
-use crate::forecast::ForecastInput;
-use crate::input::Input;
 pub(super) use args::ForecastArgs;
 use args::Format;
+use compute::compute;
 
 /// Exit code for a finding that `--fail-on` selects.
 const HAS_FINDING: u8 = 4;
@@ -30,13 +29,14 @@ pub(super) const HELP: &str = "Examples:
   belay forecast --all --parallel 3 --surge 33% --timeout 20m
   belay forecast --all --output html > forecast.html
   belay forecast --outage zone
-  belay forecast --all --from cluster.json.gz --fail-on downtime
+  belay forecast --all --baseline last.json --fail-on downtime
+  belay forecast --all --from cluster.json.gz -f rendered.yaml --fail-on downtime
 
 Exit codes:
   0  The forecast was computed, even if a drain is blocked.
   1  The input cannot be read, a node, pool or zone was not found, or --fail-on is set for incomplete input.
   2  Invalid arguments.
-  4  A finding has the severity of --fail-on, or a worse one.";
+  4  A finding that is not accepted has the severity of --fail-on, or a worse one.";
 
 /// A forecast and its text format.
 #[derive(Serialize)]
@@ -58,31 +58,17 @@ impl HumanReadable for Report<'_> {
 }
 
 pub(super) async fn run(args: ForecastArgs) -> anyhow::Result<ExitCode> {
-    let forecast = compute(&args).await?;
-    if args.output == Format::Html {
-        write_out(html::forecast_page(&forecast)?.as_bytes())?;
-    } else {
-        let report = Report { forecast: &forecast, is_wide: args.output == Format::Wide };
-        OutputArgs::new(args.output == Format::Json, args.color).print(&report)?;
+    let forecast = Box::pin(compute(&args)).await?;
+    match args.output {
+        Format::Html => write_out(html::forecast_page(&forecast)?.as_bytes())?,
+        Format::Markdown => write_out(markdown(&forecast).as_bytes())?,
+        Format::Github => write_out(github_annotations(&forecast).as_bytes())?,
+        Format::Text | Format::Wide | Format::Json => {
+            let report = Report { forecast: &forecast, is_wide: args.output == Format::Wide };
+            OutputArgs::new(args.output == Format::Json, args.color).print(&report)?;
+        }
     }
     Ok(ExitCode::from(exit_code(&args, &forecast)?))
-}
-
-async fn compute(args: &ForecastArgs) -> anyhow::Result<Forecast> {
-    let query = args.query();
-    let client = if let Query::Drain(drain) = &query { Some(drain.client) } else { None };
-    let read = args.input.read_for_forecast(&args.connect, &args.belay, args.config.as_deref(), client);
-    let ForecastInput { input: Input { builder, now, options, about }, mut facts } = Box::pin(read).await?;
-    // Otherwise a failed dump would pass the check.
-    anyhow::ensure!(
-        args.fail_on.is_none() || args.input.source.is_live() || !facts.pods.is_empty(),
-        "the input has no pods, so --fail-on cannot check it; add the pods to the dump, or run `belay snapshot`"
-    );
-    facts.kubectl_flags = args.connect.kubectl_flags();
-    let result = belay_forecast::forecast(builder, now, options, facts, &query);
-    // Incomplete input can be the reason why a node is not found.
-    let forecast = result.inspect_err(|_| print_warnings(&about))?;
-    Ok(Forecast { source: about.name, ..forecast })
 }
 
 fn exit_code(args: &ForecastArgs, forecast: &Forecast) -> anyhow::Result<u8> {

@@ -1,11 +1,11 @@
 //! The input flags of `plan`, `fit`, `template` and `forecast`: the cluster or a dump, instance types, and scheduling
 //! options.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use belay_api::config::PreferencesConfig;
 use belay_devices::Features;
-use belay_forecast::EvictionClient;
+
 use belay_objects::{InstanceType, KubernetesVersion, Object, Options};
 use belay_snapshot::instance_types;
 use clap::{Args, ValueHint};
@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::output::write_err;
 use super::source::SourceArgs;
-use crate::forecast::ForecastInput;
+
 use crate::input::Input;
 
 /// Karpenter's feature gate for replacing spot nodes with other spot nodes.
@@ -28,7 +28,7 @@ pub(super) struct InputArgs {
     /// Time to simulate, such as 2026-12-24T12:00:00Z. It affects disruption budget schedules, consolidateAfter and
     /// time-limited annotations. Defaults to the snapshot's time, or to the current time.
     #[arg(long, value_name = "TIME", value_parser = time, help_heading = "Input")]
-    at: Option<Timestamp>,
+    pub(super) at: Option<Timestamp>,
     /// File with a column for the instance type and one for the hourly price, as CSV, TSV, JSON or YAML. Columns for the
     /// region or zone and for the capacity type are optional.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Input")]
@@ -81,22 +81,8 @@ impl InputArgs {
         Ok(self.apply(input, types))
     }
 
-    /// Like [`Self::read`], but also collects the facts for a forecast, whose warnings include the input's.
-    pub(super) async fn read_for_forecast(
-        &self,
-        connect: &ConnectArgs,
-        belay: &BelayNamespace,
-        config: Option<&Path>,
-        client: Option<EvictionClient>,
-    ) -> anyhow::Result<ForecastInput> {
-        let types = self.load_before_cluster()?;
-        let (cluster, installation) = self.source.read_with_related(connect, belay, config).await?;
-        let ForecastInput { input, facts } = ForecastInput::from_cluster(cluster, installation, client, self.at)?;
-        Ok(ForecastInput { input: self.apply(input, types), facts })
-    }
-
     /// Loads the instance types and reports ignored gates, so that a mistake shows before the slow read of the cluster.
-    fn load_before_cluster(&self) -> anyhow::Result<Vec<InstanceType>> {
+    pub(super) fn load_before_cluster(&self) -> anyhow::Result<Vec<InstanceType>> {
         let types = self.prices.as_deref().or(self.instance_types.as_deref()).map(instance_types::load).transpose()?;
         if let Some(warning) = self.ignored_gates_warning() {
             write_err(warning);
@@ -105,7 +91,7 @@ impl InputArgs {
     }
 
     /// Applies the flags to the input.
-    fn apply(&self, mut input: Input, types: Vec<InstanceType>) -> Input {
+    pub(super) fn apply(&self, mut input: Input, types: Vec<InstanceType>) -> Input {
         input.builder.instance_types(types);
         input.now = self.at.unwrap_or(input.now);
         input.options = Options {

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use belay_cluster::project;
 use belay_cluster::watch::subset::{DeploymentSubset, ReplicaSetSubset};
+use belay_core::annotations::ACCEPT_FINDINGS;
 use belay_core::managers::Manager;
 use belay_decide::view::{DeploymentView, ReplicaSetView, Strategy};
 use belay_forecast::WorkloadKind;
@@ -71,6 +72,10 @@ fn manager(metadata: &ObjectMeta) -> Option<Manager> {
     Manager::find(namespace, value_of, owner.map(|owner| (owner.kind.as_str(), owner.name.as_str())))
 }
 
+fn accepted(metadata: &ObjectMeta) -> Option<String> {
+    metadata.annotations.as_ref()?.get(ACCEPT_FINDINGS).cloned()
+}
+
 /// Returns the owner that controls the object.
 pub(super) fn controller_of(metadata: &Meta) -> Option<&Owner> {
     metadata.owner_references.iter().find(|owner| owner.controller)
@@ -85,6 +90,8 @@ pub(super) struct Spec {
     /// The strategy is `Recreate`.
     pub(super) is_recreated: bool,
     pub(super) manager: Option<Manager>,
+    /// The value of the annotation `belay.dev/accept-findings`.
+    pub(super) accepted: Option<String>,
 }
 
 /// A StatefulSet or a ReplicationController, for which the webhook has no view.
@@ -141,6 +148,7 @@ impl Controllers {
                     is_parallel,
                     is_recreated: false,
                     manager: metadata.manager(),
+                    accepted: metadata.annotation(ACCEPT_FINDINGS).map(str::to_owned),
                 };
                 all.specs.insert(Key::from_kind(kind, &metadata.namespace, &metadata.name), spec);
             });
@@ -159,7 +167,14 @@ impl Controllers {
         let replicas = u32::try_from(view.replicas).ok()?;
         let min_ready_seconds = u32::try_from(view.min_ready_seconds).ok()?;
         let is_recreated = view.strategy == Strategy::Recreate;
-        let spec = Spec { replicas, min_ready_seconds, is_parallel: false, is_recreated, manager: manager(metadata) };
+        let spec = Spec {
+            replicas,
+            min_ready_seconds,
+            is_parallel: false,
+            is_recreated,
+            manager: manager(metadata),
+            accepted: accepted(metadata),
+        };
         self.specs.insert(Key::from_kind(kind, &view.namespace, &view.name), spec);
         views.workloads.push(view);
         Some(())
@@ -183,6 +198,7 @@ impl Controllers {
                     is_parallel: false,
                     is_recreated: false,
                     manager: manager(&set.metadata),
+                    accepted: accepted(&set.metadata),
                 },
             );
         }

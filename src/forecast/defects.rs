@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_core::IntOrPercent;
-use belay_objects::{IntOrText, Meta, Object, PodDisruptionBudget};
+use belay_objects::{Meta, Object, PodDisruptionBudget};
 use belay_plan_types::{Warning, WarningReason};
 
 /// The names of the objects that have each defect.
@@ -44,22 +43,11 @@ impl Defects {
 
 fn budget_defect(budget: &PodDisruptionBudget) -> Option<&'static str> {
     let spec = &budget.spec;
-    let mut expressions = spec.selector.iter().flat_map(|selector| &selector.match_expressions);
     if budget.metadata.namespace.is_empty() {
         Some("PodDisruptionBudgets without metadata.namespace select no pods")
     } else if spec.selector.is_none() {
         Some("PodDisruptionBudgets without spec.selector select no pods")
-    } else if expressions.any(|one| !matches!(one.operator.as_str(), "In" | "NotIn" | "Exists" | "DoesNotExist")) {
-        Some("The API server rejects selector operators other than In, NotIn, Exists and DoesNotExist")
-    } else if spec.min_available.is_some() && spec.max_unavailable.is_some() {
-        Some("The API server rejects PodDisruptionBudgets with both minAvailable and maxUnavailable")
-    } else if spec.min_available.iter().chain(&spec.max_unavailable).any(|limit| !is_valid_limit(limit)) {
-        Some("A PodDisruptionBudget's limit must be an unquoted non-negative integer or a percentage up to 100%")
     } else {
-        None
+        spec.violation()
     }
-}
-
-fn is_valid_limit(limit: &IntOrText) -> bool {
-    matches!(limit.parse(), Some(IntOrPercent::Int(_) | IntOrPercent::Percent(0..=100)))
 }

@@ -21,6 +21,7 @@ const SERVER_SECTIONS: [(&str, &str); 2] = [
 ];
 
 /// The installed or assumed Belay. If there is none, the default configuration is used to suggest opt-ins.
+#[derive(Clone)]
 pub(crate) struct Installation {
     pub(super) state: BelayState,
     pub(super) namespace: String,

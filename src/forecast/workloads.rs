@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, HashMap};
 
 use belay_cluster::cache::index::derive_workload_name;
 use belay_cluster::project::busy::MIRROR_ANNOTATION;
+use belay_core::annotations::ACCEPT_FINDINGS;
 use belay_core::managers::{Manager, ManagerKind};
 use belay_decide::node_affinity::TEMPLATE_HASH_LABEL;
-use belay_forecast::{Workload, WorkloadKind};
+use belay_forecast::{FindingReason, Workload, WorkloadKind};
 use belay_objects::{Expression, LabelSelector, Meta, Pod, PodDisruptionBudget};
+use belay_plan_types::{Warning, WarningReason};
 use belay_snapshot::RelatedKind;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1 as meta;
 use kube::core::{Selector, SelectorExt as _};
@@ -26,6 +28,8 @@ pub(super) struct Tracked {
     pub(super) services: Vec<ServiceName>,
     /// The labels of the first pod, if the controller is of a custom kind.
     custom_labels: Option<BTreeMap<String, String>>,
+    /// The values of `belay.dev/accept-findings` on the controller and on the first pod.
+    accepted: Vec<String>,
 }
 
 /// The workloads of the pods that were added.
@@ -38,6 +42,8 @@ pub(super) struct Workloads {
     tracked: Vec<Tracked>,
     /// The selectors of the budgets that report `SyncFailed`, by namespace.
     failed_budgets: HashMap<String, Vec<Selector>>,
+    /// The DaemonSets that accept findings, with the annotation.
+    accepting_daemon_sets: Vec<(Key, String)>,
 }
 
 impl Workloads {
@@ -49,6 +55,7 @@ impl Workloads {
             positions: HashMap::new(),
             tracked: Vec::new(),
             failed_budgets: HashMap::new(),
+            accepting_daemon_sets: Vec::new(),
         }
     }
 
@@ -116,13 +123,19 @@ impl Workloads {
             is_inferred: has_scale && spec.is_none(),
             min_ready_seconds: spec.map_or(0, |spec| spec.min_ready_seconds),
             manager,
-            has_service: !services.is_empty(),
+            services: services.iter().map(|service| service.name.1.clone()).collect(),
             local_load_balancer: services.iter().find(|it| it.is_local_load_balancer).map(|it| it.name.1.clone()),
             is_cluster_dns: DNS_LABELS.iter().any(|(label, value)| first_pod.label(label) == Some(value)),
             is_recreated: spec.is_some_and(|spec| spec.is_recreated),
             ..Workload::default()
         };
-        Tracked { workload, services: services.iter().map(|service| service.name.clone()).collect(), custom_labels }
+        let accepted = [spec.and_then(|spec| spec.accepted.as_deref()), first_pod.annotation(ACCEPT_FINDINGS)];
+        Tracked {
+            workload,
+            accepted: accepted.into_iter().flatten().map(str::to_owned).collect(),
+            services: services.iter().map(|service| service.name.clone()).collect(),
+            custom_labels,
+        }
     }
 
     /// Records a budget that Kubernetes cannot count, which shows that a custom controller has no scale subresource.
@@ -132,6 +145,36 @@ impl Workloads {
         {
             self.failed_budgets.entry(budget.metadata.namespace.clone()).or_default().push(selector);
         }
+    }
+
+    pub(super) fn add_daemon_set(&mut self, set: &Meta) {
+        let key = Key::new("apps", "DaemonSet", &set.namespace, &set.name);
+        self.accepting_daemon_sets.extend(set.annotation(ACCEPT_FINDINGS).map(|value| (key, value.to_owned())));
+    }
+
+    /// Sets [`Workload::accepted`]. Returns a warning if an annotation has an unknown reason.
+    pub(super) fn parse_accepted(&mut self) -> Option<Warning> {
+        for (key, value) in std::mem::take(&mut self.accepting_daemon_sets) {
+            if let Some(position) = self.positions.get(&key) {
+                self.tracked[*position].accepted.push(value);
+            }
+        }
+        let mut unknown = BTreeMap::new();
+        for Tracked { workload, accepted, .. } in &mut self.tracked {
+            for word in accepted.iter().flat_map(|value| value.split(',')).flat_map(str::split_whitespace) {
+                match FindingReason::parse(word) {
+                    Some(reason) => workload.accepted.push(reason),
+                    None => {
+                        unknown.insert(format!("{}/{}", workload.namespace, workload.name), word);
+                    }
+                }
+            }
+        }
+        let (name, word) = unknown.first_key_value()?;
+        let message = format!(
+            "The annotation {ACCEPT_FINDINGS} of {name} has the unknown reason {word:?}. Use the reasons of findings, such as NoReplicaLeft,LocalDataLost."
+        );
+        Some(Warning::new(WarningReason::UnusedSetting, message).with_objects(unknown.into_keys()))
     }
 
     /// Returns the sorted names of the controllers that specify replicas, but have no pods.

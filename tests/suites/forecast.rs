@@ -3,7 +3,10 @@
 mod differential;
 mod dump;
 mod faults;
+#[cfg(test)]
+mod gate;
 mod generate;
+mod live_gate;
 mod observe;
 pub(crate) mod output;
 mod reports;

@@ -49,3 +49,6 @@ impl SafeToEvict {
         }
     }
 }
+
+/// The comma-separated reasons of a workload's findings that `belay forecast` accepts.
+pub const ACCEPT_FINDINGS: &str = "belay.dev/accept-findings";

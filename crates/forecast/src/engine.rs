@@ -90,6 +90,7 @@ fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain) -> Forecast {
     if client.surge > 0 && afterward == Afterward::Returns {
         warnings.extend(zone_of_surge_node(inventory));
     }
+    let unprotected = (0..inventory.workloads.len()).filter(|index| inventory.is_unprotected(*index));
     let is_blocked = nodes.iter().any(|node| node.result == NodeResult::Blocked);
     Forecast {
         result: if is_blocked { ForecastResult::Blocked } else { ForecastResult::Completes },
@@ -97,6 +98,11 @@ fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain) -> Forecast {
         longest_wait,
         source: String::new(),
         evictor: Some(client),
+        removed: None,
+        omitted: Vec::new(),
+        unprotected: unprotected
+            .map(|index| (workload_name(&inventory.workloads[index]), inventory.desired_pods(index)))
+            .collect(),
         belay: inventory.belay,
         nodes,
         findings,
@@ -166,6 +172,9 @@ fn forecast_outages(inventory: &Inventory<'_>, outage: &Outage) -> Result<Foreca
         longest_wait: None,
         source: String::new(),
         evictor: None,
+        removed: None,
+        omitted: Vec::new(),
+        unprotected: BTreeMap::new(),
         belay: inventory.belay,
         nodes,
         findings,

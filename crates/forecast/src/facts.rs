@@ -3,8 +3,9 @@
 use belay_core::managers::Manager;
 use belay_decide::policy::Mode;
 use belay_plan_types::Warning;
+use belay_simulate::fit::Setback;
 
-use crate::report::BelayState;
+use crate::report::{BelayState, FindingReason};
 
 /// The value of the handover annotation that a fix sets.
 pub const OPT_IN: &str = "Auto";
@@ -27,6 +28,8 @@ pub struct Facts {
     pub kubectl_flags: String,
     /// The input does not show who manages an object, so no command is known to be safe.
     pub lacks_managers: bool,
+    /// Set if manifests were applied: the pods that their rollouts cannot start, or preempt.
+    pub setbacks: Option<Vec<Setback>>,
 }
 
 /// An admission webhook.
@@ -70,8 +73,10 @@ pub struct Workload {
     /// The webhook does not hold the workload's pods, but would if its handover annotation were [`OPT_IN`].
     pub can_opt_in: bool,
     pub manager: Option<Manager>,
-    /// A Service selects the workload's pods.
-    pub has_service: bool,
+    /// The names of the Services that select the workload's pods.
+    pub services: Vec<String>,
+    /// The reasons in the annotation `belay.dev/accept-findings`.
+    pub accepted: Vec<FindingReason>,
     /// A `LoadBalancer` Service with `externalTrafficPolicy: Local` that selects the workload's pods.
     pub local_load_balancer: Option<String>,
     pub is_cluster_dns: bool,
@@ -86,6 +91,10 @@ pub struct Workload {
 }
 
 impl Workload {
+    pub fn has_service(&self) -> bool {
+        !self.services.is_empty()
+    }
+
     pub fn is_stateful_set(&self) -> bool {
         matches!(self.kind, WorkloadKind::StatefulSet { .. })
     }

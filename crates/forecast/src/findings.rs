@@ -65,8 +65,13 @@ impl Findings {
 
     /// Records an occurrence. A finding is certain if any occurrence is.
     pub(crate) fn add(&mut self, key: Key, node: NodeIndex, severity: Severity, is_certain: bool) {
+        self.add_without_node(key, severity, is_certain);
+        self.entries.entry(key).or_default().nodes.insert(node);
+    }
+
+    /// Records an occurrence that no drain or outage causes.
+    pub(crate) fn add_without_node(&mut self, key: Key, severity: Severity, is_certain: bool) {
         let entry = self.entries.entry(key).or_default();
-        entry.nodes.insert(node);
         entry.is_certain |= is_certain;
         entry.severity = Some(entry.severity.map_or(severity, |other| other.min(severity)));
     }
@@ -144,6 +149,8 @@ impl Findings {
                 severity,
                 certain: entry.is_certain,
                 ready: Some(ready),
+                accepted: workload.accepted.contains(&reason),
+                related: inventory.related_objects(index),
                 managed_by: manager.or_else(|| workload.manager.clone()).map(|manager| manager.name),
                 impact: Impact::of_workload(workload, reason, severity, downtime),
                 ..Finding::new(reason, messages::workload_name(workload), nodes, message, fix)

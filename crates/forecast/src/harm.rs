@@ -22,7 +22,7 @@ impl Impact {
             _ if downtime.is_none() => Harm::Endless,
             FindingReason::WebhookLosesBackends => Harm::Webhook,
             FindingReason::QuorumLost => Harm::Service,
-            _ if workload.has_service => Harm::Service,
+            _ if workload.has_service() => Harm::Service,
             _ => Harm::Other,
         };
         let seconds = downtime.unwrap_or(0);

@@ -1,8 +1,12 @@
 //! Joins the facts to the scheduling model. Nothing in this module changes during a forecast.
 
+use std::collections::BTreeSet;
+
 use belay_core::eviction::Controller;
 use belay_core::operators::{Operator, Requirement, spans_deployments};
 use belay_simulate::drain::{Budget, BudgetCounts, BudgetIndex, Model, PodIndex, Scale};
+
+use belay_simulate::fit::Setback;
 
 use crate::facts::{ControlPlane, Facts, PodFacts, Webhook, Workload, WorkloadKind};
 use crate::report::{BelayState, FindingReason};
@@ -19,6 +23,8 @@ pub(crate) struct Inventory<'a> {
     pub(crate) control_plane: ControlPlane,
     /// The start of every suggested command.
     pub(crate) kubectl: String,
+    /// Set if manifests were applied.
+    pub(crate) setbacks: Option<Vec<Setback>>,
     /// Indexed by [`PodIndex`]. A pod without facts has a default entry.
     pods: Vec<PodFacts>,
     has_facts: Vec<bool>,
@@ -34,7 +40,7 @@ pub(crate) struct Inventory<'a> {
 impl<'a> Inventory<'a> {
     /// Skips the pods that either the model or the facts lack.
     pub(crate) fn new(model: &'a Model, facts: Facts) -> Self {
-        let Facts { belay, workloads, pods: facts, webhooks, control_plane, kubectl_flags, .. } = facts;
+        let Facts { belay, workloads, pods: facts, webhooks, control_plane, kubectl_flags, setbacks, .. } = facts;
         let mut pods = vec![PodFacts::default(); model.pod_count()];
         let mut has_facts = vec![false; model.pod_count()];
         let mut members: Vec<Vec<PodIndex>> = vec![Vec::new(); workloads.len()];
@@ -56,6 +62,7 @@ impl<'a> Inventory<'a> {
             workloads,
             webhooks,
             control_plane,
+            setbacks,
             kubectl: format!("kubectl{kubectl_flags}"),
             pods,
             has_facts,
@@ -67,6 +74,11 @@ impl<'a> Inventory<'a> {
         inventory.counts = model.budgets().iter().map(|budget| budget.counts(&|pod| inventory.scale(pod))).collect();
         inventory.operators = model.budgets().iter().map(|budget| inventory.active_operator(budget)).collect();
         inventory
+    }
+
+    /// Returns whether a fix must describe a change to the manifests, whose objects may not exist yet.
+    pub(crate) fn has_manifests(&self) -> bool {
+        self.setbacks.is_some()
     }
 
     /// Returns the pods that both the model and the facts have.
@@ -144,6 +156,31 @@ impl<'a> Inventory<'a> {
         (desired >= 3 && self.workloads[workload].is_stateful_set()).then_some(desired / 2 + 1)
     }
 
+    /// Returns whether a workload has several pods, and nothing keeps a drain from evicting all of them.
+    pub(crate) fn is_unprotected(&self, workload: usize) -> bool {
+        let is_exposed = |pod: &PodIndex| {
+            self.model.budgets_of(*pod).is_empty()
+                && self.pod(*pod).handover.is_none()
+                && self.downtime_reason(*pod).is_some()
+        };
+        self.desired_pods(workload) > 1 && self.members[workload].iter().all(is_exposed)
+    }
+
+    /// Returns the value of [`crate::Finding::related`].
+    pub(crate) fn related_objects(&self, index: usize) -> Vec<String> {
+        let Workload { namespace, services, fail_closed_webhooks, creation_webhooks, .. } = &self.workloads[index];
+        let budgets: BTreeSet<_> = self.members[index].iter().flat_map(|pod| self.model.budgets_of(*pod)).collect();
+        let budgets = budgets
+            .into_iter()
+            .map(|budget| format!("PodDisruptionBudget/{namespace}/{}", self.budget(*budget).object.metadata.name));
+        let webhooks =
+            creation_webhooks.iter().map(|webhook| &self.webhooks[*webhook].name).chain(fail_closed_webhooks);
+        budgets
+            .chain(services.iter().map(|name| format!("Service/{namespace}/{name}")))
+            .chain(webhooks.map(|name| format!("Webhook/{name}")))
+            .collect()
+    }
+
     /// Returns `NAMESPACE/NAME`.
     pub(crate) fn pod_name(&self, pod: PodIndex) -> String {
         format!("{}/{}", self.workload_of(pod).namespace, self.pod(pod).name)
@@ -166,7 +203,7 @@ impl<'a> Inventory<'a> {
             | WorkloadKind::StatefulSet { .. }
             | WorkloadKind::ReplicationController => true,
             WorkloadKind::Other { kind, .. } if kind == "CloneSet" => true,
-            WorkloadKind::ReplicaSet | WorkloadKind::Other { .. } => workload.has_service && self.is_replaced(pod),
+            WorkloadKind::ReplicaSet | WorkloadKind::Other { .. } => workload.has_service() && self.is_replaced(pod),
             WorkloadKind::Job | WorkloadKind::DaemonSet | WorkloadKind::Static | WorkloadKind::Pod => false,
         };
         let mut budgets = self.model.budgets_of(pod).iter();

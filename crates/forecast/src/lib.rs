@@ -6,6 +6,7 @@
 //!
 //! [`belay_simulate::drain`] decides where pods fit. This crate adds time: readiness, grace periods, holds and retries.
 
+mod baseline;
 mod clients;
 mod engine;
 mod facts;
@@ -15,12 +16,15 @@ mod harm;
 mod inventory;
 mod messages;
 mod node_pools;
+mod origins;
 mod query;
 mod report;
+mod rollout;
 mod run;
 #[cfg(test)]
 mod tests;
 
+pub use baseline::Baseline;
 pub use belay_decide::evictors::{EvictionClient, format_duration as duration};
 pub use belay_simulate::drain::NotFound;
 pub use engine::forecast;
@@ -30,6 +34,6 @@ pub use facts::{
 };
 pub use query::{Drain, NodeSelection, Outage, OutageScope, Query};
 pub use report::{
-    BelayState, ClientSettings, Finding, FindingReason, Fold, Forecast, ForecastResult, Harm, Impact, LongestWait,
-    NodeForecast, NodeResult, PodForecast, PodOutcome, ReadyPods, Severity,
+    BelayState, ClientSettings, Finding, FindingReason, Fold, Forecast, ForecastResult, Harm, Impact, Location,
+    LongestWait, NodeForecast, NodeResult, PodForecast, PodOutcome, ReadyPods, Severity,
 };

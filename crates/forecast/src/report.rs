@@ -2,10 +2,12 @@
 
 mod impact;
 
+use std::collections::BTreeMap;
+
 use belay_decide::evictors::EvictionClient;
 use belay_plan_types::Warning;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 pub use self::impact::{Fold, Harm, Impact};
 
@@ -30,6 +32,15 @@ pub struct Forecast {
     pub nodes: Vec<NodeForecast>,
     /// One finding per workload and reason, sorted by severity and then by harm.
     pub findings: Vec<Finding>,
+    /// The findings that exist only without the manifests of `-f`. Omitted without `-f`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub removed: Option<Vec<Finding>>,
+    /// The replica count of each workload that has several pods, but no PodDisruptionBudget or handover. Placement and timing decide whether a drain takes it down.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unprotected: BTreeMap<String, u32>,
+    /// The findings outside the selected namespaces.
+    #[serde(skip)]
+    pub omitted: Vec<Finding>,
     /// Everything that makes the forecast less certain.
     pub warnings: Vec<Warning>,
     /// A list of nodes, pods or PodDisruptionBudgets failed, or a file is truncated.
@@ -50,10 +61,37 @@ pub struct LongestWait {
 }
 
 impl Forecast {
-    /// Returns whether a finding has this severity or a worse one.
-    pub fn has_finding_at_least(&self, severity: Severity) -> bool {
-        self.findings.iter().any(|finding| finding.severity <= severity)
+    /// Returns the findings that are not accepted.
+    pub fn open_findings(&self) -> impl Iterator<Item = &Finding> {
+        self.findings.iter().filter(|finding| !finding.accepted)
     }
+
+    /// Returns the findings that explain the result, including the accepted and omitted ones.
+    pub fn all_findings(&self) -> impl Iterator<Item = &Finding> {
+        self.findings.iter().chain(&self.omitted)
+    }
+
+    /// Omits the findings that are not about a workload in one of these namespaces.
+    pub fn select_namespaces(&mut self, namespaces: &[String]) {
+        let is_selected =
+            |workload: &str| namespace_of(workload).is_some_and(|name| namespaces.iter().any(|one| one == name));
+        (self.findings, self.omitted) =
+            std::mem::take(&mut self.findings).into_iter().partition(|one| is_selected(&one.workload));
+        if let Some(removed) = &mut self.removed {
+            removed.retain(|one| is_selected(&one.workload));
+        }
+        self.unprotected.retain(|workload, _| is_selected(workload));
+    }
+
+    /// Returns whether a finding that is not accepted has this severity or a worse one.
+    pub fn has_finding_at_least(&self, severity: Severity) -> bool {
+        self.open_findings().any(|finding| finding.severity <= severity)
+    }
+}
+
+/// Returns the namespace in a value of [`Finding::workload`].
+pub(crate) fn namespace_of(workload: &str) -> Option<&str> {
+    Some(workload.split_once('/')?.1.split_once('/')?.0)
 }
 
 /// The overall result of a forecast.
@@ -198,8 +236,25 @@ pub struct Finding {
     pub message: String,
     /// Commands, a few lines of YAML, or advice in comments. A line that starts with `kubectl` is safe to run.
     pub fix: String,
+    /// Whether a baseline or the annotation `belay.dev/accept-findings` accepts the finding, or it also exists without the manifests of `-f`.
+    pub accepted: bool,
+    /// The manifest that adds the finding or makes it worse. Omitted without `-f`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<Location>,
+    /// The workload's budgets, Services and webhooks, in the form of [`Self::workload`].
+    #[serde(skip)]
+    pub related: Vec<String>,
     #[serde(skip)]
     pub impact: Impact,
+}
+
+/// The position of an object in a manifest file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Location {
+    /// The path as it was passed to `-f`, or `standard input`.
+    pub file: String,
+    /// The object's first line.
+    pub line: u64,
 }
 
 impl Finding {
@@ -220,6 +275,9 @@ impl Finding {
             certain: true,
             ready: None,
             managed_by: None,
+            accepted: false,
+            source: None,
+            related: Vec::new(),
             message,
             fix,
             impact,
@@ -228,7 +286,7 @@ impl Finding {
 }
 
 /// The availability of a workload.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReadyPods {
     /// The lowest number of ready pods at any time and in any scenario.
     pub fewest: u32,
@@ -237,7 +295,7 @@ pub struct ReadyPods {
 }
 
 /// The severity of a finding. The most severe value sorts first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum Severity {
     /// The drain does not finish, unless the eviction client forces it.
     Blocked,
@@ -250,7 +308,7 @@ pub enum Severity {
 }
 
 /// The reason for a finding, in order of severity. If several reasons block an eviction, the first one is reported.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum FindingReason {
     /// The disruption budgets of a NodePool never let Karpenter replace its drifted nodes.
     NodePoolBudgetAllowsNone,
@@ -315,6 +373,11 @@ pub enum FindingReason {
 }
 
 impl FindingReason {
+    /// Parses a reason as the JSON output spells it.
+    pub fn parse(text: &str) -> Option<Self> {
+        Self::deserialize(serde::de::value::StrDeserializer::<serde::de::value::Error>::new(text)).ok()
+    }
+
     /// Returns the usual severity of a finding with this reason.
     pub fn severity(self) -> Severity {
         match self {

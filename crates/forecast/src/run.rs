@@ -78,7 +78,9 @@ pub(crate) struct Run<'a> {
 impl<'a> Run<'a> {
     pub(crate) fn new(inventory: &'a Inventory<'a>, scale_up: bool) -> Self {
         let health = Health::new(inventory);
-        let findings = Findings::new((0..inventory.workloads.len()).map(|index| health.ready_pods(index)).collect());
+        let mut findings =
+            Findings::new((0..inventory.workloads.len()).map(|index| health.ready_pods(index)).collect());
+        crate::rollout::report_setbacks(inventory, &mut findings);
         Self {
             inventory,
             state: State::new(inventory.model, scale_up),

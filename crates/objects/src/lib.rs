@@ -21,6 +21,7 @@ mod pod_affinity;
 mod policy;
 pub mod quantity;
 mod quota;
+mod rollout;
 mod setting;
 pub mod sizes;
 mod storage;
@@ -69,6 +70,7 @@ pub use policy::{
 };
 pub use quantity::{ParseQuantityError, Quantity};
 pub use quota::{ResourceQuota, ResourceQuotaSpec, ResourceQuotaStatus, ScopeRequirement, ScopeSelector};
+pub use rollout::{Change, NewPod, Rollout};
 pub use setting::{Setting, SettingStyle};
 pub use storage::{
     ClaimRef, CsiDriver, CsiDriverSpec, CsiNode, CsiNodeAllocatable, CsiNodeDriver, CsiNodeSpec, CsiStorageCapacity,

@@ -110,7 +110,8 @@ pub struct Owner {
 pub struct Annotations(pub BTreeMap<String, String>);
 
 impl Annotations {
-    pub const RETAINED_KEYS: [&str; 24] = [
+    pub const RETAINED_KEYS: [&str; 25] = [
+        belay_core::annotations::ACCEPT_FINDINGS,
         managers::ARGO_CD_TRACKING_ID,
         managers::HELM_RELEASE_NAME,
         belay_core::annotations::REPLACEMENT_FINISHED,

@@ -332,6 +332,10 @@ pub struct PodStatus {
 }
 
 impl PodStatus {
+    pub fn is_ready(&self) -> bool {
+        self.conditions.iter().any(|one| one.type_ == "Ready" && one.status == "True")
+    }
+
     /// Returns when the pod started, or when one of its containers was last restarted.
     pub fn last_start_time(&self) -> Option<Timestamp> {
         let statuses = self.container_statuses.iter().chain(&self.init_container_statuses);

@@ -50,6 +50,22 @@ pub struct PodDisruptionBudgetSpec {
 }
 
 impl PodDisruptionBudgetSpec {
+    /// Returns why the API server rejects the budget, as a sentence without a period.
+    pub fn violation(&self) -> Option<&'static str> {
+        let mut expressions = self.selector.iter().flat_map(|selector| &selector.match_expressions);
+        let is_valid =
+            |limit: &IntOrText| matches!(limit.parse(), Some(IntOrPercent::Int(_) | IntOrPercent::Percent(0..=100)));
+        if expressions.any(|one| !matches!(one.operator.as_str(), "In" | "NotIn" | "Exists" | "DoesNotExist")) {
+            Some("The API server rejects selector operators other than In, NotIn, Exists and DoesNotExist")
+        } else if self.min_available.is_some() && self.max_unavailable.is_some() {
+            Some("The API server rejects PodDisruptionBudgets with both minAvailable and maxUnavailable")
+        } else if !self.min_available.iter().chain(&self.max_unavailable).all(is_valid) {
+            Some("A PodDisruptionBudget's limit must be an unquoted non-negative integer or a percentage up to 100%")
+        } else {
+            None
+        }
+    }
+
     /// Returns whether the budget allows no eviction, regardless of the number of pods.
     pub fn never_allows_disruption(&self) -> bool {
         match (&self.max_unavailable, &self.min_available) {

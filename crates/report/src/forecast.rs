@@ -1,6 +1,8 @@
 //! Text output of `belay forecast`: the verdict, the findings with their fixes, the warnings, and the assumptions.
 
 pub(crate) mod findings;
+mod github;
+mod markdown;
 #[cfg(test)]
 pub(crate) mod sample;
 pub(crate) mod summary;
@@ -12,6 +14,8 @@ use belay_forecast::{Forecast, NodeForecast, NodeResult, PodForecast, PodOutcome
 use crate::page::{Page, Row, Tone};
 use crate::words;
 use findings::Detail;
+pub use github::github_annotations;
+pub use markdown::markdown;
 use summary::{duration, optional_duration};
 
 /// Writes a summary in which similar findings are collapsed.
@@ -38,7 +42,7 @@ fn write_findings(page: &mut Page, forecast: &Forecast, detail: Detail) {
         &format!(". {}", summary::headline(forecast)),
     );
     page.paragraph(0, &summary::overview(forecast));
-    for section in findings::sections(&forecast.findings, detail) {
+    for section in findings::sections(forecast, detail) {
         page.gap();
         page.heading(section.title, "");
         for entry in section.entries {

@@ -25,6 +25,7 @@ mod prices;
 mod projection;
 mod reported_types;
 mod requests;
+mod rollout;
 mod source;
 mod stalls;
 mod starting;

@@ -4,6 +4,8 @@ mod admission;
 mod describe;
 mod missing_kinds;
 mod report;
+mod rollout;
+mod spread;
 mod stalls;
 #[cfg(test)]
 mod tests;
@@ -17,13 +19,15 @@ use belay_objects::{FitQuery, Options};
 use belay_plan_types::Because;
 use jiff::Timestamp;
 
-use crate::builder::{Builder, Purpose};
+use crate::builder::{Builder, Purpose, Targets};
 use crate::ids::{PodId, PoolId};
 use crate::model::{Cluster, FitTarget};
 use crate::scheduler::{Assignment, PlacementKey, PoolRefusal, Preemption, Scheduler};
 use belay_plan_types::ReasonDetail;
+use spread::Spread;
 
 pub use report::{FitReport, FreshNode, FreshNodes, PodFit, Verdict};
+pub use rollout::{RolledOut, Setback, SetbackCause, roll_out};
 
 pub use crate::builder::{WorkloadClaim, WorkloadRequests};
 pub use crate::not_found::NotFound;
@@ -69,8 +73,19 @@ pub fn fit(mut builder: Builder, now: Timestamp, options: Options, query: FitQue
     let (mut cluster, _) = builder.finish_for(Purpose::Fit, now, options);
     cluster.real_names = targets.details.iter().map(|target| target.name.clone()).collect();
     let queue = scheduling_queue(&cluster);
-    let mut results = admission::exclude_pods(&cluster, &queue, &mut targets);
-    let mut run = FitRun { cluster: &cluster, scheduler: Scheduler::new(&cluster), cached_results: HashMap::new() };
+    let (scheduler, results) = schedule(&cluster, &queue, &mut targets, None);
+    Ok(describe::describe(&cluster, &scheduler, &queue, &results, targets, &stalls))
+}
+
+/// Admits and places the pods of `queue`. Without `spread`, each pod gets the first node that accepts it.
+fn schedule<'a>(
+    cluster: &'a Cluster,
+    queue: &[PodId],
+    targets: &mut Targets,
+    spread: Option<Spread<'a>>,
+) -> (Scheduler<'a>, HashMap<PodId, PodResult>) {
+    let mut results = admission::exclude_pods(cluster, queue, targets);
+    let mut run = FitRun { cluster, scheduler: Scheduler::new(cluster), spread, cached_results: HashMap::new() };
     // DaemonSet pods are placed first, regardless of priority, to reserve their capacity.
     let admitted = queue.iter().copied().filter(|pod| !results.contains_key(pod));
     let (mut waiting, others): (Vec<PodId>, Vec<PodId>) = admitted.partition(|pod| cluster.pods[*pod].is_daemon());
@@ -88,7 +103,7 @@ pub fn fit(mut builder: Builder, now: Timestamp, options: Options, query: FitQue
     waiting.retain(|pod| results[pod].awaits_scale_up);
     run.cached_results.clear();
     run.schedule_all(waiting, &mut results);
-    Ok(describe::describe(&cluster, &run.scheduler, &queue, &results, targets, &stalls))
+    (run.scheduler, results)
 }
 
 /// Returns the pods in kube-scheduler's queue order: highest priority, then oldest, then by name. Pods that do not
@@ -118,6 +133,7 @@ type ResultKey = (PlacementKey, i32, bool);
 struct FitRun<'a> {
     cluster: &'a Cluster,
     scheduler: Scheduler<'a>,
+    spread: Option<Spread<'a>>,
     /// The last result for each group of equivalent pods that no existing node accepted. Until a pod is preempted, nodes
     /// only fill up, so they also reject the next equivalent pod, unless it depends on other pods.
     cached_results: HashMap<ResultKey, PodResult>,
@@ -183,7 +199,11 @@ impl FitRun<'_> {
         if let Some(previous) = cached.as_ref().filter(|known| known.placement.is_none() && !may_fit_later) {
             return previous.clone();
         }
-        if let Some(placement) = self.scheduler.place_on_node(pod_id) {
+        let placement = match &mut self.spread {
+            Some(spread) => spread.place(&mut self.scheduler, pod_id).map(Assignment::Node),
+            None => self.scheduler.place_on_node(pod_id),
+        };
+        if let Some(placement) = placement {
             return PodResult::on_node(placement);
         }
         if (cached.is_none() || may_fit_later)

@@ -15,6 +15,7 @@ mod level;
 mod limits;
 mod pending;
 mod preempt;
+mod ranking;
 mod replay;
 mod rules;
 mod scale_down;

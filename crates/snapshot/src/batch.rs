@@ -111,7 +111,10 @@ fn try_decode(text: &str, syntax: Syntax, read_as: ReadAs, line: u64) -> Result<
         }
         Some(Related(entry)) => Some(Decoded::Related(entry)),
         Some(Configuration(configuration)) => Some(Decoded::Configuration(configuration)),
-        Some(Manifest(manifest)) => Some(Decoded::Manifest(manifest)),
+        Some(Manifest(mut manifest)) => {
+            manifest.line = line;
+            Some(Decoded::Manifest(manifest))
+        }
         Some(AutoscalerStatus(status)) => Some(Decoded::AutoscalerStatus(status)),
         Some(AutoscalerPriorities(text)) => Some(Decoded::AutoscalerPriorities(text)),
         Some(Header(header)) => Some(Decoded::Header(Box::new(header))),

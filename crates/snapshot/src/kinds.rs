@@ -73,9 +73,7 @@ impl TypeMeta {
 
     /// Like [`TypeMeta::read_as`], but does not ignore the kinds that only a forecast reads.
     pub(super) fn read_with_related_as(&self) -> ReadAs {
-        let related =
-            RelatedKind::ALL.into_iter().find(|kind| kind.name() == self.kind && kind.group() == self.group());
-        related.map_or_else(|| self.read_as(), ReadAs::Related)
+        RelatedKind::find(self.group(), &self.kind).map_or_else(|| self.read_as(), ReadAs::Related)
     }
 
     /// Returns how to read an object of this type in a cluster dump.

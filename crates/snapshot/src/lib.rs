@@ -46,13 +46,13 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-use belay_objects::{KarpenterMetrics, Kind, Object};
+use belay_objects::{KarpenterMetrics, Kind, Object, Pod};
 use belay_plan_types::Warning;
 
 use self::documents::Collector;
 use self::error::LineError;
 use self::reader::ClusterReader;
-use self::store::Store;
+use self::store::{Entry, Store};
 use self::warnings::{Finding, Findings};
 
 pub use self::decode::{AUTOSCALER_STATUS, Configuration, NOMINATED, PART_OF_LABEL};
@@ -60,7 +60,7 @@ pub use self::error::{Cause, ReadError};
 pub use self::header::{BusyVerdict, ForecastHeader, Header, Unread};
 pub use self::limits::FORMAT;
 pub use self::lists::{List, Lists};
-pub use self::manifests::{Applied, LimitExceeded, Manifests, NewObjects};
+pub use self::manifests::{Applied, LimitExceeded, Manifests, NewObjects, Overlay, OverlayError};
 pub use self::related::Related;
 pub use self::related_kind::RelatedKind;
 pub use self::source::Source;
@@ -117,7 +117,7 @@ impl InputInfo {
 }
 
 /// A cluster that was read.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Cluster {
     pub info: InputInfo,
     /// The objects that only a forecast reads. Empty unless they were requested.
@@ -232,6 +232,27 @@ impl Cluster {
             findings.add(Finding::PlatformPodsOnly);
             self.info.input_warnings.extend(findings.into_warnings());
         }
+    }
+
+    /// Deletes the `removed` pods, and then adds or replaces `objects`.
+    ///
+    /// # Errors
+    /// Fails if the cluster exceeds the size limit.
+    pub fn update(&mut self, removed: &[Pod], objects: &[Object]) -> Result<(), Cause> {
+        let removed = removed.iter().map(|pod| (Kind::Pod, &*pod.metadata.namespace, &*pod.metadata.name));
+        self.objects.update(removed, objects.iter().map(Entry::from_object).collect::<Result<_, _>>()?)
+    }
+
+    /// Returns the pods whose namespace and name are selected.
+    ///
+    /// # Errors
+    /// Fails only if Belay has a bug.
+    pub fn pods(&self, is_selected: impl Fn(&str, &str) -> bool) -> Result<Vec<Pod>, Cause> {
+        let objects = self.objects.select(|kind, namespace, name| kind == Kind::Pod && is_selected(namespace, name))?;
+        Ok(objects
+            .into_iter()
+            .filter_map(|object| if let Object::Pod(pod) = object { Some(*pod) } else { None })
+            .collect())
     }
 
     /// Calls `on_object` with each object, sorted by kind, namespace and name.

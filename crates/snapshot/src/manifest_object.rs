@@ -11,6 +11,8 @@ use crate::error::Cause;
 use crate::fields::{Document, Field, InvalidField, UnknownField};
 use crate::limits;
 use crate::operators::OperatorKind;
+use crate::related::fields::reduce;
+use crate::related_kind::RelatedKind;
 use crate::syntax::Syntax;
 use crate::workload::{PodSet, WorkloadKind};
 
@@ -24,6 +26,8 @@ pub(crate) enum ManifestKind {
     Workload(WorkloadKind),
     Operator(&'static OperatorKind),
     Autoscaler(&'static AutoscalerKind),
+    /// A kind that creates no pods, and that only a forecast reads.
+    Related(RelatedKind),
     /// A kind that may create pods, but that Belay does not know.
     Uncounted,
 }
@@ -59,6 +63,7 @@ impl ManifestKind {
             Self::Workload(kind) => kind.group_and_kind(),
             Self::Operator(known) => (known.group, known.kind),
             Self::Autoscaler(known) => (known.group, known.kind),
+            Self::Related(kind) => (kind.group(), kind.name()),
             Self::Uncounted => {
                 let group = object["apiVersion"].as_str().and_then(|version| Some(version.split_once('/')?.0));
                 (group.unwrap_or_default(), object["kind"].as_str().unwrap_or("object"))
@@ -68,7 +73,7 @@ impl ManifestKind {
 }
 
 /// The identity of an object.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct ManifestId {
     pub(crate) group: String,
     pub(crate) kind: String,
@@ -98,6 +103,13 @@ pub(crate) struct Manifest {
     pub(crate) is_generated: bool,
     pub(crate) unknown_fields: Vec<UnknownField>,
     pub(crate) content: Content,
+    /// The fields that only a forecast reads.
+    pub(crate) related: Option<(RelatedKind, Value)>,
+    /// Whether Helm or Argo CD creates the object only for a test or an uninstallation, or runs it to completion.
+    pub(crate) is_temporary: bool,
+    pub(crate) file: String,
+    /// The object's first line.
+    pub(crate) line: u64,
 }
 
 #[derive(Debug)]
@@ -107,6 +119,8 @@ pub(crate) enum Content {
     /// Any other object that the simulation reads.
     Object(Object),
     Autoscaler(Autoscaler),
+    /// An object that has only [`Manifest::related`].
+    Related,
     /// An object of an unknown kind, with the names of the claims and claim templates that its operator may create.
     Uncounted(Vec<String>),
 }
@@ -134,12 +148,30 @@ impl Manifest {
         let result = id
             .read_name(&object)
             .and_then(|is_generated| Ok((is_generated, Content::read(kind, &object, &id.name, is_generated)?)));
+        let related = RelatedKind::find(&id.group, &id.kind).filter(|_| result.is_ok()).map(|kind| {
+            let mut value = object.value.clone();
+            value.as_object_mut().and_then(|fields| fields.remove("status"));
+            reduce(kind, &mut value);
+            (kind, value)
+        });
+        let is_temporary = is_temporary(&id.kind, &object.value["metadata"]["annotations"]);
         let unknown_fields = document.into_unknown_fields();
         let (line, problem) = match result {
             Ok((_, Content::Workload(_) | Content::Object(Object::DaemonSet(_)))) if id.name.is_empty() => {
                 (1, format!("{id} has no metadata.name or metadata.generateName"))
             }
-            Ok((is_generated, content)) => return Ok(Self { id, is_generated, unknown_fields, content }),
+            Ok((is_generated, content)) => {
+                return Ok(Self {
+                    id,
+                    is_generated,
+                    unknown_fields,
+                    content,
+                    related,
+                    is_temporary,
+                    file: String::new(),
+                    line: 1,
+                });
+            }
             Err(InvalidField { path, problem }) if path.is_root() => (1, format!("{id}: {problem}")),
             Err(InvalidField { path, problem }) => (path.line_in(text), format!("{path} of {id}: {problem}")),
         };
@@ -149,7 +181,29 @@ impl Manifest {
     }
 }
 
+/// Other hooks remain in the cluster (Helm's `docs/topics/charts_hooks.md`, Argo CD's `docs/user-guide/sync-waves.md`).
+fn is_temporary(kind: &str, annotations: &Value) -> bool {
+    let text = |key: &str| annotations[key].as_str();
+    let Some(events) = text("helm.sh/hook").or_else(|| text("argocd.argoproj.io/hook")) else { return false };
+    matches!(kind, "Pod" | "Job")
+        || !["install", "upgrade", "Sync"].iter().any(|event| events.contains(event))
+        || text("helm.sh/hook-delete-policy").is_some_and(|policy| policy.contains("hook-succeeded"))
+}
+
 impl ManifestId {
+    pub(crate) fn new((group, kind): (&str, &str), namespace: &str, name: &str) -> Self {
+        Self { group: group.to_owned(), kind: kind.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() }
+    }
+
+    /// Returns `KIND/NAMESPACE/NAME`, or `KIND/NAME` for a cluster-scoped object.
+    pub(crate) fn path(&self) -> String {
+        [&*self.kind, &self.namespace, &self.name]
+            .into_iter()
+            .filter(|part| !part.is_empty())
+            .collect::<Vec<_>>()
+            .join("/")
+    }
+
     /// Sets the namespace and name. Returns whether the object has no `name`.
     fn read_name(&mut self, object: &Field<'_>) -> Result<bool, InvalidField> {
         let metadata = object.key("metadata");
@@ -187,6 +241,7 @@ impl Content {
                     min_replicas: object.get(kind.minimum).count()?.unwrap_or(1).max(1),
                 })
             }
+            ManifestKind::Related(_) => Self::Related,
             ManifestKind::Uncounted => {
                 // Some operators name a claim after the object, such as KubeVirt's DataVolume.
                 let mut names = vec![name.to_owned()];

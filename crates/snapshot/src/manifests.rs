@@ -6,6 +6,7 @@
 mod dependencies;
 mod expand;
 mod objects;
+mod overlay;
 mod replicas;
 #[cfg(test)]
 mod tests;
@@ -21,12 +22,13 @@ use self::dependencies::MissingClaim;
 use self::objects::{Key, key, reset_to_created};
 use super::documents::{Collector, read_file};
 use super::error::{Cause, LineError};
-use super::manifest_object::{Content, Manifest};
+use super::manifest_object::{Content, Manifest, ManifestId};
 use super::text::Text;
 use super::warnings::Findings;
 use super::{ReadError, Source, limits, stream};
 
 pub use self::objects::NewObjects;
+pub use self::overlay::{Overlay, OverlayError};
 
 /// Manifests that were read.
 #[derive(Debug)]
@@ -54,6 +56,8 @@ pub struct Applied {
     objects: NewObjects,
     /// The claims and claim templates that are not known to exist, but that an operator may create.
     missing_claims: BTreeMap<Key, MissingClaim>,
+    /// The manifest and the workload of each pod. Set for an [`Overlay`], in which pods also have their real names.
+    owners: Option<Vec<(ManifestId, ManifestId)>>,
 }
 
 /// An error for manifests that exceed the simulation's limits.
@@ -96,17 +100,34 @@ impl Manifests {
     /// # Errors
     /// Fails if a source cannot be read or does not contain valid objects.
     pub fn read(sources: &[Source]) -> Result<Self, ReadError> {
-        Source::ensure_stdin_once(sources)?;
+        Self::collect(sources, Collector::for_manifests())
+    }
+
+    /// Like [`Self::read`], but also reads the kinds that only a forecast needs.
+    ///
+    /// # Errors
+    /// Fails if a source cannot be read or does not contain valid objects.
+    pub fn read_with_related(sources: &[Source]) -> Result<Self, ReadError> {
         let mut collector = Collector::for_manifests();
+        collector.related.is_enabled = true;
+        Self::collect(sources, collector)
+    }
+
+    fn collect(sources: &[Source], mut collector: Collector) -> Result<Self, ReadError> {
+        Source::ensure_stdin_once(sources)?;
         let (mut without_pods, mut findings) = (Vec::new(), Findings::default());
         for source in sources {
             let before = collector.manifests.len();
             for file in source.files(&mut findings)? {
+                let first = collector.manifests.len();
                 let text = file.open().map_err(LineError::from);
                 let result = text.and_then(|text| read_text(text, file.in_directory, &mut collector));
                 let explain =
                     |error| if file.is_helm_template() { LineError::from(Cause::HelmTemplate) } else { error };
                 result.map_err(|error| explain(error).in_file(&file.name()))?;
+                for manifest in collector.manifests.iter_mut().skip(first) {
+                    manifest.file = file.name();
+                }
             }
             if !collector.manifests.iter().skip(before).any(may_create_pods) {
                 without_pods.push(source.name());
@@ -131,27 +152,30 @@ impl Manifests {
     /// # Errors
     /// Fails if the pods exceed the limit on their number or total size.
     pub fn apply(self, namespace: &str) -> Result<Applied, LimitExceeded> {
-        let mut manifests: Vec<Manifest> = Vec::new();
-        let mut indexes = HashMap::new();
-        for mut manifest in self.items {
-            set_namespace(&mut manifest, namespace);
-            let next_index = manifests.len();
-            let index = if manifest.is_generated {
-                next_index
-            } else {
-                *indexes.entry(manifest.id.clone()).or_insert(next_index)
-            };
-            match manifests.get_mut(index) {
-                Some(earlier) => *earlier = manifest,
-                None => manifests.push(manifest),
-            }
-        }
+        let manifests = deduplicate(self.items, namespace);
         let remarks = self.without_pods.iter().map(|name| format!("{name} contains no pods or workloads")).collect();
         let mut applied = Applied { remarks, ..Applied::default() };
         expand::add_manifests(&mut applied, &manifests)?;
         applied.warnings.extend(self.findings.into_warnings().map(|warning| warning.to_warning()));
         Ok(applied)
     }
+}
+
+/// Sets the default namespace, and keeps the last version of each object.
+fn deduplicate(items: Vec<Manifest>, namespace: &str) -> Vec<Manifest> {
+    let mut manifests: Vec<Manifest> = Vec::new();
+    let mut indexes = HashMap::new();
+    for mut manifest in items {
+        set_namespace(&mut manifest, namespace);
+        let next_index = manifests.len();
+        let index =
+            if manifest.is_generated { next_index } else { *indexes.entry(manifest.id.clone()).or_insert(next_index) };
+        match manifests.get_mut(index) {
+            Some(earlier) => *earlier = manifest,
+            None => manifests.push(manifest),
+        }
+    }
+    manifests
 }
 
 fn may_create_pods(manifest: &Manifest) -> bool {
@@ -167,6 +191,9 @@ fn set_namespace(manifest: &mut Manifest, default: &str) {
         }
         // The scope of an unknown kind is not known, but this prefix is a convention.
         Content::Uncounted(_) if id.kind.starts_with("Cluster") && id.kind != "Cluster" => {}
+        Content::Related if manifest.related.as_ref().is_some_and(|(kind, _)| kind.is_webhook_configuration()) => {
+            id.namespace.clear();
+        }
         _ if id.namespace.is_empty() => default.clone_into(&mut id.namespace),
         _ => {}
     }

@@ -1,7 +1,7 @@
 //! Stores the objects that only a forecast reads. They are separate from the planner's objects, so they cannot change a
 //! plan.
 
-mod fields;
+pub(crate) mod fields;
 
 use serde_json::Value;
 
@@ -17,7 +17,7 @@ impl StoredKind for RelatedKind {
 }
 
 /// The objects of each [`RelatedKind`], reduced to the fields that a forecast reads.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Related {
     /// What was read, and the verdicts of busy rules.
     pub header: ForecastHeader,

@@ -35,6 +35,14 @@ impl RelatedKind {
         Self::EvictionHold,
     ];
 
+    pub(crate) fn find(group: &str, name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.name() == name && kind.group() == group)
+    }
+
+    pub(crate) fn is_webhook_configuration(self) -> bool {
+        matches!(self, Self::ValidatingWebhookConfiguration | Self::MutatingWebhookConfiguration)
+    }
+
     /// Returns the name as it appears in an object's `kind` field.
     pub const fn name(self) -> &'static str {
         match self {

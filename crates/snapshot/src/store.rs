@@ -6,6 +6,7 @@ mod tests;
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::fmt;
 
 use belay_objects::{Kind, Object};
@@ -27,7 +28,7 @@ impl StoredKind for Kind {
 }
 
 /// The objects that were read, unsorted and possibly with duplicates.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Store<K = Kind> {
     entries: Vec<Entry<K>>,
     bytes: usize,
@@ -47,7 +48,7 @@ const SEPARATOR: char = '\0';
 const INITIAL_CAPACITY: usize = 4096;
 
 /// A stored object.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Entry<K = Kind> {
     kind: K,
     /// `creationTimestamp` in Unix seconds.
@@ -217,6 +218,26 @@ impl<K: StoredKind> Store<K> {
         conflict
     }
 
+    /// Removes the objects with these kinds, namespaces and names, and then adds or replaces `entries`.
+    pub(super) fn update<'a>(
+        &mut self,
+        removed: impl Iterator<Item = (K, &'a str, &'a str)>,
+        entries: Vec<Entry<K>>,
+    ) -> Result<(), Cause> {
+        let removed: Vec<(K, String)> =
+            removed.map(|(kind, namespace, name)| (kind, format!("{namespace}{SEPARATOR}{name}"))).collect();
+        let keys: BTreeSet<(K, &str)> = removed
+            .iter()
+            .map(|(kind, name)| (*kind, name.as_str()))
+            .chain(entries.iter().map(Entry::sort_key))
+            .collect();
+        let mut kept = std::mem::take(self).entries;
+        kept.retain(|entry| !keys.contains(&entry.sort_key()));
+        kept.into_iter().chain(entries).try_for_each(|entry| self.add(entry))?;
+        self.sort_and_dedup();
+        Ok(())
+    }
+
     /// Returns the kind and JSON of each object.
     pub(super) fn lines(&self) -> impl Iterator<Item = (K, Cow<'_, str>)> {
         self.entries.iter().map(|entry| (entry.kind, entry.json()))
@@ -233,6 +254,17 @@ impl Store {
     pub(super) fn names(&self, kind: Kind) -> impl Iterator<Item = (&str, &str)> {
         let entries = self.entries.iter().filter(move |entry| entry.kind == kind);
         entries.filter_map(|entry| entry.namespace_and_name().split_once(SEPARATOR))
+    }
+
+    /// Returns the objects whose kind, namespace and name are selected.
+    pub(super) fn select(&self, is_selected: impl Fn(Kind, &str, &str) -> bool) -> Result<Vec<Object>, Cause> {
+        let selected = self.entries.iter().filter(|entry| {
+            entry
+                .namespace_and_name()
+                .split_once(SEPARATOR)
+                .is_some_and(|(namespace, name)| is_selected(entry.kind, namespace, name))
+        });
+        selected.map(|entry| object(entry).map_err(|error| Cause::Malformed(error.to_string()))).collect()
     }
 
     /// Deserializes the objects one at a time, and frees each entry as it is returned.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use belay_core::IntOrPercent;
 use belay_forecast::{Drain, EvictionClient, NodeSelection, Outage, OutageScope, Query, Severity};
 use belay_simulate::drain::{NotFound, check_selector};
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args, ColorChoice, ValueEnum, ValueHint};
 
 use crate::cli::LogArgs;
@@ -47,7 +47,16 @@ pub(in crate::cli) struct ForecastArgs {
     timeout: Option<Duration>,
     /// Assume that an autoscaler adds nodes for pods that fit on no existing node.
     #[arg(long)]
-    scale_up: bool,
+    pub(super) scale_up: bool,
+    /// Apply these manifests first, and report only the findings that they add or make worse. A file, a directory, or - for standard input. Can be repeated.
+    #[arg(short = 'f', long = "filename", value_name = "MANIFEST", value_hint = ValueHint::AnyPath, help_heading = "Findings")]
+    pub(super) manifests: Vec<PathBuf>,
+    /// Accept the findings in this earlier output of -o json, unless they became worse.
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Findings")]
+    pub(super) baseline: Option<PathBuf>,
+    /// Report and fail only for the workloads in this namespace. Can be repeated. The first is also the default namespace of -f.
+    #[arg(short = 'n', long = "namespace", value_name = "NAMESPACE", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new(), help_heading = "Findings")]
+    pub(super) namespaces: Vec<String>,
     #[command(flatten)]
     pub(super) input: InputArgs,
     /// Assume that Belay runs with this configuration file, even if Belay is not installed.
@@ -59,8 +68,8 @@ pub(in crate::cli) struct ForecastArgs {
     /// When to use color. auto uses color on a terminal, unless NO_COLOR is set or TERM is dumb.
     #[arg(long, value_name = "WHEN", default_value = "auto", help_heading = "Output")]
     pub(super) color: ColorChoice,
-    /// Exit with code 4 if a finding has this severity or a worse one, even if the finding is uncertain.
-    #[arg(long, value_name = "SEVERITY", help_heading = "Output")]
+    /// Exit with code 4 if a finding that is not accepted has this severity or a worse one, even if it is uncertain.
+    #[arg(long, value_name = "SEVERITY", help_heading = "Findings")]
     pub(super) fail_on: Option<Threshold>,
     #[command(flatten)]
     pub(super) connect: ConnectArgs,
@@ -81,6 +90,10 @@ pub(super) enum Format {
     Json,
     /// A self-contained HTML page with a timeline.
     Html,
+    /// Markdown for a pull request comment or a job summary.
+    Markdown,
+    /// Annotations for a GitHub Actions workflow.
+    Github,
 }
 
 /// The values of `--outage`.
@@ -154,6 +167,11 @@ impl ForecastArgs {
         };
         let names = if scope == OutageScope::Node { self.node_names() } else { self.names.clone() };
         Query::Outage(Outage { scope, names, scale_up })
+    }
+
+    /// Returns whether every node is drained, or lost in some scenario.
+    pub(super) fn covers_all_nodes(&self) -> bool {
+        self.all || (self.outage.is_some() && self.names.is_empty())
     }
 
     fn nodes(&self) -> NodeSelection {

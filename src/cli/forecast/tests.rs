@@ -31,7 +31,7 @@ async fn forecast_example(line: &str) -> anyhow::Result<Forecast> {
 async fn forecast_file(path: &Path, line: &str) -> anyhow::Result<Forecast> {
     let words = ["forecast", "--from", path.to_str().unwrap()].into_iter().chain(line.split(' '));
     let command = Command::parse_from(words);
-    compute(&command.args).await
+    Box::pin(compute(&command.args)).await
 }
 
 fn names(words: &[&str]) -> Vec<String> {
@@ -167,6 +167,7 @@ async fn documented_output_is_up_to_date() {
         ("docs/getting-started/quickstart.md", "--all"),
         ("docs/guides/cluster-upgrade.md", "--node-pool general --evictor eks"),
         ("docs/guides/cluster-upgrade.md", "--outage zone"),
+        ("docs/guides/pull-requests.md", "--all -f docs/examples/change.yaml"),
     ];
     for (name, line) in table {
         let mut page = Page::new(None, false);

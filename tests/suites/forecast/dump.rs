@@ -141,11 +141,14 @@ impl Dump {
         serde_json::from_str(&self.run(binary, &format!("-o json {args}"))?).context("the output is not a forecast")
     }
 
+    pub(super) fn to_json(&self) -> String {
+        json!({"apiVersion": "v1", "kind": "List", "items": self.0}).to_string()
+    }
+
     /// Returns the output of `belay forecast`.
     pub(super) fn run(&self, binary: &Path, args: &str) -> anyhow::Result<String> {
         let directory = TempDir::new();
-        let list = json!({"apiVersion": "v1", "kind": "List", "items": self.0});
-        let file = directory.write("dump.json", &list.to_string());
+        let file = directory.write("dump.json", &self.to_json());
         let output = Command::new(binary).args(["forecast", "--from"]).arg(file).args(args.split(' ')).output()?;
         ensure!(output.status.success(), "{}: {}", output.status, String::from_utf8_lossy(&output.stderr));
         Ok(String::from_utf8(output.stdout)?)
@@ -162,7 +165,7 @@ fn template(app: &str) -> Value {
     json!({"metadata": {"labels": {"app": app}}, "spec": {"containers": [container]}})
 }
 
-fn controller(app: &str, replicas: usize) -> Value {
+pub(super) fn controller(app: &str, replicas: usize) -> Value {
     json!({"spec": {"replicas": replicas, "selector": {"matchLabels": {"app": app}}, "template": template(app)},
         "status": {"replicas": replicas}})
 }

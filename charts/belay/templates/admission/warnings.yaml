@@ -46,8 +46,8 @@ spec:
         variables.isNamespace
         ? {"label": ["belay.dev/ignore"], "annotation": [], "pod template label": [], "pod template annotation": []}
         : {"label": ["belay.dev/surge", "belay.dev/min-ready-seconds"],
-        "annotation": ["belay.dev/handover", "belay.dev/handovers", "belay.dev/surge", "belay.dev/deletion-cost"],
-        "pod template label": [], "pod template annotation": ["belay.dev/restart"]}
+        "annotation": ["belay.dev/handover", "belay.dev/handovers", "belay.dev/surge", "belay.dev/deletion-cost", "belay.dev/accept-findings"],
+        "pod template label": [], "pod template annotation": ["belay.dev/restart", "belay.dev/accept-findings"]}
     # The labels and annotations of the new and the old object, by where they are set.
     - name: versions
       expression: >-

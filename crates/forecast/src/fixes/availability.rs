@@ -106,7 +106,7 @@ fn drain_downtime(inventory: &Inventory<'_>, index: usize) -> String {
                 unavailable.is_some_and(|count| count <= 1) || available.is_some_and(|count| count + 1 >= pods);
             (!is_tight).then(|| patch(inventory, budget, &[one_unavailable(inventory, budget, pods)]))
         }
-        (None, Some(resource)) if workload.manager.is_none() && !workload.is_inferred => {
+        (None, Some(resource)) if workload.manager.is_none() && !workload.is_inferred && !inventory.has_manifests() => {
             let (kubectl, namespace, name) = (&inventory.kubectl, safe(&workload.namespace), safe(&workload.name));
             Some(format!(
                 "{kubectl} -n {namespace} create pdb {name} --max-unavailable=1 --selector=\"$({kubectl} -n {namespace} \

@@ -10,7 +10,7 @@ use super::{comment, safe};
 use crate::facts::WorkloadKind;
 use crate::inventory::Inventory;
 
-pub(crate) const USED_BY_PENDING: &str = "# Add a node for the Pending pod. To forecast that, use --surge 1.\n\
+pub(crate) const USED_BY_PENDING: &str = "# Add a node for the Pending pod, or lower the requests. To forecast a node, use --surge 1.\n\
                                           # Relaxing the budget instead lets the drain stop the remaining pods.";
 
 const ALWAYS_ALLOW: Field = ("unhealthyPodEvictionPolicy", Setting::Text("AlwaysAllow"));
@@ -34,7 +34,7 @@ pub(super) fn one_unavailable(inventory: &Inventory<'_>, budget: BudgetIndex, po
 }
 
 fn is_managed(inventory: &Inventory<'_>, budget: BudgetIndex) -> bool {
-    inventory.budget(budget).object.metadata.manager().is_some()
+    inventory.has_manifests() || inventory.budget(budget).object.metadata.manager().is_some()
 }
 
 /// Returns a clause such as `set minAvailable: 1 in PodDisruptionBudget db`.
@@ -139,7 +139,12 @@ pub(crate) fn allows_none(
         return if is_open_with_two { scale } else { format!("{scale}\n{}", patch(inventory, budget, &fields(2))) };
     }
     let change = describe(inventory, budget, &fields(pod_count));
-    comment(&format!("Add replicas if the application supports them. To accept a restart instead, {change}."))
+    let scale = if inventory.workloads[index].is_autoscaled {
+        "Raise the autoscaler's minimum"
+    } else {
+        "Add replicas if the application supports them"
+    };
+    comment(&format!("{scale}. To accept a restart instead, {change}."))
 }
 
 /// Allows the eviction of unready pods. That does not help if the budget also `blocks_ready_pod`.

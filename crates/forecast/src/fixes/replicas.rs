@@ -44,8 +44,13 @@ pub(super) fn opt_in(inventory: &Inventory<'_>, index: usize) -> Option<String> 
     }
     let resource = scalable_resource(&workload.kind)?;
     let (kubectl, namespace, name) = (&inventory.kubectl, safe(&workload.namespace), safe(&workload.name));
-    let command =
-        format!("{kubectl} annotate {resource} {name} -n {namespace} {HANDOVER_ANNOTATION}={OPT_IN} --overwrite");
+    let command = if inventory.has_manifests() {
+        format!(
+            "# Add to the manifest of {resource} {name}:\nmetadata: {{annotations: {{{HANDOVER_ANNOTATION}: {OPT_IN}}}}}"
+        )
+    } else {
+        format!("{kubectl} annotate {resource} {name} -n {namespace} {HANDOVER_ANNOTATION}={OPT_IN} --overwrite")
+    };
     Some(match inventory.belay {
         BelayState::NotInstalled => format!("# Install Belay first\n{command}"),
         BelayState::Installed | BelayState::Assumed => command,
@@ -76,5 +81,8 @@ pub(super) fn second_replica(inventory: &Inventory<'_>, index: usize) -> Option<
         && risk_of_second_replica(inventory, index).is_none();
     let resource = scalable_resource(&workload.kind).filter(|_| is_safe && lacks_second_replica(workload))?;
     let (kubectl, namespace, name) = (&inventory.kubectl, safe(&workload.namespace), safe(&workload.name));
+    if inventory.has_manifests() {
+        return Some(format!("{CHECK_SECOND_REPLICA}\n# Set in the spec of {resource} {name}:\nreplicas: 2"));
+    }
     Some(format!("{CHECK_SECOND_REPLICA}\n{kubectl} -n {namespace} scale {resource} {name} --replicas=2"))
 }

@@ -1,6 +1,6 @@
 //! Groups the findings of a forecast into sections and entries.
 
-use belay_forecast::{Finding, FindingReason, Fold, Harm, Severity, duration};
+use belay_forecast::{Finding, FindingReason, Fold, Forecast, Harm, Severity, duration};
 
 use crate::words::{abbreviated_list, counted, grouped};
 
@@ -47,8 +47,10 @@ enum Group {
     Folded(Fold),
 }
 
-/// Returns one section per severity. `findings` must be sorted by severity.
-pub(crate) fn sections(findings: &[Finding], detail: Detail) -> Vec<Section<'_>> {
+/// Returns one section per severity for the findings that are not accepted, and one for those that manifests remove.
+pub(crate) fn sections(forecast: &Forecast, detail: Detail) -> Vec<Section<'_>> {
+    // Every finding of a manifest needs its line and its fix.
+    let detail = if forecast.removed.is_some() { Detail::Full } else { detail };
     let mut listed = 0;
     let section = |(severity, findings): (Severity, Vec<_>)| {
         let entries = match detail {
@@ -58,7 +60,7 @@ pub(crate) fn sections(findings: &[Finding], detail: Detail) -> Vec<Section<'_>>
         Section { title: title(severity), entries }
     };
     let mut sections: Vec<Section<'_>> =
-        grouped(findings, |finding| finding.severity).into_iter().map(section).collect();
+        grouped(forecast.open_findings(), |finding| finding.severity).into_iter().map(section).collect();
     if detail == Detail::Collapsed {
         let titles: usize = sections.iter().map(|section| 2 + section.entries.len()).sum();
         let explained = (MAX_LINES.saturating_sub(titles) / EXPLANATION_LINES).max(2);
@@ -67,6 +69,9 @@ pub(crate) fn sections(findings: &[Finding], detail: Detail) -> Vec<Section<'_>>
             entry.fix.clear();
         }
     }
+    let entries: Vec<_> =
+        forecast.removed.iter().flatten().map(|one| titled(format!("{:?}: {}", one.reason, one.workload))).collect();
+    sections.extend((!entries.is_empty()).then_some(Section { title: "Removed by the manifests", entries }));
     sections
 }
 
@@ -152,5 +157,6 @@ fn single(finding: &Finding, has_nodes_in_title: bool) -> Entry<'_> {
         (false, true) => (format!(" on {names}"), message.clone()),
         (false, false) => (String::new(), format!("On {names}: {message}")),
     };
-    Entry { title: format!("{reason:?}: {workload}{location}{notes}"), message, fix: fix.lines().collect() }
+    let source = finding.source.as_ref().map(|source| format!("{}:{}: ", source.file, source.line)).unwrap_or_default();
+    Entry { title: format!("{source}{reason:?}: {workload}{location}{notes}"), message, fix: fix.lines().collect() }
 }

@@ -15,6 +15,9 @@ pub(crate) fn finding(severity: Severity, reason: FindingReason, name: &str) -> 
         certain: true,
         ready: None,
         managed_by: None,
+        accepted: false,
+        source: None,
+        related: Vec::new(),
         impact: Impact::default(),
         message: format!("Message for {name}."),
         fix: format!("# Comment\nkubectl scale deployment {name}"),
@@ -72,6 +75,9 @@ pub(crate) fn blocked(prefix: &str) -> Forecast {
         warnings: vec![Warning::new(WarningReason::PartialInput, named("The input is incomplete."))],
         is_input_incomplete: false,
         longest_wait: None,
+        removed: None,
+        omitted: Vec::new(),
+        unprotected: <_>::default(),
         source: named("cluster.json"),
     }
 }

@@ -27,7 +27,7 @@ fn has_partial_input(forecast: &Forecast) -> bool {
 pub(super) fn tone(forecast: &Forecast) -> Tone {
     let has_problem = has_partial_input(forecast)
         || has_assumption(forecast)
-        || forecast.findings.iter().any(|finding| finding.severity != Severity::Warning);
+        || forecast.all_findings().any(|finding| finding.severity != Severity::Warning);
     match forecast.result {
         ForecastResult::Blocked | ForecastResult::Degraded => Tone::Bad,
         ForecastResult::Completes | ForecastResult::Recovers if has_problem => Tone::Waiting,
@@ -43,13 +43,22 @@ pub(crate) fn headline(forecast: &Forecast) -> String {
 
 /// Counts the workloads by their most severe finding, and specifies the input and the pod that causes a long drain.
 pub(crate) fn overview(forecast: &Forecast) -> String {
-    let workloads = grouped(&forecast.findings, |finding| &finding.workload);
+    let workloads = grouped(forecast.open_findings(), |finding| &finding.workload);
     let severities =
         grouped(workloads.iter().filter_map(|(_, group)| Some(group.first()?.severity)), |severity| *severity);
     let counts: Vec<String> =
         severities.iter().map(|(severity, group)| format!("{} {severity:?}", group.len())).collect();
-    let mut sentences =
-        vec![if counts.is_empty() { "No findings.".to_owned() } else { format!("Workloads: {}.", counts.join(", ")) }];
+    let accepted = forecast.findings.len() - forecast.open_findings().count();
+    let mut sentences = vec![match (counts.is_empty(), forecast.removed.is_some()) {
+        (true, false) if accepted == 0 => "No findings.".to_owned(),
+        (true, _) => "No new findings.".to_owned(),
+        (false, false) => format!("Workloads: {}.", counts.join(", ")),
+        (false, true) => format!("Workloads with new findings: {}.", counts.join(", ")),
+    }];
+    sentences.extend((accepted > 0).then(|| format!("{} accepted.", counted(accepted, "finding"))));
+    let omitted = forecast.omitted.iter().filter(|finding| !finding.accepted).count();
+    let noun = if forecast.removed.is_some() { "new finding" } else { "finding" };
+    sentences.extend((omitted > 0).then(|| format!("{} outside the namespaces of -n.", counted(omitted, noun))));
     if !forecast.source.is_empty() {
         sentences.push(format!("Input: {}.", forecast.source));
     }
@@ -61,7 +70,7 @@ pub(crate) fn overview(forecast: &Forecast) -> String {
 
 /// Returns whether the result depends on something that is not modeled.
 fn has_assumption(forecast: &Forecast) -> bool {
-    forecast.findings.iter().any(|finding| finding.reason.is_assumption())
+    forecast.all_findings().any(|finding| finding.reason.is_assumption())
 }
 
 fn explanation(forecast: &Forecast) -> String {
@@ -80,7 +89,7 @@ fn explanation(forecast: &Forecast) -> String {
             format!("{total} {verb} drain{}{forced}", time.unwrap_or_default())
         }
         ForecastResult::Blocked => {
-            let certain = forecast.findings.iter().filter(|one| one.severity == Severity::Blocked && one.certain);
+            let certain = forecast.all_findings().filter(|one| one.severity == Severity::Blocked && one.certain);
             let certain: HashSet<&str> = certain.flat_map(|finding| &finding.nodes).map(String::as_str).collect();
             let blocked = names(NodeResult::Blocked);
             match blocked.iter().filter(|name| certain.contains(*name)).count() {
@@ -96,7 +105,7 @@ fn explanation(forecast: &Forecast) -> String {
         ForecastResult::Degraded => {
             let degraded = names(NodeResult::Degraded);
             let count = degraded.len();
-            let is_stopped = forecast.findings.iter().any(|finding| finding.reason == FindingReason::ControlPlaneLost);
+            let is_stopped = forecast.all_findings().any(|finding| finding.reason == FindingReason::ControlPlaneLost);
             let problem =
                 if is_stopped { "The control plane stops, or pods remain Pending," } else { "Pods remain Pending" };
             format!("{problem} in {count} of {total}: {}", abbreviated_list(degraded))

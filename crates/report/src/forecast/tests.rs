@@ -170,3 +170,40 @@ fn duration_has_at_most_two_units() {
         assert_eq!(duration(seconds), expected);
     }
 }
+
+const HOSTILE: &str = "a\n::error::<b>|[x](http://h) @team ``` 5%,\r";
+
+#[test]
+fn markdown_keeps_input_as_text() {
+    let text = markdown(&sample::blocked(HOSTILE));
+    // The fixes contain three backticks, so their fences have four.
+    let prose: String = text.split("\n````\n").step_by(2).collect();
+    assert!(prose.contains(r"a\\n::error::&lt;b&gt;\|\[x\](http:&#8203;//h) @&#8203;team \`\`\` 5%,\\r"), "{text}");
+    for markup in ["<b>", "[x]", "://", "@team", "```", "\r", "\n::"] {
+        assert!(!prose.contains(markup), "{markup} in {prose}");
+    }
+}
+
+#[test]
+fn markdown_fits_in_a_comment() {
+    let mut forecast = sample::blocked("");
+    forecast.findings = vec![forecast.findings[0].clone(); 5000];
+    let text = markdown(&forecast);
+    assert!(text.len() < 65_536 && text.contains("more items"), "{}", text.len());
+}
+
+#[test]
+fn each_open_finding_is_one_workflow_command() {
+    let mut forecast = sample::blocked(HOSTILE);
+    forecast.findings[0].source = Some(belay_forecast::Location { file: "./a,b::c%\n.yaml".to_owned(), line: 7 });
+    forecast.findings[1].accepted = true;
+    let text = github_annotations(&forecast);
+    let commands: Vec<_> = text.split_terminator(['\n', '\r']).map(|line| line.split("::").nth(1)).collect();
+    assert_eq!(
+        commands,
+        [
+            Some("error file=a%2Cb%3A%3Ac%25%0A.yaml,line=7,title=Blocked%3A BudgetAllowsNone"),
+            Some("notice title=Belay forecast")
+        ]
+    );
+}

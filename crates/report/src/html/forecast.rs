@@ -45,10 +45,10 @@ pub fn forecast_page(forecast: &Forecast) -> askama::Result<String> {
         verdict: format!("{:?}", forecast.result),
         headline: summary::headline(forecast),
         overview: summary::overview(forecast),
-        summary: findings::sections(&forecast.findings, Detail::Collapsed),
+        summary: findings::sections(forecast, Detail::Collapsed),
         warnings: &forecast.warnings,
         assumptions: summary::assumptions(forecast),
-        sections: findings::sections(&forecast.findings, Detail::Full),
+        sections: findings::sections(forecast, Detail::Full),
         time_range: summary::duration(timeline::total_seconds(&forecast.nodes)),
         nodes: timeline::rows(&forecast.nodes, MAX_PODS),
     };

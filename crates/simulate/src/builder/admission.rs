@@ -100,7 +100,7 @@ impl Builder {
         self.creation(meta, spec)
     }
 
-    fn creation(&self, meta: &Meta, spec: &PodSpec) -> Creation {
+    pub(super) fn creation(&self, meta: &Meta, spec: &PodSpec) -> Creation {
         let mut usages = Vec::new();
         if self.admission.quotas.contains_key(&meta.namespace) {
             usages.push(Usage::of_pod(spec));

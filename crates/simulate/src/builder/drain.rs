@@ -125,7 +125,7 @@ impl Builder {
 }
 
 /// Changes a node's name, and the labels that identify the node, such as `topology.topolvm.io/node`.
-fn rename(node: &mut Node, name: &str) {
+pub(super) fn rename(node: &mut Node, name: &str) {
     let previous = std::mem::replace(&mut node.metadata.name, name.to_owned());
     for (key, value) in &mut node.metadata.labels {
         if key == HOSTNAME || (*value == previous && !is_zonal(key)) {

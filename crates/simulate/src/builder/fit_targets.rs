@@ -132,22 +132,26 @@ impl Builder {
         self.daemon_sets.insert(key, set);
     }
 
-    /// Removes the pods of a DaemonSet and their generated ResourceClaims. Returns the number of pods.
+    /// Removes the pods of a DaemonSet. Returns the number of pods.
     fn remove_daemon_pods(&mut self, owner: (Name, Name)) -> usize {
-        let mut count = 0;
-        for pod in self
-            .pods
-            .iter_mut()
-            .filter(|pod| pod.eviction.controller == Controller::DaemonSet && (pod.namespace, pod.owner) == owner)
-        {
-            count += usize::from(!pod.is_gone);
-            pod.is_gone = true;
-            for generated in pod.claim_names.iter().filter(|claim| claim.for_replacement_pod() != Some(**claim)) {
-                let [namespace, name] = [owner.0, generated.claim].map(|name| self.names.text(name).to_owned());
-                self.devices.claims.remove(&(namespace, name));
-            }
+        let is_member = |pod: &PodEntry| {
+            !pod.is_gone && pod.eviction.controller == Controller::DaemonSet && (pod.namespace, pod.owner) == owner
+        };
+        let members: Vec<usize> = (0..self.pods.len()).filter(|index| is_member(&self.pods[*index])).collect();
+        for index in &members {
+            self.remove_pod(*index);
         }
-        count
+        members.len()
+    }
+
+    /// Removes a pod and its generated ResourceClaims.
+    pub(super) fn remove_pod(&mut self, index: usize) {
+        let pod = &mut self.pods[index];
+        pod.is_gone = true;
+        for generated in pod.claim_names.iter().filter(|claim| claim.for_replacement_pod() != Some(**claim)) {
+            let [namespace, name] = [pod.namespace, generated.claim].map(|name| self.names.text(name).to_owned());
+            self.devices.claims.remove(&(namespace, name));
+        }
     }
 
     /// Returns whether the API server rejects all pods of a DaemonSet, so that they use no capacity on new nodes.

@@ -5,6 +5,7 @@ mod controller;
 mod locations;
 mod matching;
 mod provisioning;
+mod rollout;
 mod storage;
 mod unbound;
 

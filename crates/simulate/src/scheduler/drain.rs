@@ -5,12 +5,13 @@
 mod choice;
 mod occupancy;
 mod preemption;
-mod ranking;
+
 mod refusal;
 
 use std::collections::{HashMap, HashSet};
 
 use super::pending::{PlacementKey, Scheduler};
+use super::ranking::Ranking;
 use super::rules::Rules;
 use super::state::State;
 use crate::ids::{GroupId, IdVec, NodeId, PodId, PoolId};
@@ -19,7 +20,6 @@ use crate::names::Name;
 use crate::node_set::NodeSet;
 use occupancy::{Occupant, families, initial_occupants};
 use preemption::Candidates;
-use ranking::Ranking;
 
 pub use refusal::Obstacle;
 

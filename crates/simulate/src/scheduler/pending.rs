@@ -15,9 +15,11 @@ use std::collections::HashMap;
 
 use belay_plan_types::{Because, Reason, ReasonDetail, Warning};
 
+use super::filters::DeviceSearch;
 use super::filters::{self, Cycle, NewNodeError};
 use super::level::Level;
 use super::preempt::Preemption;
+use super::ranking::requested_share;
 use super::rules::{Component, Rules};
 use super::state::{Grant, State};
 use crate::ids::{GroupId, NodeId, PodId};
@@ -177,6 +179,19 @@ impl<'a> Scheduler<'a> {
         let node = preferred.unwrap_or(fallback);
         self.state.bind(pod, node);
         Some(Assignment::Node(node))
+    }
+
+    /// Like [`Self::place_on_node`], but chooses the node with the lowest `rank`, and then the least requested one.
+    pub(crate) fn place_on_best_node<R: Ord>(&mut self, pod: PodId, rank: impl Fn(NodeId) -> R) -> Option<NodeId> {
+        let levels = self.state.levels();
+        self.find_node(pod, levels.required(pod))?;
+        let mut by_strictness = levels.with_preferences(pod).iter().chain([levels.required(pod)]);
+        let level = by_strictness.find(|level| self.find_node(pod, level).is_some())?;
+        let (cycle, mut search) = (self.cycle(pod, level), DeviceSearch::default());
+        let suitable = self.open.iter().filter(|node| cycle.has_capacity(*node, &mut search));
+        let node = suitable.min_by_key(|node| (rank(*node), requested_share(&self.state, *node)))?;
+        self.state.bind(pod, node);
+        Some(node)
     }
 
     fn find_node(&mut self, pod: PodId, level: &Level) -> Option<NodeId> {

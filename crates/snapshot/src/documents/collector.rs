@@ -75,7 +75,12 @@ impl Collector {
 
     fn read_as(&self, type_meta: &TypeMeta) -> ReadAs {
         if self.reads_manifests {
-            type_meta.read_in_manifest_as()
+            match (type_meta.read_in_manifest_as(), type_meta.read_with_related_as()) {
+                (ReadAs::Other, ReadAs::Related(kind)) if self.related.is_enabled => {
+                    ReadAs::Manifest(ManifestKind::Related(kind))
+                }
+                (read_as, _) => read_as,
+            }
         } else if self.related.is_enabled {
             type_meta.read_with_related_as()
         } else {

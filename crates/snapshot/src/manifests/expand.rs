@@ -176,9 +176,10 @@ impl<'a> Expansion<'a> {
         let prefix = set.role.as_ref().map_or_else(|| id.name.clone(), |role| format!("{}-{role}", id.name));
         let counter = self.counters.entry((id.namespace.as_str(), prefix.clone())).or_default();
         let taken_names = &self.taken_names;
+        let infix = if self.applied.owners.is_some() { "-new" } else { "" };
         let mut next_name = || loop {
             *counter += 1;
-            let numbered = format!("{prefix}-{counter}");
+            let numbered = format!("{prefix}{infix}-{counter}");
             if !taken_names.contains(&(id.namespace.as_str(), numbered.as_str())) {
                 break numbered;
             }
@@ -186,7 +187,11 @@ impl<'a> Expansion<'a> {
         let mut names = Vec::new();
         for number in 0..count {
             let position = Position { copy: number / replicas, index: number % replicas };
-            let name = if is_named_pod(manifest) { id.name.clone() } else { next_name() };
+            let has_real_name = is_named_pod(manifest) || self.applied.owners.is_some();
+            let name = builder.real_name(position).filter(|_| has_real_name).unwrap_or_else(&mut next_name);
+            if let Some(owners) = &mut self.applied.owners {
+                owners.push((id.clone(), builder.workload(position)));
+            }
             let (pod, claims) = builder.replica(position, &name);
             self.applied.pods.push(pod);
             for claim in claims {

@@ -67,6 +67,10 @@ impl NewObjects {
         self.0.entry(key(&object)).or_insert(NewObject { object, created_by_controller: true });
     }
 
+    pub(super) fn remove(&mut self, key: &Key) {
+        self.0.remove(key);
+    }
+
     pub(super) fn get(&self, key: &Key) -> Option<&Object> {
         self.0.get(key).map(|new| &new.object)
     }
@@ -89,10 +93,13 @@ impl NewObjects {
             self.0.remove(&key);
             return;
         }
-        // Applying preserves labels that others set, and the identity that other objects refer to.
+        // Applying preserves the labels and annotations that others set, and the identity that other objects refer to.
         let (meta, old) = (new.object.metadata_mut(), existing.metadata());
         for (key, value) in &old.labels {
             meta.labels.entry(key.clone()).or_insert_with(|| value.clone());
+        }
+        for (key, value) in &old.annotations.0 {
+            meta.annotations.0.entry(key.clone()).or_insert_with(|| value.clone());
         }
         meta.uid.clone_from(&old.uid);
         meta.creation_timestamp = old.creation_timestamp;

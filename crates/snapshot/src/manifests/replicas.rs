@@ -81,6 +81,14 @@ impl<'a> ReplicaBuilder<'a> {
         }
     }
 
+    /// Returns the workload that a pod belongs to. That is the manifest's object, unless an operator creates a workload.
+    pub(super) fn workload(&self, position: Position) -> ManifestId {
+        match self.set.controller {
+            WorkloadKind::Pod => self.id.clone(),
+            kind => ManifestId::new(kind.group_and_kind(), &self.id.namespace, &self.expand(self.set.name, position)),
+        }
+    }
+
     /// Returns the name of a StatefulSet's pod.
     fn ordinal_name(&self, position: Position) -> String {
         format!("{}-{}", self.expand(self.set.name, position), self.set.first_ordinal + position.index)

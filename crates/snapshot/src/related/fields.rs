@@ -9,6 +9,9 @@ use serde_json::{Value, json};
 
 use crate::related_kind::RelatedKind;
 
+/// The annotations with which a user changes the forecast of a workload.
+pub(crate) const SETTINGS: [&str; 2] = ["belay.dev/handover", belay_core::annotations::ACCEPT_FINDINGS];
+
 const IDENTITY: &[&str] = &["metadata.name", "metadata.namespace", "metadata.uid"];
 
 const OWNERS: &[&str] = &[
@@ -19,9 +22,11 @@ const OWNERS: &[&str] = &[
     "metadata.ownerReferences.controller",
 ];
 
-/// With [`OWNERS`], the fields that show who manages a workload.
+/// With [`OWNERS`], the fields that show who manages a workload, and what its manifest sets.
 const MANAGER: &[&str] = &[
     "metadata.labels",
+    "metadata.appliedAnnotations",
+    "metadata.annotations.belay.dev/accept-findings",
     "metadata.annotations.argocd.argoproj.io/tracking-id",
     "metadata.annotations.configmanagement.gke.io/managed",
     "metadata.annotations.meta.helm.sh/release-name",
@@ -112,7 +117,8 @@ const POLICY: &[&str] = &[
 ];
 
 /// Removes the fields that a forecast does not read.
-pub(super) fn reduce(kind: RelatedKind, object: &mut Value) {
+pub(crate) fn reduce(kind: RelatedKind, object: &mut Value) {
+    record_applied_annotations(object);
     let groups: &[&[&str]] = match kind {
         RelatedKind::Deployment | RelatedKind::Rollout => {
             &[IDENTITY, OWNERS, MANAGER, SCALE, REVISION, HANDOVER, CONDITIONS]
@@ -131,6 +137,27 @@ pub(super) fn reduce(kind: RelatedKind, object: &mut Value) {
         RelatedKind::EvictionHold => &[IDENTITY],
     };
     retain(object, &groups.concat());
+}
+
+/// Lists in `metadata.appliedAnnotations` the settings that came from a manifest. Applying a manifest without them
+/// removes them, unlike those from `kubectl annotate`. The evidence is not retained, because it can contain secrets.
+fn record_applied_annotations(object: &mut Value) {
+    const APPLIERS: [&str; 4] = ["argocd-controller", "helm", "helm-controller", "kubectl-client-side-apply"];
+    let metadata = &object["metadata"];
+    let is_applied = |key: &&str| {
+        let last = metadata["annotations"]["kubectl.kubernetes.io/last-applied-configuration"].as_str();
+        let mut managers = metadata["managedFields"].as_array().into_iter().flatten();
+        last.is_some_and(|last| last.contains(&format!("\"{key}\":")))
+            || managers.any(|one| {
+                (one["operation"] == "Apply" || APPLIERS.iter().any(|name| one["manager"] == *name))
+                    && one["fieldsV1"]["f:metadata"]["f:annotations"][format!("f:{key}")].is_object()
+            })
+    };
+    let applied: Vec<&str> =
+        SETTINGS.into_iter().filter(|key| metadata["annotations"][key].is_string()).filter(is_applied).collect();
+    if !applied.is_empty() {
+        object["metadata"]["appliedAnnotations"] = json!(applied);
+    }
 }
 
 /// Reduces the template of a StatefulSet to the fields that are read from a pod. Returns false if no pod can be from an

@@ -10,7 +10,7 @@ use flate2::bufread::{DeflateDecoder, DeflateEncoder};
 const MIN_BYTES: usize = 2048;
 
 /// Text in DEFLATE format.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Compressed(Box<[u8]>);
 
 impl Compressed {

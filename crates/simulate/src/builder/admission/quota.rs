@@ -64,6 +64,10 @@ impl Quotas {
         Ok(())
     }
 
+    pub(crate) fn objects(&self) -> impl Iterator<Item = &ResourceQuota> {
+        self.by_namespace.values().flatten()
+    }
+
     /// Copies a namespace's quotas from `source`, unless they were copied before.
     pub(crate) fn load(&mut self, source: &Self, namespace: &str) {
         if let Some(quotas) = source.by_namespace.get(namespace).filter(|_| !self.by_namespace.contains_key(namespace))

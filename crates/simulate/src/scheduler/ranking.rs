@@ -35,12 +35,17 @@ impl Ranking {
         if !state.present().contains(node) {
             return;
         }
-        let share = |resource: Resource| {
-            let total = i128::from(state.cluster.allocatables[node][usize::from(resource.0)]);
-            let requested = total - i128::from(state.free().get(node, resource));
-            (requested * FULL_SHARE / total.max(1)).clamp(0, FULL_SHARE) as i64
-        };
-        self.shares[node] = RANKED_RESOURCES.into_iter().map(share).sum();
+        self.shares[node] = requested_share(state, node);
         self.order.insert((self.shares[node], node));
     }
+}
+
+/// Returns the sum of a node's requested shares.
+pub(super) fn requested_share(state: &State<'_>, node: NodeId) -> i64 {
+    let share = |resource: Resource| {
+        let total = i128::from(state.cluster.allocatables[node][usize::from(resource.0)]);
+        let requested = total - i128::from(state.free().get(node, resource));
+        (requested * FULL_SHARE / total.max(1)).clamp(0, FULL_SHARE) as i64
+    };
+    RANKED_RESOURCES.into_iter().map(share).sum()
 }

@@ -1,0 +1,99 @@
+//! Compares the forecasts with and without manifests, and finds the manifest behind each new finding.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+use belay_objects::Change;
+
+use crate::baseline::Baseline;
+use crate::findings::SHORTAGES;
+use crate::report::{Finding, FindingReason, Forecast, Location, namespace_of};
+
+const BUDGET: &str = "PodDisruptionBudget";
+
+/// The kinds that can affect a workload in their namespace without referring to it.
+const AMBIENT_KINDS: [&str; 5] = ["ResourceQuota", "LimitRange", "Namespace", BUDGET, "HandoverPolicy"];
+
+impl Forecast {
+    /// Accepts the findings that exist `before` the `changes`, locates the others, and lists the removed ones.
+    pub fn compare_with(&mut self, before: &Self, changes: &[Change]) {
+        self.removed = Some(self.fixed_since(before));
+        self.is_input_incomplete |= before.is_input_incomplete;
+        let (baseline, origins) = (Baseline::from(before), Origins::new(changes));
+        for finding in &mut self.findings {
+            if baseline.covers(finding) {
+                finding.accepted = true;
+                continue;
+            }
+            finding.source =
+                origins.of(finding).map(|change| Location { file: change.file.clone(), line: change.line });
+            // The simulation chose the nodes of the new pods.
+            let has_new_pods = origins.about(&finding.workload).any(|change| change.growth.is_some());
+            finding.certain &= !(has_new_pods && is_shortage_of_replicas(finding));
+        }
+    }
+}
+
+fn is_shortage_of_replicas(finding: &Finding) -> bool {
+    SHORTAGES.contains(&finding.reason) && finding.ready.is_some_and(|ready| ready.of > 1)
+}
+
+/// An index of the changed manifests.
+struct Origins<'a> {
+    by_subject: HashMap<&'a str, Vec<&'a Change>>,
+    /// The first change of each kind in each namespace.
+    by_kind: HashMap<(&'a str, &'a str), &'a Change>,
+    /// The change that takes the most capacity.
+    largest: Option<&'a Change>,
+}
+
+impl<'a> Origins<'a> {
+    fn new(changes: &'a [Change]) -> Self {
+        let mut origins = Self {
+            by_subject: HashMap::new(),
+            by_kind: HashMap::new(),
+            largest: changes.iter().min_by_key(|change| Reverse(change.growth)),
+        };
+        for change in changes {
+            origins.by_kind.entry((&change.kind, &change.namespace)).or_insert(change);
+            for subject in &change.subjects {
+                origins.by_subject.entry(subject).or_default().push(change);
+            }
+        }
+        origins
+    }
+
+    fn about(&self, subject: &str) -> impl Iterator<Item = &'a Change> + use<'a, '_> {
+        self.by_subject.get(subject).into_iter().flatten().copied()
+    }
+
+    /// Returns the most likely cause of a finding.
+    fn of(&self, finding: &Finding) -> Option<&'a Change> {
+        let related = |kind: &str| {
+            finding.related.iter().filter(|name| name.starts_with(kind)).find_map(|name| self.about(name).next())
+        };
+        let nearby = |kinds: &[&str]| {
+            kinds.iter().find_map(|kind| self.by_kind.get(&(*kind, namespace_of(&finding.workload)?)).copied())
+        };
+        // The workload itself comes before its autoscaler and its policy.
+        let own = self.about(&finding.workload).min_by_key(|change| !finding.workload.starts_with(&change.kind));
+        let capacity = self.largest.filter(|change| change.growth > Some(0));
+        let likely = match finding.reason {
+            FindingReason::MultipleBudgets
+            | FindingReason::BudgetAllowsNone
+            | FindingReason::BudgetUsedByUnhealthyPods => related(BUDGET),
+            FindingReason::BudgetUsedByPendingPods | FindingReason::NoNodeForReplacement | FindingReason::Preempted => {
+                own.or(capacity)
+            }
+            FindingReason::ReplacementRejected => {
+                own.filter(|change| change.growth > Some(0)).or_else(|| nearby(&AMBIENT_KINDS[..3]))
+            }
+            FindingReason::LocalTrafficPolicy => related("Service"),
+            FindingReason::WebhookLosesBackends => own.or_else(|| related("Webhook")),
+            FindingReason::NoPreStop => own.or_else(|| related("Service")),
+            _ if is_shortage_of_replicas(finding) => related(BUDGET),
+            _ => None,
+        };
+        likely.or(own).or_else(|| related("")).or_else(|| nearby(&AMBIENT_KINDS)).or(self.largest)
+    }
+}

@@ -1,0 +1,74 @@
+//! Renders a forecast as Markdown for GitHub and GitLab. Text from the input cannot become markup, a link or a mention.
+
+use belay_forecast::Forecast;
+
+use super::findings::{Detail, Entry, sections};
+use super::summary;
+use crate::page::escape_invisible;
+use crate::words::counted;
+
+/// GitHub rejects a comment of more than 65,536 characters.
+const MAX_BYTES: usize = 60_000;
+
+/// Both sites look for links and references after they have removed escapes. A zero-width space prevents a match.
+const SEPARATOR: &str = "&#8203;";
+
+/// Returns the verdict, every finding that is not accepted, and the warnings.
+pub fn markdown(forecast: &Forecast) -> String {
+    let mut blocks = vec![
+        format!("## Belay forecast\n\n**{}**", text(&summary::overview(forecast))),
+        format!("Result for the whole cluster: {:?}. {}", forecast.result, text(&summary::headline(forecast))),
+    ];
+    for section in sections(forecast, Detail::Full) {
+        blocks.push(format!("### {}", section.title));
+        blocks.extend(section.entries.iter().map(entry));
+    }
+    blocks.push("### Warnings and assumptions".to_owned());
+    let notes = forecast.warnings.iter().map(|warning| warning.message.clone()).chain(summary::assumptions(forecast));
+    blocks.extend(notes.map(|note| format!("- {}", text(&note))));
+
+    let mut bytes = 0;
+    if let Some(first) = blocks.iter().position(|block| {
+        bytes += block.len() + 2;
+        bytes > MAX_BYTES
+    }) {
+        let omitted = counted(blocks.split_off(first).len(), "more item");
+        blocks.push(format!("The size limit of a comment omits {omitted}. Use `-o wide` to see everything."));
+    }
+    blocks.join("\n\n") + "\n"
+}
+
+fn entry(Entry { title, message, fix }: &Entry<'_>) -> String {
+    if message.is_empty() {
+        return format!("- {}", text(title));
+    }
+    let fix = fix.iter().copied().map(escape_invisible).collect::<Vec<_>>().join("\n");
+    let longest_run = fix.split(|letter| letter != '`').map(str::len).max().unwrap_or(0);
+    let fence = "`".repeat(longest_run.max(2) + 1);
+    format!("**{}**\n\n{}\n\n{fence}\n{fix}\n{fence}", text(title), text(message))
+}
+
+/// Escapes one line of text.
+fn text(raw: &str) -> String {
+    let raw = escape_invisible(raw.trim());
+    let mut escaped = String::new();
+    for (position, letter) in raw.char_indices() {
+        let (before, rest) = raw.split_at(position);
+        // At the start of a line, punctuation can begin a list or a GitLab quick action.
+        let starts_block = letter.is_ascii_punctuation() && before.bytes().all(|byte| byte.is_ascii_digit());
+        match letter {
+            '&' => escaped.push_str("&amp;"),
+            '<' => escaped.push_str("&lt;"),
+            '>' => escaped.push_str("&gt;"),
+            _ if starts_block || "\\`*_[]|~#!$".contains(letter) => escaped.extend(['\\', letter]),
+            _ => escaped.push(letter),
+        }
+        if "@#!".contains(letter)
+            || rest.starts_with("://")
+            || rest.get(..3).is_some_and(|next| next.eq_ignore_ascii_case("www"))
+        {
+            escaped.push_str(SEPARATOR);
+        }
+    }
+    escaped
+}
