@@ -15,7 +15,7 @@ use belay_report::html;
 use belay_report::page::{HumanReadable, Page};
 use serde::Serialize;
 
-use super::output::{OutputArgs, write_out};
+use super::output::{OutputArgs, write_err, write_out};
 pub(super) use args::ForecastArgs;
 use args::Format;
 use compute::compute;
@@ -74,6 +74,9 @@ pub(super) async fn run(args: ForecastArgs) -> anyhow::Result<ExitCode> {
 fn exit_code(args: &ForecastArgs, forecast: &Forecast) -> anyhow::Result<u8> {
     let Some(threshold) = args.fail_on else { return Ok(0) };
     if forecast.has_finding_at_least(threshold.severity()) {
+        write_err(
+            "--fail-on found a problem. Fix it, or add its reason to the workload's annotation belay.dev/accept-findings.",
+        );
         return Ok(HAS_FINDING);
     }
     anyhow::ensure!(

@@ -13,7 +13,7 @@ use crate::report::{Finding, FindingReason, Forecast, Harm, ReadyPods, Severity}
 pub struct Baseline {
     /// By [`identity`] and reason: the worst severity, and the fewest ready pods.
     findings: HashMap<(String, FindingReason), (Severity, u32)>,
-    unprotected: BTreeMap<String, u32>,
+    guaranteed: BTreeMap<String, ReadyPods>,
 }
 
 #[derive(Deserialize)]
@@ -21,7 +21,7 @@ pub struct Baseline {
 struct Saved {
     findings: Vec<SavedFinding>,
     #[serde(default)]
-    unprotected: BTreeMap<String, u32>,
+    guaranteed: BTreeMap<String, ReadyPods>,
 }
 
 #[derive(Deserialize)]
@@ -35,12 +35,12 @@ struct SavedFinding {
 }
 
 impl From<Saved> for Baseline {
-    fn from(Saved { findings, unprotected }: Saved) -> Self {
+    fn from(Saved { findings, guaranteed }: Saved) -> Self {
         Self::new(
             findings
                 .iter()
                 .filter_map(|one| Some((&*one.workload, FindingReason::parse(&one.reason)?, one.severity, one.ready))),
-            unprotected,
+            guaranteed,
         )
     }
 }
@@ -49,7 +49,7 @@ impl From<&Forecast> for Baseline {
     fn from(forecast: &Forecast) -> Self {
         Self::new(
             forecast.findings.iter().map(|one| (&*one.workload, one.reason, one.severity, one.ready)),
-            forecast.unprotected.clone(),
+            forecast.guaranteed.clone(),
         )
     }
 }
@@ -65,7 +65,7 @@ fn identity(workload: &str) -> String {
 impl Baseline {
     fn new<'a>(
         all: impl Iterator<Item = (&'a str, FindingReason, Severity, Option<ReadyPods>)>,
-        unprotected: BTreeMap<String, u32>,
+        guaranteed: BTreeMap<String, ReadyPods>,
     ) -> Self {
         let mut findings = HashMap::new();
         for (workload, reason, severity, ready) in all {
@@ -73,7 +73,7 @@ impl Baseline {
             let worst = findings.entry((identity(workload), reason)).or_insert((severity, fewest));
             *worst = (worst.0.min(severity), worst.1.min(fewest));
         }
-        Self { findings, unprotected }
+        Self { findings, guaranteed }
     }
 
     fn get(&self, finding: &Finding, reason: FindingReason) -> Option<(Severity, u32)> {
@@ -82,6 +82,9 @@ impl Baseline {
 
     /// Returns whether the finding is neither new nor worse.
     pub(crate) fn covers(&self, finding: &Finding) -> bool {
+        if finding.impact.is_immediate {
+            return false;
+        }
         // These do not depend on the number of ready pods, which varies with their placement.
         let is_per_pod = matches!(
             finding.reason,
@@ -104,10 +107,10 @@ impl Baseline {
         SHORTAGES.contains(&finding.reason)
             && finding.impact.harm != Harm::Endless
             && self
-                .unprotected
+                .guaranteed
                 .get(&finding.workload)
                 .zip(finding.ready)
-                .is_some_and(|(replicas, ready)| ready.of >= *replicas)
+                .is_some_and(|(floor, ready)| ready.of >= floor.of && ready.fewest >= floor.fewest)
     }
 }
 
@@ -115,7 +118,10 @@ impl Forecast {
     /// Accepts the findings that are in the baseline, unless they became worse.
     pub fn accept(&mut self, baseline: &Baseline) {
         for finding in &mut self.findings {
-            finding.accepted |= baseline.covers(finding);
+            // Replacing pods can put all replicas on one node, which makes the shortage certain.
+            let is_first_shortage =
+                finding.source.is_none() && SHORTAGES.iter().all(|reason| baseline.get(finding, *reason).is_none());
+            finding.accepted |= baseline.covers(finding) || (is_first_shortage && baseline.avoided_by_chance(finding));
         }
     }
 
@@ -124,7 +130,9 @@ impl Forecast {
         let (earlier, now) = (Baseline::from(before), Baseline::from(self));
         // A pod that is blocked or Pending is never evicted, so the effects of its eviction disappear.
         let hiding = self.findings.iter().filter(|one| one.severity <= Severity::Downtime && !earlier.covers(one));
-        let hiding: HashSet<(&str, Severity)> = hiding.map(|one| (&*one.workload, one.severity)).collect();
+        let hiding: HashSet<(&str, Severity)> = hiding
+            .map(|one| (&*one.workload, if one.is_failed_rollout() { Severity::Blocked } else { one.severity }))
+            .collect();
         let is_hidden = |one: &Finding| {
             [Severity::Blocked, Severity::Downtime]
                 .into_iter()

@@ -14,9 +14,9 @@ use crate::facts::{Facts, Storage};
 use crate::inventory::Inventory;
 use crate::messages::workload_name;
 use crate::query::{Drain, NodeSelection, Outage, OutageScope, Query};
-use crate::report::{Forecast, ForecastResult, NodeResult};
+use crate::report::{Finding, Forecast, ForecastResult, NodeResult};
 use crate::run::{Afterward, Run};
-use crate::{fixes, harm, node_pools};
+use crate::{fixes, harm, node_pools, rollout};
 
 /// Forecasts the drains or outages of a query. `builder` must be from [`Builder::for_drains`].
 ///
@@ -56,6 +56,11 @@ pub fn forecast(
     Ok(forecast)
 }
 
+fn idle_budgets(model: &Model) -> BTreeSet<String> {
+    let idle = model.budgets().iter().filter(|budget| budget.pods.is_empty()).map(|budget| &budget.object.metadata);
+    idle.map(|meta| format!("PodDisruptionBudget/{}/{}", meta.namespace, meta.name)).collect()
+}
+
 fn targets(query: &Query) -> Targets<'_> {
     match query {
         Query::Drain(drain) => match &drain.nodes {
@@ -90,7 +95,7 @@ fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain) -> Forecast {
     if client.surge > 0 && afterward == Afterward::Returns {
         warnings.extend(zone_of_surge_node(inventory));
     }
-    let unprotected = (0..inventory.workloads.len()).filter(|index| inventory.is_unprotected(*index));
+    let guaranteed = |(index, workload)| inventory.guaranteed_pods(index).map(|pods| (workload_name(workload), pods));
     let is_blocked = nodes.iter().any(|node| node.result == NodeResult::Blocked);
     Forecast {
         result: if is_blocked { ForecastResult::Blocked } else { ForecastResult::Completes },
@@ -98,11 +103,13 @@ fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain) -> Forecast {
         longest_wait,
         source: String::new(),
         evictor: Some(client),
+        latent: (0..inventory.workloads.len())
+            .filter_map(|index| rollout::blocked_at_minimum(inventory, index))
+            .collect(),
+        idle_budgets: idle_budgets(inventory.model),
         removed: None,
         omitted: Vec::new(),
-        unprotected: unprotected
-            .map(|index| (workload_name(&inventory.workloads[index]), inventory.desired_pods(index)))
-            .collect(),
+        guaranteed: inventory.workloads.iter().enumerate().filter_map(guaranteed).collect(),
         belay: inventory.belay,
         nodes,
         findings,
@@ -163,7 +170,12 @@ fn forecast_outages(inventory: &Inventory<'_>, outage: &Outage) -> Result<Foreca
             run.lose_nodes(zone.to_owned(), &nodes);
         }
     }
-    let (nodes, findings) = run.finish(Some(outage.scope));
+    let (mut nodes, findings) = run.finish(Some(outage.scope));
+    if findings.iter().any(Finding::is_failed_rollout) {
+        for node in &mut nodes {
+            (node.result, node.estimated_seconds) = (NodeResult::Degraded, None);
+        }
+    }
     let is_degraded = nodes.iter().any(|node| node.result == NodeResult::Degraded);
     let result = if is_degraded { ForecastResult::Degraded } else { ForecastResult::Recovers };
     Ok(Forecast {
@@ -172,9 +184,11 @@ fn forecast_outages(inventory: &Inventory<'_>, outage: &Outage) -> Result<Foreca
         longest_wait: None,
         source: String::new(),
         evictor: None,
+        latent: Vec::new(),
+        idle_budgets: idle_budgets(model),
         removed: None,
         omitted: Vec::new(),
-        unprotected: BTreeMap::new(),
+        guaranteed: BTreeMap::new(),
         belay: inventory.belay,
         nodes,
         findings,

@@ -82,8 +82,8 @@ pub struct Workload {
     pub is_cluster_dns: bool,
     /// The strategy is `Recreate`, which indicates that two pods must not run together.
     pub is_recreated: bool,
-    /// An autoscaler sets the replica count.
-    pub is_autoscaled: bool,
+    /// The minimum of the autoscaler that sets the replica count.
+    pub min_replicas: Option<u32>,
     /// The webhooks that fail closed and must admit each new pod, as indexes into [`Facts::webhooks`].
     pub creation_webhooks: Vec<usize>,
     /// The webhooks that receive the evictions of the workload's pods, as indexes into [`Facts::webhooks`].

@@ -21,6 +21,7 @@ pub(crate) const SHORTAGES: [FindingReason; 4] = [
     FindingReason::BelowBudget,
 ];
 
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Default)]
 struct Entry {
     nodes: BTreeSet<NodeIndex>,
@@ -36,6 +37,7 @@ struct Entry {
     never_recovers: bool,
     /// The downtime lasts until a drained node returns.
     awaits_node: bool,
+    is_immediate: bool,
 }
 
 /// The findings of a forecast so far.
@@ -65,15 +67,19 @@ impl Findings {
 
     /// Records an occurrence. A finding is certain if any occurrence is.
     pub(crate) fn add(&mut self, key: Key, node: NodeIndex, severity: Severity, is_certain: bool) {
-        self.add_without_node(key, severity, is_certain);
-        self.entries.entry(key).or_default().nodes.insert(node);
+        self.record(key, severity, is_certain).nodes.insert(node);
     }
 
     /// Records an occurrence that no drain or outage causes.
-    pub(crate) fn add_without_node(&mut self, key: Key, severity: Severity, is_certain: bool) {
+    pub(crate) fn add_immediate(&mut self, key: Key, is_certain: bool) {
+        self.record(key, key.1.severity(), is_certain).is_immediate = true;
+    }
+
+    fn record(&mut self, key: Key, severity: Severity, is_certain: bool) -> &mut Entry {
         let entry = self.entries.entry(key).or_default();
         entry.is_certain |= is_certain;
         entry.severity = Some(entry.severity.map_or(severity, |other| other.min(severity)));
+        entry
     }
 
     pub(crate) fn is_described(&self, key: Key) -> bool {
@@ -152,7 +158,10 @@ impl Findings {
                 accepted: workload.accepted.contains(&reason),
                 related: inventory.related_objects(index),
                 managed_by: manager.or_else(|| workload.manager.clone()).map(|manager| manager.name),
-                impact: Impact::of_workload(workload, reason, severity, downtime),
+                impact: Impact {
+                    is_immediate: entry.is_immediate,
+                    ..Impact::of_workload(workload, reason, severity, downtime)
+                },
                 ..Finding::new(reason, messages::workload_name(workload), nodes, message, fix)
             });
         }

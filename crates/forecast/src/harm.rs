@@ -35,7 +35,7 @@ impl Impact {
             Severity::Downtime if is_short => Fold::ShortRestart,
             _ => Fold::IfCrowded,
         };
-        Self { harm, seconds, fold }
+        Self { harm, seconds, fold, is_immediate: false }
     }
 }
 

@@ -9,7 +9,7 @@ use belay_simulate::drain::{Budget, BudgetCounts, BudgetIndex, Model, PodIndex, 
 use belay_simulate::fit::Setback;
 
 use crate::facts::{ControlPlane, Facts, PodFacts, Webhook, Workload, WorkloadKind};
-use crate::report::{BelayState, FindingReason};
+use crate::report::{BelayState, FindingReason, ReadyPods};
 
 /// The assumed startup time if no pod of the workload shows one.
 const DEFAULT_STARTUP_SECONDS: u32 = 10;
@@ -156,14 +156,20 @@ impl<'a> Inventory<'a> {
         (desired >= 3 && self.workloads[workload].is_stateful_set()).then_some(desired / 2 + 1)
     }
 
-    /// Returns whether a workload has several pods, and nothing keeps a drain from evicting all of them.
-    pub(crate) fn is_unprotected(&self, workload: usize) -> bool {
-        let is_exposed = |pod: &PodIndex| {
-            self.model.budgets_of(*pod).is_empty()
-                && self.pod(*pod).handover.is_none()
-                && self.downtime_reason(*pod).is_some()
+    /// Returns how many ready pods a workload's budget guarantees, if a drain can evict several of its pods together.
+    pub(crate) fn guaranteed_pods(&self, workload: usize) -> Option<ReadyPods> {
+        let of = self.desired_pods(workload);
+        let pod = *self.members[workload].first().filter(|pod| self.downtime_reason(**pod).is_some())?;
+        let fewest = match self.model.budgets_of(pod) {
+            _ if self.members[workload].iter().any(|pod| self.pod(*pod).handover.is_some()) => return None,
+            [] => 0,
+            [budget] => {
+                let counts = self.counts(*budget)?;
+                of.saturating_sub(counts.expected.saturating_sub(counts.desired_healthy))
+            }
+            _ => return None,
         };
-        self.desired_pods(workload) > 1 && self.members[workload].iter().all(is_exposed)
+        (of - fewest > 1).then_some(ReadyPods { fewest, of })
     }
 
     /// Returns the value of [`crate::Finding::related`].

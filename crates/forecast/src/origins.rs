@@ -1,9 +1,10 @@
 //! Compares the forecasts with and without manifests, and finds the manifest behind each new finding.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use belay_objects::Change;
+use belay_plan_types::{Warning, WarningReason};
 
 use crate::baseline::Baseline;
 use crate::findings::SHORTAGES;
@@ -20,8 +21,33 @@ impl Forecast {
         self.removed = Some(self.fixed_since(before));
         self.is_input_incomplete |= before.is_input_incomplete;
         let (baseline, origins) = (Baseline::from(before), Origins::new(changes));
+        let known =
+            before.latent.iter().chain(&self.findings).filter(|one| one.reason == FindingReason::BudgetAllowsNone);
+        let known: HashSet<String> = known.map(|one| one.workload.clone()).collect();
+        self.findings.extend(self.latent.drain(..).filter(|one| !known.contains(&one.workload)));
+        crate::harm::sort(&mut self.findings);
+        for budget in &self.idle_budgets {
+            self.warnings.extend(origins.about(budget).map(|Change { file, line, .. }| {
+                let message = format!(
+                    "{budget} ({file}, line {line}) selects no pods. Check its selector, and its namespace or -n."
+                );
+                Warning::new(WarningReason::UnusedSetting, message).with_objects([budget.as_str()])
+            }));
+        }
+        self.warnings.sort();
+        let uncertain: HashSet<_> = before
+            .findings
+            .iter()
+            .filter(|one| {
+                !one.certain && (SHORTAGES.contains(&one.reason) || one.reason == FindingReason::BudgetAllowsNone)
+            })
+            .map(|one| (&one.workload, one.reason))
+            .collect();
         for finding in &mut self.findings {
-            if baseline.covers(finding) {
+            let became_certain = finding.certain
+                && uncertain.contains(&(&finding.workload, finding.reason))
+                && finding.related.iter().chain([&finding.workload]).any(|name| origins.about(name).next().is_some());
+            if baseline.covers(finding) && !became_certain {
                 finding.accepted = true;
                 continue;
             }

@@ -2,7 +2,7 @@
 
 mod impact;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use belay_decide::evictors::EvictionClient;
 use belay_plan_types::Warning;
@@ -35,12 +35,18 @@ pub struct Forecast {
     /// The findings that exist only without the manifests of `-f`. Omitted without `-f`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub removed: Option<Vec<Finding>>,
-    /// The replica count of each workload that has several pods, but no PodDisruptionBudget or handover. Placement and timing decide whether a drain takes it down.
+    /// For each workload of which a drain can evict several pods together, the ready pods that its budget guarantees. `--baseline` reads it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub unprotected: BTreeMap<String, u32>,
+    pub guaranteed: BTreeMap<String, ReadyPods>,
     /// The findings outside the selected namespaces.
     #[serde(skip)]
     pub omitted: Vec<Finding>,
+    /// The findings that would occur at the minimums of autoscalers. Only those that manifests add are reported.
+    #[serde(skip)]
+    pub latent: Vec<Finding>,
+    /// The budgets that select no pod, as `KIND/NAMESPACE/NAME`.
+    #[serde(skip)]
+    pub idle_budgets: BTreeSet<String>,
     /// Everything that makes the forecast less certain.
     pub warnings: Vec<Warning>,
     /// A list of nodes, pods or PodDisruptionBudgets failed, or a file is truncated.
@@ -80,7 +86,7 @@ impl Forecast {
         if let Some(removed) = &mut self.removed {
             removed.retain(|one| is_selected(&one.workload));
         }
-        self.unprotected.retain(|workload, _| is_selected(workload));
+        self.guaranteed.retain(|workload, _| is_selected(workload));
     }
 
     /// Returns whether a finding that is not accepted has this severity or a worse one.
@@ -258,6 +264,10 @@ pub struct Location {
 }
 
 impl Finding {
+    pub(crate) fn is_failed_rollout(&self) -> bool {
+        self.impact.is_immediate && self.reason != FindingReason::Preempted
+    }
+
     /// Creates a finding that is not about a workload.
     pub(crate) fn new(
         reason: FindingReason,

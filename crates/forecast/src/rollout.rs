@@ -1,12 +1,13 @@
-//! Reports the pods that applied manifests cannot start, or preempt, before any drain.
+//! Reports the problems of manifests that no simulated drain shows.
 
-use belay_simulate::drain::{RejectedBy, Rejection};
+use belay_simulate::drain::{RejectedBy, Rejection, Scale};
 use belay_simulate::fit::{Setback, SetbackCause};
 
 use crate::findings::Findings;
 use crate::fixes;
 use crate::inventory::Inventory;
-use crate::report::FindingReason;
+use crate::messages::workload_name;
+use crate::report::{Finding, FindingReason, ReadyPods, Severity};
 
 const NO_NODE: &str = "# Lower the requests or the replica count, relax the constraints, or add a node.\n\
 # If an autoscaler adds nodes, forecast with --scale-up.";
@@ -34,7 +35,35 @@ pub(crate) fn report_setbacks(inventory: &Inventory<'_>, findings: &mut Findings
             }
         };
         let key = (inventory.pod(pod).workload, reason);
-        findings.add_without_node(key, reason.severity(), is_certain);
+        findings.add_immediate(key, is_certain);
         findings.describe(key, || (format!("When the manifests are applied, {event}: {message}."), fix));
     }
+}
+
+/// Returns a finding if a workload's budget allows no eviction once its autoscaler has scaled it to the minimum.
+pub(crate) fn blocked_at_minimum(inventory: &Inventory<'_>, index: usize) -> Option<Finding> {
+    let (workload, members) = (&inventory.workloads[index], inventory.members(index));
+    let minimum = workload.min_replicas.filter(|minimum| *minimum < inventory.desired_pods(index))?;
+    let pod = members.first().filter(|pod| inventory.pod(**pod).handover.is_none())?;
+    let budget = inventory.budget(*inventory.model.budgets_of(*pod).first()?);
+    if budget.pods.len() != members.len()
+        || budget.allows(budget.counts(&|_| Some(Scale { controller: index, replicas: Some(minimum) })), minimum, true)
+    {
+        return None;
+    }
+    let message = format!(
+        "PodDisruptionBudget {} allows no eviction while the workload is at its autoscaler's minimum of {minimum}.",
+        budget.object.metadata.name
+    );
+    let fix = fixes::comment("Raise the autoscaler's minimum, or use maxUnavailable: 1 in the budget.");
+    let reason = FindingReason::BudgetAllowsNone;
+    Some(Finding {
+        severity: Severity::Warning,
+        certain: false,
+        ready: Some(ReadyPods { fewest: minimum, of: inventory.desired_pods(index) }),
+        managed_by: workload.manager.clone().map(|manager| manager.name),
+        accepted: workload.accepted.contains(&reason),
+        related: inventory.related_objects(index),
+        ..Finding::new(reason, workload_name(workload), Vec::new(), message, fix)
+    })
 }

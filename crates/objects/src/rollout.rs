@@ -20,7 +20,9 @@ pub struct NewPod {
     pub pod: Pod,
     /// The node of the pod that it replaces, or empty.
     pub previous_node: String,
-    /// The status that the pod will have, if the pod that it replaces shows how long it takes to become ready.
+    /// The pod that it replaces has no node either.
+    pub was_unscheduled: bool,
+    /// The readiness and startup time of the running pod that it replaces, which it is assumed to have too.
     pub status: Option<PodStatus>,
 }
 
@@ -40,13 +42,13 @@ pub struct Change {
 
 impl NewPod {
     pub fn replacing(old: &Pod, pod: Pod) -> Self {
-        let status = old.status.is_ready().then(|| PodStatus {
+        let status = (old.status.phase == "Running").then(|| PodStatus {
             phase: old.status.phase.clone(),
             conditions: old.status.conditions.clone(),
             start_time: old.status.last_start_time(),
             ..PodStatus::default()
         });
-        Self { pod, previous_node: old.spec.node_name.clone(), status }
+        Self { pod, previous_node: old.spec.node_name.clone(), was_unscheduled: old.spec.node_name.is_empty(), status }
     }
 }
 

@@ -165,7 +165,9 @@ impl Cause {
             Self::Table => ("input is a kubectl table, not YAML or JSON".to_owned(), "export it again with `-o yaml`"),
             Self::ColorCodes => ("input contains terminal color codes".to_owned(), "export it again without color"),
             Self::Workbook => ("input is an Excel workbook or a ZIP archive".to_owned(), "save the prices as CSV"),
-            Self::HelmTemplate => ("input is a Helm chart".to_owned(), "use `helm template CHART | belay fit -f -`"),
+            Self::HelmTemplate => {
+                ("input is a Helm chart".to_owned(), "pipe `helm template CHART` into this command, and use `-f -`")
+            }
             Self::Alias => (Flaw::Alias.to_string(), "fix the input, or export it again"),
             Self::DocumentTooLarge => (
                 format!("YAML document with aliases exceeds the limit of {} MiB", limits::MAX_DOCUMENT_BYTES >> 20),

@@ -26,6 +26,7 @@ mod plain;
 pub mod priorities;
 mod reader;
 mod related;
+mod related_fields;
 mod related_kind;
 mod shape;
 mod skipped;

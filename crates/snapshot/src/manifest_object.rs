@@ -11,7 +11,7 @@ use crate::error::Cause;
 use crate::fields::{Document, Field, InvalidField, UnknownField};
 use crate::limits;
 use crate::operators::OperatorKind;
-use crate::related::fields::reduce;
+use crate::related_fields::reduce;
 use crate::related_kind::RelatedKind;
 use crate::syntax::Syntax;
 use crate::workload::{PodSet, WorkloadKind};
@@ -179,6 +179,10 @@ impl Manifest {
         let hint = unknown_fields.first().map(|field| format!("; unknown field {field}")).unwrap_or_default();
         Err((line, Cause::InvalidManifest(format!("{problem}{hint}"))))
     }
+}
+
+pub(crate) fn resembles_budget(kind: &str) -> bool {
+    kind.to_ascii_lowercase().starts_with("poddisr")
 }
 
 /// Other hooks remain in the cluster (Helm's `docs/topics/charts_hooks.md`, Argo CD's `docs/user-guide/sync-waves.md`).

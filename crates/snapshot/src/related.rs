@@ -1,8 +1,6 @@
 //! Stores the objects that only a forecast reads. They are separate from the planner's objects, so they cannot change a
 //! plan.
 
-pub(crate) mod fields;
-
 use serde_json::Value;
 
 use super::error::Cause;
@@ -92,7 +90,7 @@ pub(super) fn to_entry(kind: RelatedKind, mut object: Value) -> Result<Option<En
     if is_history {
         return Ok(None);
     }
-    fields::reduce(kind, &mut object);
+    crate::related_fields::reduce(kind, &mut object);
     let entry = Entry::uncompressed(kind, object.to_string(), &namespace, &name);
     Ok(Some(entry.with_recency(created.parse().ok(), &version)))
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use belay_core::IntOrPercent;
 use belay_forecast::{Drain, EvictionClient, NodeSelection, Outage, OutageScope, Query, Severity};
 use belay_simulate::drain::{NotFound, check_selector};
-use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args, ColorChoice, ValueEnum, ValueHint};
 
 use crate::cli::LogArgs;
@@ -55,7 +55,7 @@ pub(in crate::cli) struct ForecastArgs {
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Findings")]
     pub(super) baseline: Option<PathBuf>,
     /// Report and fail only for the workloads in this namespace. Can be repeated. The first is also the default namespace of -f.
-    #[arg(short = 'n', long = "namespace", value_name = "NAMESPACE", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new(), help_heading = "Findings")]
+    #[arg(short = 'n', long = "namespace", value_name = "NAMESPACE", value_delimiter = ',', value_parser = parse_namespace, help_heading = "Findings")]
     pub(super) namespaces: Vec<String>,
     #[command(flatten)]
     pub(super) input: InputArgs,
@@ -130,6 +130,12 @@ fn selection_group() -> ArgGroup {
 
 fn parse_selector(text: &str) -> Result<String, NotFound> {
     check_selector(text).map(|()| text.to_owned())
+}
+
+fn parse_namespace(text: &str) -> Result<String, &'static str> {
+    let name = text.trim();
+    let is_valid = !name.is_empty() && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    is_valid.then(|| name.to_owned()).ok_or("a namespace consists of lowercase letters, digits and hyphens")
 }
 
 fn parse_count(text: &str) -> Result<IntOrPercent, &'static str> {

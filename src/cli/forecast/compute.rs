@@ -86,9 +86,10 @@ impl Simulator<'_> {
     }
 
     fn with_manifests(&self, mut cluster: Cluster, manifests: Manifests, namespace: &str) -> anyhow::Result<Forecast> {
-        let before = self.unchanged(cluster.clone())?;
+        let unchanged = cluster.clone();
         let applied =
             manifests::apply(&mut cluster, manifests, namespace, self.args.scale_up, &|input| self.configure(input))?;
+        let before = self.unchanged(unchanged)?;
         let has_new_pods = applied.changes.iter().any(|change| change.growth.is_some());
         let assumptions = [
             (

@@ -38,7 +38,7 @@ fn kubectl_habits_get_the_intended_flag() {
     let table = [
         ("belay plan dump.yaml", "use '--from"),
         ("belay plan -f dump.yaml", "use '--from"),
-        ("belay forecast --all -f dump.yaml", "use '--from"),
+        ("belay forecast --all -f a.yaml b.yaml", "repeat '-f'"),
         ("belay forecast -A", "use '--all'"),
     ];
     for (line, expected) in table {

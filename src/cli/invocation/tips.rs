@@ -11,6 +11,13 @@ pub(super) fn with_tip(mut error: Error, subcommand: &str) -> Error {
     {
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
+    if subcommand == "forecast"
+        && error.kind() == ErrorKind::ArgumentConflict
+        && error.to_string().contains("'[NAME]...'")
+    {
+        let tip = "to apply several files, repeat '-f' or pass their directory";
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
     error
 }
 

@@ -210,6 +210,14 @@ fn manifests_add_and_remove_findings() {
         (cluster(), vec![job, with(pod(), &annotation("helm.sh/hook", "test"))], &[], &[]),
         (cluster(), vec![pod()], &["UnmanagedPod test:1"], &[]),
         (cluster(), vec![accepting], &[], &[]),
+        (cluster().deployment("web", &[1, 2]), vec![deployment("web", 1)], &["NoReplicaLeft web:1"], &[]),
+        (blocked(), vec![with_pod(deployment("web", 1), &cpu("9"))], &["NoNodeForReplacement web:1"], &[]),
+        (
+            guarded("web", &[1, 2, 3], &json!({})),
+            vec![budget("web", "minAvailable", 2), autoscaler(2)],
+            &["BudgetAllowsNone web:1"],
+            &[],
+        ),
         (cluster(), vec![service, webhook], &["WebhookLosesBackends known:2"], &[]),
         (cluster(), vec![daemons], &["NoNodeForReplacement agent:1"], &[]),
         (
@@ -222,6 +230,19 @@ fn manifests_add_and_remove_findings() {
     for (dump, manifests, added, removed) in table {
         let check = apply(&dump, &manifests, "--all");
         assert_eq!([check.list("findings"), check.list("removed")], [added, removed], "{}", json!(manifests));
+    }
+}
+
+#[test]
+fn new_pods_keep_injected_sidecars_and_added_labels() {
+    let sidecar = json!({"initContainers": [{"name": "proxy", "restartPolicy": "Always", "resources": {"requests": {"cpu": "2"}}}]});
+    let primary = json!({"minAvailable": 1, "selector": {"matchLabels": {"role": "primary"}}});
+    let dump = cluster()
+        .deployment_with("web", &[1], &json!({"metadata": {"labels": {"role": "primary"}}, "spec": sidecar}))
+        .budget("web", "web", &primary);
+    for (amount, added) in [("1", &[][..]), ("3", &["NoNodeForReplacement web:1"])] {
+        let check = apply(&dump, &[with_pod(deployment("web", 1), &cpu(amount))], "--all");
+        assert_eq!([check.list("findings"), check.list("removed")], [added, &[]], "{amount}");
     }
 }
 
@@ -270,6 +291,8 @@ fn invalid_input_is_an_error_with_its_cause() {
         ("-f", manifest("apps/v1", "Deployment", "known", &json!({"replicas": 2})), "no containers"),
         ("-f", manifest("v1", "Node", "node-1", &json!({})), "pass the dump to --from"),
         ("-f", deployment("web", 30_000), "at most 20000"),
+        ("-f", manifest("policy/v1", "PodDisruptionBudjet", "web", &json!({})), "use kind PodDisruptionBudget"),
+        ("-f", budget("web", "minAvailble", 1), "unknown field"),
         ("--baseline", deployment("web", 1), "missing field `findings`"),
     ];
     for (flag, document, message) in table {
@@ -303,7 +326,7 @@ fn baseline_accepts_findings_unless_they_became_worse() {
 
 #[test]
 fn baseline_does_not_depend_on_placement_or_on_the_run_of_a_cron_job() {
-    let placements = [[1, 2, 3], [1, 1, 2], [1, 3, 3], [2, 2, 3], [2, 3, 3]];
+    let placements = [[1, 2, 3], [1, 1, 2], [1, 3, 3], [2, 2, 3], [2, 3, 3], [3, 3, 3]];
     let dump = |index: usize| {
         let job = owner("batch/v1", "Job", &format!("report-2999000{index}"));
         cluster().deployment_with("web", &placements[index], &json!({"spec": cpu("100m")})).service("web").pods(

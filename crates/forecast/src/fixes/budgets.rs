@@ -139,7 +139,7 @@ pub(crate) fn allows_none(
         return if is_open_with_two { scale } else { format!("{scale}\n{}", patch(inventory, budget, &fields(2))) };
     }
     let change = describe(inventory, budget, &fields(pod_count));
-    let scale = if inventory.workloads[index].is_autoscaled {
+    let scale = if inventory.workloads[index].min_replicas.is_some() {
         "Raise the autoscaler's minimum"
     } else {
         "Add replicas if the application supports them"

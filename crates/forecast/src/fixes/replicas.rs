@@ -38,6 +38,10 @@ pub(super) fn has_volumes(inventory: &Inventory<'_>, index: usize) -> bool {
 /// their manifest does not have, but an operator may not.
 pub(super) fn opt_in(inventory: &Inventory<'_>, index: usize) -> Option<String> {
     let workload = &inventory.workloads[index];
+    // The author of a manifest can usually not install Belay.
+    if inventory.has_manifests() && inventory.belay == BelayState::NotInstalled {
+        return None;
+    }
     let is_ours = workload.manager.is_none() || has_manager(workload, ManagerKind::Deployer);
     if !workload.can_opt_in || !is_ours || !inventory.members(index).iter().all(|pod| inventory.becomes_ready(*pod)) {
         return None;
@@ -75,7 +79,7 @@ pub(super) fn risk_of_second_replica(inventory: &Inventory<'_>, index: usize) ->
 pub(super) fn second_replica(inventory: &Inventory<'_>, index: usize) -> Option<String> {
     let workload = &inventory.workloads[index];
     let is_safe = workload.manager.is_none()
-        && !workload.is_autoscaled
+        && workload.min_replicas.is_none()
         && !workload.is_inferred
         && workload.exclusive_claim.is_none()
         && risk_of_second_replica(inventory, index).is_none();

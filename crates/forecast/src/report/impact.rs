@@ -7,6 +7,8 @@ pub struct Impact {
     /// The longest time with too few ready pods. 0 if the finding is not about downtime, or if that never ends.
     pub seconds: u64,
     pub fold: Fold,
+    /// Applying the manifests causes the finding, without any drain or outage.
+    pub is_immediate: bool,
 }
 
 /// The kind of harm. The worst sorts first.

@@ -164,6 +164,10 @@ impl Run<'_> {
             };
             usage.starting += u32::from(is_under_way && inventory.becomes_ready(pod));
             match replica.stage {
+                // A StatefulSet replaces a pod that terminates in the input only once it is gone.
+                Stage::Absent if facts.is_terminating && inventory.workload_of(pod).is_stateful_set() => {
+                    usage.is_size_uncertain = true;
+                }
                 Stage::Absent => usage.is_size_uncertain |= !facts.is_terminating,
                 Stage::Unplaced | Stage::Rejected if is_replacement => {
                     usage.pending += u32::from(inventory.becomes_ready(pod));

@@ -4,14 +4,17 @@
 //! `packages/core/src/command.ts` in actions/toolkit.
 
 use belay_forecast::{Finding, Forecast, Severity};
+use belay_plan_types::WarningReason;
 
 use super::summary;
 use crate::page::escape_invisible;
 
 /// Returns one annotation for each finding that is not accepted, and one notice with the rest of the result.
 pub fn github_annotations(forecast: &Forecast) -> String {
-    let mut notes =
-        vec![format!("{:?}. {}", forecast.result, summary::headline(forecast)), summary::overview(forecast)];
+    let mut notes = vec![
+        summary::overview(forecast),
+        format!("Result for the whole cluster: {:?}. {}", forecast.result, summary::headline(forecast)),
+    ];
     notes.extend(
         forecast
             .removed
@@ -19,9 +22,18 @@ pub fn github_annotations(forecast: &Forecast) -> String {
             .flatten()
             .map(|one| format!("Removed by the manifests: {:?}: {}", one.reason, one.workload)),
     );
-    notes.extend(forecast.warnings.iter().map(|warning| warning.message.clone()));
+    // These warnings can mean that a mistake in the job or in a manifest has disabled the check.
+    let (mistakes, others): (Vec<_>, Vec<_>) = forecast.warnings.iter().partition(|warning| {
+        matches!(
+            warning.reason,
+            WarningReason::UnusedSetting | WarningReason::UnknownField | WarningReason::UnreadableObject
+        )
+    });
+    notes.extend(others.iter().map(|warning| warning.message.clone()));
+    let mistakes =
+        mistakes.iter().map(|warning| format!("::warning title=Belay forecast::{}\n", data(&warning.message)));
     let notice = format!("::notice title=Belay forecast::{}\n", data(&notes.join("\n")));
-    forecast.open_findings().map(annotation).chain([notice]).collect()
+    forecast.open_findings().map(annotation).chain(mistakes).chain([notice]).collect()
 }
 
 fn annotation(Finding { severity, reason, workload, certain, message, fix, source, .. }: &Finding) -> String {

@@ -76,8 +76,10 @@ pub(crate) fn blocked(prefix: &str) -> Forecast {
         is_input_incomplete: false,
         longest_wait: None,
         removed: None,
+        latent: Vec::new(),
+        idle_budgets: <_>::default(),
         omitted: Vec::new(),
-        unprotected: <_>::default(),
+        guaranteed: <_>::default(),
         source: named("cluster.json"),
     }
 }

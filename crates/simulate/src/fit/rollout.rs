@@ -100,9 +100,11 @@ pub fn roll_out(
             objects.extend(builder.bind_claims(&pod));
         } else {
             "Pending".clone_into(&mut pod.status.phase);
-            // The pod remains in the cluster to represent its workload, but no node that joins later may run it.
-            pod.spec.scheduling_gates.push(Gate { name: "rollout".to_owned() });
-            setbacks.push(failure(fit));
+            if !template.was_unscheduled {
+                // The pod remains in the cluster to represent its workload, but no node that joins later may run it.
+                pod.spec.scheduling_gates.push(Gate { name: "rollout".to_owned() });
+                setbacks.push(failure(fit));
+            }
         }
         let message = || format!("the new pod {} has a higher priority", fit.pod);
         setbacks.extend(fit.preempts.iter().map(|victim| Setback {

@@ -48,7 +48,7 @@ impl<'a> Spread<'a> {
     }
 
     fn controller(&self, pod: PodId) -> (Name, Name) {
-        (self.cluster.pods[pod].namespace, self.cluster.pods[pod].owner)
+        (self.cluster.pods[pod].namespace, self.cluster.pods[pod].workload)
     }
 
     fn count(&mut self, pod: PodId, node: NodeId) {

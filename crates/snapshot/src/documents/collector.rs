@@ -10,7 +10,7 @@ use crate::error::{Cause, LineError};
 use crate::header::Header;
 use crate::kinds::{ReadAs, TypeMeta};
 use crate::limits;
-use crate::manifest_object::{Manifest, ManifestKind};
+use crate::manifest_object::{Manifest, ManifestKind, resembles_budget};
 use crate::related::Related;
 use crate::shape::infer_kind;
 use crate::skipped::{self, Skipped, Unreadable, is_well_formed};
@@ -78,6 +78,9 @@ impl Collector {
             match (type_meta.read_in_manifest_as(), type_meta.read_with_related_as()) {
                 (ReadAs::Other, ReadAs::Related(kind)) if self.related.is_enabled => {
                     ReadAs::Manifest(ManifestKind::Related(kind))
+                }
+                (ReadAs::Other, _) if self.related.is_enabled && resembles_budget(&type_meta.kind) => {
+                    ReadAs::Manifest(ManifestKind::Uncounted)
                 }
                 (read_as, _) => read_as,
             }

@@ -2,6 +2,7 @@
 //!
 //! The result lists the pods to delete and to create. The simulation then admits and places the new pods.
 
+mod additions;
 mod pods;
 mod related;
 mod template;
@@ -12,12 +13,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use belay_core::wording::abbreviated_list;
 use belay_objects::{Change, Kind, Object, Pod, Rollout};
 use belay_plan_types::{Warning, WarningReason};
+use serde_json::Value;
 use thiserror::Error;
 
 use self::related::RelatedObjects;
 use super::objects::{Key, key};
+use super::warnings::misread_because;
 use super::{Applied, LimitExceeded, Manifests, deduplicate, expand};
-use crate::manifest_object::{Content, Manifest, ManifestId};
+use crate::manifest_object::{Content, Manifest, ManifestId, resembles_budget};
 use crate::workload::WorkloadKind;
 use crate::{Cause, Cluster};
 
@@ -108,12 +111,12 @@ impl Manifests {
 
 fn validate(manifest: &Manifest) -> Result<(), OverlayError> {
     let Manifest { id, file, line, content, related, .. } = manifest;
-    let is_malformed = |object: &serde_json::Value| {
-        ["/spec", "/metadata/labels", "/metadata/annotations"]
-            .iter()
-            .filter_map(|path| object.pointer(path))
-            .any(|field| !field.is_object())
+    let is_malformed = |object: &Value| {
+        let mut maps =
+            ["/metadata/labels", "/metadata/annotations"].into_iter().filter_map(|path| object.pointer(path));
+        maps.any(|map| map.as_object().is_none_or(|map| !map.values().all(Value::is_string)))
     };
+    let misread = misread_because(manifest);
     let problem = match content {
         Content::Object(Object::Node(_)) => {
             Some("Nodes cannot be applied; pass the dump to --from and the manifests to -f")
@@ -121,12 +124,16 @@ fn validate(manifest: &Manifest) -> Result<(), OverlayError> {
         Content::Object(_) | Content::Related | Content::Autoscaler(_) if id.name.is_empty() => {
             Some("metadata.name is required")
         }
-        Content::Object(Object::PodDisruptionBudget(budget)) => budget.spec.violation(),
+        Content::Object(Object::PodDisruptionBudget(budget)) => budget.spec.violation().or(misread.as_deref()),
+        Content::Uncounted(_) if resembles_budget(&id.kind) && !id.group.contains('.') => {
+            Some("use kind PodDisruptionBudget and apiVersion policy/v1")
+        }
+        Content::Uncounted(_) if id.group == "apps" => Some("the API group apps has no such kind"),
         Content::Workload(sets) if !id.group.contains('.') && sets.iter().any(|set| !set.template.has_containers()) => {
             Some("the pod template has no containers; pass the complete manifest, and check its indentation")
         }
         _ if related.as_ref().is_some_and(|(_, object)| is_malformed(object)) => {
-            Some("spec, metadata.labels and metadata.annotations must be maps")
+            Some("the values in metadata.labels and metadata.annotations must be strings")
         }
         _ => None,
     };

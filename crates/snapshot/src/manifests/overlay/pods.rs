@@ -6,6 +6,7 @@ use belay_core::PodPhase;
 use belay_objects::{DaemonSet, NewPod, Pod};
 
 use super::Merger;
+use super::additions::{copy_labels, copy_sidecars};
 use super::related::RelatedObjects;
 use super::template::{REVISION_LABELS, has_extra_container};
 use crate::manifest_object::ManifestId;
@@ -65,6 +66,8 @@ impl Merger {
     ) {
         let mut running = self.pods.remove(workload).unwrap_or_default();
         sort_for_scale_down(&mut running);
+        let (template, first) =
+            (self.related.old_templates.remove(workload).unwrap_or_default(), running.first().cloned());
         let positions: HashMap<&str, usize> = desired.iter().map(|pod| &*pod.metadata.name).zip(0..).collect();
         let mut predecessors: Vec<Option<Pod>> = vec![None; desired.len()];
         let mut others = Vec::new();
@@ -77,14 +80,24 @@ impl Merger {
         let mut others = others.into_iter();
         let replicas = desired.len();
         let (mut kept, mut created, mut deleted) = (None, Vec::new(), Vec::new());
-        for (pod, predecessor) in desired.into_iter().zip(predecessors) {
+        for (mut pod, predecessor) in desired.into_iter().zip(predecessors) {
             let has_identity = workload.kind == "StatefulSet";
-            match predecessor.or_else(|| if has_identity { None } else { others.next() }) {
+            let predecessor = predecessor.or_else(|| if has_identity { None } else { others.next() });
+            if let Some(old) = &predecessor {
+                copy_labels(&template, old, &mut pod);
+            }
+            if let Some(old) = predecessor.as_ref().or(first.as_ref()) {
+                copy_sidecars(&template, old, &mut pod);
+            }
+            match predecessor {
                 Some(old) if is_current(&old, &pod) => {
                     kept.get_or_insert(old.metadata);
                 }
                 Some(old) => {
-                    if has_extra_container(&old.spec, &pod.spec) {
+                    if self.related.spec(workload)["updateStrategy"]["type"] == "OnDelete" {
+                        self.assume(workload, "the update strategy is OnDelete, and the forecast assumes that you have deleted the old pods");
+                    }
+                    if template["containers"].is_null() && has_extra_container(&old.spec, &pod.spec) {
                         self.assume(workload, "the running pods have more containers than the manifest, and the new pods get no injected sidecars");
                     }
                     created.push(NewPod::replacing(&old, pod));

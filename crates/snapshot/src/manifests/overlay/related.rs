@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::Merger;
 use crate::manifest_object::{Manifest, ManifestId};
-use crate::related::fields::SETTINGS;
 use crate::related::to_entry;
+use crate::related_fields::SETTINGS;
 use crate::{Cause, Related, RelatedKind};
 
 /// The related objects in the manifests' namespaces.
@@ -16,6 +16,8 @@ pub(super) struct RelatedObjects {
     objects: BTreeMap<ManifestId, (RelatedKind, Value)>,
     /// The workload of each ReplicaSet that has one.
     pub(super) set_owners: BTreeMap<ManifestId, ManifestId>,
+    /// The pod templates that manifests have replaced.
+    pub(super) old_templates: BTreeMap<ManifestId, Value>,
 }
 
 /// The limits that an autoscaler sets for a workload.
@@ -55,7 +57,7 @@ fn set(object: &mut Value, path: &[&str], value: Value) {
 
 impl RelatedObjects {
     pub(super) fn new(related: &Related, namespaces: &BTreeSet<&str>) -> Self {
-        let mut all = Self { objects: BTreeMap::new(), set_owners: BTreeMap::new() };
+        let mut all = Self { objects: BTreeMap::new(), set_owners: BTreeMap::new(), old_templates: BTreeMap::new() };
         for kind in RelatedKind::ALL {
             for object in
                 related.objects(kind).filter(|object| namespaces.contains(text(&object["metadata"]["namespace"])))
@@ -73,11 +75,11 @@ impl RelatedObjects {
     }
 
     pub(super) fn replicas(&self, workload: &ManifestId) -> Option<u64> {
-        self.objects.get(workload)?.1["spec"]["replicas"].as_u64()
+        self.spec(workload)["replicas"].as_u64()
     }
 
-    pub(super) fn is_paused(&self, workload: &ManifestId) -> bool {
-        self.objects.get(workload).is_some_and(|(_, object)| object["spec"]["paused"] == true)
+    pub(super) fn spec(&self, workload: &ManifestId) -> &Value {
+        self.objects.get(workload).map_or(&Value::Null, |(_, object)| &object["spec"])
     }
 
     /// Returns the bounds by workload. A ScaledObject sorts after the HorizontalPodAutoscaler that it owns, and replaces it.
@@ -219,6 +221,7 @@ impl Merger {
                 .map(|webhook| format!("Webhook/{}", text(&webhook["name"])));
             self.change(id).subjects.extend(targets.flatten().map(|workload| workload.path()).chain(webhooks));
         }
+        self.related.old_templates.insert(id.clone(), old["spec"]["template"].clone());
         self.related.objects.insert(id.clone(), (kind, new));
     }
 }

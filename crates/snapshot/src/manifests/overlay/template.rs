@@ -17,6 +17,10 @@ const ADDED_LABELS: [&str; 4] =
 /// The taints that the DefaultTolerationSeconds admission plugin tolerates.
 const ADDED_TOLERATIONS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 
+pub(super) fn is_controller_label(key: &str) -> bool {
+    REVISION_LABELS.contains(&key) || ADDED_LABELS.iter().any(|prefix| key.starts_with(prefix))
+}
+
 pub(super) fn is_same(running: &Pod, desired: &Pod) -> bool {
     running.spec.security_violation() == desired.spec.security_violation()
         && (desired.spec.node_name.is_empty() || desired.spec.node_name == running.spec.node_name)
@@ -44,9 +48,7 @@ pub(super) fn has_extra_container(running: &PodSpec, desired: &PodSpec) -> bool 
 fn normalized(pod: &Pod) -> (Meta, PodSpec) {
     let mut meta =
         Meta { labels: pod.metadata.labels.clone(), annotations: pod.metadata.annotations.clone(), ..Meta::default() };
-    meta.labels.retain(|key, _| {
-        !REVISION_LABELS.contains(&&**key) && !ADDED_LABELS.iter().any(|prefix| key.starts_with(prefix))
-    });
+    meta.labels.retain(|key, _| !is_controller_label(key));
     meta.annotations.0.retain(|key, _| key != DELETION_COST && key != REPLACEMENT_FINISHED);
     let mut spec = PodSpec {
         node_name: String::new(),
@@ -62,6 +64,9 @@ fn normalized(pod: &Pod) -> (Meta, PodSpec) {
     spec.tolerations.retain(|toleration| !ADDED_TOLERATIONS.contains(&&*toleration.key));
     spec.volumes.retain(|volume| *volume != Volume { name: volume.name.clone(), ..Volume::default() });
     spec.volumes.sort_by(|a, b| a.name.cmp(&b.name));
+    for list in [&mut spec.containers, &mut spec.init_containers] {
+        list.sort_by(|a, b| a.name.cmp(&b.name));
+    }
     for container in spec.containers.iter_mut().chain(&mut spec.init_containers) {
         let Container { mut resources, mut ports, restart_policy, lifecycle, .. } = std::mem::take(container);
         resources.requests.retain(|name, amount| resources.limits.get(name) != Some(amount));

@@ -56,7 +56,7 @@ impl Merger {
                 self.assume(&manifest, "Belay approximates the operator's pods, and does not know the budgets and Services that it creates");
                 let pods = self.with_operator_labels(&workload, pods);
                 self.roll_out(&manifest, &workload, pods, is_same_for_operator);
-            } else if self.related.is_paused(&workload) {
+            } else if self.related.spec(&workload)["paused"] == true {
                 self.assume(&manifest, "the rollout is paused, so the running pods keep their template");
                 self.roll_out(&manifest, &workload, pods, |_, _| true);
             } else {

@@ -44,6 +44,14 @@ const REVISION: &[&str] = &[
     "spec.template.metadata.annotations.belay.dev/restart",
 ];
 
+/// The fields that show what was added to a pod after its controller created it.
+const TEMPLATE: &[&str] = &[
+    "spec.template.metadata.labels",
+    "spec.template.containers.name",
+    "spec.template.volumes.name",
+    "spec.updateStrategy.type",
+];
+
 const SCALE: &[&str] = &["spec.replicas", "spec.minReadySeconds", "spec.podManagementPolicy"];
 
 /// The fields of Deployments and Rollouts that decide whether a pod is held for a handover.
@@ -119,13 +127,16 @@ const POLICY: &[&str] = &[
 /// Removes the fields that a forecast does not read.
 pub(crate) fn reduce(kind: RelatedKind, object: &mut Value) {
     record_applied_annotations(object);
+    record_template_names(object);
     let groups: &[&[&str]] = match kind {
         RelatedKind::Deployment | RelatedKind::Rollout => {
-            &[IDENTITY, OWNERS, MANAGER, SCALE, REVISION, HANDOVER, CONDITIONS]
+            &[IDENTITY, OWNERS, MANAGER, SCALE, TEMPLATE, REVISION, HANDOVER, CONDITIONS]
         }
         RelatedKind::ReplicaSet => &[IDENTITY, OWNERS, MANAGER, SCALE, REVISION, CONDITIONS],
-        RelatedKind::StatefulSet if reduce_updated_template(object) => &[IDENTITY, OWNERS, MANAGER, SCALE, UPDATE],
-        RelatedKind::StatefulSet | RelatedKind::ReplicationController => &[IDENTITY, OWNERS, MANAGER, SCALE],
+        RelatedKind::StatefulSet if reduce_updated_template(object) => {
+            &[IDENTITY, OWNERS, MANAGER, SCALE, TEMPLATE, UPDATE]
+        }
+        RelatedKind::StatefulSet | RelatedKind::ReplicationController => &[IDENTITY, OWNERS, MANAGER, SCALE, TEMPLATE],
         RelatedKind::HorizontalPodAutoscaler | RelatedKind::ScaledObject => &[IDENTITY, OWNERS, AUTOSCALER],
         RelatedKind::Service => &[IDENTITY, SERVICE],
         RelatedKind::ValidatingWebhookConfiguration | RelatedKind::MutatingWebhookConfiguration => {
@@ -137,6 +148,20 @@ pub(crate) fn reduce(kind: RelatedKind, object: &mut Value) {
         RelatedKind::EvictionHold => &[IDENTITY],
     };
     retain(object, &groups.concat());
+}
+
+/// Copies the names of a template's containers and volumes out of its spec, whose presence in a StatefulSet means that an
+/// update is unfinished.
+fn record_template_names(object: &mut Value) {
+    let Some(template) =
+        object.pointer_mut("/spec/template").filter(|template| template["spec"]["containers"][0]["name"].is_string())
+    else {
+        return;
+    };
+    for (field, sources) in [("containers", &["containers", "initContainers"][..]), ("volumes", &["volumes"])] {
+        let items = sources.iter().filter_map(|source| template["spec"][source].as_array()).flatten();
+        template[field] = items.map(|item| json!({"name": item["name"]})).collect();
+    }
 }
 
 /// Lists in `metadata.appliedAnnotations` the settings that came from a manifest. Applying a manifest without them
