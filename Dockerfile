@@ -1,7 +1,7 @@
 # syntax=docker/dockerfile:1
 # Belay's image: one static binary that runs as non-root, with no shell or package manager.
 
-# For a release, pin the builder by digest: --build-arg RUST_IMAGE=rust@sha256:… (see docs/release.md).
+# For a release, pin the builder by digest: --build-arg RUST_IMAGE=rust@sha256:… (see contributing/release.md).
 ARG RUST_IMAGE=rust:1.95-slim-bookworm
 
 FROM ${RUST_IMAGE} AS build

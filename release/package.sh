@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Creates the files of a release. Runs on Linux, in the release workflow or locally; see docs/release.md.
+# Creates the files of a release. Runs on Linux, in the release workflow or locally; see contributing/release.md.
 set -euo pipefail
 
 root=$(realpath "$(dirname "$0")/..")

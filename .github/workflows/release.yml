@@ -1,4 +1,4 @@
-# Tests, builds, signs and publishes a version. docs/release.md lists the required variables and secrets.
+# Tests, builds, signs and publishes a version. contributing/release.md lists the required variables and secrets.
 name: Release
 
 on:
@@ -45,7 +45,7 @@ jobs:
         run: |
           missing=$(jq -r 'map_values(select(not)) | keys | join(", ")' <<< "$IS_SET")
           if [[ -n $missing ]]; then
-            echo "::error::Not set: $missing. See docs/release.md."
+            echo "::error::Not set: $missing. See contributing/release.md."
             exit 1
           fi
       - name: Check that the tag matches the version

@@ -2,9 +2,9 @@ apiVersion: v2
 name: belay
 description: Delays pod evictions until a replacement is available or a job has finished, and tells autoscalers which pods to remove first.
 type: application
-version: 0.2.0
+version: 0.3.0
 # The image tag that this chart was tested with.
-appVersion: 0.2.0
+appVersion: 0.3.0
 # The oldest Kubernetes version that the API objects and admission behavior were tested on.
 kubeVersion: ">=1.33.0-0"
 keywords:
@@ -24,7 +24,7 @@ annotations:
   artifacthub.io/operatorCapabilities: Basic Install
   artifacthub.io/images: |
     - name: belay
-      image: belay-dev/belay:0.2.0
+      image: belay-dev/belay:0.3.0
   artifacthub.io/crds: |
     - kind: HandoverPolicy
       version: v1alpha1

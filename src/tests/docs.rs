@@ -159,7 +159,7 @@ fn summary_lists_every_page() {
 /// A list item that starts with a Rust file continues with the names of tests in that file.
 #[test]
 fn tests_in_invariants_page_exist() {
-    const PAGE: &str = "docs/invariants.md";
+    const PAGE: &str = "contributing/invariants.md";
     let mut count = 0;
     for item in prose(&read(PAGE)).split("\n\n").flat_map(|paragraph| paragraph.split("\n- ")) {
         let mut spans = code_spans(item);

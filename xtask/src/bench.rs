@@ -10,7 +10,7 @@ use clap::Args;
 
 use crate::workspace;
 
-/// The markers around the table in docs/benchmarks.md.
+/// The markers around the table in contributing/benchmarks.md.
 const MARKS: [&str; 2] = ["<!-- figures: cargo xtask bench --write -->\n", "<!-- end of figures -->"];
 
 /// The profile of the image and the release archives.
@@ -25,7 +25,7 @@ pub(crate) struct BenchArgs {
         "devices", "advise", EXECUTE,
     ])]
     parts: Vec<String>,
-    /// Update the table in docs/benchmarks.md. Use an otherwise idle machine.
+    /// Update the table in contributing/benchmarks.md. Use an otherwise idle machine.
     #[arg(long, conflicts_with = "parts")]
     write: bool,
     /// The arguments of the benchmark `execute`: `static [SEED...]` or `changing [SEED...]`. The default is both.
@@ -89,9 +89,9 @@ fn failed_rows(table: &str) -> Vec<&str> {
     table.lines().filter(|row| row.ends_with("| missed |") || row.contains("| not measured: ")).collect()
 }
 
-/// Replaces the table in docs/benchmarks.md.
+/// Replaces the table in contributing/benchmarks.md.
 fn write(table: &str) -> anyhow::Result<()> {
-    let path = workspace::root_dir().join("docs/benchmarks.md");
+    let path = workspace::root_dir().join("contributing/benchmarks.md");
     let page = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
     let updated = replace_table(&page, table).with_context(|| format!("{} has no table markers", path.display()))?;
     fs::write(&path, updated).with_context(|| format!("cannot write {}", path.display()))

@@ -1,4 +1,4 @@
-//! Compares forecasts of generated clusters with `kubectl drain`. `docs/development.md` lists the rules.
+//! Compares forecasts of generated clusters with `kubectl drain`. `contributing/development.md` lists the rules.
 
 mod fixes;
 mod totals;

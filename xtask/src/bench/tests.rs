@@ -2,7 +2,7 @@ use super::*;
 
 #[test]
 fn benchmarks_page_has_table_markers() {
-    let page = fs::read_to_string(workspace::root_dir().join("docs/benchmarks.md")).unwrap();
+    let page = fs::read_to_string(workspace::root_dir().join("contributing/benchmarks.md")).unwrap();
     assert!(replace_table(&page, "| a |\n").is_some());
 }
 

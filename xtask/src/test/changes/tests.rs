@@ -17,7 +17,7 @@ fn files_select_the_stages_that_use_them() {
         ("crates/core/src/lib.rs", "e2e plan oracles chart", "book deny workflows"),
         ("src/main.rs", "e2e plan", "oracles chart"),
         ("charts/belay/values.yaml", "chart chart-oracles e2e upgrade", "oracles doc"),
-        ("docs/development.md", "book chart", "e2e oracles"),
+        ("docs/introduction.md", "book chart", "e2e oracles"),
         ("tests/src/world.rs", "e2e harness chart", "oracles"),
         ("tests/programs/src/lib.rs", "e2e oracles chart", "book"),
         ("tests/chart/golden/default.yaml", "chart chart-oracles", "e2e oracles"),
