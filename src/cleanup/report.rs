@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use belay_core::wording::counted;
 use belay_decide::handover::min_ready::MIN_READY_LABEL;
 use belay_decide::view::ObjectRef;
 use serde::Serialize;
@@ -69,13 +70,13 @@ impl Report {
 
     /// Returns a one-line summary.
     pub(super) fn summary(&self) -> String {
-        let Self { pods, surges, .. } = self;
+        let (pods, surges) = (counted(self.pods, "pod"), counted(self.surges, "surge"));
         let has_command = self.objects.iter().any(|object| object.namespace.is_empty());
         let command = if has_command { ", and a consolidation undone" } else { "" };
         if self.dry_run {
-            format!("{pods} pods would be cleaned and {surges} surges reverted{command}; nothing was changed")
+            format!("{pods} would be cleaned and {surges} reverted{command}; nothing was changed")
         } else {
-            format!("{pods} pods cleaned, {surges} surges reverted{command}")
+            format!("{pods} cleaned, {surges} reverted{command}")
         }
     }
 }
@@ -85,7 +86,9 @@ impl HumanReadable for Report {
         // A dry run lists every object. A real run lists only cluster-scoped objects, which are few and are not
         // counted.
         for object in self.objects.iter().filter(|object| self.dry_run || object.namespace.is_empty()) {
-            page.line(0, &format!("{object}: {}", object.keys.join(", ")));
+            let change =
+                if object.kind == "EvictionHold" { "would be deleted".to_owned() } else { object.keys.join(", ") };
+            page.line(0, &format!("{object}: {change}"));
         }
         page.line(0, &self.summary());
     }

@@ -74,6 +74,7 @@ impl Headline {
             let nodes = match target.nodes.after {
                 0 => format!("None {verb} be needed"),
                 count if count < target.nodes.now => format!("{} {verb} do", number(count)),
+                1 => format!("1 of a cheaper type {verb} do"),
                 count => format!("{} of cheaper types {verb} do", number(count)),
             };
             let steps = counted(target.steps.len(), "step");
@@ -82,6 +83,8 @@ impl Headline {
             "No savings found within the time limit.".to_owned()
         } else if savings.nodes.iter().all(is_unsearched) {
             "No node could be evaluated.".to_owned()
+        } else if savings.blockers.iter().any(|blocker| blocker.savings_per_hour.is_some()) {
+            "Savings are possible, but blocked.".to_owned()
         } else {
             "No savings found.".to_owned()
         };
@@ -210,7 +213,8 @@ impl<'a> Finding<'a> {
 /// Ends a message with a period, and capitalizes its first word unless that could be a name or a field.
 fn sentence(message: &str) -> String {
     let mut sentence = format!("{}.", message.trim_end_matches('.'));
-    if ["after ", "the ", "pod ", "node ", "its ", "no "].iter().any(|word| message.starts_with(word)) {
+    let words = ["after ", "the ", "pod ", "node ", "its ", "no ", "removing ", "spot-to-spot "];
+    if words.iter().any(|word| message.starts_with(word)) {
         sentence[..1].make_ascii_uppercase();
     }
     sentence

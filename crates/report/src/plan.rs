@@ -12,7 +12,7 @@ pub use wide::write_wide;
 
 use belay_plan_types::{Savings, Warning};
 
-use crate::overview::{Finding, Headline, distance_to_bound};
+use crate::overview::{Finding, Headline};
 use crate::page::Page;
 
 /// The heading of the blockers.
@@ -27,9 +27,6 @@ fn write_headline(page: &mut Page, savings: &Savings) {
         page.problem(doubt);
     }
     page.title(&total);
-    if let Some(distance) = distance_to_bound(savings) {
-        page.paragraph(0, &distance);
-    }
 }
 
 fn write_section_title(page: &mut Page, title: &str) {

@@ -4,7 +4,11 @@ use super::*;
 fn text_lists_objects_in_dry_run_and_counts_otherwise() {
     let objects = || {
         let pod = ObjectRef { namespace: "ci".into(), name: "w".into(), uid: "u".into(), resource_version: "1".into() };
-        vec![Cleaned::new("Pod", &pod, ["a", "b"]), Cleaned::new("Deployment", &pod, ["c"])]
+        vec![
+            Cleaned::new("Pod", &pod, ["a", "b"]),
+            Cleaned::new("Deployment", &pod, ["c"]),
+            Cleaned::new("EvictionHold", &pod, []),
+        ]
     };
     let render = |report: &Report| {
         let mut page = Page::new(None, false);
@@ -13,7 +17,8 @@ fn text_lists_objects_in_dry_run_and_counts_otherwise() {
     };
     assert_eq!(
         render(&Report::new(true, objects())),
-        "Pod ci/w: a, b\nDeployment ci/w: c\n1 pods would be cleaned and 1 surges reverted; nothing was changed\n"
+        "Pod ci/w: a, b\nDeployment ci/w: c\nEvictionHold ci/w: would be deleted\n\
+         1 pod would be cleaned and 1 surge reverted; nothing was changed\n"
     );
     let mut real_run = Report::new(false, objects());
     real_run.add(objects());

@@ -47,3 +47,13 @@ fn kubectl_habits_get_the_intended_flag() {
         assert!(error.contains(expected) && !error.contains("-- -"), "{error}");
     }
 }
+
+#[test]
+fn cluster_autoscaler_as_evictor_points_to_plan() {
+    for (client, is_autoscaler) in [("cluster-autoscaler", true), ("clusterapi", false)] {
+        let args = ["belay", "forecast", "--all", "--evictor", client].map(OsString::from);
+        let error = InvokedAs::Program.parse(&args).unwrap_err().to_string();
+        assert_eq!(error.contains("'belay plan'"), is_autoscaler, "{error}");
+        assert_eq!(error.contains("similar value"), !is_autoscaler, "{error}");
+    }
+}

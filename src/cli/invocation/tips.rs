@@ -1,4 +1,4 @@
-//! Suggests the intended flag for arguments that users know from kubectl.
+//! Suggests the intended flag for arguments that users know from kubectl, or the command that answers their question.
 
 use clap::Error;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -16,6 +16,17 @@ pub(super) fn with_tip(mut error: Error, subcommand: &str) -> Error {
         && error.to_string().contains("'[NAME]...'")
     {
         let tip = "to apply several files, repeat '-f' or pass their directory";
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
+    // Cluster Autoscaler selects nodes by utilization and skips those with blocking pods, which only a plan simulates.
+    if let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg)
+        && let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue)
+        && argument.starts_with("--evictor")
+        && value.to_lowercase().contains("autoscaler")
+    {
+        let tip = "Cluster Autoscaler chooses which nodes it drains; to see them and what blocks the others, run \
+                   'belay plan'";
+        error.remove(ContextKind::SuggestedValue);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     error

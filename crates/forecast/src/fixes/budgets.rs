@@ -144,7 +144,10 @@ pub(crate) fn allows_none(
     } else {
         "Add replicas if the application supports them"
     };
-    comment(&format!("{scale}. To accept a restart instead, {change}."))
+    if inventory.desired_pods(index) == 1 {
+        return comment(&format!("{scale}. To accept downtime instead, {change}. A drain then stops the only pod."));
+    }
+    comment(&format!("{scale}. To accept possible downtime instead, {change}."))
 }
 
 /// Allows the eviction of unready pods. That does not help if the budget also `blocks_ready_pod`.

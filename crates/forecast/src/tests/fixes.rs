@@ -76,3 +76,13 @@ fn outage_fix_spreads_at_least_two_replicas() {
         assert!(fix.contains(ZONE) && fix.ends_with(ending), "{fix}");
     }
 }
+
+#[test]
+fn fix_that_relaxes_the_budget_of_the_only_pod_states_the_downtime() {
+    let cluster = Cluster::new(2).web(&[1]).max_unavailable(0).with(|facts| {
+        facts.workloads[0].can_opt_in = false;
+        facts.workloads[0].is_recreated = true;
+    });
+    let fix = cluster.drain(&["n1"]).findings[0].fix.replace("\n# ", " ");
+    assert!(fix.contains("To accept downtime instead") && fix.contains("stops the only pod"), "{fix}");
+}

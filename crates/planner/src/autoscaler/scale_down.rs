@@ -204,7 +204,7 @@ impl<'a> Planner<'a> {
             && self.reached_min_size(candidate.id).is_none()
             && self.simulation.can_remove(candidate.id, &candidate.moving)
         {
-            message += "; only missing safe-to-evict hints block the node";
+            message += "; nothing else blocks the node";
             // A server is never idle, so a busy rule only helps the pods of jobs and runners.
             let runs_jobs = matches!(
                 cluster.pods[first.0].eviction.controller,

@@ -102,7 +102,7 @@ fn blocking_pods_depend_on_flags_provider_and_version() {
     let on_completion = json!({"metadata": {"annotations": {belay_core::annotations::SAFE_TO_EVICT: "on-completion"}}});
     assert_verdicts_of_b(&[
         (group(&none, &scratch), "LocalStorageRequested", "add tmp to the pod's annotation"),
-        (group(&none, &scratch), "LocalStorageRequested", "only missing safe-to-evict hints"),
+        (group(&none, &scratch), "LocalStorageRequested", "nothing else blocks the node"),
         (group(&none, &runner), "NotReplicated", "a Belay busy rule"),
         (with_flags(group(&none, &scratch), &["--skip-nodes-with-local-storage=false"]), "Removes", "10m"),
         (group(&aks, &scratch), "Removes", ""),
@@ -118,7 +118,7 @@ fn blocking_pods_depend_on_flags_provider_and_version() {
 }
 
 #[test]
-fn busy_hints_are_only_advised_if_they_are_enough() {
+fn pod_is_not_called_the_only_blocker_if_there_is_another() {
     let (none, scratch) = (json!({}), json!({"spec": {"volumes": [{"name": "tmp", "emptyDir": {}}]}}));
     let not_safe = json!({"metadata": {"annotations": {belay_core::annotations::SAFE_TO_EVICT: "false"}}});
     let table = [
@@ -127,7 +127,7 @@ fn busy_hints_are_only_advised_if_they_are_enough() {
     ];
     for (scene, reason) in table {
         let summary = summary(&by_name(&scene.cluster())["b"]);
-        assert!(summary.starts_with(reason) && !summary.contains("hints"), "{summary}");
+        assert!(summary.starts_with(reason) && !summary.contains("nothing else"), "{summary}");
     }
 }
 

@@ -45,7 +45,7 @@ fn diagnosis_reports_blocker_and_affected_nodes() {
         ),
         (interleaved_pools().pool("b", &budget(&json!({"nodes": "0"}))), "budgets of pool b allow no removals now"),
         (interleaved_pools(), "pod shop/x-2 blocks removal of node b1: nodeSelector kubernetes.io/hostname=b1"),
-        (three_nodes().change("n1", &priced("")), "No price is known for n1,"),
+        (three_nodes().change("n1", &priced("")), "No exact price is known for n1,"),
         (three_nodes().without(&["Namespace"]), "The input only contains pods from shop."),
         (three_nodes().without(&["PodDisruptionBudget"]), "The input contains no PodDisruptionBudgets"),
         (three_nodes().pod("x-1", "elsewhere", "1", &json!({})), "The input is missing the nodes of 1 pod."),

@@ -10,7 +10,7 @@ fn warn(savings: &mut Savings, reason: WarningReason) {
 #[test]
 fn headline_states_the_total_and_how_certain_it_is() {
     type Edit = fn(&mut Savings);
-    let table: [(Edit, &str); 12] = [
+    let table: [(Edit, &str); 14] = [
         (|_| {}, "9 nodes, $1,261 a month. 5 would do: $701 a month (-44%), in 3 steps."),
         (|it| warn(it, WarningReason::EstimatedPrices), "9 nodes, $1,261 a month (estimated). 5 would do"),
         (|it| it.prices.sources.push(PriceSource::Estimate), "9 nodes, $1,261 a month (estimated). 5 would do"),
@@ -18,7 +18,9 @@ fn headline_states_the_total_and_how_certain_it_is() {
         (|it| it.target.nodes.after = 9, "a month. 9 of cheaper types would do: $701"),
         (|it| it.target.nodes.after = 0, "a month. None would be needed"),
         (|it| it.target.cost_per_hour.after = HourlyPrice::new(1.72), "$1,256 a month (-0.5%)"),
-        (|it| it.target.steps.clear(), "9 nodes, $1,261 a month. No savings found."),
+        (|it| (it.target.nodes.now, it.target.nodes.after) = (1, 1), "a month. 1 of a cheaper type would do"),
+        (|it| it.target.steps.clear(), "9 nodes, $1,261 a month. Savings are possible, but blocked."),
+        (|it| (it.target.steps, it.blockers) = (Vec::new(), Vec::new()), "9 nodes, $1,261 a month. No savings found."),
         (
             |it| {
                 it.target.steps.clear();
@@ -110,8 +112,12 @@ fn outlook_counts_the_removable_nodes_that_the_autoscaler_keeps() {
 
 #[test]
 fn messages_become_sentences_without_changing_names() {
-    for (message, expected) in [("pod a/b is busy", "Pod a/b is busy."), ("a/b is busy.", "a/b is busy."), ("é", "é.")]
-    {
+    for (message, expected) in [
+        ("pod a/b is busy", "Pod a/b is busy."),
+        ("a/b is busy.", "a/b is busy."),
+        ("removing it saves nothing", "Removing it saves nothing."),
+        ("é", "é."),
+    ] {
         assert_eq!(sentence(message), expected);
     }
 }

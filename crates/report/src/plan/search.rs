@@ -32,11 +32,9 @@ fn nodes(count: usize) -> String {
     counted(count, "node")
 }
 
+/// Formats the savings if the prices are exact. Otherwise only the steps show savings, from list prices or estimates.
 fn savings(command: &CommandReport) -> String {
-    match &command.savings_per_hour {
-        Some(savings) => format!(", saving ${savings} per hour"),
-        None => ", savings unknown".to_owned(),
-    }
+    command.savings_per_hour.map_or(String::new(), |savings| format!(", saving ${savings} per hour"))
 }
 
 fn headline(page: &mut Page, command: &CommandReport, further: &[CommandReport]) {

@@ -1,4 +1,4 @@
-use belay_plan_types::{PlanVerdict, Reason, WarningReason};
+use belay_plan_types::{CommandReport, HourlyPrice, Plan, PlanVerdict, Reason, WarningReason};
 
 use super::*;
 use crate::page::TEXT_WIDTH;
@@ -38,7 +38,6 @@ fn large(name: &str) -> Savings {
 fn default_output_starts_with_the_total() {
     let expected = "\
 9 nodes, $1,261 a month. 5 would do: $701 a month (-44%), in 3 steps.
-That is within 3% of the cheapest possible cluster that keeps the blocked nodes.
 
 Warnings
   - Pod shop/mailer-1 requests no CPU.
@@ -181,4 +180,22 @@ fn nodes_that_the_autoscaler_removes_instead_are_counted() {
     let removes = savings.nodes.iter().find_map(|node| node.autoscaler.clone().filter(|verdict| verdict.removes));
     savings.nodes.iter_mut().find(|node| node.verdict == PlanVerdict::Keep).unwrap().autoscaler = removes;
     assert!(screen(&savings).contains("removable nodes, but should remove 1 other node"));
+}
+
+#[test]
+fn command_mentions_savings_only_with_exact_prices() {
+    for savings_per_hour in [None, Some(HourlyPrice::new(0.5))] {
+        let command = CommandReport {
+            decision: "Delete",
+            lane: "NodePool/general".into(),
+            nodes: vec!["node-a".into()],
+            node_pools: vec!["general".into()],
+            savings_per_hour,
+            replacement: None,
+            moves: Vec::new(),
+        };
+        let mut page = Page::new(None, false);
+        search::write(&mut page, &Plan { command: Some(command), ..Sample("").plan() });
+        assert_eq!(page.text().contains("saving"), savings_per_hour.is_some(), "{}", page.text());
+    }
 }

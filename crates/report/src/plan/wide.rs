@@ -4,7 +4,9 @@ use belay_plan_types::{NodeVerdict, Plan, PlanVerdict, Reason, Savings, Step, Wa
 
 use super::{BLOCKERS, NOTES, search, write_finding, write_headline, write_section_title, write_warning};
 use crate::money::monthly;
-use crate::overview::{Finding, first_steps, presentable, price_source, remaining, saved, split_warnings};
+use crate::overview::{
+    Finding, distance_to_bound, first_steps, presentable, price_source, remaining, saved, split_warnings,
+};
 use crate::page::{Page, Row, Tone};
 use crate::words::{counted, grouped};
 
@@ -14,7 +16,7 @@ pub fn write_wide(page: &mut Page, savings: &Savings, plan: &Plan, write_executi
     let savings = &*presentable(savings);
     let (serious, minor) = split_warnings(savings);
     write_headline(page, savings);
-    if let Some(sentence) = first_steps(&savings.target.steps) {
+    for sentence in [distance_to_bound(savings), first_steps(&savings.target.steps)].into_iter().flatten() {
         page.paragraph(0, &sentence);
     }
     write_warnings(page, "Warnings", &serious);

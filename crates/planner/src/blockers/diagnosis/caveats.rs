@@ -74,7 +74,7 @@ pub(super) fn unknown_prices(context: &PlanContext<'_>) -> Option<String> {
         };
     let is_balanced = unknown.iter().any(|one| context.totals.contains_key(&context.candidates[*one].pool));
     Some(format!(
-        "No price is known for {}, so cheaper replacements were not considered{}. {remedy}.",
+        "No exact price is known for {}, so cheaper replacements were not considered{}. {remedy}.",
         abbreviated_list(&context.names(&unknown)),
         if is_balanced { " and consolidationPolicy: Balanced was not applied" } else { "" },
     ))

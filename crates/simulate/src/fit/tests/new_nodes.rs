@@ -304,3 +304,12 @@ fn gated_field_in_manifest_does_not_enable_its_gate() {
     let advice = "assumed off for 1.34; pass --feature-gates DRAConsumableCapacity=true";
     assert!(report.pods[0].because.iter().any(|because| because.message.contains(advice)), "{:?}", report.pods);
 }
+
+#[test]
+fn advice_does_not_repeat_its_reason() {
+    let scene = full_node(Scene::default(), "a", &labels(&json!({"rack": "r1"})));
+    let scene = full_node(scene, "b", &labels(&json!({"rack": "r2"})));
+    let report = scene.pending("job", 1, "1", &selector("rack", "r1")).fit();
+    let reasons = json!(report.pods[0].because).to_string();
+    assert_eq!(["differs between", "--group-label"].map(|part| reasons.matches(part).count()), [1, 1], "{reasons}");
+}
