@@ -132,13 +132,12 @@ chart() {
 
     replace "$copy/values.yaml" '^  registry: ""$' "  registry: \"$registry\""
     replace "$copy/files/defaults.json" '"registry": ""' "\"registry\": \"$registry\""
-    replace "$copy/README.md" '\(image.registry. | .\)""' "\\1\"$registry\""
     local file
-    for file in values.yaml files/defaults.json README.md Chart.yaml; do
+    for file in values.yaml files/defaults.json Chart.yaml; do
         replace "$copy/$file" belay-dev/belay "$repository"
     done
     replace "$copy/Chart.yaml" '^      image: ' "&$registry/"
-    for file in values.yaml files/defaults.json README.md; do
+    for file in values.yaml files/defaults.json; do
         replace "$copy/$file" '\([ "]\)\(docs/operations/runbooks\.md\)' "\\1$pages/\\2"
     done
     replace "$copy/README.md" '](\.\./\.\./' "]($pages/"

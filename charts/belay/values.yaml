@@ -1,5 +1,4 @@
-# Default values of the Belay chart. The values tables in README.md and docs/reference/values.md are generated from the
-# comment above each key.
+# Default values of the Belay chart. docs/reference/values.md is generated from the comment above each key.
 # A null value selects the default. For resources, priorityClassName, nodeSelector, topologySpreadConstraints, the
 # security contexts and dashboard.labels, null means none.
 

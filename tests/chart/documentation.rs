@@ -1,5 +1,5 @@
-//! Keeps the documentation of the values in sync. The tables in the chart's README and in `docs/reference/values.md`
-//! are generated from the comments in values.yaml, and the schema must describe every key.
+//! Keeps the documentation of the values in sync. `docs/reference/values.md` is generated from the comments in
+//! values.yaml, and the schema must describe every key.
 
 use std::fmt::Write as _;
 
@@ -7,20 +7,81 @@ use serde_json::Value;
 
 use crate::chart;
 
-/// The lines that delimit the table in the README.
-const BEGIN: &str = "<!-- values: generated from values.yaml -->\n\n";
-const END: &str = "\n<!-- /values -->\n";
-
-/// The text above the table in `docs/reference/values.md`.
+/// The start of `docs/reference/values.md`.
 const PAGE_HEADER: &str = "# Helm values
 
 <!-- Generated from charts/belay/values.yaml by tests/chart/documentation.rs. Do not edit. -->
 
-These are the values of the chart in `charts/belay`. A null value selects the default. For `resources`,
+Defaults are in parentheses. `helm show values charts/belay` prints `values.yaml`, which has the rest of each description
+that ends with […].
+
+A null value selects the default. For `resources`,
 `priorityClassName`, `nodeSelector`, `topologySpreadConstraints`, the security contexts and `dashboard.labels`, null
 means none.
-
 ";
+
+/// The first value and the heading of each section of the page.
+const SECTIONS: &[(&str, &str)] = &[
+    ("nameOverride", "General"),
+    ("evictionHold.enabled", "Eviction holds"),
+    ("busyHints.enabled", "Busy hints"),
+    ("deletionCost.enabled", "Deletion costs"),
+    ("consolidation.mode", "Consolidation"),
+    ("probe.enabled", "Self-probe and cleanup"),
+    ("admission.annotations", "Admission"),
+    ("certs.mode", "Certificates"),
+    ("podSecurityContext", "Pods"),
+    ("podMonitor.enabled", "Monitoring"),
+    ("networkPolicy.enabled", "Network policies"),
+];
+
+/// The page shows only the first sentence for these values. That sentence must be true without the others.
+const SUMMARIZED: &[&str] = &[
+    "admission.binding.failurePolicy",
+    "admission.binding.timeoutSeconds",
+    "admission.podCreation.reinvocationPolicy",
+    "admission.podCreation.timeoutSeconds",
+    "admissionPolicy.extraKeys",
+    "admissionPolicy.warnings",
+    "affinity",
+    "busyHints.checkRules",
+    "busyHints.enabled",
+    "busyHints.presets",
+    "busyHints.rules",
+    "certs.certManager.caInjector",
+    "cleanup.enabled",
+    "cleanup.onUpgrade",
+    "consolidation.deadline",
+    "consolidation.groupLabel",
+    "consolidation.instanceTypes",
+    "controller.leaderElection.leaseDuration",
+    "controller.replicas",
+    "crds.enabled",
+    "dashboard.enabled",
+    "deletionCost.enabled",
+    "deletionCost.maxNodes",
+    "deletionCost.standDownPeriod",
+    "evictionHold.defaultPolicy.handover",
+    "evictionHold.defaultPolicy.onBlocked",
+    "evictionHold.defaultPolicy.onFailure",
+    "evictionHold.defaultPolicy.trigger",
+    "evictionHold.doom.softSignals",
+    "evictionHold.doom.taints",
+    "evictionHold.enabled",
+    "evictionHold.restart.enabled",
+    "evictionHold.scale.enabled",
+    "nodeSelector",
+    "podSecurityContext",
+    "probe.helmTest",
+    "prometheusRule.groupBy",
+    "prometheusRule.runbookUrl",
+    "serviceMonitor.enabled",
+    "tolerations",
+    "webhook.replicas",
+    "webhook.resources",
+    "webhook.service.ipFamilyPolicy",
+    "webhook.topologySpreadConstraints",
+];
 
 /// Keys that only a parent chart sets, and that are therefore not in values.yaml.
 const FOR_PARENT_CHARTS: &[&str] = &["enabled", "global"];
@@ -78,34 +139,36 @@ pub(crate) fn rows() -> Vec<Row> {
     rows
 }
 
-/// Renders the Markdown table. A long default is replaced by a reference to values.yaml.
-fn table(rows: &[Row]) -> String {
-    let mut table = String::from("| Value | Default | Description |\n|---|---|---|\n");
-    for row in rows {
-        let mut default = row.default.to_string();
-        if default.len() > 60 {
-            "see values.yaml".clone_into(&mut default);
-        } else {
-            default = format!("`{default}`");
-        }
-        let _ = writeln!(table, "| `{}` | {default} | {} |", row.path, row.description.replace('|', "\\|"));
+/// Renders the page. Values with the same default and description share an item, as most pod settings do.
+fn render_page(rows: &[Row]) -> String {
+    for path in SECTIONS.iter().map(|(first, _)| first).chain(SUMMARIZED) {
+        assert!(rows.iter().any(|row| row.path == *path), "{path} is not in values.yaml");
     }
-    table
-}
-
-#[test]
-fn readme_table_is_up_to_date() {
-    let readme = chart::read("README.md");
-    let (before, rest) = readme.split_once(BEGIN).expect("the README has the table's start marker");
-    let (_, after) = rest.split_once(END).expect("the README has the table's end marker");
-    let expected = format!("{before}{BEGIN}{}{END}{after}", table(&rows()));
-    chart::assert_generated(&chart::folder().join("README.md"), &expected);
+    let mut page = PAGE_HEADER.to_owned();
+    for row in rows {
+        if let Some((_, heading)) = SECTIONS.iter().find(|(first, _)| *first == row.path) {
+            let _ = writeln!(page, "\n## {heading}\n");
+        }
+        let alike = rows.iter().filter(|other| other.default == row.default && other.description == row.description);
+        let names: Vec<_> = alike.map(|other| other.path.as_str()).collect();
+        if names[0] != row.path {
+            continue;
+        }
+        let json = row.default.to_string();
+        let default = if json.len() > 60 { "see values.yaml".to_owned() } else { format!("`{json}`") };
+        let description = match row.description.split_once(". ") {
+            Some((first, _)) if SUMMARIZED.contains(&row.path.as_str()) => format!("{first}. […]"),
+            _ => row.description.clone(),
+        };
+        let _ = writeln!(page, "- `{}` ({default}): {description}", names.join("`, `"));
+    }
+    page
 }
 
 #[test]
 fn values_reference_is_up_to_date() {
     let page = belay_testing::repository().join("docs/reference/values.md");
-    chart::assert_generated(&page, &format!("{PAGE_HEADER}{}", table(&rows())));
+    chart::assert_generated(&page, &render_page(&rows()));
 }
 
 #[test]

@@ -1,8 +1,7 @@
 //! Tests of the Helm chart with the real Helm binary. They cover rendering, validation and documentation, and check the
 //! output against a real API server, the API types of each supported Kubernetes version, and Prometheus.
 //!
-//! `UPDATE_GOLDEN=1` rewrites the golden render, `files/defaults.json`, and the values tables in the chart's README and
-//! in `docs/reference/values.md`.
+//! `UPDATE_GOLDEN=1` rewrites the golden render, `files/defaults.json` and `docs/reference/values.md`.
 
 #![expect(clippy::expect_used, clippy::panic, reason = "a helper that cannot go on fails the test that called it")]
 

@@ -78,24 +78,17 @@ const API_SERVER_METRICS: &[(&str, &[&str])] = &[
 /// Returns Belay's metrics and their labels from `docs/reference/metrics.md`, which is generated from the code.
 fn exported_metrics() -> BTreeMap<String, BTreeSet<String>> {
     let page = read_page("reference/metrics.md");
-    let rows = page.lines().filter(|line| line.starts_with("| `belay_"));
-    let metrics: BTreeMap<String, BTreeSet<String>> = rows
-        .map(|row| {
-            let mut columns = row.trim_matches('|').split('|').map(str::trim);
-            let name = columns.next().expect("a name").trim_matches('`').to_owned();
-            // The columns are name, type, labels and help.
-            (name, labels(columns.nth(1).expect("labels")))
+    let items = page.lines().filter(|line| line.starts_with("- `belay_"));
+    let metrics: BTreeMap<String, BTreeSet<String>> = items
+        .map(|item| {
+            // The name and the labels are inline code before the colon.
+            let (head, _) = item.split_once(": ").expect("a description");
+            let mut names = head.split('`').skip(1).step_by(2).map(str::to_owned);
+            (names.next().expect("a name"), names.collect())
         })
         .collect();
     assert!(metrics.len() > 25, "too few metrics were found: {metrics:?}");
     metrics
-}
-
-/// Returns the label names in a table cell, skipping any values in parentheses.
-fn labels(cell: &str) -> BTreeSet<String> {
-    let outside = cell.split('(').map(|part| part.split_once(')').map_or(part, |(_, rest)| rest));
-    let outside = outside.collect::<Vec<_>>().concat();
-    outside.split('`').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
 /// Reads a page of the manual by its path in `docs/`.

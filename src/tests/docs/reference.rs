@@ -10,6 +10,7 @@ mod forecast;
 mod lists;
 mod metrics;
 mod reasons;
+mod schemas;
 
 use super::{read, root};
 
@@ -39,9 +40,20 @@ fn escape(text: &str) -> String {
     parts.collect::<Vec<_>>().join("`")
 }
 
+/// Formats text as one line of Markdown.
+fn one_line(text: &str) -> String {
+    escape(text).split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
 /// Formats text as a table cell.
 fn cell(text: &str) -> String {
-    escape(text).split_whitespace().collect::<Vec<_>>().join(" ").replace('|', "\\|")
+    one_line(text).replace('|', "\\|")
+}
+
+/// Formats a list item that describes a name. `details` can be empty.
+fn list_item(name: &str, details: &str, description: &str) -> String {
+    let details = if details.is_empty() { String::new() } else { format!(" ({details})") };
+    format!("- `{name}`{details}: {}", one_line(description))
 }
 
 fn table(columns: &[&str], rows: &[String]) -> String {

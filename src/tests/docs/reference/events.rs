@@ -3,19 +3,16 @@
 //! The details of an item are the Event's type, its action and the object that it is about, separated by commas.
 
 use super::lists::{self, Entry};
-use super::{assert_page, escape};
+use super::{assert_page, list_item};
 
 const INTRODUCTION: &str = "\
-Belay's controller publishes these Kubernetes Events. `kubectl describe` shows the Events of one object. To find an
-Event in all namespaces, select it by reason:
-
 ```sh
 kubectl get events --all-namespaces --field-selector reason=HandoverFailed
 ```
 
-A *workload* is a Deployment or an Argo Rollout. The *leader's pod* is the controller pod that holds the leader Lease,
-in Belay's namespace. Events on a Node or on the ConsolidationPlan are in the `default` namespace. [Reasons](reasons.md)
-describes the outcomes and reasons that appear in Event messages.";
+Each entry shows the Event's reason, object and action. A *workload* is a Deployment or an Argo Rollout. The *leader* is
+the active controller. Events on a Node or on the ConsolidationPlan are in the `default` namespace. Normal Events need no
+response unless one is described. [Reasons](reasons.md) explains the outcomes.";
 
 /// Returns the type, action and object of an Event.
 fn details(event: &Entry) -> [&str; 3] {
@@ -35,13 +32,18 @@ pub(super) fn names() -> Vec<String> {
 #[test]
 fn page_is_up_to_date() {
     let mut blocks = vec![INTRODUCTION.to_owned()];
-    for events in lists::entries("Events").chunk_by(|first, second| first.name == second.name) {
-        blocks.push(format!("## {}", events[0].name));
-        for event in events {
-            let [kind, action, object] = details(event);
-            blocks.push(format!("**{kind}**, on the {object}, with the action `{action}`."));
-            blocks.push(escape(&event.description));
-        }
+    let events = lists::entries("Events");
+    for kind in ["Warning", "Normal"] {
+        let items = events.iter().filter(|event| details(event)[0] == kind).map(|event| {
+            let [_, action, object] = details(event);
+            let mut description = event.description.replace('\n', " ");
+            if kind == "Normal" {
+                description = lists::summary(description.trim_end_matches(" No action is needed."));
+            }
+            list_item(&event.name, &format!("{object}, `{action}`"), &description)
+        });
+        blocks.push(format!("## {kind} Events"));
+        blocks.push(items.collect::<Vec<_>>().join("\n"));
     }
     assert_page("events", "Events", &blocks);
 }

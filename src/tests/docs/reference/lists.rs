@@ -28,6 +28,15 @@ pub(super) struct Entry {
     pub(super) description: String,
 }
 
+/// Returns the description without a last sentence that only says what the message includes.
+pub(super) fn summary(description: &str) -> String {
+    let text = description.replace('\n', " ");
+    match text.rsplit_once(". ") {
+        Some((start, last)) if last.starts_with("The message includes ") => format!("{start}."),
+        _ => text,
+    }
+}
+
 /// Returns the entries of a list. String literals are sorted by name, and enum variants keep their order.
 pub(super) fn entries(title: &str) -> Vec<Entry> {
     let mut collected = Vec::new();

@@ -3,19 +3,18 @@
 use belay_cluster::metrics::Metrics;
 use webhook_server::Telemetry;
 
-use super::{assert_page, cell, code_list, table};
+use super::{assert_page, code_list, list_item};
 
 const INTRODUCTION: &str = "\
 The webhook and the controller serve Prometheus metrics at `/metrics`, on port 8080 by default. Only the webhook serves
 the `belay_webhook_…` metrics. Other metrics that belong to one component are 0 or absent in the other component.
-To set up scraping, alerts and the dashboard, see [Monitoring](../operations/monitoring.md).";
+Labels are in parentheses. To set up scraping, see [Monitoring](../operations/monitoring.md).";
 
 /// Label values that the help texts do not list.
 const LABEL_VALUES: &str = "\
 ## Label values
 
-[Reasons](reasons.md) describes the reasons of evictions and withdrawn commands, hold phases and outcomes, busy states,
-plan obstacles and self-probe results. Other labels have these values:
+[Reasons](reasons.md) describes most label values. These are the others:
 
 - `kind` of `belay_writes_total`: `Certificates`, `ConsolidationPlan`, `ConsolidationPlanStatus`, `Deployment`, `Event`,
   `EvictionHold`, `EvictionHoldStatus`, `EvictionStatus` (responses to EvictionRequests), `HandoverPolicyStatus`,
@@ -35,14 +34,26 @@ fn labels<'a>(encoded: &'a str, series: &str) -> Vec<&'a str> {
     pairs.filter_map(|pair| Some(pair.split_once("=\"")?.0)).collect()
 }
 
-/// Returns the row of a metric, given the rest of its `# TYPE` line.
-fn row(encoded: &str, declaration: &str) -> String {
+/// Returns the heading of a metric's section and its list item, given the rest of its `# TYPE` line.
+fn entry(encoded: &str, declaration: &str) -> (&'static str, String) {
     let (family, kind) = declaration.split_once(' ').unwrap();
     let help_prefix = format!("# HELP {family} ");
     let help = encoded.lines().find_map(|line| line.strip_prefix(help_prefix.as_str())).unwrap();
     let name = if kind == "counter" { format!("{family}_total") } else { family.to_owned() };
     let series = if kind == "histogram" { format!("{family}_count") } else { name.clone() };
-    format!("| `{name}` | {kind} | {} | {} |", code_list(labels(encoded, &series)), cell(help))
+    let (heading, help) = match (kind, help.strip_suffix(" Reported by the leader.")) {
+        ("counter", _) => ("Counters", help),
+        ("gauge", None) => ("Gauges", help),
+        ("gauge", Some(rest)) => ("Gauges that the leader reports", rest),
+        ("histogram", _) => ("Histograms", help),
+        _ => panic!("{family} has the unknown type {kind}"),
+    };
+    let names = labels(encoded, &series);
+    // The section and the list of labels make these phrases redundant.
+    let help = help.trim_start_matches("Number of ").trim_start_matches("Current number of ");
+    let mut description = help.replace(&format!(", by {}.", names.join(" and ")), ".");
+    description[..1].make_ascii_uppercase();
+    (heading, list_item(&name, &code_list(names), &description))
 }
 
 #[test]
@@ -53,8 +64,13 @@ fn page_is_up_to_date() {
     metrics.register(Telemetry::register).count_everything();
     let encoded = metrics.encode().unwrap();
     let declarations = encoded.lines().filter_map(|line| line.strip_prefix("# TYPE "));
-    let mut rows: Vec<_> = declarations.map(|declaration| row(&encoded, declaration)).collect();
-    rows.sort();
-    let metrics_table = table(&["Metric", "Type", "Labels", "Description"], &rows);
-    assert_page("metrics", "Metrics", &[INTRODUCTION.to_owned(), metrics_table, LABEL_VALUES.to_owned()]);
+    let mut entries: Vec<_> = declarations.map(|declaration| entry(&encoded, declaration)).collect();
+    entries.sort();
+    let mut blocks = vec![INTRODUCTION.to_owned()];
+    for section in entries.chunk_by(|first, second| first.0 == second.0) {
+        blocks.push(format!("## {}", section[0].0));
+        blocks.push(section.iter().map(|(_, item)| item.as_str()).collect::<Vec<_>>().join("\n"));
+    }
+    blocks.push(LABEL_VALUES.to_owned());
+    assert_page("metrics", "Metrics", &blocks);
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::lists::{self, Entry, SOURCES};
-use super::{assert_page, cell, events, table};
+use super::{assert_page, events, list_item};
 use crate::tests::docs::{read, root};
 
 const TEMPLATE: &str = include_str!("reasons.md.in");
@@ -40,7 +40,7 @@ const SERIALIZED_ENUMS: [(&str, &str, &str); 7] = [
     ("Price sources", "crates/plan-types/src/prices.rs", "PriceSource"),
 ];
 
-/// The files that choose Cluster Autoscaler's reasons, which the template describes in a table.
+/// The files that choose Cluster Autoscaler's reasons, which the template lists.
 const AUTOSCALER_FILES: [&str; 2] = ["crates/planner/src/autoscaler/scale_down.rs", "crates/core/src/drainability.rs"];
 
 fn enum_variants(file: &str, name: &str) -> Vec<Entry> {
@@ -75,15 +75,14 @@ fn paragraphs() -> impl Iterator<Item = &'static str> {
     TEMPLATE.trim_end().split("\n\n")
 }
 
-fn row(entry: &Entry) -> String {
-    let details = if entry.details.is_empty() { String::new() } else { format!(" ({})", entry.details) };
-    format!("| `{}`{details} | {} |", entry.name, cell(&entry.description))
+fn item(entry: &Entry) -> String {
+    list_item(&entry.name, &entry.details, &lists::summary(&entry.description))
 }
 
 #[test]
 fn page_is_up_to_date() {
     let blocks = paragraphs().map(|paragraph| match expand(paragraph) {
-        Some(entries) => table(&["Value", "Description"], &entries.iter().map(row).collect::<Vec<_>>()),
+        Some(entries) => entries.iter().map(item).collect::<Vec<_>>().join("\n"),
         None => paragraph.to_owned(),
     });
     assert_page("reasons", "Reasons", &blocks.collect::<Vec<_>>());
@@ -95,7 +94,7 @@ fn every_cluster_autoscaler_reason_is_listed() {
     for file in AUTOSCALER_FILES {
         let source = read(file);
         for reason in lists::literals(&source).filter(|word| !others.contains(word)) {
-            assert!(TEMPLATE.contains(&format!("| `{reason}` |")), "reasons.md.in has no row for {reason} in {file}");
+            assert!(TEMPLATE.contains(&format!("- `{reason}`: ")), "reasons.md.in does not list {reason} in {file}");
         }
     }
 }
