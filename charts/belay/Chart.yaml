@@ -1,6 +1,6 @@
 apiVersion: v2
 name: belay
-description: Delays pod evictions until a replacement is available or a job has finished, and tells autoscalers which pods to remove first.
+description: Makes node drains safe by delaying a pod's eviction until its replacement is available or its job has finished.
 type: application
 version: 0.3.0
 # The image tag that this chart was tested with.
@@ -54,12 +54,16 @@ annotations:
         readinessDeadlineSeconds: 600
   artifacthub.io/changes: |
     - kind: added
-      description: Eviction hold with Restart handover for Deployments.
+      description: Detach handovers replace pods without modifying their Deployment. Auto can choose this method.
     - kind: added
-      description: Busy hints that follow a pod's state, and eviction holds for busy pods.
+      description: The values scope.namespaces, webhook.clientAuth and networkPolicy.apiServerTo.
     - kind: added
-      description: Deletion costs that make scale-downs empty the best consolidation candidates first.
-    - kind: added
-      description: ServiceMonitor, PrometheusRule and a Grafana dashboard.
-    - kind: added
-      description: ValidatingAdmissionPolicies that protect Belay's annotations and restrict Belay's writes.
+      description: The alert BelayDetachedPodOverdue.
+    - kind: changed
+      description: A hold ends early if waiting cannot help, unless the policy sets onBlocked to Wait.
+    - kind: fixed
+      description: Handovers keep the topology spread, and Karpenter's spot interruptions limit holds.
+    - kind: fixed
+      description: Execute mode stops evicting in a change freeze, and respects NodePool limits.
+    - kind: security
+      description: By default, a ValidatingAdmissionPolicy restricts Belay's own writes.
