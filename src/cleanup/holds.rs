@@ -33,7 +33,10 @@ pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow:
         if let Some(rate) = rate {
             rate.take().await;
             if let Err(error) = with_timeout(cleaned.to_string(), holds::delete(client, &hold)).await {
-                tracing::warn!(%error, "failed to delete EvictionHold; continuing the cleanup");
+                tracing::warn!(
+                    %error,
+                    "failed to delete EvictionHold; continuing the cleanup (delete the EvictionHold with kubectl)"
+                );
                 continue;
             }
         }

@@ -65,7 +65,11 @@ async fn pass_for_kind(
             Err(error) if error.is_benign() => return Ok(pass),
             // Custom roles may lack this permission. In that case Belay cannot have surged a Rollout.
             Err(ApplyError::Forbidden { message, .. }) if scaler_kind == ScalerKind::Rollout => {
-                tracing::warn!(%message, "skipping Rollout cleanup: missing permission to list them");
+                tracing::warn!(
+                    %message,
+                    "skipping Rollout cleanup: missing permission to list them; if you use Argo Rollouts, run `belay \
+                     cleanup` as a user who can list and patch them"
+                );
                 return Ok(Pass { is_complete: true, ..pass });
             }
             Err(error) => return Err(read_error(error)),

@@ -174,7 +174,11 @@ async fn serve(
 /// that timeout.
 async fn wait_for_caches(required_caches: &[Health], terminate: &CancellationToken) {
     if tokio::time::timeout(CACHE_SYNC_TIMEOUT, watch::settled(required_caches.iter(), terminate)).await.is_err() {
-        tracing::warn!(after = ?CACHE_SYNC_TIMEOUT, "serving before caches have synced; evictions are allowed until they sync");
+        tracing::warn!(
+            after = ?CACHE_SYNC_TIMEOUT,
+            "serving before caches have synced; evictions are allowed until they sync (/readyz shows which resource is \
+             missing)"
+        );
     }
 }
 

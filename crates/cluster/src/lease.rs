@@ -201,13 +201,23 @@ impl Elector {
         // A leader that fails to renew continues until its deadline, which `is_leader` checks. The deadline usually
         // passes between two ticks, so `was_leading` cannot detect it.
         if !self.leadership.is_leader() && self.leadership.step_down() {
-            tracing::warn!(lease = %self.name, identity = %self.identity, "lost leadership: failed to renew the Lease in time; if this repeats, check the API server's latency");
+            tracing::warn!(
+                lease = %self.name,
+                identity = %self.identity,
+                "lost leadership: failed to renew the Lease in time; if this repeats, check the API server's latency \
+                 and the controller's CPU throttling"
+            );
         }
     }
 
     fn record_error(&mut self, message: String) {
         if self.last_error.as_ref() != Some(&message) {
-            tracing::warn!(lease = %self.name, error = %message, "leader election failed; retrying");
+            tracing::warn!(
+                lease = %self.name,
+                error = %message,
+                "leader election failed; retrying (if this repeats, check the RBAC permissions on Leases and the API \
+                 server)"
+            );
         }
         self.last_error = Some(message);
     }

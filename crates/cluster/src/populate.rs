@@ -365,7 +365,13 @@ pub fn hold(hold: &DeserializeGuard<EvictionHold>) -> Option<HoldView> {
         Err(invalid) => {
             let name = invalid.metadata.name.as_deref().unwrap_or_default();
             let namespace = invalid.metadata.namespace.as_deref().unwrap_or_default();
-            tracing::warn!(%namespace, hold = %name, error = %invalid.error, "ignoring an unparsable EvictionHold");
+            tracing::warn!(
+                %namespace,
+                hold = %name,
+                error = %invalid.error,
+                "ignoring an unparsable EvictionHold; unless you rolled Belay back, check that the webhook and the \
+                 controller run the same version"
+            );
             None
         }
     }

@@ -94,7 +94,8 @@ pub async fn reload_on_change(
                 } != config;
                 if needs_restart {
                     tracing::warn!(
-                        "configuration reloaded; changes outside evictionHold take effect when this pod restarts"
+                        "configuration reloaded; changes outside evictionHold take effect when this pod restarts \
+                         (`helm upgrade` restarts it; after a manual edit, run `kubectl rollout restart`)"
                     );
                 } else {
                     tracing::info!("configuration reloaded");

@@ -173,7 +173,11 @@ impl Health {
     /// Records an error, and logs it if it is new. `is_final` means that the error needs intervention.
     pub fn report_error(&self, message: &str, is_final: bool) {
         if self.record_error(message, is_final) {
-            tracing::warn!(what = %self.what, error = %message, "watch failed; retrying");
+            tracing::warn!(
+                what = %self.what,
+                error = %message,
+                "watch failed; retrying (if this repeats, check the RBAC permissions, the CRD and the API server)"
+            );
         }
     }
 

@@ -133,7 +133,12 @@ impl Controller {
         match &result {
             Ok(()) => self.log_decision(key, sequence, evictions),
             Err(error) if error.is_benign() => tracing::debug!(pod = %key, %error, "write skipped; requeueing"),
-            Err(error) => tracing::warn!(pod = %key, %error, "failed to respond to the EvictionRequest; retrying"),
+            Err(error) => tracing::warn!(
+                pod = %key,
+                %error,
+                "failed to respond to the EvictionRequest; retrying (if this repeats, check that the controller can \
+                 patch evictions/status, and that its clock is within 30s of the API server's)"
+            ),
         }
         result
     }

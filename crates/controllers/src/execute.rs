@@ -165,11 +165,15 @@ impl Controller {
                 tracing::warn!(
                     %error,
                     "missing permission to remove the taints and labels of an unfinished consolidation, because \
-                     consolidation.mode is no longer Execute; run `belay cleanup` with your own credentials"
+                     consolidation.mode is no longer Execute; run `belay cleanup` with your own credentials and the \
+                     flags --keep-handovers --keep-busy-hints --keep-deletion-costs"
                 );
                 return Requeue::After(FORBIDDEN_RETRY);
             }
-            tracing::warn!(%error, "consolidation step failed; retrying");
+            tracing::warn!(
+                %error,
+                "consolidation step failed; retrying (if this repeats, check the controller's RBAC permissions)"
+            );
             Requeue::After(RETRY)
         })
     }
@@ -288,8 +292,9 @@ impl Controller {
             tracing::warn!(
                 node_pool,
                 node_claim,
-                "a node that Belay launched during consolidation was removed; Belay pauses node replacements \
-                     in its NodePool and resumes automatically"
+                "a node that Belay launched during consolidation was removed; Belay pauses node replacements in its \
+                 NodePool and resumes automatically (if this repeats, update consolidation.instanceTypes, or set \
+                 consolidation.isolation to NodePoolStrict)"
             );
         }
     }

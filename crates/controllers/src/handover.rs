@@ -152,7 +152,12 @@ impl Controller {
                     _ => retry = now.saturating_add(RETRY).ok(),
                 },
                 Err(error) => {
-                    tracing::warn!(workload = %key, %error, "failed to read the state of a workload whose pod is being replaced; retrying");
+                    tracing::warn!(
+                        workload = %key,
+                        %error,
+                        "failed to read the state of a workload whose pod is being replaced; retrying (if this \
+                         repeats, check that the controller can list pods)"
+                    );
                     retry = Some(queue::retry_at(&error, now));
                 }
             }
@@ -268,7 +273,12 @@ impl Controller {
                     if error.is_benign() {
                         tracing::debug!(workload = %key, %error, "write skipped; requeueing");
                     } else {
-                        tracing::warn!(workload = %key, %error, "handover step failed; retrying");
+                        tracing::warn!(
+                            workload = %key,
+                            %error,
+                            "handover step failed; retrying (if this repeats, check the controller's RBAC permissions \
+                             and your admission policies)"
+                        );
                     }
                     let usual_retry = queue::retry_at(&error, now);
                     let new_rejection = self.refusals.record_failure(key, sequence, &error, usual_retry);

@@ -233,7 +233,11 @@ impl Controller {
         let is_written = match self.publisher.publish(published).await {
             Ok(is_written) => is_written,
             Err(error) => {
-                tracing::warn!(%error, "failed to update the ConsolidationPlan; retrying");
+                tracing::warn!(
+                    %error,
+                    "failed to update the ConsolidationPlan; retrying (if this repeats, check the CRD and the \
+                     controller's RBAC permissions)"
+                );
                 return false;
             }
         };

@@ -241,7 +241,11 @@ impl Controller {
                     // The conflicting change triggers another reconcile, or the new leader takes over.
                     ApplyError::Conflict { .. } | ApplyError::NotLeading { .. } => succeeded = false,
                     _ => {
-                        tracing::warn!(%error, "failed to update the HandoverPolicy status; retrying");
+                        tracing::warn!(
+                            %error,
+                            "failed to update the HandoverPolicy status; retrying (if this repeats, check that the \
+                             controller can patch handoverpolicies/status)"
+                        );
                         succeeded = false;
                     }
                 }

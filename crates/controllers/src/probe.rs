@@ -110,7 +110,11 @@ impl Controller {
             }
             Transition::Unknown => {
                 // If the API server is unavailable, an Event could not be written either.
-                tracing::warn!(error = %verdict, "failed to check whether the API server can reach the webhook; retrying");
+                tracing::warn!(
+                    error = %verdict,
+                    "failed to check whether the API server can reach the webhook; retrying (if this repeats, check \
+                     that RBAC and admission policies allow the dry-run eviction)"
+                );
                 return;
             }
         };

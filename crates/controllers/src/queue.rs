@@ -246,7 +246,13 @@ pub fn handle_pod_write_error(
     if error.is_benign() {
         tracing::debug!(%pod, %error, "write skipped; requeueing");
     } else {
-        tracing::warn!(%pod, what, %error, "failed to reconcile the pod; retrying");
+        tracing::warn!(
+            %pod,
+            what,
+            %error,
+            "failed to reconcile the pod; retrying (if this repeats, check that RBAC and admission policies allow the \
+             controller to patch pods)"
+        );
     }
     let (initial_delay, max_delay) = match error {
         ApplyError::Refused { .. } => (RETRY_POD, MAX_BACKOFF),

@@ -73,7 +73,11 @@ impl Controller {
                     && let (_, Err(error)) = self.shared.applier.perform(&actions).await
                     && !error.is_benign()
                 {
-                    tracing::warn!(%error, "failed to assign a webhook replica to a standby webhook entry; retrying");
+                    tracing::warn!(
+                        %error,
+                        "failed to assign a webhook replica to a standby webhook entry; retrying (if this repeats, \
+                         check that the controller can patch pods in its own namespace)"
+                    );
                 }
                 tokio::select! {
                     Ok(()) = self.replicas.changed() => {}

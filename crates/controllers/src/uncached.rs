@@ -37,7 +37,13 @@ pub(crate) async fn are_gone(client: &Client, pods: &[UncachedPod]) -> bool {
             Ok(Some(pod)) if pod.metadata.uid.as_ref() == Some(uid) && is_active(&pod) => return false,
             Ok(_) => {}
             Err(error) => {
-                tracing::warn!(%namespace, pod = %name, %error, "failed to check whether a held pod still exists; retrying");
+                tracing::warn!(
+                    %namespace,
+                    pod = %name,
+                    %error,
+                    "failed to check whether a held pod still exists; retrying (if this repeats, check that the \
+                     controller can get pods)"
+                );
                 return false;
             }
         }

@@ -46,7 +46,11 @@ pub(super) async fn until(
             Err(error) if is_connection_error(&error) => {}
             Err(error) => {
                 shared.telemetry.accept_failed();
-                tracing::warn!(%error, pause = ?back_off, "failed to accept a connection; retrying");
+                tracing::warn!(
+                    %error,
+                    pause = ?back_off,
+                    "failed to accept a connection; retrying (if this repeats, check the open file limit)"
+                );
                 tokio::select! {
                     () = &mut stop => break,
                     () = sleep(back_off) => {}

@@ -87,7 +87,8 @@ impl BindingState {
                     %namespace,
                     pod = %name,
                     %problem,
-                    "failed to read the pod; binding pods without a deletion cost for the next {}s",
+                    "failed to read the pod; binding pods without a deletion cost for the next {}s (the controller \
+                     sets the missing costs; check the API server's latency, and that the webhook can get pods)",
                     READ_BACKOFF.as_secs()
                 );
                 None

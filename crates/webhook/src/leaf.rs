@@ -163,7 +163,11 @@ impl RefreshError {
         match self.effect {
             Effect::NoCertificate => tracing::error!(%error, "no serving certificate yet"),
             Effect::NotRenewed => {
-                tracing::error!(%error, "failed to renew the serving certificate; still serving the current one");
+                tracing::error!(
+                    %error,
+                    "failed to renew the serving certificate; still serving the current one (check for an expired CA \
+                     or invalid mounted files)"
+                );
             }
             Effect::LastValidCa => {
                 tracing::error!(%error, "the CA Secret is invalid; signing certificates with the last valid CA until you repair or \

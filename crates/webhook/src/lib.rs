@@ -321,7 +321,11 @@ static BAD_REQUEST_LOG: LogThrottle = LogThrottle::new();
 fn bad_request(problem: &str) -> Response {
     let problem: String = problem.chars().take(MAX_ERROR_CHARS).collect();
     if BAD_REQUEST_LOG.is_due() {
-        tracing::warn!(%problem, "rejected a request that is not a valid AdmissionReview");
+        tracing::warn!(
+            %problem,
+            "rejected a request that is not a valid AdmissionReview; to block clients other than the API server, set \
+             networkPolicy.webhookFrom"
+        );
     }
     (StatusCode::BAD_REQUEST, format!("belay: {problem}\n")).into_response()
 }

@@ -292,7 +292,7 @@ fn log_hold_write(namespace: &str, spec: &HoldSpec, result: &Result<WriteOutcome
             %namespace,
             victim = %spec.victim_name,
             "hold not recorded: failed to create the EvictionHold; unless a retry succeeds, the eviction is allowed \
-             30s after the first request"
+             30s after the first request (check the CRD, RBAC permissions, quotas and admission policies)"
         ),
     }
 }
@@ -307,7 +307,8 @@ fn log_request_write(namespace: &str, hold: &str, result: &Result<WriteOutcome, 
             %error,
             %namespace,
             hold,
-            "failed to update EvictionHold status.lastRequestedAt; surge replicas may be removed early"
+            "failed to update EvictionHold status.lastRequestedAt; surge replicas may be removed early (check that the \
+             webhook can patch evictionholds/status)"
         ),
     }
 }

@@ -50,7 +50,8 @@ pub(super) async fn hold_if_stale(
                 %namespace,
                 pod = %name,
                 %problem,
-                "failed to read a new or uncached pod from the API server; allowing its eviction based on the cache"
+                "failed to read a new or uncached pod from the API server; allowing its eviction based on the cache \
+                 (check the API server's latency, and that the webhook can get pods)"
             );
             return Err(format!(
                 "belay: the eviction is allowed based on a cache that may be out of date, because the pod could not \

@@ -56,7 +56,13 @@ impl Controller {
     }
 
     fn report_foreign_hint(&self, rule: &str, hint: &str, pod: &PodKey) {
-        tracing::warn!(rule, hint, %pod, "cannot manage an eviction annotation or label that another client sets; remove it from the pod template");
+        tracing::warn!(
+            rule,
+            hint,
+            %pod,
+            "cannot manage an eviction annotation or label that another client sets; remove it from the pod template, \
+             or disable it in the rule's hints"
+        );
         let note = format!(
             "Busy rule {rule} cannot manage {hint} on {REPORT_THRESHOLD} or more pods, such as {pod}, because it was set outside \
              Belay. Its value does not change when the pods become busy or idle. Remove it from the pod template, or \

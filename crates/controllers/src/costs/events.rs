@@ -86,7 +86,8 @@ impl Controller {
             Some(until) => {
                 tracing::warn!(
                     object = %name, until = %format!("{until:.0}"),
-                    "paused deletion cost updates because another controller overwrites them"
+                    "paused deletion cost updates because another controller overwrites them; disable deletion costs \
+                     in Belay or in that controller"
                 );
                 let note = format!(
                     "Another controller is overwriting pod deletion costs for {name}. Belay has paused its updates \
