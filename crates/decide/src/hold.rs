@@ -4,6 +4,11 @@
 //! on time even if the leader is down, the API server is unavailable or the record is lost. The checks run in the order
 //! documented in `docs/concepts/holds.md`. Each response has a reason, which is the metric label and is shown to the
 //! user of the eviction client.
+//!
+//! A replica uses the earliest deadline from the EvictionHold, the Deployment's `belay.dev/handovers` annotation and
+//! its memory. Only the hold's `status.deadline` can extend it. A replica also measures the timeout against its uptime,
+//! so setting the clock back cannot extend a hold. A clock that jumps forward releases the hold early, or starts a new
+//! drain.
 
 pub mod stale_cache;
 #[cfg(test)]

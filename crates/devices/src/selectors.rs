@@ -2,6 +2,9 @@
 //!
 //! A selector is evaluated on first use. The result is reused for every device that has the same values in all fields
 //! that the selector read. The cache affects only the run time, not the result.
+//!
+//! A selector that reads a UUID is evaluated for every device, so thousands of such selectors on thousands of GPUs
+//! take minutes.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};

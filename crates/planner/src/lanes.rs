@@ -1,4 +1,11 @@
 //! Lanes: groups of candidates that are searched separately.
+//!
+//! Each node group has its own lane. Every lane gets its first step before any lane gets its second. The lanes then
+//! take turns until the time is used up. The best command is the one that saves the most, and unknown savings rank
+//! last. Ties are broken by most nodes removed, least disruption, lane name, and node names.
+//!
+//! The search for commands runs before the search for the target. It can use the whole deadline in the controller, and
+//! half of it in the CLI. The target gets the remaining time, and at least half of the deadline.
 
 use std::collections::{BTreeMap, BTreeSet};
 

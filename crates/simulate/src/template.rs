@@ -1,5 +1,35 @@
 //! Predicts a pool's new node: its labels, taints, DaemonSet and static pods, devices and free capacity. The prediction
 //! is called a node template. It is usually based on a reference node, which is an existing node of the pool.
+//!
+//! A new node has the NodePool's `taints`, or the taints that all nodes of the node group share. Belay omits taints
+//! that describe a node's state or startup, such as `node.kubernetes.io/*`, `*not-ready` and the autoscalers' taints.
+//!
+//! A new node has the static pods of the reference node, and any static pods that all other nodes have.
+//!
+//! It also has one pod of each DaemonSet that selects it, even if that pod is missing from the reference node. Belay
+//! places these pods in priority order, and a pod that does not fit uses no resources. For a NodePool, `belay fit` and
+//! plans count DaemonSets as Karpenter does. They include every DaemonSet that could run in any of its zones, and use
+//! only instance types with enough CPU and memory for all of them.
+//!
+//! Belay copies the resource requests from a running pod of the DaemonSet's current template, so containers that
+//! webhooks inject are included. If no such pod runs, Belay simulates admission of the template. That covers limits
+//! without requests, LimitRanges, the RuntimeClass and the PriorityClass.
+//!
+//! Belay creates and allocates a new ResourceClaim for each ResourceClaimTemplate that a DaemonSet pod uses. If the
+//! ResourceClaimTemplate is not in the input, Belay copies the ResourceClaim of a running pod.
+//!
+//! A shared ResourceClaim keeps its allocation, and the pod uses one of its 256 reservations. If the allocated device
+//! is on another node, the pod cannot run on the new node.
+//!
+//! A new node has the local devices of the reference node, and those of any driver that all other nodes have. All of
+//! them are free and healthy, in device pools named after the new node. Without a reference node, Belay uses the
+//! instance type's `resourceSlices`, or otherwise the devices of any node of that type.
+//!
+//! Some drivers remove a device from their ResourceSlices while it is allocated. Belay infers such a device from the
+//! ResourceClaim, and assumes that it matches that claim's selectors.
+//!
+//! A new node's devices have the taints that all of the pool's nodes share, if the pool has several nodes. They also
+//! have the taints of DeviceTaintRules that specify no device pool.
 
 mod describe;
 mod differences;

@@ -61,13 +61,10 @@ fn every_node_group_is_documented() {
 #[test]
 fn ranking_page_matches_the_constants() {
     assert_source_contains(ENCODING_SOURCE, "const TALL: i32 = MAX_COST_MAGNITUDE - (1 << 17);");
-    assert_source_contains(ORDER_SOURCE, "1 + pods / 8");
     let tiers = (i64::from(MAX_COST_MAGNITUDE) - (1 << 17)) / constant(ENCODING_SOURCE, "RANKS") - 1;
     let read_timeout_millis = constant("crates/cluster/src/live/pods.rs", "READ_TIMEOUT");
     let phrases = [
-        "a tolerance of one pod, plus one for every eight pods".to_owned(),
         format!("more than {tiers} pods in one topology domain"),
-        format!("more than a {} of the positions", ordinal(constant(ORDER_SOURCE, "RESERVE"))),
         format!("the costs of {} pods within", cardinal(constant(OTHER_WRITERS_SOURCE, "MIN_PODS"))),
         format!("up to {} times the initial period", 1 << constant(OTHER_WRITERS_SOURCE, "MAX_DOUBLINGS")),
         format!("within 0.{} seconds", read_timeout_millis / 100),
@@ -76,6 +73,16 @@ fn ranking_page_matches_the_constants() {
 
     assert_source_contains("charts/belay/templates/admission/mutating.yaml", "name: binding.cost.belay.dev");
     assert_documented(CONCEPT_PAGE, [COST_ANNOTATION, "binding.cost.belay.dev"]);
+}
+
+#[test]
+fn module_comments_match_the_constants() {
+    assert_source_contains(ORDER_SOURCE, "1 + pods / 8");
+    let phrases = [
+        "a tolerance of one pod, plus one for every eight pods".to_owned(),
+        format!("until a {} of the slots are free", ordinal(constant(ORDER_SOURCE, "RESERVE"))),
+    ];
+    assert_phrases(ORDER_SOURCE, &phrases);
 }
 
 #[test]

@@ -1,5 +1,8 @@
 //! Remembers how long each pool has waited for its nodes, and how many of its pods were evicted for savings that did
 //! not last. A new leader starts with empty state.
+//!
+//! Savings did not last if the pool's number of pods then changes by more than 10%, its cost rises, or a command causes
+//! an unplanned node or is withdrawn during its evictions.
 
 use std::collections::BTreeMap;
 

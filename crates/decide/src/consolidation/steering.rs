@@ -2,6 +2,18 @@
 //!
 //! kube-scheduler tries a pod's `status.nominatedNodeName` first, but usually binds a new pod before the leader can set
 //! that field. A denied binding makes kube-scheduler try again after its backoff.
+//!
+//! Steering applies to all new pods of the moved workloads, because only a StatefulSet's new pod shows which pod it
+//! replaces. Kubernetes does not promise support for other writers of the field (KEP-5278). If kube-scheduler ignores a
+//! nomination, the pod is only delayed. The alternatives are worse:
+//!
+//! - A pod with a scheduling gate is not scheduled while the gate's controller is unavailable.
+//! - Binding pods directly skips kube-scheduler's filters.
+//! - Required node affinity cannot be relaxed if the node fills up or is removed.
+//! - Preferred node affinity can be outweighed, and in a large cluster only a sample of the nodes is scored. It also
+//!   remains on the pod, and affects Karpenter's simulation.
+//! - Taints specify only which nodes to avoid, and Karpenter usually treats `PreferNoSchedule` as a hard rule.
+//! - Any pod with a higher priority can take the capacity of a placeholder pod.
 
 use std::collections::BTreeMap;
 

@@ -15,6 +15,8 @@
 //!
 //! A new node is still filling up, so its pod count is not meaningful yet. It starts at the end of its group, and
 //! moves to its position once it has settled. That rewrites at most the pods of a node with few pods.
+//!
+//! A node's count has a tolerance of one pod, plus one for every eight pods.
 
 use super::group::Group;
 

@@ -3,6 +3,10 @@
 //! - A rejected replacement is released even for the last pod, because its eviction can be what frees the quota.
 //! - An unschedulable replacement is awaited while a node is being added for it, and while the eviction would leave no
 //!   available pod or exceed a PodDisruptionBudget.
+//!
+//! Belay knows that a node is being added from Karpenter's `Nominated` Event or Cluster Autoscaler's `TriggeredScaleUp`
+//! Event on the replacement pod. If the pod has no Event from an autoscaler, a `TriggeredScaleUp` on any pod in the
+//! last 5 minutes also counts.
 
 #[cfg(test)]
 mod tests;

@@ -6,6 +6,10 @@
 //!
 //! No controller deletes a detached pod. Belay therefore evicts it after its release, and returns it to its ReplicaSet if
 //! that does not succeed or no replacement is available.
+//!
+//! The pod is returned immediately if its hold is deleted, its ReplicaSet is scaled to zero or protection is disabled.
+//! It is also returned immediately if the hold ends because the replacement is rejected, so that the ReplicaSet
+//! observes the eviction. An abandoned drain returns the pod only if the replacement is rejected or unschedulable.
 
 use jiff::{SignedDuration, Timestamp};
 

@@ -1,5 +1,12 @@
 //! Reconciles Restart handovers: one rollout per drain, and one retry if the restart is reverted.
 //!
+//! One write sets `belay.dev/restart` and records the handover in `belay.dev/handovers`. The write has the Deployment's
+//! `resourceVersion` as a precondition. A pod therefore causes exactly one restart per drain, even if the leader
+//! changes or a response is lost.
+//!
+//! Pausing the Deployment or adding replicas does not end a hold that has started. Exceeding `progressDeadlineSeconds`
+//! ends it only if the rollout is not Belay's restart.
+//!
 //! # Active holds
 //!
 //! - `Restarting`: Belay is restarting the Deployment.

@@ -1,4 +1,8 @@
 //! Chooses the next step: the optimizer's first step, or otherwise the best command.
+//!
+//! The optimizer runs on the nodes that the budgets and `consolidateAfter` allow to be removed now, and its first valid
+//! step becomes the command. If it finds none, or steering is disabled, the search for commands is used. The nodes of
+//! concurrent commands count against the budgets, and their destinations and replacements are reserved.
 
 use std::collections::BTreeMap;
 use std::slice;

@@ -1,4 +1,7 @@
 //! Converts a round's removals into steps. Each new node gets a name, a zone and a capacity type.
+//!
+//! A new node lists one zone and one capacity type, because the later steps are simulated with them. It lists only one
+//! instance type if the optimizer chose the node, or if a later step moves pods to it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! Chooses the steps of one round. A round never removes a node that it moved pods to.
+//!
+//! A node that receives pods with devices in one round takes no more such pods in later rounds.
 
 use belay_plan_types::{MinSavings, PlanOptions, Search};
 use belay_simulate::model::Cluster;

@@ -1,4 +1,9 @@
 //! Runs rounds until nothing more can be saved, and chooses the best of several strategies.
+//!
+//! Empty nodes are removed first. The optimizer then chooses which nodes to keep, remove and add, regardless of
+//! `coverage`, and its steps are ordered by savings per moved pod. The search for commands repeats on the result until
+//! it finds nothing. A small cluster is also searched with commands alone and with Karpenter's search. A large cluster
+//! is searched with commands alone only if the result is far above the lower bound. The cheapest result is the target.
 
 use std::borrow::Cow;
 

@@ -1,5 +1,10 @@
 //! Determines the known instance types: the configured list, or otherwise those from nodes, Karpenter's metrics and the
 //! built-in list.
+//!
+//! Karpenter's metrics omit the architecture, so they add only other sizes of the nodes' families. The built-in list
+//! adds an architecture only if a node has it or a NodePool lists it. It prices a new spot node as on-demand, so that
+//! an assumed discount is never reported as savings. If price labels exceed the list prices, those are raised by the
+//! same factor.
 
 mod allocatable;
 mod listed;
