@@ -1,4 +1,7 @@
 //! Orders findings by the harm that they do, and decides which of them a summary can fold.
+//!
+//! Within a group, the longer downtime comes first. A summary folds the platform's workloads except DNS, and restarts
+//! of up to a minute of workloads without a Service.
 
 use std::cmp::Reverse;
 

@@ -2,6 +2,10 @@
 //!
 //! `table` describes the kinds. The other modules compute the counts and templates that are more than one field. A
 //! suspended object is counted like a suspended Job: the question is whether it fits when it is resumed.
+//!
+//! Added containers have the operators' default requests: Ray's autoscaler (500m, 512Mi) and submitter (500m, 200Mi),
+//! Knative's queue-proxy (25m), and the config-reloader of Prometheus (10m, 50Mi). Spark's memory overhead defaults to
+//! 10%, or 40% for Python and R, and is at least 384Mi.
 
 mod batch;
 mod postgres;

@@ -1,4 +1,8 @@
 //! The description of one eviction client.
+//!
+//! The default surges come from the EKS user guide (`managed-node-update-behavior`), GKE's
+//! `node-pool-upgrade-strategies`, AKS's `upgrade-aks-node-pools-rolling` (another Azure reference specifies 10%),
+//! Karpenter's `concepts/disruption.md` and Cluster API's `api/v1beta1/machinedeployment_types.go`.
 
 use std::time::Duration;
 
@@ -45,7 +49,7 @@ pub enum Predictor {
     SpotOcean,
 }
 
-/// How a client drains a set of nodes by default. `docs/reference/forecast.md` lists the sources for the surge.
+/// How a client drains a set of nodes by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rollout {
     /// The value of `--evictor`.

@@ -1,4 +1,7 @@
 //! Decides whether a workload can get another pod, from a handover or as a second replica.
+//!
+//! Neither helps if the pods would share a single-node claim, or if no other node matches the pod, can attach its
+//! volume or has capacity. The fix then addresses that obstacle.
 
 use belay_core::managers::ManagerKind;
 use belay_decide::policy::HANDOVER_ANNOTATION;

@@ -1,4 +1,8 @@
 //! Drains the target nodes, one or several at a time.
+//!
+//! A client that adds nodes gets one surge node per concurrent drain. A denied eviction is retried when the pod's
+//! budget changes. A drain ends when its last pod has terminated. The pods of a blocked drain are then treated as
+//! deleted, without findings for downtime or data loss, so that one run shows every problem.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,7 @@
 //! The checks of one eviction request: Belay's webhook first, and then the API server's budgets.
+//!
+//! Karpenter also checks budgets before it drains. That check includes DaemonSet pods and Pending pods, and exempts an
+//! unready pod only with `AlwaysAllow`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 //! Operators that keep a budget closed until they have reacted to a drain, which they do only if they can.
+//!
+//! An operator is assumed to react in 30 seconds. Strimzi reacts only for its Kafka and `ZooKeeper` pods. A Longhorn
+//! instance manager belongs to its node, so it is lost without a finding for data loss.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 //! Simulates the loss of nodes, without evictions.
+//!
+//! Each scenario starts from the current state, and places the replacements by priority. The control plane's members
+//! are the static pods `etcd` and `kube-apiserver`, or otherwise the nodes with a control plane label.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,8 @@
 //! The life cycle of a removed pod and its replacement: termination, creation, placement and startup.
+//!
+//! A StatefulSet's or Job's pod is replaced only after it has terminated. During an update, a StatefulSet uses its
+//! newer template, and the replacement becomes ready only if a pod from that template already is. Startup takes as long
+//! as the running pod's did, or otherwise the workload's median, or 10 seconds.
 
 use std::cmp::Reverse;
 

@@ -3,6 +3,10 @@
 //!
 //! A *candidate* is a pod that the pending pod is allowed to preempt, and a *victim* is a candidate that it does
 //! preempt.
+//!
+//! On each node, all candidates are removed. Those that do not block the pod are restored, first those that a budget
+//! protects, and then by priority. The chosen node has the fewest budget violations, then the lowest priorities, then
+//! the fewest victims.
 
 mod candidates;
 mod dry_run;

@@ -1,4 +1,7 @@
 //! Converts the rows of a price table to instance types.
+//!
+//! For periods above one hour, `1.180` is ambiguous. The decimal mark is inferred from the other prices, and then from
+//! the sizes of the types. A row for a free distribution is used if its type has no row for Linux.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

@@ -10,13 +10,13 @@ const END: &str = "<!-- /clients -->\n";
 
 fn row(client: EvictionClient) -> String {
     let settings = ClientSettings::from(client);
-    let (timeout, afterwards) = match (settings.timeout_seconds, settings.forces) {
-        (None, _) => ("None".to_owned(), ""),
-        (Some(seconds), true) => (format!("{seconds} s"), "Removes the remaining pods"),
-        (Some(seconds), false) => (format!("{seconds} s"), "Gives up"),
+    let timeout = match (settings.timeout_seconds, settings.forces) {
+        (None, _) => "None".to_owned(),
+        (Some(seconds), true) => format!("{seconds} s, then removes the remaining pods"),
+        (Some(seconds), false) => format!("{seconds} s, then gives up"),
     };
-    let (name, title, source) = (client.flag(), cell(&settings.title), cell(client.evictor.source));
-    format!("| `{name}` | {title} | {} | {timeout} | {afterwards} | {source} |", settings.surge)
+    let (name, title) = (client.flag(), cell(&settings.title));
+    format!("| `{name}` | {title} | {} | {timeout} |", settings.surge)
 }
 
 #[test]
@@ -24,7 +24,7 @@ fn client_table_is_up_to_date() {
     let page = read(PAGE);
     let (before, rest) = page.split_once(BEGIN).unwrap();
     let (_, after) = rest.split_once(END).unwrap();
-    let columns = ["Value", "Client", "Surge", "Timeout per node", "After the timeout", "Source"];
+    let columns = ["Value", "Client", "Surge", "Timeout per node"];
     let clients = table(&columns, &EvictionClient::all().map(row).collect::<Vec<_>>());
     assert_up_to_date(PAGE, &format!("{before}{BEGIN}\n{clients}\n\n{END}{after}"));
 }

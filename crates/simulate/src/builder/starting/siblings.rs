@@ -1,4 +1,7 @@
 //! Determines what a starting node will have, from the Ready nodes of its pool and instance type.
+//!
+//! The node gets the extended resources and DRA drivers that at least half of them have, and the hardware labels that
+//! all share. If all nodes of a pool are starting, each gets the devices that any of them has.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,5 +1,9 @@
 //! Predicts the bindings that the PersistentVolume controller creates before any pod is scheduled
 //! (`pkg/controller/volume/persistentvolume/pv_controller.go`, `syncUnboundClaim`).
+//!
+//! Claims are bound oldest first. Unless `volumeName` or `claimRef` decides, a claim that does not wait for a consumer
+//! gets the matching volume with the fewest access modes, and then the smallest. Without a match, an `Immediate` class
+//! provisions a volume for a new claim, and an existing claim remains unbound.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 

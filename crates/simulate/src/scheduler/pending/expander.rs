@@ -1,4 +1,8 @@
 //! Chooses the node group to grow, as Cluster Autoscaler's expanders do (`expander/`).
+//!
+//! All remaining pods are packed onto new nodes of each group, and the expanders choose one. This repeats for the pods
+//! that the group cannot take. A group in backoff is last, and the least waste breaks ties. `price` is approximated by
+//! the lowest price per pod.
 
 use std::collections::BTreeSet;
 
