@@ -166,7 +166,7 @@ items:
   metadata:
     name: cluster-autoscaler-2jpfw5dxc-zjt4w
     namespace: kube-system
-    labels: {app: cluster-autoscaler}
+    labels: {app: cluster-autoscaler, pod-template-hash: 2jpfw5dxc}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: cluster-autoscaler-2jpfw5dxc, controller: true}]
   spec:
     nodeName: ip-10-42-26-48.ec2.internal
@@ -179,7 +179,7 @@ items:
   metadata:
     name: storefront-r7nsxspmk-8h57k
     namespace: shop
-    labels: {app: storefront}
+    labels: {app: storefront, pod-template-hash: r7nsxspmk}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: storefront-r7nsxspmk, controller: true}]
   spec:
     nodeName: ip-10-42-26-48.ec2.internal
@@ -191,7 +191,7 @@ items:
   metadata:
     name: storefront-r7nsxspmk-dxmvt
     namespace: shop
-    labels: {app: storefront}
+    labels: {app: storefront, pod-template-hash: r7nsxspmk}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: storefront-r7nsxspmk, controller: true}]
   spec:
     nodeName: ip-10-42-26-48.ec2.internal
@@ -203,7 +203,7 @@ items:
   metadata:
     name: storefront-r7nsxspmk-n6smz
     namespace: shop
-    labels: {app: storefront}
+    labels: {app: storefront, pod-template-hash: r7nsxspmk}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: storefront-r7nsxspmk, controller: true}]
   spec:
     nodeName: ip-10-42-33-28.ec2.internal
@@ -215,7 +215,7 @@ items:
   metadata:
     name: storefront-r7nsxspmk-dfvrh
     namespace: shop
-    labels: {app: storefront}
+    labels: {app: storefront, pod-template-hash: r7nsxspmk}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: storefront-r7nsxspmk, controller: true}]
   spec:
     nodeName: ip-10-42-33-28.ec2.internal
@@ -227,7 +227,7 @@ items:
   metadata:
     name: storefront-r7nsxspmk-7ngtr
     namespace: shop
-    labels: {app: storefront}
+    labels: {app: storefront, pod-template-hash: r7nsxspmk}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: storefront-r7nsxspmk, controller: true}]
   spec:
     nodeName: ip-10-42-51-103.ec2.internal
@@ -239,7 +239,7 @@ items:
   metadata:
     name: storefront-r7nsxspmk-c4d7w
     namespace: shop
-    labels: {app: storefront}
+    labels: {app: storefront, pod-template-hash: r7nsxspmk}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: storefront-r7nsxspmk, controller: true}]
   spec:
     nodeName: ip-10-42-115-67.ec2.internal
@@ -251,7 +251,7 @@ items:
   metadata:
     name: checkout-x89nn5pzt-x8sd9
     namespace: shop
-    labels: {app: checkout}
+    labels: {app: checkout, pod-template-hash: x89nn5pzt}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: checkout-x89nn5pzt, controller: true}]
   spec:
     nodeName: ip-10-42-26-48.ec2.internal
@@ -263,7 +263,7 @@ items:
   metadata:
     name: checkout-x89nn5pzt-dlt54
     namespace: shop
-    labels: {app: checkout}
+    labels: {app: checkout, pod-template-hash: x89nn5pzt}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: checkout-x89nn5pzt, controller: true}]
   spec:
     nodeName: ip-10-42-33-28.ec2.internal
@@ -275,7 +275,7 @@ items:
   metadata:
     name: checkout-x89nn5pzt-dc65m
     namespace: shop
-    labels: {app: checkout}
+    labels: {app: checkout, pod-template-hash: x89nn5pzt}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: checkout-x89nn5pzt, controller: true}]
   spec:
     nodeName: ip-10-42-51-103.ec2.internal
@@ -287,7 +287,7 @@ items:
   metadata:
     name: checkout-x89nn5pzt-2x49s
     namespace: shop
-    labels: {app: checkout}
+    labels: {app: checkout, pod-template-hash: x89nn5pzt}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: checkout-x89nn5pzt, controller: true}]
   spec:
     nodeName: ip-10-42-129-157.ec2.internal
@@ -299,7 +299,7 @@ items:
   metadata:
     name: image-resizer-m5q4pbsph-zftcj
     namespace: shop
-    labels: {app: image-resizer}
+    labels: {app: image-resizer, pod-template-hash: m5q4pbsph}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: image-resizer-m5q4pbsph, controller: true}]
   spec:
     nodeName: ip-10-42-70-19.ec2.internal
@@ -312,7 +312,7 @@ items:
   metadata:
     name: image-resizer-m5q4pbsph-7mg6k
     namespace: shop
-    labels: {app: image-resizer}
+    labels: {app: image-resizer, pod-template-hash: m5q4pbsph}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: image-resizer-m5q4pbsph, controller: true}]
   spec:
     nodeName: ip-10-42-93-27.ec2.internal
@@ -325,7 +325,7 @@ items:
   metadata:
     name: image-resizer-m5q4pbsph-qqtdh
     namespace: shop
-    labels: {app: image-resizer}
+    labels: {app: image-resizer, pod-template-hash: m5q4pbsph}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: image-resizer-m5q4pbsph, controller: true}]
   spec:
     nodeName: ip-10-42-109-25.ec2.internal
@@ -338,7 +338,7 @@ items:
   metadata:
     name: invoices-sqwlg9rwl-5rp4q
     namespace: billing
-    labels: {app: invoices}
+    labels: {app: invoices, pod-template-hash: sqwlg9rwl}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: invoices-sqwlg9rwl, controller: true}]
   spec:
     nodeName: ip-10-42-129-157.ec2.internal
@@ -350,7 +350,7 @@ items:
   metadata:
     name: runner-kgdhgk4kb-t9xhl
     namespace: ci
-    labels: {app: runner}
+    labels: {app: runner, pod-template-hash: kgdhgk4kb}
     annotations: {cluster-autoscaler.kubernetes.io/safe-to-evict: "false"}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: runner-kgdhgk4kb, controller: true}]
   spec:
@@ -363,7 +363,7 @@ items:
   metadata:
     name: runner-kgdhgk4kb-4vw2c
     namespace: ci
-    labels: {app: runner}
+    labels: {app: runner, pod-template-hash: kgdhgk4kb}
     annotations: {cluster-autoscaler.kubernetes.io/safe-to-evict: "false"}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: runner-kgdhgk4kb, controller: true}]
   spec:
@@ -376,7 +376,7 @@ items:
   metadata:
     name: runner-kgdhgk4kb-p8d6n
     namespace: ci
-    labels: {app: runner}
+    labels: {app: runner, pod-template-hash: kgdhgk4kb}
     annotations: {cluster-autoscaler.kubernetes.io/safe-to-evict: "false"}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: runner-kgdhgk4kb, controller: true}]
   spec:
@@ -413,7 +413,7 @@ items:
   metadata:
     name: query-cache-mbgrwpzxn-g5vz2
     namespace: search
-    labels: {app: query-cache}
+    labels: {app: query-cache, pod-template-hash: mbgrwpzxn}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: query-cache-mbgrwpzxn, controller: true}]
   spec:
     nodeName: ip-10-42-197-36.ec2.internal
