@@ -41,9 +41,9 @@ const USAGE: u8 = 2;
 #[error("{0}; see --help")]
 struct UsageError(String);
 
-/// Delays pod evictions until they are safe, and marks which pods autoscalers can remove.
+/// Know what a drain will break, and make it break nothing.
 #[derive(Debug, Parser)]
-#[command(name = "belay", version, about, max_term_width = 100)]
+#[command(name = "belay", version, max_term_width = 100)]
 #[command(after_help = HELP)]
 struct Cli {
     #[command(subcommand)]
@@ -67,34 +67,6 @@ Exit codes:
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run the admission webhook server.
-    ///
-    /// The Helm chart runs this command and sets its flags through environment variables.
-    #[command(after_help = server::WEBHOOK_HELP)]
-    Webhook(server::WebhookArgs),
-    /// Run the controller.
-    ///
-    /// The controller runs handovers, maintains pod annotations, policy statuses and certificates, and plans node
-    /// consolidation. Its replicas elect one leader. The Helm chart runs this command and sets its flags through
-    /// environment variables.
-    #[command(after_help = server::CONTROLLER_HELP)]
-    Controller(server::ControllerArgs),
-    /// Print Belay's CustomResourceDefinitions as YAML.
-    #[command(after_help = crds::HELP)]
-    Crds,
-    /// Validate a configuration file.
-    ///
-    /// Parses the file as the webhook and the controller do, and compiles the expressions of its busy rules. It also
-    /// rejects rule errors that would not stop Belay from starting. It needs no cluster unless --read-schemas is set.
-    #[command(after_help = check_config::HELP)]
-    CheckConfig(check_config::CheckConfigArgs),
-    /// Show the state of a pod, node or workload, and how evictions and scale-downs would affect it.
-    ///
-    /// Reads the cluster with your permissions and uses the same decision logic as the webhook and the controller. It
-    /// changes nothing. The output lists any related objects that could not be read. It does not check that evictions
-    /// reach the webhook; use the probe command for that.
-    #[command(after_help = explain::HELP)]
-    Explain(explain::ExplainArgs),
     /// Show which drains would block and which workloads would go down if nodes were drained or lost.
     ///
     /// Simulates the evictions, the PodDisruptionBudgets and the scheduling of replacement pods, node by node. Each
@@ -105,6 +77,15 @@ enum Command {
     /// configurations, HandoverPolicies and EvictionHolds, and warns if it cannot.
     #[command(after_help = forecast::HELP)]
     Forecast(forecast::ForecastArgs),
+    /// Show the state of a pod, node or workload, and how evictions and scale-downs would affect it.
+    ///
+    /// Reads the cluster with your permissions and uses the same decision logic as the webhook and the controller. It
+    /// changes nothing. The output lists any related objects that could not be read. It does not check that evictions
+    /// reach the webhook; use the probe command for that.
+    ///
+    /// With --from, it fails for a pod that a busy rule selects, because the fields that rules read are omitted.
+    #[command(after_help = explain::HELP)]
+    Explain(explain::ExplainArgs),
     /// Show which nodes could be removed now, and what blocks the others.
     ///
     /// Simulates node consolidation and shows where the evicted pods would run. It changes nothing.
@@ -128,6 +109,23 @@ enum Command {
     /// as the plan command.
     #[command(after_help = template::HELP)]
     Template(template::TemplateArgs),
+    /// Save the cluster state to a file that other commands read with --from.
+    ///
+    /// Writes one Kubernetes object per line, sorted by kind, namespace and name, so you can compare snapshots with
+    /// diff. A snapshot contains only the fields that the simulation reads. It contains no Secrets, and no ConfigMaps
+    /// except those of Belay and Cluster Autoscaler.
+    ///
+    /// Requires permission to list nodes and the pods of all namespaces, unless --from is set. If another kind cannot
+    /// be listed, it is omitted and reported on standard error and in the snapshot.
+    #[command(after_help = snapshot::HELP)]
+    Snapshot(snapshot::SnapshotArgs),
+    /// Validate Helm values or a configuration file.
+    ///
+    /// Parses the file as the webhook and the controller do, and compiles the expressions of its busy rules. It also
+    /// rejects rule errors that would not stop Belay from starting. Values that only the chart reads are not checked.
+    /// It needs no cluster unless --read-schemas is set.
+    #[command(after_help = check_config::HELP)]
+    CheckConfig(check_config::CheckConfigArgs),
     /// Check that eviction requests reach Belay's webhook.
     ///
     /// Sends a dry-run eviction for belay-canary, a nonexistent pod in Belay's namespace, and checks that a webhook
@@ -137,16 +135,6 @@ enum Command {
     /// validatingwebhookconfigurations. With --configuration, permission to get that object replaces the latter.
     #[command(after_help = probe::HELP)]
     Probe(probe::ProbeArgs),
-    /// Save the cluster state to a file for forecast, plan, fit and template.
-    ///
-    /// Writes one Kubernetes object per line, sorted by kind, namespace and name, so you can compare snapshots with
-    /// diff. A snapshot contains only the fields that the simulation reads. It contains no Secrets, and no ConfigMaps
-    /// except Belay's.
-    ///
-    /// Requires permission to list nodes and the pods of all namespaces, unless --from is set. If another kind cannot
-    /// be listed, it is omitted and reported on standard error and in the snapshot.
-    #[command(after_help = snapshot::HELP)]
-    Snapshot(snapshot::SnapshotArgs),
     /// Remove Belay's pod annotations and labels, and undo unfinished handovers and consolidations.
     ///
     /// In all namespaces, removes the annotations and labels that Belay set on pods, reverts surge replicas, and
@@ -156,6 +144,21 @@ enum Command {
     /// The Helm chart runs this command before an uninstall, and after an upgrade if needed.
     #[command(after_help = cleanup::HELP)]
     Cleanup(cleanup::CleanupArgs),
+    /// Print Belay's CustomResourceDefinitions as YAML.
+    #[command(after_help = crds::HELP)]
+    Crds,
+    /// Run the admission webhook server.
+    ///
+    /// The Helm chart runs this command and sets its flags through environment variables.
+    #[command(hide = true, after_help = server::WEBHOOK_HELP)]
+    Webhook(server::WebhookArgs),
+    /// Run the controller.
+    ///
+    /// The controller runs handovers, maintains pod annotations, policy statuses and certificates, and plans node
+    /// consolidation. Its replicas elect one leader. The Helm chart runs this command and sets its flags through
+    /// environment variables.
+    #[command(hide = true, after_help = server::CONTROLLER_HELP)]
+    Controller(server::ControllerArgs),
     /// Print a shell completion script.
     ///
     /// To enable completion for the kubectl plugin instead, create a link named kubectl_complete-belay to this binary

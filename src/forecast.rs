@@ -16,7 +16,7 @@ mod terminations;
 #[cfg(test)]
 mod tests;
 mod updates;
-mod warnings;
+pub(crate) mod warnings;
 mod webhooks;
 mod workloads;
 

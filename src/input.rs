@@ -83,19 +83,6 @@ pub(crate) async fn read_live_cluster(client: &Client, belay_namespace: &str, ki
     Ok(cluster)
 }
 
-/// Runs `belay fit` for one pod of the live cluster.
-pub(crate) async fn fit_pod(
-    client: &Client,
-    belay_namespace: &str,
-    namespace: &str,
-    name: &str,
-) -> anyhow::Result<FitReport> {
-    let mut cluster = read_live_cluster(client, belay_namespace, Kinds::Scheduling).await?;
-    snapshot::add_karpenter_metrics(&mut cluster, client).await;
-    let named = vec![(namespace.to_owned(), name.to_owned())];
-    answer_fit(Input::from_cluster(cluster, &mut |_| {})?, FitQuery { named, ..FitQuery::default() })
-}
-
 /// Answers the query, and adds the input's warnings and the kinds that could not be read.
 pub(crate) fn answer_fit(Input { builder, now, options, about }: Input, query: FitQuery) -> anyhow::Result<FitReport> {
     let mut report = fit(builder, now, options, query)?;

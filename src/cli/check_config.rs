@@ -14,7 +14,7 @@ use belay_cluster::live::schemas;
 use belay_report::page::{HumanReadable, Page, Tone};
 
 pub(super) const HELP: &str = "Examples:
-  belay check-config config.yaml
+  belay check-config values.yaml
   belay check-config config.yaml --read-schemas
   belay check-config - -o json < config.yaml
 
@@ -25,7 +25,7 @@ Exit codes:
 
 #[derive(Debug, Args)]
 pub(super) struct CheckConfigArgs {
-    /// Configuration file to validate, or - for standard input.
+    /// Helm values or configuration file to validate, or - for standard input.
     #[arg(value_hint = ValueHint::FilePath)]
     file: PathBuf,
     /// Also check the owner fields that busy rules read against the CRD schemas in the cluster.
@@ -47,6 +47,7 @@ pub(super) struct CheckConfigArgs {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Report {
     file: String,
+    /// Whether the file is valid.
     good: bool,
     /// The first error. Omitted if the file is valid.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -71,10 +72,13 @@ struct Problem {
 }
 
 pub(super) fn run(args: &CheckConfigArgs) -> anyhow::Result<()> {
-    let config = load(&args.file);
+    let text = read(&args.file);
+    let is_values = text.as_deref().is_ok_and(Config::is_values);
+    let config = text.and_then(|text| parse(&args.file, &text));
     let (mistakes, unread) = match &config {
         Ok(config) => {
-            let (schemas, unread) = schemas_for(config, args);
+            let (schemas, mut unread) = schemas_for(config, args);
+            unread.extend(is_values.then(|| "the chart's rules for Helm values: run helm template".to_owned()));
             (config.mistakes(&schemas), unread)
         }
         Err(_) => Default::default(),
@@ -104,12 +108,16 @@ pub(super) fn run(args: &CheckConfigArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn load(file: &Path) -> Result<Config, ConfigError> {
+fn read(file: &Path) -> Result<String, ConfigError> {
     if file != Path::new("-") {
-        return Config::load(file);
+        return Config::read(file);
     }
-    let text = std::io::read_to_string(std::io::stdin());
-    Config::parse(file, &text.map_err(|source| ConfigError::Read { path: file.into(), source })?)
+    std::io::read_to_string(std::io::stdin()).map_err(|source| ConfigError::Read { path: file.into(), source })
+}
+
+/// Unlike `--config`, this command rejects an incomplete configuration file, because the servers would.
+fn parse(file: &Path, text: &str) -> Result<Config, ConfigError> {
+    if Config::is_values(text) { Config::parse_values(file, text) } else { Config::parse(file, text) }
 }
 
 /// Returns the available schemas of the rules' owner kinds, and the reason for each missing schema.

@@ -11,6 +11,7 @@ use self::subject::{Kind, Subject};
 use super::LogArgs;
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::output::OutputArgs;
+use super::source::SourceArgs;
 use crate::explain::Explainer;
 
 pub(super) const HELP: &str = "Types:
@@ -31,7 +32,7 @@ Examples:
   belay explain pod runner-abc12 -n ci
   belay explain pod/runner-abc12 -n ci -o json
   belay explain pod ci/runner-abc12 --context production
-  belay explain node worker-3
+  belay explain node worker-3 --from cluster.json.gz
   belay explain deployment/web -n shop
 
 Exit codes:
@@ -50,10 +51,11 @@ pub(super) struct ExplainArgs {
     /// Namespace of the object. Defaults to the context's namespace.
     #[arg(short, long)]
     namespace: Option<String>,
-    /// Belay's configuration file. Defaults to the ConfigMap in Belay's namespace, which is detected automatically if
-    /// you can list webhook configurations.
-    #[arg(long, value_name = "FILE", env = "BELAY_CONFIG", value_hint = ValueHint::FilePath)]
+    /// Belay's Helm values or configuration file. Defaults to Belay's ConfigMap.
+    #[arg(long, value_name = "FILE", env = "BELAY_CONFIG", value_hint = ValueHint::FilePath, help_heading = "Input")]
     config: Option<PathBuf>,
+    #[command(flatten)]
+    source: SourceArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -66,10 +68,17 @@ pub(super) struct ExplainArgs {
 
 pub(super) async fn run(args: ExplainArgs) -> anyhow::Result<()> {
     let object = args.subject.resolve(args.name.as_deref(), args.namespace.as_deref())?;
-    let client = args.connect.connect().await?;
-    let belay_namespace = args.belay.resolve(&client).await;
-    let explainer = Explainer::new(&client, args.config.as_deref(), &belay_namespace).await?;
-    let namespace = object.namespace.unwrap_or_else(|| client.default_namespace());
+    let explainer = if args.source.is_live() {
+        let client = args.connect.connect().await?;
+        let belay_namespace = args.belay.resolve(&client).await;
+        Explainer::new(client, args.config.as_deref(), belay_namespace).await?
+    } else {
+        let (cluster, installation) =
+            Box::pin(args.source.read_with_related(&args.connect, &args.belay, args.config.as_deref())).await?;
+        Explainer::from_dump(cluster, installation)?
+    };
+    let default_namespace = args.connect.namespace().await;
+    let namespace = object.namespace.unwrap_or(&default_namespace);
     let name = object.name;
     match args.subject.kind {
         Kind::Pod => args.output.print(&explainer.pod(namespace, name).await?),

@@ -63,8 +63,36 @@ impl InvokedAs {
 
     /// Returns the command line definition, with this name in the usage and examples.
     pub(super) fn command(self) -> Command {
-        with_name_in_examples(Cli::command().bin_name(self.name()), self.name())
+        with_name_in_examples(Cli::command().bin_name(self.name()), self.name()).mut_subcommands(with_short_help)
     }
+}
+
+/// The flags that `-h` omits, and `--help` shows.
+const RARE_FLAGS: [&str; 17] = [
+    "as",
+    "as-group",
+    "at",
+    "belay-namespace",
+    "color",
+    "coverage",
+    "destinations",
+    "feature-gates",
+    "installed",
+    "isolation",
+    "karpenter-metrics",
+    "kubernetes-version",
+    "log",
+    "log-format",
+    "preferences",
+    "request-timeout",
+    "search",
+];
+
+fn with_short_help(command: Command) -> Command {
+    command.mut_args(|arg| {
+        let is_rare = arg.get_long().is_some_and(|name| RARE_FLAGS.contains(&name));
+        arg.hide_short_help(is_rare)
+    })
 }
 
 fn with_name_in_examples(command: Command, name: &str) -> Command {

@@ -52,8 +52,13 @@ Exit codes:
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Report {
+    /// `belay.dev/v1alpha1`.
     api_version: &'static str,
+    /// `ConsolidationPlan`.
     kind: &'static str,
+    /// The plan. `target` is always present. Its lower bound is never above `costPerHour.after`, and a pod can move in
+    /// several steps. A command's `savingsPerHour` is omitted if a price is only a list price or an estimate. The lanes
+    /// list the obstacles of the smallest sets: 500 per plan, and at least 10 per lane.
     status: Status,
     #[serde(skip)]
     is_wide: bool,
@@ -67,10 +72,13 @@ struct Status {
     savings: Savings,
     #[serde(flatten)]
     plan: Plan,
+    /// The command that the controller is executing. Omitted with `--from`.
     #[serde(skip_serializing_if = "Option::is_none")]
     execution: Option<Execution>,
+    /// The other running commands.
     #[serde(rename = "concurrentExecutions", skip_serializing_if = "Vec::is_empty")]
     concurrent_executions: Vec<Execution>,
+    /// The pools in `consolidation.executeNodePools` that Belay skips. Omitted with `--from`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     refused: Vec<RefusedNodePool>,
 }
@@ -109,7 +117,10 @@ async fn compute(args: &PlanArgs) -> anyhow::Result<(Report, Vec<NodePicture>)> 
     let cluster = builder.clone().finish(now, options.clone());
     let pools = cluster.pool_names();
     if let Some(unknown) = plan_options.node_pools.iter().find(|name| !pools.contains(&name.as_str())) {
-        anyhow::bail!("--node-pool: pool {unknown} not found; available pools: {pools:?}");
+        anyhow::bail!(
+            "--node-pool: pool {unknown} not found; available pools: {}",
+            if pools.is_empty() { "none".to_owned() } else { pools.join(", ") }
+        );
     }
     let deadline = search_time_limit(args.search.deadline(&consolidation), started.elapsed());
     let command_limit = command_time_limit(args.output, deadline);

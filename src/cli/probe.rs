@@ -73,6 +73,7 @@ pub(super) struct ProbeArgs {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Report {
     /// The worst result of all attempts.
+    /// One of `Reached`, `NotReached`, `Refused` or `Unreachable`.
     result: &'static str,
     /// The reason code of a `NotReached` result.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -17,7 +17,7 @@ use belay_snapshot::Cluster;
 
 pub(super) const HELP: &str = "Examples:
   belay snapshot --file cluster.json.gz
-  belay snapshot --context production --anonymise --file cluster.json.gz
+  belay snapshot --context production --anonymize --file cluster.json.gz
   belay snapshot --from must-gather --file cluster.json
   kubectl get nodes,pods -A -o yaml | belay snapshot --from -
 
@@ -40,7 +40,7 @@ pub(super) struct SnapshotArgs {
     /// are well-known keys, kinds and volume drivers. Other label values are kept if they are true or false, or numbers
     /// that a selector compares. CEL device selectors are kept, along with the drivers, attributes (including serial
     /// numbers and addresses), capacities and counters of devices.
-    #[arg(long)]
+    #[arg(long, visible_alias = "anonymize")]
     anonymise: bool,
     #[command(flatten)]
     source: SourceArgs,

@@ -52,7 +52,16 @@ const CONFIG_KEY: &str = "config.yaml";
 /// Loads Belay's configuration from `file`, or from the ConfigMap in `namespace`.
 pub(super) async fn config(client: &Client, file: Option<&Path>, namespace: &str) -> anyhow::Result<Config> {
     if let Some(file) = file {
-        return Ok(Config::load(file)?);
+        let text = belay_snapshot::read_to_string(file)?;
+        let mut config = Config::parse_values(file, &text)?;
+        // Values do not show the name of the Helm release, which the chart's objects are named after.
+        if Config::is_values(&text)
+            && let Ok(installed) = Box::pin(self::config(client, None, namespace)).await
+        {
+            (config.webhook_configurations, config.leader_election) =
+                (installed.webhook_configurations, installed.leader_election);
+        }
+        return Ok(config);
     }
     let maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
     let listed = maps.list(&ListParams::default().labels(PART_OF_LABEL)).await.map_err(|error| with_advice(&error));
@@ -280,7 +289,7 @@ pub(super) async fn cluster(
         }
     }
     cluster.reconcile(now);
-    Ok(FetchedCluster { cluster, options: costs.options(), enabled: costs.enabled, unread })
+    Ok(FetchedCluster { cluster, options: costs.options(), enabled: costs.enabled, shows_cost_owners: true, unread })
 }
 
 async fn list_required<K>(client: &Client, kind_plural: &str) -> anyhow::Result<Vec<K>>

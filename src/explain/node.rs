@@ -23,6 +23,8 @@ pub(super) struct FetchedCluster {
     pub(super) options: Options,
     /// `deletionCost.enabled`.
     pub(super) enabled: bool,
+    /// False for a dump, which omits the record of the annotations that Belay set.
+    pub(super) shows_cost_owners: bool,
     /// Objects that could not be read, with the reason.
     pub(super) unread: Vec<String>,
 }
@@ -39,6 +41,7 @@ pub(crate) struct Report {
     pool: Option<String>,
     /// `Draining`, `Planned`, `Drifted`, `Normal` or `Protected`.
     group: &'static str,
+    /// Explanation of the group.
     because: String,
     /// The node's position in the order in which nodes should be emptied. Omitted if the node has no rank.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -46,7 +49,9 @@ pub(crate) struct Report {
     /// Number of pods that would have to move to other nodes. Omitted if the node is protected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pods: Option<u32>,
+    /// The ReplicaSets and ReplicationControllers that have pods on the node.
     workloads: Vec<WorkloadReport>,
+    /// What could not be read, and why.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unread: Vec<String>,
 }
@@ -58,9 +63,12 @@ struct RankReport {
     rank: i32,
     /// Position in the order, starting at 1.
     place: usize,
+    /// Number of ranked nodes.
     of: usize,
+    /// The previous node in the order.
     #[serde(skip_serializing_if = "Option::is_none")]
     before: Option<Neighbor>,
+    /// The next node in the order.
     #[serde(skip_serializing_if = "Option::is_none")]
     after: Option<Neighbor>,
 }
@@ -81,8 +89,10 @@ struct WorkloadReport {
     namespace: String,
     /// `ReplicaSet` or `ReplicationController`.
     kind: &'static str,
+    /// Name of the workload.
     replica_set: String,
     replicas: i32,
+    /// Number of the workload's pods on this node.
     pods_here: usize,
     /// Topology keys that scale-downs keep balanced: the workload's supported topology spread constraints, or the
     /// constraint that `deletionCost.spreadZones` adds.
@@ -103,7 +113,7 @@ struct Removal {
     node: Option<String>,
     /// The deletion cost that Kubernetes uses, which is 0 if unset.
     cost: i32,
-    /// `Belay`, `Other` or `Nobody`.
+    /// Who set the deletion cost: `Belay`, `Other`, `Nobody`, or `Unknown` with `--from`.
     owner: &'static str,
     /// The value that the controller will set next. Omitted if no change is pending.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -132,7 +142,7 @@ pub(super) fn explain(fetched: &FetchedCluster, name: &str, now: Timestamp) -> O
         Verdict::Protected(protection) => ("Protected", protection_reason(protection), None),
     };
     let sets = cluster.sets_on(name).into_iter();
-    let mut workloads: Vec<_> = sets.filter_map(|set| workload(cluster, set, name, now)).collect();
+    let mut workloads: Vec<_> = sets.filter_map(|set| workload(fetched, set, name, now)).collect();
     workloads.sort_by(|one, other| (&one.namespace, &one.replica_set).cmp(&(&other.namespace, &other.replica_set)));
     Some(Report {
         name: name.to_owned(),
@@ -213,12 +223,22 @@ fn rank(cluster: &Cluster, name: &str) -> Option<RankReport> {
     })
 }
 
-fn workload(cluster: &Cluster, uid: &str, node: &str, now: Timestamp) -> Option<WorkloadReport> {
+fn workload(fetched: &FetchedCluster, uid: &str, node: &str, now: Timestamp) -> Option<WorkloadReport> {
+    let cluster = &fetched.cluster;
     let set = cluster.set(uid)?;
     let entries = cluster.pods_of(uid);
     let pods: Vec<&CostPod> = entries.iter().map(|(entry, _)| &entry.pod).collect();
     let desired: BTreeMap<&str, Option<i32>> =
         entries.iter().map(|(entry, desired)| (&*entry.pod.name, *desired)).collect();
+    let mut next = next_removals(&cluster.removal_order(uid, now), &desired);
+    let mut withheld = withheld(set, &pods);
+    if !fetched.shows_cost_owners {
+        withheld = withheld.filter(|why| matches!(why, Withheld::SinglePod));
+        for removal in &mut next {
+            removal.about_to_be = None;
+            removal.owner = if removal.owner == "Nobody" { "Nobody" } else { "Unknown" };
+        }
+    }
     Some(WorkloadReport {
         namespace: set.namespace.to_string(),
         kind: set.kind.as_str(),
@@ -226,7 +246,7 @@ fn workload(cluster: &Cluster, uid: &str, node: &str, now: Timestamp) -> Option<
         replicas: set.replicas,
         pods_here: pods.iter().filter(|pod| pod.is_active() && pod.node.as_deref() == Some(node)).count(),
         spread_over: cluster.spread_over(uid, now).into_iter().map(|level| spread_over(set, level)).collect(),
-        withheld: withheld(set, &pods).map(|why| match why {
+        withheld: withheld.map(|why| match why {
             Withheld::SinglePod => "the workload has at most one pod".to_owned(),
             Withheld::OptedOut => "the workload opts out with the annotation belay.dev/deletion-cost".to_owned(),
             Withheld::WasSteered => {
@@ -238,7 +258,7 @@ fn workload(cluster: &Cluster, uid: &str, node: &str, now: Timestamp) -> Option<
                  would change that order"
             ),
         }),
-        next: next_removals(&cluster.removal_order(uid, now), &desired),
+        next,
     })
 }
 

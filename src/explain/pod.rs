@@ -6,7 +6,7 @@ use std::fmt;
 
 use belay_cluster::live::busy_rule::facts;
 use belay_cluster::project;
-use belay_core::eviction::PodState;
+use belay_core::eviction::{PodState, Readiness};
 use belay_decide::action::Action;
 use belay_decide::answer::Answer;
 use belay_decide::busy::reconcile::{Input, NodeDrain, reconcile};
@@ -20,7 +20,7 @@ use belay_decide::view::hold::HoldView;
 use belay_report::page::{HumanReadable, Page, Row, Tone};
 use belay_simulate::fit::FitReport;
 use jiff::{SignedDuration, Timestamp};
-use kube::{Client, ResourceExt as _};
+use kube::ResourceExt as _;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -29,7 +29,7 @@ use super::installation::Installation;
 use super::node::blocking_reason;
 use super::recreation::Recreation;
 use super::unread::write_unread;
-use crate::{eviction, input};
+use crate::eviction;
 
 /// The explanation of a pod.
 #[derive(Debug, Serialize)]
@@ -42,24 +42,35 @@ pub(crate) struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<String>,
     /// The result of `belay fit`. Omitted unless the pod is pending.
+    /// Requires permission to list nodes and all pods.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(test, schemars(with = "Option<()>"))]
     fit: Option<FitReport>,
     /// The pod's busy state. Omitted if no busy rule selects the pod.
     #[serde(skip_serializing_if = "Option::is_none")]
     state: Option<StateReport>,
+    /// The annotations and labels that tell other tools about the pod's state.
     hints: Vec<Hint>,
+    /// The result if the pod were evicted now. The eviction succeeds if `held` is false and `blockedBy` is omitted.
     eviction: EvictionReport,
+    /// What follows an eviction.
     recreation: Recreation,
+    /// The pod's EvictionHolds.
     holds: Vec<HoldReport>,
     /// Why the pod blocks the removal of its node. Omitted if it does not.
+    /// A blocked node has no rank.
     #[serde(skip_serializing_if = "Option::is_none")]
     must_stay: Option<&'static str>,
-    #[cfg_attr(test, schemars(with = "Vec<()>"))]
+    /// What each tool that removes pods or nodes would do. `remover` is the tool's name, `verdict` is `Stays`, `Waits`,
+    /// `Goes` or `Ignored`, and `because` is an explanation.
+    #[cfg_attr(test, schemars(with = "Vec<std::collections::BTreeMap<String, String>>"))]
     removers: Vec<Prediction>,
     /// Outages of Belay, labels that have no effect, and gaps in the protection.
+    /// Outages are detected from the ValidatingWebhookConfiguration and the controller's Lease, which is read again
+    /// after a few seconds if it has expired. A webhook that does not respond is detected only from the status of a
+    /// HandoverPolicy in the namespace. `belay probe` tests the webhook directly.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    /// What could not be read, and why.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unread: Vec<String>,
 }
@@ -68,11 +79,16 @@ pub(crate) struct Report {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 struct StateReport {
+    /// Name of the busy rule.
     rule: String,
+    /// The busy state, such as `Busy`, `Starting` or `Idle`.
     state: &'static str,
+    /// Explanation of the state.
     because: String,
+    /// The rule expression that determined the state.
     #[serde(skip_serializing_if = "Option::is_none")]
     expression: Option<String>,
+    /// The owner that the rule reads.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
     linked_pods: usize,
@@ -82,13 +98,15 @@ struct StateReport {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 struct Hint {
+    /// `annotation` or `label`.
     kind: &'static str,
     key: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
-    /// `Belay`, `Other` or `Nobody`.
+    /// Who set the value: `Belay`, `Other`, `Nobody`, or `Unknown` with `--from`.
     owner: &'static str,
     /// The value that the controller will set next. Omitted if no change is pending.
+    /// It is `(removed)` if the controller will remove the hint.
     #[serde(skip_serializing_if = "Option::is_none")]
     about_to_be: Option<String>,
 }
@@ -99,6 +117,7 @@ struct Hint {
 #[serde(rename_all = "camelCase")]
 pub(super) struct EvictionReport {
     pub(super) held: bool,
+    /// The webhook's reason, or `WebhookNotReached` if Belay would hold the pod but the API server cannot reach it.
     pub(super) reason: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) message: Option<String>,
@@ -160,15 +179,22 @@ fn warnings(pod: &FetchedPod) -> Vec<String> {
 }
 
 impl Report {
-    /// Adds the result of `belay fit` if the pod is pending, or the error if the simulation cannot run.
-    pub(super) async fn add_fit(&mut self, pod: &FetchedPod, client: &Client, belay_namespace: &str) {
-        let is_pending =
-            serde_json::to_value(&pod.object).and_then(serde_json::from_value).is_ok_and(|pod| input::is_pending(&pod));
-        if is_pending {
-            match input::fit_pod(client, belay_namespace, &self.namespace, &self.name).await {
-                Ok(report) => self.fit = Some(report),
-                Err(error) => self.unread.push(format!("where the pod would fit: {error:#}")),
-            }
+    /// Retracts the statements that depend on fields that a dump omits.
+    pub(super) fn mark_unknown_in_dump(&mut self, pod: &FetchedPod, now: Timestamp) {
+        for hint in &mut self.hints {
+            hint.owner = "Unknown";
+        }
+        let is_ready = project::removers::pod(&pod.subset, now).state.readiness == Readiness::Ready;
+        if let Some(denial) = self.eviction.blocked_by.as_mut().filter(|_| !is_ready && pod.budgets.len() == 1) {
+            denial.push_str("; this unready pod can still be evicted if the budget has enough healthy pods");
+        }
+    }
+
+    /// Adds the result of `belay fit`, or the error if the simulation could not run.
+    pub(super) fn add_fit(&mut self, fit: anyhow::Result<FitReport>) {
+        match fit {
+            Ok(report) => self.fit = Some(report),
+            Err(error) => self.unread.push(format!("where the pod would fit: {error:#}")),
         }
     }
 }
@@ -392,15 +418,17 @@ impl HumanReadable for Report {
         }
         page.heading("Eviction clients:", "");
         let rows = self.removers.iter().map(|prediction| {
-            let row = Row::new([prediction.remover.to_owned(), format!("{:?}", prediction.verdict)])
-                .note(prediction.because.clone());
+            let row = |result: &str| {
+                Row::new([prediction.remover, result].map(str::to_owned)).note(prediction.because.clone())
+            };
             match prediction.verdict {
-                Verdict::Waits => row.with_tone(1, Tone::Waiting),
-                Verdict::Goes => row.with_tone(1, Tone::Good),
-                Verdict::Stays | Verdict::Ignored => row,
+                Verdict::Waits => row("Waits").with_tone(1, Tone::Waiting),
+                Verdict::Goes => row("Removes the pod").with_tone(1, Tone::Good),
+                Verdict::Stays => row("Keeps the pod"),
+                Verdict::Ignored => row("Ignores the pod"),
             }
         });
-        page.table(&["CLIENT", "POD"], "REASON", &rows.collect::<Vec<_>>());
+        page.table(&["CLIENT", "RESULT"], "REASON", &rows.collect::<Vec<_>>());
         write_unread(page, &self.unread);
     }
 }

@@ -9,6 +9,7 @@ use serde::Serialize;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Recreation {
     /// Whether a replacement pod needs another node if this pod's node is removed.
+    /// False for a pod without a controller, and for a pod that belongs to its node.
     pub(super) elsewhere: bool,
     /// Who creates the replacement, when, and from which template.
     pub(super) message: String,

@@ -1,6 +1,7 @@
 //! Tests `belay explain pod` against a mock API server.
 
 mod autoscaler;
+mod dumps;
 mod nodes;
 mod outages;
 mod workloads;

@@ -36,6 +36,7 @@ pub(crate) struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     mistake: Option<String>,
     /// The conditions that a HandoverPolicy would report for this workload alone.
+    /// They are computed now, so they differ from the stored status if the controller is not running.
     conditions: Vec<ConditionReport>,
     /// The autoscaler that controls the replica count, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -44,10 +45,12 @@ pub(crate) struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     surge: Option<String>,
     pods: Vec<PodReport>,
+    /// The workload's EvictionHolds.
     holds: Vec<HoldReport>,
     /// Outages of Belay, labels that have no effect, and gaps in the protection.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    /// What could not be read, and why.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unread: Vec<String>,
 }
@@ -57,6 +60,7 @@ pub(crate) struct Report {
 #[serde(rename_all = "camelCase")]
 struct ProtectionReport {
     by: String,
+    /// The handover method. With `Auto`, the method that applies now.
     handover: &'static str,
     /// Whether `handover: Auto` selected the mode.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -85,6 +89,7 @@ struct PodReport {
     /// Why the pod's node is being removed. Omitted if it is not.
     #[serde(skip_serializing_if = "Option::is_none")]
     doomed: Option<String>,
+    /// The result if the pod were evicted now.
     eviction: EvictionReport,
 }
 

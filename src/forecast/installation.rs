@@ -12,27 +12,20 @@ use belay_plan_types::{Warning, WarningReason};
 use belay_snapshot::{Cluster, RelatedKind, read_to_string};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::{Selector, SelectorExt as _};
-use serde_json::{Map, Value};
-
-/// The sections that a server requires but a forecast does not read, with placeholder values in JSON.
-const SERVER_SECTIONS: [(&str, &str); 2] = [
-    ("certs", r#"{"secretName": "belay-ca", "dnsNames": ["belay-webhook"]}"#),
-    ("webhookConfigurations", r#"{"validating": "belay", "mutating": "belay"}"#),
-];
 
 /// The installed or assumed Belay. If there is none, the default configuration is used to suggest opt-ins.
 #[derive(Clone)]
 pub(crate) struct Installation {
-    pub(super) state: BelayState,
-    pub(super) namespace: String,
-    pub(super) config: Box<Config>,
-    pub(super) settings: Settings,
+    pub(crate) state: BelayState,
+    pub(crate) namespace: String,
+    pub(crate) config: Box<Config>,
+    pub(crate) settings: Settings,
     /// The user name of the eviction client, or empty if it is unknown.
     pub(super) evictor: String,
     /// The namespaces for which the API server calls the webhook. `None` selects all.
     namespace_selector: Option<Selector>,
     /// What is assumed about the installation, because the input does not show it.
-    pub(super) warnings: Vec<Warning>,
+    pub(crate) warnings: Vec<Warning>,
 }
 
 /// Loads the file for `--config`.
@@ -40,24 +33,8 @@ pub(crate) fn load_config(path: &Path) -> anyhow::Result<Box<Config>> {
     Ok(parse_config(path, &read_to_string(path)?)?)
 }
 
-/// Parses a configuration in which the [`SERVER_SECTIONS`] are optional.
 pub(super) fn parse_config(path: &Path, text: &str) -> Result<Box<Config>, ConfigError> {
-    if let Ok(config) = Config::parse(path, text) {
-        return Ok(Box::new(config));
-    }
-    let mut text = text.to_owned();
-    for (key, value) in SERVER_SECTIONS {
-        // Neither change moves a line, so errors keep their line numbers.
-        match serde_json::from_str::<Map<String, Value>>(&text) {
-            Ok(json) if !json.contains_key(key) => {
-                let comma = if json.is_empty() { "" } else { ", " };
-                text = text.replacen('{', &format!("{{\"{key}\": {value}{comma}"), 1);
-            }
-            Err(_) if !text.lines().any(|line| line.starts_with(key)) => text.extend(["\n", key, ": ", value, "\n"]),
-            _ => {}
-        }
-    }
-    Config::parse(path, &text).map(Box::new)
+    Config::parse_values(path, text).map(Box::new)
 }
 
 impl Installation {
@@ -79,18 +56,22 @@ impl Installation {
                 Ok(config) => (BelayState::Installed, config),
                 Err(problem) => {
                     assumptions.push(format!(
-                        "Belay is installed, but {problem}. The forecast assumes the default configuration. Use \
+                        "Belay is installed, but {problem}. The result assumes the default configuration. Use \
                          --config to specify another."
                     ));
                     (BelayState::Installed, default()?)
                 }
             },
         };
-        if webhook["matchConditions"].as_array().is_some_and(|conditions| !conditions.is_empty()) {
-            let message = "Belay's webhook has matchConditions. The forecast assumes that every eviction matches them.";
+        let (selector, conditions) = match &config.admission {
+            Some(admission) => (&admission["namespaceSelector"], &admission["eviction"]["matchConditions"]),
+            None => (&webhook["namespaceSelector"], &webhook["matchConditions"]),
+        };
+        if conditions.as_array().is_some_and(|conditions| !conditions.is_empty()) {
+            let message = "Belay's webhook has matchConditions. The result assumes that every eviction matches them.";
             assumptions.push(message.to_owned());
         }
-        let selector = serde_json::from_value::<LabelSelector>(webhook["namespaceSelector"].clone()).ok();
+        let selector = serde_json::from_value::<LabelSelector>(selector.clone()).ok();
         Ok(Self {
             state,
             namespace: namespace.to_owned(),
@@ -103,7 +84,7 @@ impl Installation {
     }
 
     /// Excludes a namespace if it has opted out, or if the API server does not call the webhook for it.
-    pub(super) fn add_namespace(&mut self, namespace: &Meta) {
+    pub(crate) fn add_namespace(&mut self, namespace: &Meta) {
         let labels = &namespace.labels;
         if is_ignored(labels) || self.namespace_selector.as_ref().is_some_and(|selector| !selector.matches(labels)) {
             self.settings.rules.excluded_namespaces.push(namespace.name.clone());

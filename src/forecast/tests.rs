@@ -245,6 +245,7 @@ fn server_sections_are_optional_in_yaml_and_json() {
         ("evictionHold: {enabled: false}", Some("belay-ca")),
         (r#"{"evictionHold": {"enabled": false}}"#, Some("belay-ca")),
         ("{}", Some("belay-ca")),
+        ("USER-SUPPLIED VALUES:\nnull\n", Some("belay-ca")),
         ("certs: {secretName: own, dnsNames: [a]}", Some("own")),
         (r#"{"certs": {"secretName": "own", "dnsNames": ["a"]}}"#, Some("own")),
         (r#"{"evictionHolds": {}}"#, None),

@@ -12,7 +12,7 @@ fn partial(message: impl Into<String>) -> Warning {
 }
 
 /// Returns the warnings about the related objects that the input lacks.
-pub(super) fn missing_input(related: &Related, installation: &Installation) -> Vec<Warning> {
+pub(crate) fn missing_input(related: &Related, installation: &Installation) -> Vec<Warning> {
     let mut warnings = Vec::new();
     if related.has_old_snapshot {
         warnings.push(partial(
@@ -27,8 +27,7 @@ pub(super) fn missing_input(related: &Related, installation: &Installation) -> V
             ));
         }
         if !related.has_read(RelatedKind::Service) {
-            warnings
-                .push(partial("The input has no Services, so NoPreStop and WebhookLosesBackends are not reported."));
+            warnings.push(partial("The input has no Services, so preStop hooks and webhook backends are not checked."));
         }
         if installation.state == BelayState::NotInstalled
             && !related.has_read(RelatedKind::ValidatingWebhookConfiguration)
@@ -92,7 +91,7 @@ pub(super) fn missing_pods(controllers: Vec<String>) -> Option<Warning> {
 }
 
 /// Returns the warning for an anonymized snapshot.
-pub(super) fn anonymised(about: &InputInfo) -> Option<Warning> {
+pub(crate) fn anonymised(about: &InputInfo) -> Option<Warning> {
     about.header.as_ref().is_some_and(|header| header.anonymised).then(|| {
         partial(
             "The snapshot is anonymized, so ignoreEvictors is not applied, and the PodDisruptionBudgets of \

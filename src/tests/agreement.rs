@@ -127,7 +127,7 @@ async fn commands_agree_on_whether_a_pod_is_evicted_and_recreated() {
     let api = ApiServer::start(move |request| serve(&served.lock(), &request.method_and_path)).await;
     let directory = TempDir::new();
     let config = directory.write("config.yaml", &format!("{REQUIRED_KEYS}evictionHold: {{enabled: false}}"));
-    let explainer = Explainer::new(&api.client, Some(&config), "belay-system").await.unwrap();
+    let explainer = Explainer::new(api.client.clone(), Some(&config), "belay-system".to_owned()).await.unwrap();
     let karpenter = EvictionClient::from_flag("karpenter").unwrap();
 
     let mut differences = Vec::new();

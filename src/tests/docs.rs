@@ -4,6 +4,7 @@ mod busy;
 mod certs;
 mod cli;
 mod costs;
+mod readme;
 mod reference;
 
 use std::collections::BTreeSet;
@@ -52,10 +53,18 @@ fn files_below(directory: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Returns the absolute paths of the manual's pages, the READMEs and the changelog.
+/// Returns the absolute paths of all pages for users and contributors.
 fn pages() -> Vec<PathBuf> {
-    let manual = files_below(&root().join("docs")).into_iter().filter(|path| has_extension(path, "md"));
-    manual.chain(["README.md", "CHANGELOG.md", "charts/belay/README.md"].map(|file| root().join(file))).collect()
+    let manual = ["docs", "contributing"]
+        .into_iter()
+        .flat_map(|directory| files_below(&root().join(directory)))
+        .filter(|path| has_extension(path, "md"));
+    manual
+        .chain(
+            ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "charts/belay/README.md"]
+                .map(|file| root().join(file)),
+        )
+        .collect()
 }
 
 /// Returns the Rust files of the product, without test code, sorted by path.
@@ -150,10 +159,17 @@ fn links_resolve() {
 fn summary_lists_every_page() {
     let manual = root().join("docs");
     let mut listed: BTreeSet<_> = links(&read("docs/SUMMARY.md")).iter().map(|link| manual.join(link)).collect();
-    listed.insert(manual.join("SUMMARY.md"));
+    listed.extend(["SUMMARY.md", "architecture.md"].map(|page| manual.join(page)));
     let missing: Vec<_> =
         pages().into_iter().filter(|page| page.starts_with(&manual) && !listed.contains(page)).collect();
     assert!(missing.is_empty(), "docs/SUMMARY.md does not list {missing:#?}");
+}
+
+#[test]
+fn manual_has_at_most_55_000_words() {
+    let book = links(&read("docs/SUMMARY.md")).into_iter().map(|page| format!("docs/{page}"));
+    let words: usize = book.chain(["README.md".to_owned()]).map(|page| read(&page).split_whitespace().count()).sum();
+    assert!(words <= 55_000, "the manual has {words} words; remove repetition, or move algorithms to module comments");
 }
 
 /// A list item that starts with a Rust file continues with the names of tests in that file.

@@ -21,10 +21,29 @@ pub(crate) fn parse_config_map(map: &Value) -> Config {
     Config::parse(Path::new("/etc/belay/config.yaml"), text).unwrap_or_else(|error| panic!("{error}\n{text}"))
 }
 
+/// Checks that `--config` derives the same decisions from the values as the chart does.
+fn assert_same_for_cli(values: &Value, rendered: &Config) {
+    let derived =
+        Config::parse_values(Path::new("values"), &values.to_string()).unwrap_or_else(|error| panic!("{error}"));
+    let decisions = |config: &Config| {
+        format!(
+            "{:#?}",
+            (
+                config.rules("belay"),
+                config.eviction_hold.enabled.then(|| (config.default_policy(), &config.eviction_hold.doom)),
+                &config.busy_hints,
+                config.deletion_cost.enabled.then_some(&config.deletion_cost),
+                config.consolidation.options()
+            )
+        )
+    };
+    assert_eq!(decisions(&derived), decisions(rendered), "{values}");
+}
+
 #[test]
 fn belay_accepts_every_rendered_configuration() {
     for case in matrix::cases().into_iter().filter(|case| case.name != "nothing enabled") {
-        read(&Objects::render(&case.values));
+        assert_same_for_cli(&case.values, &read(&Objects::render(&case.values)));
     }
 }
 
@@ -34,6 +53,7 @@ fn every_preset_compiles() {
         let values = json!({ "busyHints": { "enabled": true, "presets": [preset] } });
         let config = read(&Objects::render(&values));
         assert!(!config.busy_hints.rules.is_empty(), "{preset}");
+        assert_same_for_cli(&values, &config);
         assert_eq!(config.mistakes(&Schemas::built_in()), [], "{preset}");
     }
 }

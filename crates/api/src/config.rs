@@ -14,6 +14,7 @@ mod node_removal;
 mod probe;
 mod schemas;
 mod selector;
+mod values;
 mod yaml;
 
 use std::path::{Path, PathBuf};
@@ -87,6 +88,9 @@ pub struct Config {
     /// hand over a node full of single-replica workloads within seconds.
     #[serde(default = "default_writes_per_second")]
     pub writes_per_second: u32,
+    /// The `admission` section, if the configuration was derived from Helm values that have one.
+    #[serde(skip)]
+    pub admission: Option<serde_json::Value>,
 }
 
 /// The `scope` section.
@@ -213,13 +217,17 @@ impl Config {
 
     /// Parses and validates `text`. `path` is only used in errors.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        let mut config: Self = serde_saphyr::from_str(text)
+        let config: Self = serde_saphyr::from_str(text)
             .map_err(|error| ConfigError::Parse { path: path.into(), message: yaml::describe(&error) })?;
-        for rule in &mut config.busy_hints.rules {
-            rule.hints.costs_are_ranked = config.deletion_cost.enabled;
+        config.validated(path)
+    }
+
+    fn validated(mut self, path: &Path) -> Result<Self, ConfigError> {
+        for rule in &mut self.busy_hints.rules {
+            rule.hints.costs_are_ranked = self.deletion_cost.enabled;
         }
-        config.check().map_err(|(key, problem)| ConfigError::Value { path: path.into(), key, problem })?;
-        Ok(config)
+        self.check().map_err(|(key, problem)| ConfigError::Value { path: path.into(), key, problem })?;
+        Ok(self)
     }
 
     fn check(&self) -> Result<(), (&'static str, String)> {

@@ -1,5 +1,6 @@
 //! Writes snapshots: a list of the objects that the planner reads, one per line so that snapshots can be diffed.
 
+use std::borrow::Cow;
 use std::io::{self, Write};
 
 use belay_objects::Kind;
@@ -32,6 +33,12 @@ impl InputInfo {
 }
 
 impl Cluster {
+    /// Returns the API version, the kind and the other retained fields of each object.
+    pub fn json_objects(&self) -> impl Iterator<Item = (String, &'static str, Cow<'_, str>)> {
+        let related = self.related.store.lines().map(|(kind, json)| (kind.api_version().to_owned(), kind.name(), json));
+        self.objects.lines().map(|(kind, json)| (api_version(kind), kind.name(), json)).chain(related)
+    }
+
     /// Writes a snapshot, which [`Cluster::read`] reads.
     ///
     /// # Errors
@@ -62,11 +69,8 @@ impl Cluster {
             let metadata = json!({"name": name, "namespace": "kube-system"});
             write_item("v1", "ConfigMap", &to_json(&json!({"metadata": metadata, "data": {key: text}}))?)?;
         }
-        for (kind, json) in self.objects.lines() {
-            write_item(&api_version(kind), kind.name(), &json)?;
-        }
-        for (kind, json) in self.related.store.lines() {
-            write_item(kind.api_version(), kind.name(), &json)?;
+        for (api_version, kind, json) in self.json_objects() {
+            write_item(&api_version, kind, &json)?;
         }
         writeln!(out, "\n]}}")
     }

@@ -40,3 +40,26 @@ fn json_reports_invalid_key_and_message() {
     let missing = Report::new(nowhere, Config::load(nowhere).err().as_ref());
     assert!(missing.problem.is_some_and(|problem| problem.message.starts_with("cannot be read: ")));
 }
+
+#[test]
+fn helm_values_are_validated() {
+    let table = [
+        ("image: {registry: a}\nbusyHints: {enabled: true, presets: [arc]}\ncerts: {mode: auto}", None),
+        ("USER-SUPPLIED VALUES:\nevictionHold: {historyTTL: null}", None),
+        ("enabled: true\nglobal: {a: b}", None),
+        ("busyHints: {enabled: true, presets: [github]}", Some("unknown preset")),
+        ("busyHints: {enabled: true, presets: [arc], presetOverrides: {ark: {}}}", Some("ark is not in")),
+        ("apiVersion: v1\nkind: ConfigMap", Some("looks like a Kubernetes manifest")),
+        ("image: {}\nevictionHold: {enabld: true}", Some("evictionHold.enabld")),
+        ("evictionHolds: {}", Some("evictionHolds")),
+        ("webhookConfigurations: {validating: a, mutating: a}", Some("certs")),
+    ];
+    for (text, expected) in table {
+        let error = parse(Path::new("values.yaml"), text).err().map(|error| error.to_string());
+        assert_eq!(
+            error.as_ref().map(|error| error.contains(expected.unwrap_or_default())),
+            expected.map(|_| true),
+            "{text}: {error:?}"
+        );
+    }
+}

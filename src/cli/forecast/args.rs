@@ -59,7 +59,7 @@ pub(in crate::cli) struct ForecastArgs {
     pub(super) namespaces: Vec<String>,
     #[command(flatten)]
     pub(super) input: InputArgs,
-    /// Assume that Belay runs with this configuration file, even if Belay is not installed.
+    /// Assume that Belay runs with these Helm values or this configuration file, even if it is not installed.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Input")]
     pub(super) config: Option<PathBuf>,
     /// Output format.

@@ -164,6 +164,7 @@ async fn json_is_the_unchanged_forecast() {
 #[tokio::test]
 async fn documented_output_is_up_to_date() {
     let table = [
+        ("README.md", "node-1"),
         ("docs/getting-started/quickstart.md", "--all"),
         ("docs/guides/cluster-upgrade.md", "--node-pool general --evictor eks"),
         ("docs/guides/cluster-upgrade.md", "--outage zone"),

@@ -17,8 +17,7 @@ use crate::cli::input::InputArgs;
 pub(in crate::cli) struct PlanArgs {
     #[command(flatten)]
     pub(super) input: InputArgs,
-    /// Belay's configuration file or Helm values. Its consolidation section provides the defaults for the search.
-    /// Defaults to Belay's ConfigMap in the cluster or in the --from input.
+    /// Belay's Helm values or configuration file. Defaults to Belay's ConfigMap.
     #[arg(long, value_name = "FILE", env = "BELAY_CONFIG", value_hint = ValueHint::FilePath, help_heading = "Input")]
     pub(super) config: Option<PathBuf>,
     #[command(flatten)]

@@ -73,10 +73,10 @@ impl Consolidation {
     /// Parses the `consolidation` section of `text`. No other section is required.
     ///
     /// # Errors
-    /// Fails if the section is invalid, or if it is missing and `text` is not a valid configuration.
+    /// Fails if the section is invalid, or if it is missing and `text` is neither valid values nor a valid configuration.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
         let Ok(FileWithConsolidation { consolidation: mut keys }) = serde_saphyr::from_str(text) else {
-            return Config::parse(path, text).map(|config| config.consolidation);
+            return Config::parse_values(path, text).map(|config| config.consolidation);
         };
         keys.retain(|key, value| !value.is_null() && !CONTROLLER_ONLY_KEYS.contains(&key.as_str()));
         let value_error = |(key, problem)| ConfigError::Value { path: path.into(), key, problem };

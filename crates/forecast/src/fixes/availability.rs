@@ -50,7 +50,7 @@ pub(crate) fn downtime(
 ) -> String {
     let workload = &inventory.workloads[index];
     if has_manager(workload, ManagerKind::Platform) && obstacle.is_none() {
-        return "# If it has no setting for more replicas, accept the restart.".to_owned();
+        return "# If it has no setting for more replicas, it is down while its pod restarts.".to_owned();
     }
     let claim = workload.exclusive_claim.as_deref().filter(|_| scalable_resource(&workload.kind).is_some());
     // A StatefulSet's new replica gets a new volume, which can be on another node or in another zone.

@@ -10,7 +10,7 @@ use super::{comment, safe};
 use crate::facts::WorkloadKind;
 use crate::inventory::Inventory;
 
-pub(crate) const USED_BY_PENDING: &str = "# Add a node for the Pending pod, or lower the requests. To forecast a node, use --surge 1.\n\
+pub(crate) const USED_BY_PENDING: &str = "# Add a node for the Pending pod, or lower the requests. --surge 1 simulates a new node.\n\
                                           # Relaxing the budget instead lets the drain stop the remaining pods.";
 
 const ALWAYS_ALLOW: Field = ("unhealthyPodEvictionPolicy", Setting::Text("AlwaysAllow"));

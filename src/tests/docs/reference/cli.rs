@@ -5,9 +5,9 @@ use clap::{Arg, Command};
 use super::{assert_page, cell, code_list, escape, table};
 
 const INTRODUCTION: &str = "\
-This page has the same content as `belay --help` and `belay COMMAND --help`. If you installed the kubectl plugin, use
+`belay COMMAND --help` also has details, examples and each command's exit codes. If you installed the kubectl plugin, use
 `kubectl belay` instead of `belay`. A flag takes precedence over its environment variable. See also the
-[JSON fields](output.md#json-output), the [input formats](input.md) and the [cluster connection](connection.md).";
+[output](output.md), the [input formats](input.md) and the [cluster connection](connection.md).";
 
 /// Restores the final period, which clap removes from a doc comment that has only one paragraph.
 fn sentence(help: &impl std::fmt::Display) -> String {
@@ -26,14 +26,10 @@ fn synopsis(arg: &Arg) -> String {
 }
 
 fn row(arg: &Arg) -> String {
-    let mut lines: Vec<_> = arg.get_long_help().or(arg.get_help()).map(sentence).into_iter().collect();
+    let mut lines: Vec<_> = arg.get_help().map(sentence).into_iter().collect();
     let mut values = arg.get_possible_values();
     values.retain(|value| !value.is_hide_set());
-    if values.iter().any(|value| value.get_help().is_some()) {
-        for value in &values {
-            lines.push(format!("`{}`: {}", value.get_name(), value.get_help().map(sentence).unwrap_or_default()));
-        }
-    } else if !values.is_empty() {
+    if !values.is_empty() {
         lines.push(format!("Values: {}.", code_list(values.iter().map(clap::builder::PossibleValue::get_name))));
     }
     // clap gives every switch the default `false`.
@@ -45,32 +41,42 @@ fn row(arg: &Arg) -> String {
         lines.push(format!("Environment variable: `{}`.", variable.display()));
     }
     let lines: Vec<_> = lines.iter().map(|line| cell(line)).collect();
-    format!("| {} | {} |", cell(&format!("`{}`", synopsis(arg))), lines.join("<br>"))
+    format!("| {} | {} |", cell(&format!("`{}`", synopsis(arg))), lines.join(" "))
 }
 
-/// Returns the blocks that describe one command. `name` includes the names of its parents.
-fn section(name: &str, command: &mut Command) -> Vec<String> {
-    let mut blocks = vec![format!("## {name}")];
-    blocks.extend(command.get_long_about().or(command.get_about()).map(|about| escape(&sentence(about))));
-    blocks.push(format!("```text\n{}\n```", command.render_usage()));
-    let arguments = command.get_arguments().filter(|arg| !arg.is_hide_set() && arg.get_long() != Some("help"));
-    let rows: Vec<_> = arguments.map(row).collect();
-    if !rows.is_empty() {
-        blocks.push(table(&["Argument", "Description"], &rows));
-    }
-    blocks.extend(command.get_after_help().map(|help| format!("```text\n{help}\n```")));
-    for subcommand in command.get_subcommands_mut().filter(|subcommand| subcommand.get_name() != "help") {
-        let full_name = format!("{name} {}", subcommand.get_name());
-        blocks.extend(section(&full_name, subcommand));
-    }
-    blocks
+fn rows(command: &Command) -> Vec<String> {
+    command.get_arguments().filter(|arg| !arg.is_hide_set() && arg.get_long() != Some("help")).map(row).collect()
 }
 
 #[test]
 fn page_is_up_to_date() {
-    let mut command = crate::cli::command();
-    command.build();
-    let mut blocks = vec![INTRODUCTION.to_owned()];
-    blocks.extend(section("belay", &mut command));
+    const COLUMNS: [&str; 2] = ["Argument", "Description"];
+    let mut root = crate::cli::command();
+    root.build();
+    let commands: Vec<&Command> = root.get_subcommands().filter(|command| command.get_name() != "help").collect();
+    let users = |row: &String| -> Vec<&str> {
+        commands.iter().filter(|one| rows(one).contains(row)).map(|one| one.get_name()).collect()
+    };
+    let mut blocks = vec![INTRODUCTION.to_owned(), format!("```text\n{}\n```", root.get_after_help().unwrap())];
+    let mut shared = Vec::new();
+    for command in &commands {
+        blocks.push(format!("## belay {}", command.get_name()));
+        blocks.extend(command.get_about().map(|about| escape(&sentence(about))));
+        let (own, others): (Vec<_>, Vec<_>) = rows(command).into_iter().partition(|row| users(row).len() == 1);
+        blocks.extend((!own.is_empty()).then(|| table(&COLUMNS, &own)));
+        shared.extend(others.into_iter().filter(|row| users(row)[0] == command.get_name()));
+    }
+    blocks.push("## Shared flags".to_owned());
+    for (names, rows) in belay_report::words::grouped(shared, users) {
+        blocks.extend([format!("For {}:", code_list(names)), table(&COLUMNS, &rows)]);
+    }
     assert_page("cli", "Command line", &blocks);
+}
+
+#[test]
+fn short_help_omits_servers_and_rare_flags() {
+    let help = |line: &str| crate::cli::command().try_get_matches_from(line.split(' ')).unwrap_err().to_string();
+    assert!(help("belay -h").contains("Commands:\n  forecast") && !help("belay -h").contains("  controller"));
+    assert!(help("belay controller --help").contains("Run the controller"));
+    assert_eq!(["belay plan -h", "belay plan --help"].map(|line| help(line).contains("--as-group")), [false, true]);
 }

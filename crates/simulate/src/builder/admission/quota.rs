@@ -119,7 +119,7 @@ fn violation(quota: &ResourceQuota, usage: &Usage) -> Option<String> {
         let used = quota.status.used.get(name).copied().unwrap_or_default();
         (used + needed > *limit).then(|| {
             let [needed, used, limit] = [needed, used, *limit].map(|amount| format_amount(name, amount));
-            format!("{needed} {name} with {used} of {limit} already used")
+            format!("{name}={needed} with {used} of {limit} already used")
         })
     });
     let exceeded = exceeded.collect::<Vec<_>>().join(", and ");

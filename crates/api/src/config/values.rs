@@ -1,0 +1,144 @@
+//! Derives a configuration from Helm values, for the CLI. The chart's tests compare the result with `_config.tpl`.
+
+use std::path::Path;
+
+use serde_json::{Map, Value, json};
+
+use super::{Config, ConfigError, yaml};
+
+macro_rules! presets {
+    ($($name:literal),*) => {
+        [$(($name, include_str!(concat!("../../../../charts/belay/files/presets/", $name, ".yaml")))),*]
+    };
+}
+
+const PRESETS: [(&str, &str); 9] =
+    presets!("agones", "airflow", "arc", "argo-workflows", "buildkite", "gitlab-runner", "jobs", "spark", "tekton");
+
+const CHART_DEFAULTS: &str = include_str!("../../../../charts/belay/files/defaults.json");
+
+/// The top-level values that the chart copies into the configuration.
+const SECTIONS: [&str; 7] =
+    ["busyHints", "consolidation", "deletionCost", "evictionHold", "probe", "scope", "writesPerSecond"];
+
+/// The keys in those sections that only the chart reads.
+const CHART_KEYS: [(&str, &str); 3] =
+    [("busyHints", "checkRules"), ("probe", "helmTest"), ("scope", "previousNamespaces")];
+
+/// The keys that a parent chart can add to the values.
+const PARENT_CHART_KEYS: [&str; 2] = ["enabled", "global"];
+
+/// Returns the sections that only the servers need, for a Helm release with this name.
+fn server_sections(name: &str) -> [(&'static str, Value); 2] {
+    [
+        ("certs", json!({"secretName": format!("{name}-ca"), "dnsNames": [format!("{name}-webhook")]})),
+        ("webhookConfigurations", json!({"validating": name, "mutating": name})),
+    ]
+}
+
+impl Config {
+    /// Returns whether a file has settings, but none that only a configuration file or a Kubernetes manifest has.
+    pub fn is_values(text: &str) -> bool {
+        serde_saphyr::from_str::<Value>(text).is_ok_and(|file| {
+            file.is_object()
+                && [&file["webhookConfigurations"], &file["certs"]["dnsNames"], &file["kind"]]
+                    .iter()
+                    .all(|key| key.is_null())
+        })
+    }
+
+    /// Parses Helm values, a configuration file, or a part of either. The Helm release is assumed to be named `belay`.
+    pub fn parse_values(path: &Path, text: &str) -> Result<Self, ConfigError> {
+        // `helm get values` prints `null` for a release with the default values.
+        let text = if text.trim_start_matches("USER-SUPPLIED VALUES:").trim() == "null" { "" } else { text };
+        // Unlike Helm, this parser accepts an unquoted number or boolean as a string.
+        let missing =
+            server_sections("belay").into_iter().filter(|(key, _)| !text.lines().any(|line| line.starts_with(key)));
+        let completed = missing.fold(text.to_owned(), |text, (key, value)| format!("{text}\n{key}: {value}"));
+        let as_configuration = Self::parse(path, text).or_else(|_| Self::parse(path, &completed));
+        // The sections cannot be appended to JSON.
+        if as_configuration.is_ok() || !(Self::is_values(text) || text.trim_start().starts_with('{')) {
+            return as_configuration;
+        }
+
+        let invalid = |message| ConfigError::Parse { path: path.into(), message };
+        let values: Map<String, Value> =
+            serde_saphyr::from_str(text).map_err(|error| invalid(yaml::describe(&error)))?;
+        let admission = values.get("admission").cloned();
+        let settings = render(values).map_err(invalid)?;
+        let config: Self = serde_path_to_error::deserialize(settings).map_err(|error| invalid(error.to_string()))?;
+        Self { admission, ..config }.validated(path)
+    }
+}
+
+fn render(mut values: Map<String, Value>) -> Result<Value, String> {
+    remove_nulls(&mut values);
+    let defaults: Value = serde_json::from_str(CHART_DEFAULTS).map_err(|error| error.to_string())?;
+    let name = values
+        .get("fullnameOverride")
+        .and_then(Value::as_str)
+        .filter(|name| !name.is_empty())
+        .unwrap_or("belay")
+        .to_owned();
+    // A key that the chart does not know either remains, and is reported.
+    values.retain(|key, value| {
+        (key == "certs" && value.get("dnsNames").is_some())
+            || SECTIONS.contains(&key.as_str())
+            || (defaults.get(key).is_none() && !PARENT_CHART_KEYS.contains(&key.as_str()))
+    });
+    for (section, key) in CHART_KEYS {
+        values.get_mut(section).and_then(Value::as_object_mut).and_then(|section| section.remove(key));
+    }
+    if let Some(Value::Object(busy)) = values.get_mut("busyHints") {
+        expand_presets(busy)?;
+    }
+    for (key, value) in server_sections(&name) {
+        values.entry(key).or_insert(value);
+    }
+    values.entry("leaderElection").or_insert_with(|| json!({"leaseName": format!("{name}-controller")}));
+    Ok(Value::Object(values))
+}
+
+/// In Helm values, `null` selects the default.
+fn remove_nulls(values: &mut Map<String, Value>) {
+    values.retain(|_, value| !value.is_null());
+    values.values_mut().filter_map(Value::as_object_mut).for_each(remove_nulls);
+}
+
+/// Appends the rules of the presets to the custom rules, like `belay.busyRules` in the chart.
+fn expand_presets(busy: &mut Map<String, Value>) -> Result<(), String> {
+    let overrides = busy.remove("presetOverrides").unwrap_or_default();
+    let mut list = |key: &str| match busy.remove(key) {
+        None => Ok(Vec::new()),
+        Some(Value::Array(items)) => Ok(items),
+        Some(_) => Err(format!("busyHints.{key}: expected a list")),
+    };
+    let mut rules = list("rules")?;
+    let presets = list("presets")?;
+    if busy.get("enabled") != Some(&Value::Bool(true)) {
+        return Ok(());
+    }
+    if let Some(name) =
+        overrides.as_object().into_iter().flat_map(Map::keys).find(|name| !presets.iter().any(|preset| preset == *name))
+    {
+        return Err(format!(
+            "busyHints.presetOverrides: {name} is not in busyHints.presets; add it or remove the override"
+        ));
+    }
+    for preset in presets {
+        let (name, text) = PRESETS.into_iter().find(|(name, _)| preset == *name).ok_or_else(|| {
+            format!("busyHints.presets: unknown preset {preset}; use {}", PRESETS.map(|(name, _)| name).join(", "))
+        })?;
+        for mut rule in serde_saphyr::from_str::<Vec<Value>>(text).map_err(|error| yaml::describe(&error))? {
+            for (key, value) in overrides[name].as_object().into_iter().flatten() {
+                match (&mut rule[key], value) {
+                    (Value::Object(fields), Value::Object(changed)) => fields.extend(changed.clone()),
+                    (field, _) => field.clone_from(value),
+                }
+            }
+            rules.push(rule);
+        }
+    }
+    busy.insert("rules".to_owned(), rules.into());
+    Ok(())
+}

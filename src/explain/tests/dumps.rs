@@ -1,0 +1,70 @@
+//! `--from`: what a dump shows, and what it cannot show.
+
+use std::path::Path;
+
+use belay_api::config::Config;
+use belay_decide::view::WorkloadKind;
+use belay_snapshot::Cluster;
+use belay_testing::TempDir;
+use serde_json::json;
+
+use crate::explain::Explainer;
+use crate::forecast::installation::Installation;
+
+const DUMP: &str = include_str!("../../../docs/examples/upgrade-cluster.yaml");
+const POD: &str = "web-7d9c6b5f48-4xk2p";
+const PROTECTED: &str = "evictionHold: {defaultPolicy: {enabled: true, handover: Auto, namespaces: [shop]}}";
+
+fn explainer(dump: &str, values: Option<&str>) -> Explainer {
+    let directory = TempDir::new();
+    let dump = format!("{dump}\n---\napiVersion: v1\nkind: Namespace\nmetadata: {{name: shop}}\n");
+    let cluster = Cluster::read_with_related(&[directory.write("dump.yaml", &dump).into()], &<_>::default()).unwrap();
+    let config = values.map(|text| Box::new(Config::parse_values(Path::new("values"), text).unwrap()));
+    let installation = Installation::find(&cluster, config, "belay-system").unwrap();
+    Explainer::from_dump(cluster, installation).unwrap()
+}
+
+#[tokio::test]
+async fn values_decide_whether_a_pod_is_held() {
+    let unselected = format!("{PROTECTED}\nadmission: {{namespaceSelector: {{matchLabels: {{team: a}}}}}}");
+    for (values, is_held) in [(None, false), (Some(PROTECTED), true), (Some(&*unselected), false)] {
+        let explainer = explainer(DUMP, values);
+        let report = json!(explainer.pod("shop", POD).await.unwrap());
+        assert_eq!(report["eviction"]["held"], is_held, "{report:#}");
+        let unread = report["unread"].to_string();
+        assert!(unread.contains("holds in progress") && unread.contains("HandoverPolicy: not in"), "{unread}");
+        assert!(!unread.contains("Lease"), "{unread}");
+        for (name, exists) in [("checkout", true), ("other", false)] {
+            assert_eq!(explainer.workload(WorkloadKind::Deployment, "shop", name).await.is_ok(), exists);
+        }
+    }
+}
+
+#[tokio::test]
+async fn only_a_missing_hook_is_reported() {
+    for (container, is_reported) in
+        [("[{name: web}]", true), ("[{name: web, lifecycle: {preStop: {sleep: {seconds: 5}}}}]", false)]
+    {
+        let explainer = explainer(&DUMP.replace("[{name: web}]", container), Some(PROTECTED));
+        let report = json!(explainer.workload(WorkloadKind::Deployment, "shop", "web").await.unwrap());
+        assert_eq!(report["warnings"].to_string().contains("preStop"), is_reported, "{report:#}");
+    }
+}
+
+#[tokio::test]
+async fn owner_of_a_deletion_cost_is_unknown() {
+    let name = format!("name: {POD}");
+    let annotated = format!("{name}\n    annotations: {{controller.kubernetes.io/pod-deletion-cost: '-5'}}");
+    let explainer = explainer(&DUMP.replace(&name, &annotated), None);
+    assert_eq!(json!(explainer.pod("shop", POD).await.unwrap())["hints"][0]["owner"], "Unknown");
+    let node = json!(explainer.node("node-1").await.unwrap()).to_string();
+    assert!(node.contains(r#""owner":"Unknown""#) && !node.contains("another client"), "{node}");
+}
+
+#[tokio::test]
+async fn budget_denial_of_an_unready_pod_is_qualified() {
+    for (ready, is_qualified) in [("\"True\"", false), ("\"False\"", true)] {
+        let report = json!(explainer(&DUMP.replace("\"True\"", ready), None).pod("shop", "db-0").await.unwrap());
+        assert_eq!(report["eviction"]["blockedBy"].as_str().unwrap().contains("unready"), is_qualified, "{report:#}");
+    }
+}
