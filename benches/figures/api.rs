@@ -47,6 +47,11 @@ const CHANGED_PER_PAGE: usize = 5;
 /// The environment variable that selects another `belay` binary to measure.
 const BINARY_VAR: &str = "BELAY_BIN";
 
+/// Returns the `belay` binary to measure.
+pub(crate) fn binary() -> std::ffi::OsString {
+    std::env::var_os(BINARY_VAR).unwrap_or(env!("CARGO_BIN_EXE_belay").into())
+}
+
 /// The API server's response to a watch whose resource version has expired.
 const GONE: &str = concat!(
     r#"{"type":"ERROR","object":{"kind":"Status","apiVersion":"v1","status":"Failure","#,
@@ -123,7 +128,7 @@ impl FakeApiServer {
 
     pub(crate) fn start_webhook(&self) -> anyhow::Result<Webhook> {
         let (listen, admin) = (free_address()?, free_address()?);
-        let mut command = Command::new(std::env::var_os(BINARY_VAR).unwrap_or(env!("CARGO_BIN_EXE_belay").into()));
+        let mut command = Command::new(binary());
         command
             .arg("webhook")
             .envs(environment())

@@ -23,7 +23,7 @@ pub(crate) struct Run {
 /// Runs `belay` in a directory. The arguments are separated by spaces.
 pub(crate) fn run(directory: &Path, args: &str) -> anyhow::Result<Run> {
     let (mut command, output) = (Command::new("taskset"), directory.join("output"));
-    command.arg("--cpu-list").arg(first_allowed_core()?).arg(env!("CARGO_BIN_EXE_belay"));
+    command.arg("--cpu-list").arg(first_allowed_core()?).arg(crate::api::binary());
     command.args(args.split(' ')).current_dir(directory).stdout(File::create(&output)?);
     let (earlier, started) = (cpu_time_of_children()?, Instant::now());
     let mut child = command.spawn().context("cannot start taskset (Debian: util-linux)")?;
