@@ -104,7 +104,8 @@ impl Explainer {
                            controller's ranks can differ";
             fetched.unread.push(omitted.to_owned());
         }
-        node::explain(&fetched, name, now).with_context(|| format!("node {name} not found"))
+        let problem = if self.dump.is_some() { "is not in the input" } else { "not found" };
+        node::explain(&fetched, name, now).with_context(|| format!("node {name} {problem}"))
     }
 
     pub(crate) async fn workload(

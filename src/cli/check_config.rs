@@ -110,7 +110,9 @@ pub(super) fn run(args: &CheckConfigArgs) -> anyhow::Result<()> {
 
 fn read(file: &Path) -> Result<String, ConfigError> {
     if file != Path::new("-") {
-        return Config::read(file);
+        // Helm also reads UTF-16, which the servers do not.
+        let as_values = || belay_snapshot::read_to_string(file).ok().filter(|text| Config::is_values(text));
+        return Config::read(file).or_else(|error| as_values().ok_or(error));
     }
     std::io::read_to_string(std::io::stdin()).map_err(|source| ConfigError::Read { path: file.into(), source })
 }

@@ -52,6 +52,12 @@ fn helm_values_are_validated() {
         ("apiVersion: v1\nkind: ConfigMap", Some("looks like a Kubernetes manifest")),
         ("image: {}\nevictionHold: {enabld: true}", Some("evictionHold.enabld")),
         ("evictionHolds: {}", Some("evictionHolds")),
+        ("null", None),
+        ("logLevel: info\n---\n", None),
+        ("logLevel: info\nlogLevel: warn", Some("duplicate key logLevel")),
+        ("busyHints: {preset: [arc]}", Some("presets")),
+        ("busyHints: {presetOverrides: [arc]}", Some("expected a map")),
+        ("admission: {namespaceSelector: {matchLabels: {a: true}}}", Some("admission.namespaceSelector")),
         ("webhookConfigurations: {validating: a, mutating: a}", Some("certs")),
     ];
     for (text, expected) in table {
@@ -62,4 +68,13 @@ fn helm_values_are_validated() {
             "{text}: {error:?}"
         );
     }
+}
+
+#[test]
+fn values_can_be_utf_16() {
+    let directory = TempDir::new();
+    let file = directory.write("values.yaml", "");
+    std::fs::write(&file, "\u{feff}logLevel: info".encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
+        .unwrap();
+    assert_eq!(read(&file).unwrap(), "logLevel: info");
 }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use serde_json::{Map, Value, json};
 
 use super::{Config, ConfigError, yaml};
@@ -36,21 +37,40 @@ fn server_sections(name: &str) -> [(&'static str, Value); 2] {
     ]
 }
 
+/// Returns whether this is the output of `helm get values` for a release with the default values.
+fn is_null(text: &str) -> bool {
+    text.trim_start_matches("USER-SUPPLIED VALUES:").trim() == "null"
+}
+
+/// Returns `None` unless the file has exactly one document that is not empty, and it is a map.
+fn only_map(text: &str) -> Result<Option<Map<String, Value>>, String> {
+    let mut documents: Vec<Value> = serde_saphyr::from_multiple(text).map_err(|error| yaml::describe(&error))?;
+    documents.retain(|document| !document.is_null());
+    Ok(if let Ok([Value::Object(map)]) = <[Value; 1]>::try_from(documents) { Some(map) } else { None })
+}
+
+fn unknown_key(key: &str, defaults: &Value) -> String {
+    let valid: Vec<&str> = defaults.as_object().into_iter().flat_map(Map::keys).map(String::as_str).collect();
+    format!("unknown key {key}; the chart's keys are {}", valid.join(", "))
+}
+
 impl Config {
     /// Returns whether a file has settings, but none that only a configuration file or a Kubernetes manifest has.
     pub fn is_values(text: &str) -> bool {
-        serde_saphyr::from_str::<Value>(text).is_ok_and(|file| {
-            file.is_object()
-                && [&file["webhookConfigurations"], &file["certs"]["dnsNames"], &file["kind"]]
-                    .iter()
-                    .all(|key| key.is_null())
-        })
+        is_null(text)
+            || match only_map(text) {
+                Ok(file) => file.map(Value::Object).is_some_and(|file| {
+                    [&file["webhookConfigurations"], &file["certs"]["dnsNames"], &file["kind"]]
+                        .iter()
+                        .all(|key| key.is_null())
+                }),
+                Err(_) => !text.contains("webhookConfigurations"),
+            }
     }
 
     /// Parses Helm values, a configuration file, or a part of either. The Helm release is assumed to be named `belay`.
     pub fn parse_values(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        // `helm get values` prints `null` for a release with the default values.
-        let text = if text.trim_start_matches("USER-SUPPLIED VALUES:").trim() == "null" { "" } else { text };
+        let text = if is_null(text) { "" } else { text };
         // Unlike Helm, this parser accepts an unquoted number or boolean as a string.
         let missing =
             server_sections("belay").into_iter().filter(|(key, _)| !text.lines().any(|line| line.starts_with(key)));
@@ -62,9 +82,11 @@ impl Config {
         }
 
         let invalid = |message| ConfigError::Parse { path: path.into(), message };
-        let values: Map<String, Value> =
-            serde_saphyr::from_str(text).map_err(|error| invalid(yaml::describe(&error)))?;
+        let Some(values) = only_map(text).map_err(invalid)? else { return as_configuration };
         let admission = values.get("admission").cloned();
+        let selector = admission.as_ref().map(|section| section["namespaceSelector"].clone()).unwrap_or_default();
+        serde_json::from_value::<Option<LabelSelector>>(selector)
+            .map_err(|error| invalid(format!("admission.namespaceSelector: {error}")))?;
         let settings = render(values).map_err(invalid)?;
         let config: Self = serde_path_to_error::deserialize(settings).map_err(|error| invalid(error.to_string()))?;
         Self { admission, ..config }.validated(path)
@@ -80,17 +102,20 @@ fn render(mut values: Map<String, Value>) -> Result<Value, String> {
         .filter(|name| !name.is_empty())
         .unwrap_or("belay")
         .to_owned();
-    // A key that the chart does not know either remains, and is reported.
-    values.retain(|key, value| {
-        (key == "certs" && value.get("dnsNames").is_some())
-            || SECTIONS.contains(&key.as_str())
-            || (defaults.get(key).is_none() && !PARENT_CHART_KEYS.contains(&key.as_str()))
-    });
+    let is_setting = |key: &str| SECTIONS.contains(&key) || matches!(key, "leaderElection" | "webhookConfigurations");
+    let is_known = |key: &str| is_setting(key) || defaults.get(key).is_some() || PARENT_CHART_KEYS.contains(&key);
+    if let Some(key) = values.keys().find(|key| !is_known(key)) {
+        return Err(unknown_key(key, &defaults));
+    }
+    values.retain(|key, value| is_setting(key) || (key == "certs" && value.get("dnsNames").is_some()));
     for (section, key) in CHART_KEYS {
         values.get_mut(section).and_then(Value::as_object_mut).and_then(|section| section.remove(key));
     }
     if let Some(Value::Object(busy)) = values.get_mut("busyHints") {
         expand_presets(busy)?;
+        if let Some(key) = busy.keys().find(|key| defaults["busyHints"].get(key).is_none()) {
+            return Err(unknown_key(&format!("busyHints.{key}"), &defaults["busyHints"]));
+        }
     }
     for (key, value) in server_sections(&name) {
         values.entry(key).or_insert(value);
@@ -108,6 +133,9 @@ fn remove_nulls(values: &mut Map<String, Value>) {
 /// Appends the rules of the presets to the custom rules, like `belay.busyRules` in the chart.
 fn expand_presets(busy: &mut Map<String, Value>) -> Result<(), String> {
     let overrides = busy.remove("presetOverrides").unwrap_or_default();
+    if !overrides.is_null() && !overrides.is_object() {
+        return Err("busyHints.presetOverrides: expected a map".to_owned());
+    }
     let mut list = |key: &str| match busy.remove(key) {
         None => Ok(Vec::new()),
         Some(Value::Array(items)) => Ok(items),
