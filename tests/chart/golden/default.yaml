@@ -10,9 +10,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 spec:
   maxUnavailable: 1
   # A replica that is not Ready protects no pods, so it must not block a drain.
@@ -34,9 +34,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 spec:
   maxUnavailable: 1
   # A replica that is not Ready protects no pods, so it must not block a drain.
@@ -58,9 +58,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 # Belay's pods request a token explicitly. Other pods that use this ServiceAccount get none.
 automountServiceAccountToken: false
 ---
@@ -75,9 +75,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 # Belay's pods request a token explicitly. Other pods that use this ServiceAccount get none.
 automountServiceAccountToken: false
 ---
@@ -91,9 +91,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 data:
   config.yaml: |
     evictionHold:
@@ -147,9 +147,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 rules:
   # Keeps the caBundle of the webhook configurations up to date.
   - apiGroups: [admissionregistration.k8s.io]
@@ -262,9 +262,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -282,9 +282,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -303,9 +303,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 rules:
   # The readiness check verifies the serving certificate against the live caBundle.
   - apiGroups: [admissionregistration.k8s.io]
@@ -376,9 +376,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -398,9 +398,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -421,9 +421,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 rules:
   # Creates and renews the CA.
   - apiGroups: [""]
@@ -458,9 +458,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 rules:
   # Reads the CA to issue the serving certificate.
   - apiGroups: [""]
@@ -479,9 +479,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -502,9 +502,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -525,9 +525,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 spec:
   type: ClusterIP
   selector:
@@ -552,9 +552,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 spec:
   type: ClusterIP
   selector:
@@ -580,9 +580,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 spec:
   type: ClusterIP
   selector:
@@ -608,9 +608,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: controller
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 spec:
   replicas: 2
   revisionHistoryLimit: 3
@@ -636,8 +636,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.2.0
-        helm.sh/chart: belay-0.2.0
+        app.kubernetes.io/version: 0.3.0
+        helm.sh/chart: belay-0.3.0
     spec:
       serviceAccountName: belay-controller
       automountServiceAccountToken: true
@@ -675,7 +675,7 @@ spec:
           whenUnsatisfiable: DoNotSchedule
       containers:
         - name: controller
-          image: "images.example.com/belay-dev/belay:0.2.0"
+          image: "images.example.com/belay-dev/belay:0.3.0"
           imagePullPolicy: IfNotPresent
           args:
             - controller
@@ -764,9 +764,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 spec:
   replicas: 2
   revisionHistoryLimit: 3
@@ -792,9 +792,9 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.2.0
+        app.kubernetes.io/version: 0.3.0
         belay.dev/supports-detach: "true"
-        helm.sh/chart: belay-0.2.0
+        helm.sh/chart: belay-0.3.0
     spec:
       serviceAccountName: belay-webhook
       automountServiceAccountToken: true
@@ -832,7 +832,7 @@ spec:
           whenUnsatisfiable: DoNotSchedule
       containers:
         - name: webhook
-          image: "images.example.com/belay-dev/belay:0.2.0"
+          image: "images.example.com/belay-dev/belay:0.3.0"
           imagePullPolicy: IfNotPresent
           args:
             - webhook
@@ -918,9 +918,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 webhooks:
   # The caBundle is not rendered; see the ValidatingWebhookConfiguration.
   - name: pod.handover.belay.dev
@@ -970,9 +970,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 webhooks:
   # The caBundle is not rendered. The controller or cert-manager's cainjector owns the field, and a rendered value, even
   # an empty one, would conflict with it.
@@ -1140,9 +1140,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -1392,9 +1392,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -1432,8 +1432,8 @@ spec:
         variables.isNamespace
         ? {"label": ["belay.dev/ignore"], "annotation": [], "pod template label": [], "pod template annotation": []}
         : {"label": ["belay.dev/surge", "belay.dev/min-ready-seconds"],
-        "annotation": ["belay.dev/handover", "belay.dev/handovers", "belay.dev/surge", "belay.dev/deletion-cost"],
-        "pod template label": [], "pod template annotation": ["belay.dev/restart"]}
+        "annotation": ["belay.dev/handover", "belay.dev/handovers", "belay.dev/surge", "belay.dev/deletion-cost", "belay.dev/accept-findings"],
+        "pod template label": [], "pod template annotation": ["belay.dev/restart", "belay.dev/accept-findings"]}
     # The labels and annotations of the new and the old object, by where they are set.
     - name: versions
       expression: >-
@@ -1496,9 +1496,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 spec:
   policyName: belay-limits
   validationActions: [Deny]
@@ -1512,9 +1512,9 @@ metadata:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
 spec:
   policyName: belay-warnings
   validationActions: [Warn]
@@ -1530,9 +1530,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-10"
@@ -1550,9 +1550,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-10"
@@ -1569,9 +1569,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1630,9 +1630,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1657,9 +1657,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1683,9 +1683,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1710,9 +1710,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1740,9 +1740,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1765,9 +1765,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "-5"
@@ -1792,9 +1792,9 @@ metadata:
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "-5"
@@ -1812,7 +1812,7 @@ subjects:
 apiVersion: v1
 kind: Pod
 metadata:
-  name: belay-probe-798bdaeb
+  name: belay-probe-4b4588f1
   namespace: "belay-system"
   labels:
     app.kubernetes.io/component: probe
@@ -1820,8 +1820,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: belay
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: belay-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: belay-0.3.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1840,7 +1840,7 @@ spec:
     kubernetes.io/os: linux
   containers:
     - name: probe
-      image: "images.example.com/belay-dev/belay:0.2.0"
+      image: "images.example.com/belay-dev/belay:0.3.0"
       imagePullPolicy: IfNotPresent
       args:
         - probe
@@ -1874,16 +1874,16 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-cleanup-b448851c
+  name: belay-cleanup-9f0c1a76
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: cleanup
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "0"
@@ -1903,8 +1903,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.2.0
-        helm.sh/chart: belay-0.2.0
+        app.kubernetes.io/version: 0.3.0
+        helm.sh/chart: belay-0.3.0
     spec:
       restartPolicy: Never
       serviceAccountName: belay-cleanup
@@ -1919,7 +1919,7 @@ spec:
         kubernetes.io/os: linux
       containers:
         - name: cleanup
-          image: "images.example.com/belay-dev/belay:0.2.0"
+          image: "images.example.com/belay-dev/belay:0.3.0"
           imagePullPolicy: IfNotPresent
           args:
             - cleanup
@@ -1957,16 +1957,16 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-leftovers-c2724320
+  name: belay-leftovers-472a0f7a
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
     app.kubernetes.io/instance: "belay"
     app.kubernetes.io/component: leftovers
     app.kubernetes.io/part-of: belay
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: belay-0.2.0
+    helm.sh/chart: belay-0.3.0
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "0"
@@ -1986,8 +1986,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: belay
         app.kubernetes.io/part-of: belay
-        app.kubernetes.io/version: 0.2.0
-        helm.sh/chart: belay-0.2.0
+        app.kubernetes.io/version: 0.3.0
+        helm.sh/chart: belay-0.3.0
     spec:
       restartPolicy: Never
       serviceAccountName: belay-leftovers
@@ -2002,7 +2002,7 @@ spec:
         kubernetes.io/os: linux
       containers:
         - name: leftovers
-          image: "images.example.com/belay-dev/belay:0.2.0"
+          image: "images.example.com/belay-dev/belay:0.3.0"
           imagePullPolicy: IfNotPresent
           args:
             - cleanup
