@@ -32,6 +32,9 @@ const DEFAULT_PAIRS: u64 = 12;
 /// The number of concurrent pairs. Most of them are waiting at any time, so two cores are enough.
 const CONCURRENCY: u64 = 24;
 
+/// A short run shares the machine with other suites. If all its drains start together, each API request takes seconds.
+const MIN_PAIRS_PER_THREAD: u64 = 3;
+
 /// Seconds after which Belay undoes the handover of a drain that has timed out. This is the shortest valid value.
 const ABANDON_AFTER: u64 = 270;
 
@@ -53,7 +56,8 @@ fn drain_with_belay_is_never_worse() -> anyhow::Result<()> {
             totals.lock().add(&case, &result);
         }
     };
-    std::thread::scope(|scope| (0..CONCURRENCY.min(pairs)).for_each(|_| drop(scope.spawn(work))));
+    let threads = CONCURRENCY.min(pairs.div_ceil(MIN_PAIRS_PER_THREAD));
+    std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
     let totals = totals.into_inner();
     println!("{totals}");
     totals.ensure_clean()
