@@ -25,13 +25,7 @@ pub(crate) async fn belay_works(ns: &Namespace) -> anyhow::Result<()> {
     ns.eventually("evictions reach the webhook", SOON, async || belay.run(["probe"]).await?.ok().await).await?;
     ns.nodes(2).await?;
     let (_, victim) = protected_web(ns.web("web"), "").await?;
-    // The policy's status shows only that the controller has seen it. The webhook has a separate cache.
-    ns.eventually("the webhook would hold the pod", SOON, async || {
-        let exit = ns.drain(&victim.node, &["--pod-selector=app=web", "--dry-run=server"]).await?.exit(SOON).await?;
-        ensure!(exit.text().contains("would be held"), "{exit}");
-        Ok(())
-    })
-    .await?;
+    belay.held_by_all(ns, &victim.name, SOON).await?;
     let exit = ns.drain(&victim.node, &["--pod-selector=app=web"]).await?.exit(SOON).await?;
     ensure!(exit.success() && exit.text().contains("belay: holding"), "{exit}");
     Ok(())
