@@ -49,6 +49,8 @@ pub(crate) fn helm(arguments: &[&str], values: &Value) -> Output {
         .args(arguments)
         .env_clear()
         .env("HOME", "/nonexistent")
+        // Helm exits within a second, so collecting garbage only costs CPU time.
+        .env("GOGC", "off")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

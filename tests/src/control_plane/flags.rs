@@ -57,6 +57,9 @@ pub struct Options {
     pub runtime_config: Vec<String>,
     /// A Kubernetes minor version to emulate, such as `1.35`.
     pub emulated_version: Option<String>,
+    /// Writes type-checking warnings to the status of admission policies. This costs several CPU-seconds per
+    /// installation, and does not affect admission.
+    pub type_checks_policies: bool,
 }
 
 /// Addresses, files and flags of one control plane.
@@ -210,6 +213,9 @@ impl Layout {
             // The default of 15 s would slow down the tests.
             .arg("--horizontal-pod-autoscaler-sync-period=1s")
             .args(["--kube-api-qps=200", "--kube-api-burst=400"]);
+        if !self.options.type_checks_policies {
+            command.arg("--controllers=*,-validatingadmissionpolicy-status-controller");
+        }
         self.add_feature_gates(&mut command);
         command
     }

@@ -41,7 +41,7 @@ async fn ensure_allowed(ns: &Namespace, args: &[&str]) -> anyhow::Result<()> {
 
 #[test]
 fn policy_protects_records() {
-    let cluster = Cluster::start(Options::default()).unwrap();
+    let cluster = Cluster::start(Options { type_checks_policies: true, ..Options::default() }).unwrap();
     test_on(&cluster, "policies", async |ns: &Namespace| {
         keda::install_crd(&cluster).await?;
         for crds in busy_support::PRESET_CRDS {
