@@ -1,10 +1,11 @@
-//! Counts Belay's writes in a cluster of 100 nodes and 3,000 pods.
+//! Counts Belay's writes in a cluster with more nodes than it ranks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::node_agent::IDLE_IMAGE;
-use belay_e2e::world::{Belay, Namespace, PodInfo, Web, Workload};
+use belay_e2e::world::{Belay, Namespace, PodInfo, Web, Workload, merge};
+use serde_json::json;
 
 use crate::busy_support::written_pods;
 use crate::cost::stage::{
@@ -12,27 +13,34 @@ use crate::cost::stage::{
 };
 use crate::cost::values::belay_cost;
 
-const NODES: usize = 100;
-const PODS_PER_NODE: usize = 30;
 const WORKLOADS: usize = 10;
-
-/// The default number of ranked nodes.
-const RANKED: usize = 50;
 
 /// The annotation that stops Karpenter from disrupting a node.
 const DO_NOT_DISRUPT: &str = "karpenter.sh/do-not-disrupt";
 
 #[test]
 fn hundred_nodes_cause_writes_only_on_changed_nodes() {
-    on_own_cluster("hundred", off(), async |ns: &Namespace, belay: &Belay| {
+    ensure_writes_only_on_changed_nodes(100, 30);
+}
+
+#[test]
+fn twenty_nodes_cause_writes_only_on_changed_nodes() {
+    ensure_writes_only_on_changed_nodes(20, 5);
+}
+
+/// Belay ranks half of the nodes. For 100 nodes, that is the default.
+fn ensure_writes_only_on_changed_nodes(node_count: usize, pods_per_node: usize) {
+    let (ranked, mut enabled) = (node_count / 2, on());
+    merge(&mut enabled, &json!({"deletionCost": {"maxNodes": ranked}}));
+    on_own_cluster("writes", off(), async |ns: &Namespace, belay: &Belay| {
         // The capacity equals the pod count, so every node is full.
-        nodes(ns, NODES, PODS_PER_NODE as u32).await?;
-        let replicas = NODES * PODS_PER_NODE / WORKLOADS;
+        nodes(ns, node_count, pods_per_node as u32).await?;
+        let replicas = node_count * pods_per_node / WORKLOADS;
         for number in 1..=WORKLOADS {
             idle(ns.web(&format!("web-{number}")).replicas(replicas as i32)).create().await?;
         }
         let workload = |number: usize| Workload::named(ns, &format!("web-{number}"));
-        wait_for_count(ns, "available pods", NODES * PODS_PER_NODE, async || {
+        wait_for_count(ns, "available pods", node_count * pods_per_node, async || {
             let deployments = ns.list("deployments").await?;
             Ok(deployments.iter().filter_map(|one| one["status"]["availableReplicas"].as_u64()).sum())
         })
@@ -42,15 +50,15 @@ fn hundred_nodes_cause_writes_only_on_changed_nodes() {
         }
         ensure!(written_pods(ns)?.is_empty(), "patched while costs are disabled: {:?}", written_pods(ns)?);
 
-        belay.upgrade(on()).await?;
+        belay.upgrade(enabled).await?;
         wait_until_running(ns, belay).await?;
         // Listing this many pods is slow, so wait for the metric before the first list.
         let written = async || counted(belay, "belay_deletion_cost_writes_total", "result=\"Ok\"").await;
-        wait_for_count(ns, "written costs", RANKED * PODS_PER_NODE, written).await?;
-        let ranks = wait_for_ranks(ns, RANKED).await?;
+        wait_for_count(ns, "written costs", ranked * pods_per_node, written).await?;
+        let ranks = wait_for_ranks(ns, ranked).await?;
         after_passes(ns, belay, 2).await?;
         let initial_writes = written_pods(ns)?;
-        let (writes, pods, expected) = (initial_writes.len(), as_set(&initial_writes).len(), RANKED * PODS_PER_NODE);
+        let (writes, pods, expected) = (initial_writes.len(), as_set(&initial_writes).len(), ranked * pods_per_node);
         ensure!(writes == expected && pods == expected, "{writes} writes on {pods} pods, expected {expected} of each");
 
         let writes_before = all_writes(ns)?.len();
@@ -67,7 +75,7 @@ fn hundred_nodes_cause_writes_only_on_changed_nodes() {
         ns.kubectl(["annotate", "node", protected, &format!("{DO_NOT_DISRUPT}=true")]).ok().await?;
         let mut expected = ranks.clone();
         expected.remove(protected);
-        let remaining_ranks = wait_for_ranks(ns, RANKED - 1).await?;
+        let remaining_ranks = wait_for_ranks(ns, ranked - 1).await?;
         ensure!(
             remaining_ranks == expected,
             "the ranks of other nodes changed: {remaining_ranks:?}, expected {expected:?}"
@@ -83,16 +91,16 @@ fn hundred_nodes_cause_writes_only_on_changed_nodes() {
 
         // Add an empty node, and then fill it.
         let before = written_pods(ns)?.len();
-        let new_node = nodes(ns, 1, PODS_PER_NODE as u32).await?.swap_remove(0);
+        let new_node = nodes(ns, 1, pods_per_node as u32).await?.swap_remove(0);
         after_passes(ns, belay, 2).await?;
         let new_writes = written_pods(ns)?.split_off(before);
         ensure!(new_writes.is_empty(), "adding an empty node caused the writes {new_writes:?}");
         let grown = workload(1);
-        grown.scale((replicas + PODS_PER_NODE) as i32).await?;
+        grown.scale((replicas + pods_per_node) as i32).await?;
         grown.available(PATIENCE).await?;
         let new_node_pods = pods_on_node(ns, &new_node).await?;
-        ensure!(new_node_pods.len() == PODS_PER_NODE, "{} pods are on the new node", new_node_pods.len());
-        let final_ranks = wait_for_ranks(ns, RANKED).await?;
+        ensure!(new_node_pods.len() == pods_per_node, "{} pods are on the new node", new_node_pods.len());
+        let final_ranks = wait_for_ranks(ns, ranked).await?;
         ensure!(final_ranks.contains_key(&new_node), "the new node has no rank: {final_ranks:?}");
         after_passes(ns, belay, 3).await?;
         let new_writes = as_set(&written_pods(ns)?.split_off(before));
