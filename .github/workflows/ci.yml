@@ -24,9 +24,11 @@ defaults:
 
 env:
   GO_VERSION: "1.26"
-  # The version that the chart tests use (tests/go/control-plane/go.mod).
+  # The version in tests/go/control-plane/go.mod.
   HELM_VERSION: v4.3.1
   KIND_VERSION: v0.30.0
+  # Nightly, manual and tagged runs are release runs.
+  RUN: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag') && '--all' || '--extended' }}
 
 jobs:
   default:
@@ -47,7 +49,7 @@ jobs:
           path: target/xtask/*.log
           overwrite: true
 
-  # Builds the control plane and the oracles once for the remaining stages, and lists those stages.
+  # Lists the remaining stages, and builds their programs once.
   programs:
     runs-on: ubuntu-24.04
     timeout-minutes: 75
@@ -69,22 +71,18 @@ jobs:
         id: key
         env:
           HASH: ${{ hashFiles('tests/go/**', 'tests/programs/**') }}
-        run: echo "key=programs-$RUNNER_OS-$RUNNER_ARCH-go$GO_VERSION-$HASH" >> "$GITHUB_OUTPUT"
+        run: echo "key=programs$RUN-$RUNNER_OS-$RUNNER_ARCH-go$GO_VERSION-$HASH" >> "$GITHUB_OUTPUT"
       - uses: actions/cache@v5
         with:
           path: ~/.cache/belay
           key: ${{ steps.key.outputs.key }}
-      - run: cargo xtask test programs
-      - name: List the stages that the other jobs do not cover
+      - name: List the stages that the other jobs do not cover, and build their programs
         id: list
-        env:
-          ALL: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag' }}
         run: |
-          flag=--extended
-          if [[ $ALL == true ]]; then flag=--all; fi
           covered=$(cargo xtask test --list | paste -sd,)
-          stages=$(cargo xtask test "$flag" --list --skip "programs,$covered" | jq -Rnc '[inputs]')
-          echo "stages=$stages" >> "$GITHUB_OUTPUT"
+          stages=$(cargo xtask test "$RUN" --list --skip "$covered" | paste -sd,)
+          if [[ $RUN == --all ]]; then cargo xtask programs --all "$stages"; else cargo xtask programs "$stages"; fi
+          echo "stages=$(jq -Rc 'split(",")' <<< "$stages")" >> "$GITHUB_OUTPUT"
 
   stage:
     name: ${{ matrix.stage }}
@@ -119,7 +117,7 @@ jobs:
           key: ${{ needs.programs.outputs.cache-key }}
       - name: Run the stage
         if: matrix.stage != 'image'
-        run: cargo xtask test "$STAGE"
+        run: if [[ $RUN == --all ]]; then cargo xtask test --all "$STAGE"; else cargo xtask test "$STAGE"; fi
       - name: Run the stage as root
         if: matrix.stage == 'image'
         run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask test "$STAGE"

@@ -1,11 +1,9 @@
 //! A client for the Go oracle `removal-order`.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::Stdio;
-
 use belay_decide::cost::{CostPod, Readiness};
 use belay_decide::view::PodPhase;
-use belay_test_programs::{self as programs, process};
+use belay_oracles::upstream::Upstream;
+use belay_test_programs as programs;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -90,26 +88,6 @@ fn nanoseconds(time: Timestamp) -> i64 {
 
 /// Sends all questions to one run of the oracle.
 pub(crate) fn kubernetes(questions: &[Question]) -> Vec<Answer> {
-    let program = programs::removal_order().expect("the oracle can be built");
-    let mut child = process::guarded(&program)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("the oracle can be started");
-    let mut input = child.stdin.take().expect("stdin is piped");
-    let output = BufReader::new(child.stdout.take().expect("stdout is piped"));
-    let answers: Vec<Answer> = std::thread::scope(|scope| {
-        // Write from a separate thread, or both processes could block on full pipes.
-        scope.spawn(move || {
-            for question in questions {
-                let mut line = serde_json::to_vec(question).expect("a question is JSON");
-                line.push(b'\n');
-                input.write_all(&line).expect("the oracle reads all questions");
-            }
-        });
-        output.lines().map(|line| serde_json::from_str(&line.expect("an answer")).expect("an answer is JSON")).collect()
-    });
-    assert!(child.wait().expect("the oracle exits").success(), "the oracle failed");
-    assert_eq!(answers.len(), questions.len());
-    answers
+    let mut oracle = Upstream::start(&programs::REMOVAL_ORDER);
+    questions.iter().map(|question| oracle.ask(question)).collect()
 }

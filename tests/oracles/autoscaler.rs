@@ -31,7 +31,7 @@ struct Expansion {
 }
 
 fn start() -> Upstream {
-    Upstream::start(&programs::autoscaler().expect("the oracle can be built"))
+    Upstream::start(&programs::AUTOSCALER)
 }
 
 /// Sends a cluster to the oracle, without the pending pods that are already `placed`.

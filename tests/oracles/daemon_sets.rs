@@ -99,8 +99,7 @@ fn builder(nodes: &[Value]) -> Builder {
 /// Runs `compare` on generated cases, and checks that both outcomes (pod and no pod) are frequent. `compare` returns
 /// the number of nodes on which the controller places a pod.
 fn compare_generated_cases(mut compare: impl FnMut(&mut Upstream, &Value, &[Value]) -> usize) {
-    let (mut chance, mut controller) =
-        (chance(), Upstream::start(&programs::daemon_placement().expect("the oracle can be built")));
+    let (mut chance, mut controller) = (chance(), Upstream::start(&programs::DAEMON_PLACEMENT));
     let pod_counts = (0..CASES)
         .map(|_| compare(&mut controller, &daemon_set(&mut chance), &NODES.map(|name| node(&mut chance, name))));
     let share = pod_counts.sum::<usize>() as f64 / (CASES * NODES.len()) as f64;

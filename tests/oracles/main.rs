@@ -2,6 +2,8 @@
 //!
 //! No cluster is needed. Cases come from a custom generator instead of a property test, because all cases are sent to
 //! one run of the oracle. The cases are deterministic, and `BELAY_ORACLE_SEED` selects other cases.
+//!
+//! CI uses the responses in `recorded/` instead of building the oracles.
 
 #![expect(clippy::expect_used, reason = "a helper fails its test by panicking")]
 

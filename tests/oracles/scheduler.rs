@@ -56,7 +56,7 @@ pub(crate) struct Scheduler(Upstream);
 
 impl Scheduler {
     pub(crate) fn start() -> Self {
-        Self(Upstream::start(&programs::scheduler_filters().expect("the oracle can be built")))
+        Self(Upstream::start(&programs::SCHEDULER_FILTERS))
     }
 
     /// Runs the steps in order, in the cluster without the nodes in `without`.

@@ -1,8 +1,9 @@
 //! Upgrades from each released commit with the same values, and rolls back. The old chart and binary come from the
-//! repository's history.
+//! repository's history. CI tests only the latest release, so the tests of all others are in [`earlier`].
 
 mod commands;
 mod detach;
+mod earlier;
 mod restarts;
 
 use std::path::Path;
@@ -10,7 +11,8 @@ use std::path::Path;
 use anyhow::ensure;
 use belay_e2e::programs::released::{self, Release};
 use belay_e2e::world::{Belay, Namespace, PodInfo, test_alone};
-use serde_json::Value;
+use belay_testing::TempDir;
+use serde_json::{Value, json};
 
 use crate::busy_support::{self, WORKING, ensure_held, wait_for_hints, worker};
 use crate::support::{SOON, evict, hold_in_phase, protected_web};
@@ -59,28 +61,38 @@ async fn ensure_holds_continue(ns: &Namespace, victim: &PodInfo) -> anyhow::Resu
 }
 
 #[test]
-fn holds_and_surges_survive_upgrade_and_rollback_from_first_release() {
-    upgrade_and_roll_back(released::FIRST, "no node fits");
-}
-
-#[test]
-fn holds_and_surges_survive_upgrade_and_rollback_from_second_release() {
-    upgrade_and_roll_back(released::SECOND, "no node fits");
-}
-
-#[test]
 fn holds_and_surges_survive_upgrade_and_rollback_from_latest_release() {
     upgrade_and_roll_back(released::LATEST, "is unschedulable");
 }
 
 #[test]
-fn plans_and_snapshots_are_compatible_with_second_release() {
-    exchange_plans_and_snapshots(released::SECOND, async |_, _, _| Ok(()));
+fn plans_snapshots_and_baselines_are_compatible_with_latest_release() {
+    exchange_plans_and_snapshots(released::LATEST, async |ns, [writer, reader], file| {
+        ensure_workload_is_read(ns, reader, file).await?;
+        ensure_baseline_and_template_are_read(ns, [writer, reader], file).await
+    });
 }
 
-#[test]
-fn plans_and_snapshots_are_compatible_with_latest_release() {
-    exchange_plans_and_snapshots(released::LATEST, ensure_workload_is_read);
+/// Checks that `reader` accepts the findings in a baseline of `writer`, and compares manifests with the snapshot's pod
+/// templates.
+async fn ensure_baseline_and_template_are_read(
+    ns: &Namespace,
+    [writer, reader]: [&Path; 2],
+    file: &str,
+) -> anyhow::Result<()> {
+    let directory = TempDir::new();
+    let forecast = ["forecast", "--all", "--from", file, "-o", "json"];
+    let gate = [&forecast[..], &["--fail-on", "warning"]].concat();
+    let without_baseline = ns.cluster().tool(reader, &gate).output().await?;
+    ensure!(!without_baseline.success() && without_baseline.stdout().contains("NoReplicaLeft"), "{without_baseline}");
+    let baseline = directory.write("baseline.json", &run(ns, writer, &forecast).await?).display().to_string();
+    run(ns, reader, &[&gate[..], &["--baseline", &baseline]].concat()).await?;
+
+    // Only the stored template shows that the cluster's own Deployments start no rollout.
+    let export = directory.write("export.json", &json!(ns.list("deployments").await?).to_string());
+    let unchanged = run(ns, reader, &[&gate[..], &["-f", &export.display().to_string()]].concat()).await?;
+    ensure!(!unchanged.contains("-new-"), "{unchanged}");
+    Ok(())
 }
 
 /// Checks that a forecast uses the snapshot's Deployment and HandoverPolicy, without which the only pod would be
@@ -99,12 +111,12 @@ async fn ensure_workload_is_read(ns: &Namespace, reader: &Path, file: &str) -> a
     Ok(())
 }
 
-/// Checks that each version updates the other's plan and reads its snapshots. `check_snapshot` gets the reading binary
-/// and the file.
-#[expect(clippy::unwrap_used, reason = "it is the body of two tests")]
+/// Checks that each version updates the other's plan and reads its snapshots. `check_snapshot` gets the writing and
+/// the reading binary, and the file.
+#[expect(clippy::unwrap_used, reason = "it is the body of several tests")]
 fn exchange_plans_and_snapshots(
     release: Release,
-    check_snapshot: impl AsyncFn(&Namespace, &Path, &str) -> anyhow::Result<()>,
+    check_snapshot: impl AsyncFn(&Namespace, [&Path; 2], &str) -> anyhow::Result<()>,
 ) {
     let source = release.source().unwrap();
     let old_binary = release.binary().unwrap();
@@ -124,6 +136,7 @@ fn exchange_plans_and_snapshots(
         ensure!(plan_with_one_more_node(ns).await? == uid, "the rollback replaced the plan");
 
         protected_web(ns.web("web"), "").await?;
+        ns.web("unprotected").create().await?.available(SOON).await?;
         let new_binary = ns.cluster().belay_binary().await?;
         let file = ns.cluster().control_plane().work_dir().join("snapshot.json.gz").display().to_string();
         for (writer, reader) in [(&old_binary, &new_binary), (&new_binary, &old_binary)] {
@@ -131,7 +144,7 @@ fn exchange_plans_and_snapshots(
             let nodes =
                 nodes_in(&serde_json::from_str(&run(ns, reader, &["plan", "--from", &file, "-o", "json"]).await?)?);
             ensure!(nodes == ns.list("nodes").await?.len(), "{} found {nodes} nodes", reader.display());
-            check_snapshot(ns, reader, &file).await?;
+            check_snapshot(ns, [writer, reader], &file).await?;
         }
         Ok(())
     });
@@ -160,7 +173,7 @@ async fn plan_with_one_more_node(ns: &Namespace) -> anyhow::Result<Value> {
 }
 
 /// `unschedulable` is the text with which the release reports an unschedulable surge pod.
-#[expect(clippy::unwrap_used, reason = "it is the body of three tests")]
+#[expect(clippy::unwrap_used, reason = "it is the body of several tests")]
 fn upgrade_and_roll_back(release: Release, unschedulable: &str) {
     let (old_source, binary) = (release.source().unwrap(), release.binary().unwrap());
     test_alone("upgraded", async |ns: &Namespace| {

@@ -134,7 +134,7 @@ pub(crate) fn delegate(command: &Command) -> anyhow::Result<()> {
     cargo.arg("--config=profile.dev.debug=false").env("CARGO_INCREMENTAL", "0");
     let executables = std::thread::scope(|scope| {
         let needs_control_plane = matches!(command, Command::Demo(DemoArgs { kubeconfig: None, .. }));
-        let download = needs_control_plane.then(|| scope.spawn(Programs::ready_made));
+        let download = needs_control_plane.then(|| scope.spawn(Programs::ensure));
         let executables = workspace::build(&mut cargo)?;
         if let Some(download) = download {
             download.join().map_err(|_| anyhow!("the download of the control plane panicked"))??;

@@ -25,7 +25,7 @@ const MAX_BYTES: u64 = 42 << 20;
 const FILES: [(&str, u32); 2] = [("etc/ssl/certs/ca-certificates.crt", 0o644), ("usr/local/bin/belay", 0o755)];
 
 /// Builds and checks the image, and returns its version and size.
-pub(crate) fn run(log: &Path) -> anyhow::Result<String> {
+pub(crate) fn run() -> anyhow::Result<String> {
     let target = workspace::target_dir()?;
     let work_dir = target.join("xtask/image");
     // Remove the containers of an earlier run. The directory is quick to recreate.
@@ -35,24 +35,19 @@ pub(crate) fn run(log: &Path) -> anyhow::Result<String> {
     let context = work_dir.join("context");
     let layout = context.join("rootfs");
     fs::create_dir_all(&layout).with_context(|| format!("cannot create {}", layout.display()))?;
-    let script = |name: &str| {
-        // Compiling takes minutes. At the lowest priority, it uses only the CPU time that concurrent tests leave.
-        let mut command = Command::new("nice");
-        command.args(["-n", "19"]).arg(workspace::root_dir().join("image").join(name));
-        command
-    };
-    let binary = stdout_of(script("build.sh").env("CARGO_TARGET_DIR", &target), log)?;
-    stdout_of(script("rootfs.sh").arg(&binary).arg(&layout), log)?;
+    let script = |name: &str| Command::new(workspace::root_dir().join("image").join(name));
+    let binary = stdout_of(script("build.sh").env("CARGO_TARGET_DIR", &target))?;
+    stdout_of(script("rootfs.sh").arg(&binary).arg(&layout))?;
     let buildah = which("buildah").context("buildah is not in $PATH")?;
     fs::write(context.join("Dockerfile"), last_stage(&dockerfile()?)?)?;
-    let builder = Builder { program: buildah, work_dir: &work_dir, log };
+    let builder = Builder { program: buildah, work_dir: &work_dir };
     // chroot isolation needs no namespaces, so it works in an unprivileged container.
     builder.run(&["build", "--isolation", "chroot", "--timestamp", "0", "--tag", "belay", "context"])?;
     check_config(&serde_json::from_str(&builder.run(&["inspect", "--type", "image", "belay"])?)?)?;
     let container = builder.run(&["from", "belay"])?;
     let root = PathBuf::from(builder.run(&["mount", &container])?);
     let size = mebibytes(check_files(&root)?);
-    let version = check_program(&root, log)?;
+    let version = check_program(&root)?;
     Ok(format!("{version}, {size}"))
 }
 
@@ -77,7 +72,6 @@ fn last_stage(dockerfile: &str) -> anyhow::Result<String> {
 struct Builder<'a> {
     program: PathBuf,
     work_dir: &'a Path,
-    log: &'a Path,
 }
 
 impl Builder<'_> {
@@ -88,7 +82,7 @@ impl Builder<'_> {
             .current_dir(self.work_dir)
             .args(["--storage-driver", "vfs", "--root"])
             .arg(self.work_dir.join("storage"));
-        stdout_of(command.arg("--runroot").arg(self.work_dir.join("run")).args(args), self.log)
+        stdout_of(command.arg("--runroot").arg(self.work_dir.join("run")).args(args))
     }
 }
 
@@ -144,7 +138,7 @@ fn format_files(files: &[(impl AsRef<str>, u32)]) -> String {
 }
 
 /// Checks that the binary runs in the image's filesystem as the image's user, and that the image has no shell.
-fn check_program(root: &Path, log: &Path) -> anyhow::Result<String> {
+fn check_program(root: &Path) -> anyhow::Result<String> {
     // Resolve the path first, because the command runs without $PATH.
     let chroot = which("chroot").context("chroot is not in $PATH")?;
     let chroot = |args: &[&str]| {
@@ -152,7 +146,7 @@ fn check_program(root: &Path, log: &Path) -> anyhow::Result<String> {
         command.arg("--userspec=65532:65532").arg(root).args(args).env_clear();
         command
     };
-    let version = check_version(&stdout_of(&mut chroot(&["/usr/local/bin/belay", "--version"]), log)?)?;
+    let version = check_version(&stdout_of(&mut chroot(&["/usr/local/bin/belay", "--version"]))?)?;
     let shell = chroot(&["/bin/sh", "-c", "true"]).stderr(Stdio::null()).status();
     ensure!(!shell.context("cannot run chroot")?.success(), "the image has a shell");
     Ok(version)
@@ -168,12 +162,11 @@ fn mebibytes(bytes: u64) -> String {
     format!("{:.1} MiB", bytes as f64 / 1_048_576.0)
 }
 
-/// Runs a command and returns its standard output. Standard error is appended to the log.
-fn stdout_of(command: &mut Command, log: &Path) -> anyhow::Result<String> {
-    let file = fs::File::options().create(true).append(true).open(log);
+/// Runs a command and returns its standard output.
+fn stdout_of(command: &mut Command) -> anyhow::Result<String> {
     let output = command
         .stdin(Stdio::null())
-        .stderr(file.with_context(|| format!("cannot write {}", log.display()))?)
+        .stderr(Stdio::inherit())
         .output()
         .with_context(|| format!("cannot run {}", command.get_program().display()))?;
     if !output.status.success() {

@@ -28,6 +28,11 @@ struct Cli {
 enum Command {
     /// Run the tests. By default: format, lint, unit, and the chart and end-to-end tests that need no Go.
     Test(test::TestArgs),
+    /// Download or build the programs that test stages run. `test` does this automatically.
+    Programs(test::programs::ProgramsArgs),
+    /// Build and check the image. The test stage `image` runs this, after it has checked the requirements.
+    #[command(hide = true)]
+    Image,
     #[command(flatten)]
     Cluster(cluster::Command),
     /// Measure a build with the `dist` profile. Exits with code 1 if a target is missed or cannot be measured.
@@ -60,6 +65,8 @@ enum Command {
 pub fn run() -> anyhow::Result<()> {
     match Cli::parse().command {
         Command::Test(args) => test::run(&args),
+        Command::Programs(args) => test::programs::run(&args),
+        Command::Image => image::run().map(|image| println!("image: {image}")),
         Command::Cluster(command) => cluster::delegate(&command),
         Command::Bench(args) => bench::run(&args),
         Command::Fuzz { target, seconds } => fuzz::run(target.as_deref(), seconds),

@@ -20,7 +20,7 @@ const UNPUBLISHED: &str = "belay-dev/belay";
 
 /// Prints the manifest for `image`.
 pub(crate) fn run(image: &str) -> anyhow::Result<()> {
-    let helm = which("helm").map_or_else(|| Programs::ready_made().map(|programs| programs.helm), Ok)?;
+    let helm = which("helm").map_or_else(|| Programs::ensure().map(|programs| programs.helm), Ok)?;
     let mut command = Command::new(&helm);
     command.args(["template", "belay"]).arg(workspace::root_dir().join("charts/belay")).args(ARGUMENTS);
     let status =

@@ -2,51 +2,35 @@
 
 mod binaries;
 mod changes;
-mod control_plane;
+mod cpu;
 mod processes;
+pub(crate) mod programs;
+mod results;
 mod runner;
 mod schedule;
+mod selection;
 mod stages;
+mod steps;
+mod times;
 
-use std::path::Path;
-use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
-use belay_test_programs::{self as programs, released};
 use clap::Args;
 
 use self::binaries::Binaries;
-use self::runner::{Log, Runner};
-use self::schedule::Job;
-use self::stages::{Run, Stage, Tier, Work};
-use crate::{image, packages, tools, workspace};
-
-/// The load of a job that keeps one core busy.
-const CORE: usize = 100;
+use self::results::Results;
+use self::runner::Runner;
+use self::schedule::{Job, Limits};
+use self::selection::{Selected, SelectionArgs};
+use self::stages::{Stage, Work};
+use self::steps::Step;
+use crate::{packages, workspace};
 
 #[derive(Args)]
-#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct TestArgs {
-    /// Run only these stages. --all --list prints their names.
-    #[arg(value_delimiter = ',')]
-    stages: Vec<String>,
-    /// Run only format, lint and unit tests. They need no cluster and no Go.
-    #[arg(long, conflicts_with_all = ["extended", "all", "stages"])]
-    quick: bool,
-    /// Run only the stages that CI runs after the default ones. They need Go, Chromium and the repository's history.
-    #[arg(long, conflicts_with_all = ["all", "stages"])]
-    extended: bool,
-    /// Run the default and the extended stages. Also test the image, the soak, real timeouts, external certificates, Argo
-    /// Rollouts and the upgrade from the first release.
-    #[arg(long)]
-    all: bool,
-    /// Skip the stages that the changes since this commit or branch cannot affect.
-    #[arg(long, value_name = "BASE", num_args = 0..=1, default_missing_value = "origin/main", conflicts_with = "stages")]
-    changed: Option<String>,
-    /// Do not run this stage. Can be repeated.
-    #[arg(long, value_name = "STAGE", value_delimiter = ',')]
-    skip: Vec<String>,
+    #[command(flatten)]
+    selection: SelectionArgs,
     /// Run the remaining stages after a stage has failed.
     #[arg(long)]
     keep_going: bool,
@@ -58,41 +42,27 @@ pub(crate) struct TestArgs {
     cores: Option<u16>,
 }
 
-impl TestArgs {
-    fn run(&self) -> Run {
-        match (self.quick, self.extended, self.all) {
-            (true, ..) => Run::Quick,
-            (_, true, _) => Run::Extended,
-            (.., true) => Run::All,
-            _ => Run::Default,
-        }
-    }
-}
-
 pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
-    let mut stages = stages::select(args.run(), &args.stages, &args.skip)?;
-    if let Some(base) = &args.changed {
-        stages = changes::select(stages, base);
-    }
+    let directory = workspace::target_dir()?.join("xtask");
+    let results = Results::open(&directory)?;
+    let selected = args.selection.select(&results)?;
     if args.list {
-        println!("{}", stages.iter().map(|stage| stage.name).collect::<Vec<_>>().join("\n"));
+        for selected in &selected {
+            println!("{}", selected.stage.name);
+        }
         return Ok(());
     }
     let started = Instant::now();
-    for stage in &stages {
-        let name = stage.name;
-        ensure_requirements(stage)
-            .with_context(|| format!("cannot run the stage {name} (skip it with --skip {name})"))?;
-    }
-    let runner = Runner::new(workspace::target_dir()?.join("xtask"))?;
-    run_stages(&runner, &stages, args)?;
+    // A filter decides which stages run only after the build.
+    ensure_requirements(selected.iter().filter(|selected| selected.is_whole()).map(|selected| selected.stage))?;
+    let runner = Runner::new(directory)?;
+    run_stages(&runner, &results, &selected, args)?;
     let leftover_check = processes::ensure_none_left();
     let time = started.elapsed();
     let totals = runner.finish(time);
+    print!("{}", times::summary(&totals.times));
     println!("{} passed, {} failed", totals.passed, totals.failed);
-    if !args.skip.is_empty() {
-        println!("skipped by --skip: {}", args.skip.join(", "));
-    }
+    args.selection.print_skipped();
     println!("finished in {} min {} s", time.as_secs() / 60, time.as_secs() % 60);
     if !totals.failed_steps.is_empty() {
         leftover_check.unwrap_or_else(|error| eprintln!("{error:#}"));
@@ -101,108 +71,54 @@ pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
     leftover_check
 }
 
-/// Checks what a stage needs from the machine, so that a run fails or asks at its start.
-fn ensure_requirements(stage: &Stage) -> anyhow::Result<()> {
-    if matches!(stage.work, Work::Image) {
-        ensure!(packages::is_root()?, "it needs root, to build an image and to run the binary in a chroot");
-    }
-    stage.package.as_ref().map_or(Ok(()), packages::Package::ensure)
-}
-
-fn run_stages(runner: &Runner, stages: &[&'static Stage], args: &TestArgs) -> anyhow::Result<()> {
-    let cores = args.cores.map_or_else(|| std::thread::available_parallelism().map_or(1, usize::from), usize::from);
-    let mut prebuilt = None;
-    if stages.iter().any(|stage| stage.tier == Tier::Prebuilt) {
-        let Some(directory) = runner.step("control-plane", control_plane::prepare) else { return Ok(()) };
-        prebuilt = Some(directory);
-    }
-    let run_phase = |binaries: &Binaries, is_in_phase: fn(&Work) -> bool| {
-        let mut jobs = Vec::new();
-        for stage in stages.iter().filter(|stage| is_in_phase(&stage.work)) {
-            jobs.extend(jobs_of(stage, runner, binaries, prebuilt.as_deref(), args.all)?);
+/// Checks what the stages need from the machine, so that a run fails or asks before it has spent much time.
+fn ensure_requirements<'a>(stages: impl IntoIterator<Item = &'a Stage>) -> anyhow::Result<()> {
+    let ensure = |stage: &Stage| {
+        if matches!(stage.work, Work::Image) {
+            ensure!(packages::is_root()?, "it needs root, to build an image and to run the binary in a chroot");
         }
-        anyhow::Ok(schedule::run(jobs, cores * CORE, args.keep_going) || args.keep_going)
+        stage.package.as_ref().map_or(Ok(()), packages::Package::ensure)
     };
-    let mut binaries = Binaries::default();
-    if !run_phase(&binaries, |work| matches!(work, Work::Format | Work::Lint))? {
-        return Ok(());
-    }
-    if stages.iter().any(|stage| matches!(stage.work, Work::Unit | Work::Suite(_))) {
-        let Some(built) = runner.step("build", |log| Binaries::build(stages, log)) else { return Ok(()) };
-        binaries = built;
-    }
-    if run_phase(&binaries, |work| matches!(work, Work::Unit))?
-        && run_phase(&binaries, |work| matches!(work, Work::Programs))?
-    {
-        run_phase(&binaries, |work| !matches!(work, Work::Format | Work::Lint | Work::Unit | Work::Programs))?;
-    }
-    Ok(())
-}
-
-fn job<'a>(
-    runner: &'a Runner,
-    name: String,
-    load: usize,
-    work: impl FnOnce(&Log) -> anyhow::Result<()> + Send + 'a,
-) -> Job<'a> {
-    Job { load, run: Box::new(move || runner.step(&name, work).is_some()) }
-}
-
-/// Returns the jobs of a stage. `prebuilt` is the directory of the prebuilt control plane.
-fn jobs_of<'a>(
-    stage: &Stage,
-    runner: &'a Runner,
-    binaries: &Binaries,
-    prebuilt: Option<&Path>,
-    is_all: bool,
-) -> anyhow::Result<Vec<Job<'a>>> {
-    let command = |name: String, load, mut command: Command| {
-        if stage.tier.is_prebuilt_only() {
-            command.env(programs::PREBUILT_ONLY, "1");
-        }
-        if stage.tier == Tier::Prebuilt {
-            command.envs(prebuilt.map(|directory| (programs::ASSETS, directory)));
-        }
-        job(runner, name, load, move |log| log.run(&mut command))
-    };
-    let name = stage.name.to_owned();
-    let cargo = |args: &[&str]| {
-        let mut cargo = workspace::cargo();
-        cargo.args(args);
-        vec![command(stage.name.to_owned(), CORE, cargo)]
-    };
-    let tool = |tool: &'static tools::Tool, args: &'static [&str]| {
-        let work = move |log: &Log| log.run(Command::new(tool.ensure()?).current_dir(workspace::root_dir()).args(args));
-        vec![job(runner, stage.name.to_owned(), CORE / 4, work)]
-    };
-    Ok(match &stage.work {
-        Work::Format => cargo(&["fmt", "--all", "--check"]),
-        Work::Lint => cargo(&["clippy", "--workspace", "--all-targets", "--", "--deny=warnings"]),
-        Work::Doc => cargo(&["test", "--workspace", "--doc"]),
-        Work::Deny => tool(&tools::DENY, &["--workspace", "check", "licenses", "bans", "sources"]),
-        Work::Workflows => tool(&tools::ACTIONLINT, &[]),
-        Work::Book => tool(&tools::MDBOOK, &["build", "docs"]),
-        Work::Programs => vec![job(runner, name, CORE, move |_| build_programs(is_all))],
-        // It compiles at the lowest priority, so it uses only the time in which the other stages wait.
-        Work::Image => vec![job(runner, name, 0, |log| image::run(log.path()).map(|image| println!("image: {image}")))],
-        Work::Unit => binaries.unit().map(|(target, unit)| command(format!("unit-{target}"), CORE, unit)).collect(),
-        Work::Suite(suite) => {
-            let label =
-                |shard_number: usize| if suite.shards == 1 { name.clone() } else { format!("{name}-{shard_number}") };
-            let shards = (1..).zip(binaries.shards(stage.name, suite)?);
-            shards.map(|(shard_number, shard)| command(label(shard_number), suite.load, shard)).collect()
-        }
+    stages.into_iter().try_for_each(|stage| {
+        ensure(stage).with_context(|| format!("cannot run the stage {0} (skip it with --skip {0})", stage.name))
     })
 }
 
-/// Builds the programs before the suites start, because a compiler would slow down the control planes.
-fn build_programs(is_all: bool) -> anyhow::Result<()> {
-    programs::ensure_all()?;
-    released::SECOND.binary()?;
-    released::LATEST.binary()?;
-    if is_all {
-        programs::argo_rollouts()?;
-        released::FIRST.binary()?;
+fn run_stages(runner: &Runner, results: &Results, selected: &[Selected], args: &TestArgs) -> anyhow::Result<()> {
+    let cores = args.cores.map_or_else(|| std::thread::available_parallelism().map_or(1, usize::from), usize::from);
+    let run_phase = |steps: Vec<Step<'_>>, limits: Limits| {
+        let jobs = steps.into_iter().map(|step| job(runner, results, step)).collect();
+        schedule::run(jobs, limits, &mut cpu::Meter::default(), args.keep_going) || args.keep_going
+    };
+    let (format, others): (Vec<_>, Vec<_>) = selected.iter().partition(|one| matches!(one.stage.work, Work::Format));
+    if !run_phase(steps::of(&format, &Binaries::default())?, Limits::fixed(cores)) {
+        return Ok(());
     }
+    let Some(binaries) = Binaries::build(others.iter().map(|one| one.stage), runner)? else { return Ok(()) };
+    let steps = steps::of(&others, &binaries)?;
+    args.selection.ensure_filter_matches(&format, &steps)?;
+    ensure_requirements(steps.iter().map(|step| step.selected.stage))?;
+    let (unit, rest): (Vec<_>, Vec<_>) =
+        steps.into_iter().partition(|step| matches!(step.selected.stage.work, Work::Unit));
+    if !run_phase(unit, Limits::fixed(cores)) {
+        return Ok(());
+    }
+    // The programs are built before the suites start, because a compiler would slow down the control planes.
+    if let Some(mut command) = programs::command(rest.iter().map(|step| step.selected))
+        && !runner.prepare(times::PROGRAMS, &mut command)
+    {
+        return Ok(());
+    }
+    run_phase(rest, Limits::measured(cores));
     Ok(())
+}
+
+fn job<'a>(runner: &'a Runner, results: &'a Results, mut step: Step<'a>) -> Job<'a> {
+    let load = step.load;
+    let run = move || {
+        let outcome = runner.step(step.selected.stage.name, &step.name, &mut step.command);
+        results.record(&step, &outcome);
+        outcome.has_passed
+    };
+    Job { load, run: Box::new(run) }
 }

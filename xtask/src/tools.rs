@@ -9,6 +9,7 @@ use belay_test_programs::{cache_dir, which};
 use crate::workspace;
 
 /// A package with a binary of the same name.
+#[derive(Debug)]
 pub(crate) struct Tool {
     name: &'static str,
     version: &'static str,
@@ -37,11 +38,19 @@ pub(crate) const CYCLONEDX: Tool =
     Tool { name: "cargo-cyclonedx", version: "0.5.9", is_on_conda_forge: false, go_package: None };
 
 impl Tool {
+    fn root(&self) -> anyhow::Result<PathBuf> {
+        Ok(cache_dir()?.join("tools").join(format!("{}-{}", self.name, self.version)))
+    }
+
+    /// Returns the path at which [`Tool::ensure`] installs the binary.
+    pub(crate) fn binary(&self) -> anyhow::Result<PathBuf> {
+        Ok(self.root()?.join("bin").join(self.name))
+    }
+
     /// Returns the path of the binary, and installs the tool first if necessary.
     pub(crate) fn ensure(&self) -> anyhow::Result<PathBuf> {
         let Self { name, version, .. } = self;
-        let root = cache_dir()?.join("tools").join(format!("{name}-{version}"));
-        let binary = root.join("bin").join(name);
+        let (root, binary) = (self.root()?, self.binary()?);
         if binary.is_file() {
             return Ok(binary);
         }

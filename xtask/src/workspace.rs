@@ -22,6 +22,18 @@ pub(crate) fn cargo() -> Command {
     cargo
 }
 
+/// Returns a path that runs this program, even after Cargo has replaced its file.
+pub(crate) fn xtask() -> PathBuf {
+    format!("/proc/{}/exe", std::process::id()).into()
+}
+
+/// Runs a prepared `git` command with these arguments, and returns its output.
+pub(crate) fn git(command: &mut Command, args: &[&str]) -> anyhow::Result<String> {
+    let output = command.args(args).output().context("git cannot run")?;
+    ensure!(output.status.success(), "git {} failed: {}", args[0], String::from_utf8_lossy(&output.stderr).trim());
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
 /// Returns Cargo's target directory.
 pub(crate) fn target_dir() -> anyhow::Result<PathBuf> {
     let metadata = metadata()?;

@@ -63,7 +63,7 @@ pub struct Kubernetes(Upstream);
 
 impl Kubernetes {
     pub fn start() -> Self {
-        Self(Upstream::start(&programs::device_allocator().expect("the oracle can be built")))
+        Self(Upstream::start(&programs::DEVICE_ALLOCATOR))
     }
 
     /// Returns the placements, and the CPU time in seconds.

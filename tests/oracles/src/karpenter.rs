@@ -78,7 +78,7 @@ pub struct Karpenter(Upstream);
 
 impl Karpenter {
     pub fn start() -> Self {
-        Self(Upstream::start(&programs::consolidation().expect("the oracle can be built")))
+        Self(Upstream::start(&programs::CONSOLIDATION))
     }
 
     /// Decides `tries` times, to collect nondeterministic outcomes.

@@ -7,5 +7,6 @@ pub mod allocators;
 pub mod fragmented;
 pub mod karpenter;
 pub mod planned;
+mod recording;
 pub mod snapshots;
 pub mod upstream;

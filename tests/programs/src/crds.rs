@@ -7,10 +7,11 @@ use anyhow::{Context as _, bail};
 use serde::Deserialize;
 
 use super::go_builder::{GO_MISSING, error_tail, version_of};
-use super::{module_dir, prebuilt_only, which};
+use super::{Need, module_dir, which};
 
 /// A project whose CRDs the tests use.
 pub(super) struct Project {
+    need: Need,
     /// The directory in `tests/go` whose go.mod requires the module.
     folder: &'static str,
     module: &'static str,
@@ -19,12 +20,14 @@ pub(super) struct Project {
 }
 
 const KEDA: Project = Project {
+    need: Need::KedaCrd,
     folder: "keda",
     module: "github.com/kedacore/keda/v2",
     files: &["config/crd/bases/keda.sh_scaledobjects.yaml"],
 };
 
 pub(super) const ROLLOUTS: Project = Project {
+    need: Need::ArgoRollouts,
     folder: "argo-rollouts",
     module: super::ARGO_ROLLOUTS,
     files: &[
@@ -37,12 +40,14 @@ pub(super) const ROLLOUTS: Project = Project {
 };
 
 const CERT_MANAGER: Project = Project {
+    need: Need::CertManagerCrds,
     folder: "cert-manager",
     module: "github.com/cert-manager/cert-manager",
     files: &["deploy/crds/cert-manager.io_certificates.yaml", "deploy/crds/cert-manager.io_issuers.yaml"],
 };
 
 const PROMETHEUS_OPERATOR: Project = Project {
+    need: Need::ChartOracles,
     folder: "prometheus-operator",
     module: "github.com/prometheus-operator/prometheus-operator",
     files: &[
@@ -88,7 +93,7 @@ pub fn prometheus_operator() -> anyhow::Result<String> {
 
 impl Project {
     pub(super) fn crds(&self) -> anyhow::Result<String> {
-        prebuilt_only::ensure_unset(&format!("the Go module {}", self.module))?;
+        self.need.ensure_allowed(&format!("the Go module {}", self.module))?;
         let pinning_module_dir = module_dir(self.folder);
         let go_mod = pinning_module_dir.join("go.mod");
         let text = std::fs::read_to_string(&go_mod).with_context(|| format!("cannot read {}", go_mod.display()))?;

@@ -6,7 +6,7 @@
 use std::fs::File;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Instant;
 
@@ -36,8 +36,7 @@ pub(super) struct GoBuilder {
 struct BuildTarget {
     source: &'static Source,
     path: PathBuf,
-    /// `None` for a prebuilt program.
-    version: Option<String>,
+    version: String,
     is_unoptimized: bool,
 }
 
@@ -58,56 +57,43 @@ impl GoBuilder {
         version_of(&self.go_mod, module)
     }
 
-    pub(super) fn ensure(&self, assets: Option<&Path>) -> anyhow::Result<Programs> {
-        let targets = self.targets(assets)?;
+    pub(super) fn ensure(&self) -> anyhow::Result<Programs> {
+        let targets = SOURCES.iter().map(|source| self.target(source)).collect::<anyhow::Result<Vec<_>>>()?;
         self.build_missing(&targets)?;
-        let path_of = |name: &str| -> anyhow::Result<PathBuf> {
+        Programs::from_paths(|name| {
             let target = targets.iter().find(|program| program.source.program == name);
             let path = target.map(|program| program.path.clone());
             path.with_context(|| format!("{name} is not one of the test cluster's programs"))
-        };
-        Ok(Programs {
-            etcd: path_of("etcd")?,
-            kube_apiserver: path_of("kube-apiserver")?,
-            kube_controller_manager: path_of("kube-controller-manager")?,
-            kube_scheduler: path_of("kube-scheduler")?,
-            kubectl: path_of("kubectl")?,
-            helm: path_of("helm")?,
         })
+    }
+
+    /// Returns the contents of a program's files.
+    pub(super) fn sources(&self, program: &GoProgram) -> anyhow::Result<Vec<Vec<u8>>> {
+        let paths = program.files.iter().map(|file| self.module.join(file));
+        paths.map(|path| std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))).collect()
     }
 
     /// Builds a program if necessary, and returns its path. The cache key is the upstream version and a hash of its files.
     pub(super) fn ensure_program(&self, program: &'static GoProgram) -> anyhow::Result<PathBuf> {
         let mut hasher = DefaultHasher::new();
-        for file in program.files {
-            let path = self.module.join(file);
-            std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?.hash(&mut hasher);
+        for source in self.sources(program)? {
+            source.hash(&mut hasher);
         }
         let version = format!("{}-{:016x}", self.version_of(program.source.module)?, hasher.finish());
         let path = self.cache.join(format!("{}-{version}", program.source.program));
         self.build_missing(&[BuildTarget {
             source: &program.source,
             path: path.clone(),
-            version: Some(version),
+            version,
             is_unoptimized: program.is_unoptimized,
         }])?;
         Ok(path)
     }
 
-    fn targets(&self, assets: Option<&Path>) -> anyhow::Result<Vec<BuildTarget>> {
-        let mut targets = Vec::new();
-        for source in &SOURCES {
-            let provided = assets.map(|assets| assets.join(source.program));
-            targets.push(match provided.filter(|path| path.is_file()) {
-                Some(path) => BuildTarget { source, path, version: None, is_unoptimized: false },
-                None => {
-                    let version = self.version_of(source.module)?;
-                    let path = self.cache.join(format!("{}-{version}", source.program));
-                    BuildTarget { source, path, version: Some(version), is_unoptimized: false }
-                }
-            });
-        }
-        Ok(targets)
+    fn target(&self, source: &'static Source) -> anyhow::Result<BuildTarget> {
+        let version = self.version_of(source.module)?;
+        let path = self.cache.join(format!("{}-{version}", source.program));
+        Ok(BuildTarget { source, path, version, is_unoptimized: false })
     }
 
     fn build_missing(&self, targets: &[BuildTarget]) -> anyhow::Result<()> {
@@ -125,14 +111,14 @@ impl GoBuilder {
         let flags = linker_flags(&self.go_mod)?;
         for program in targets {
             // Another process may have built it while this one waited for the lock.
-            if let (Some(version), false) = (&program.version, program.path.is_file()) {
-                self.build(program, version, &flags)?;
+            if !program.path.is_file() {
+                self.build(program, &flags)?;
             }
         }
         Ok(())
     }
 
-    fn build(&self, target: &BuildTarget, version: &str, flags: &str) -> anyhow::Result<()> {
+    fn build(&self, target: &BuildTarget, flags: &str) -> anyhow::Result<()> {
         let Source { program, package, .. } = target.source;
         let go = self.go.as_ref().context(GO_MISSING)?;
         // Remove the output of a killed build, because Go refuses to overwrite an incomplete binary. The lock guarantees that
@@ -145,7 +131,7 @@ impl GoBuilder {
             _ => {}
         }
         let started = Instant::now();
-        eprint!("building {program} {version} (once, can take a few minutes) ... ");
+        eprint!("building {program} {} (once, can take a few minutes) ... ", target.version);
         let _ = std::io::stderr().flush();
         let mut command = process::guarded(go);
         if let Some(toolchain) = directive(&self.go_mod, "toolchain") {

@@ -1,7 +1,7 @@
-//! The programs that tests run. They are built from source once, and cached outside the work tree.
+//! The programs that tests run. They are downloaded or built once, and cached outside the work tree.
 //!
-//! `tests/go/control-plane/go.mod` lists the test cluster's programs as tool dependencies, so they come only from the Go
-//! module proxy and `go.sum` pins them.
+//! Tests use a prebuilt control plane by default. `tests/go/control-plane/go.mod` lists the programs of the newest
+//! Kubernetes as tool dependencies, so they come only from the Go module proxy and `go.sum` pins them.
 //!
 //! The programs in `tests/go/oracles`, `promql`, `schemas`, `karpenter`, `descheduler` and `peer-webhook` have separate
 //! modules, and some include Belay's own Go code. They are cached by a hash of their files, and built only for the tests
@@ -11,21 +11,19 @@
 
 mod crds;
 mod go_builder;
-mod prebuilt_only;
+mod needs;
+mod prebuilt;
 pub mod process;
-mod ready_made;
 pub mod released;
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
 pub use crds::{cert_manager, prometheus_operator, scaled_objects};
 use go_builder::GoBuilder;
-pub use prebuilt_only::PREBUILT_ONLY;
-
-/// The environment variable for a directory of prebuilt programs, as in the Kubernetes test tooling.
-pub const ASSETS: &str = "KUBEBUILDER_ASSETS";
+pub use needs::{NEEDS, Need};
 
 /// The environment variable that overrides the cache directory.
 const CACHE: &str = "BELAY_CACHE";
@@ -33,6 +31,7 @@ const CACHE: &str = "BELAY_CACHE";
 const GO_MOD: &str = "go.mod";
 
 /// A program and its Go package.
+#[derive(Debug)]
 struct Source {
     program: &'static str,
     package: &'static str,
@@ -62,8 +61,10 @@ const SOURCES: [Source; 6] = [
 ];
 
 /// A program that is built from upstream packages in a dedicated Go module.
-struct GoProgram {
+#[derive(Debug)]
+pub struct GoProgram {
     source: Source,
+    need: Need,
     /// The module's directory in `tests/go`.
     folder: &'static str,
     /// The name of the go.mod file to build with.
@@ -74,18 +75,20 @@ struct GoProgram {
     files: &'static [&'static str],
 }
 
-/// See [`removal_order`].
-static REMOVAL_ORDER: GoProgram = GoProgram {
+/// The oracle for a ReplicaSet's pod removal order.
+pub static REMOVAL_ORDER: GoProgram = GoProgram {
     source: Source { program: "removal-order", package: "./removal-order", module: KUBERNETES },
+    need: Need::Oracles,
     folder: "oracles",
     go_mod: GO_MOD,
     is_unoptimized: false,
     files: &[GO_MOD, "go.sum", "removal-order/main.go"],
 };
 
-/// See [`scheduler_filters`].
-static SCHEDULER_FILTERS: GoProgram = GoProgram {
+/// The oracle for kube-scheduler's filters.
+pub static SCHEDULER_FILTERS: GoProgram = GoProgram {
     source: Source { program: "scheduler-filters", package: "./scheduler-filters", module: KUBERNETES },
+    need: Need::Oracles,
     folder: "oracles",
     go_mod: GO_MOD,
     is_unoptimized: false,
@@ -98,27 +101,30 @@ static SCHEDULER_FILTERS: GoProgram = GoProgram {
     ],
 };
 
-/// See [`daemon_placement`].
-static DAEMON_PLACEMENT: GoProgram = GoProgram {
+/// The oracle for DaemonSet pod placement.
+pub static DAEMON_PLACEMENT: GoProgram = GoProgram {
     source: Source { program: "daemon-placement", package: "./daemon-placement", module: KUBERNETES },
+    need: Need::Oracles,
     folder: "oracles",
     go_mod: GO_MOD,
     is_unoptimized: false,
     files: &[GO_MOD, "go.sum", "daemon-placement/main.go"],
 };
 
-/// See [`autoscaler`].
-static AUTOSCALER: GoProgram = GoProgram {
+/// The oracle for Cluster Autoscaler.
+pub static AUTOSCALER: GoProgram = GoProgram {
     source: Source { program: "autoscaler", package: "./autoscaler", module: "sigs.k8s.io/cluster-autoscaler" },
+    need: Need::Oracles,
     folder: "oracles",
     go_mod: GO_MOD,
     is_unoptimized: false,
     files: &[GO_MOD, "go.sum", "autoscaler/main.go"],
 };
 
-/// See [`device_allocator`].
-static DEVICE_ALLOCATOR: GoProgram = GoProgram {
+/// The oracle for kube-scheduler's device allocator.
+pub static DEVICE_ALLOCATOR: GoProgram = GoProgram {
     source: Source { program: "device-allocator", package: "./device-allocator", module: KUBERNETES },
+    need: Need::Oracles,
     folder: "oracles",
     go_mod: GO_MOD,
     is_unoptimized: false,
@@ -134,15 +140,17 @@ static DEVICE_ALLOCATOR: GoProgram = GoProgram {
 /// See [`karpenter`].
 static KARPENTER_KWOK: GoProgram = GoProgram {
     source: Source { program: "karpenter-kwok", package: "./kwok", module: KARPENTER },
+    need: Need::Karpenter,
     folder: "karpenter",
     go_mod: GO_MOD,
     is_unoptimized: false,
     files: &[GO_MOD, "go.sum", "kwok/main.go"],
 };
 
-/// See [`consolidation`].
-static CONSOLIDATION: GoProgram = GoProgram {
+/// The oracle for Karpenter's consolidation.
+pub static CONSOLIDATION: GoProgram = GoProgram {
     source: Source { program: "consolidation", package: "./consolidation", module: KARPENTER },
+    need: Need::Oracles,
     folder: "karpenter",
     go_mod: GO_MOD,
     is_unoptimized: false,
@@ -162,6 +170,7 @@ static CONSOLIDATION: GoProgram = GoProgram {
 /// See [`descheduler`].
 static DESCHEDULER_PROGRAM: GoProgram = GoProgram {
     source: Source { program: "descheduler", package: "sigs.k8s.io/descheduler/cmd/descheduler", module: DESCHEDULER },
+    need: Need::Descheduler,
     folder: "descheduler",
     go_mod: GO_MOD,
     is_unoptimized: true,
@@ -175,6 +184,7 @@ static ROLLOUTS_CONTROLLER: GoProgram = GoProgram {
         package: "github.com/argoproj/argo-rollouts/cmd/rollouts-controller",
         module: ARGO_ROLLOUTS,
     },
+    need: Need::ArgoRollouts,
     folder: "argo-rollouts",
     go_mod: GO_MOD,
     is_unoptimized: true,
@@ -184,6 +194,7 @@ static ROLLOUTS_CONTROLLER: GoProgram = GoProgram {
 /// See [`promql`].
 static PROMQL: GoProgram = GoProgram {
     source: Source { program: "promql", package: ".", module: PROMETHEUS },
+    need: Need::ChartOracles,
     folder: "promql",
     go_mod: GO_MOD,
     is_unoptimized: true,
@@ -193,6 +204,7 @@ static PROMQL: GoProgram = GoProgram {
 /// See [`peer_webhook`].
 static PEER_WEBHOOK: GoProgram = GoProgram {
     source: Source { program: "peer-webhook", package: ".", module: "sigs.k8s.io/controller-runtime" },
+    need: Need::PeerWebhook,
     folder: "peer-webhook",
     go_mod: GO_MOD,
     is_unoptimized: false,
@@ -206,6 +218,7 @@ const SCHEMAS: Source = Source { program: "schemas", package: ".", module: KUBER
 static ALL_SCHEMAS: [GoProgram; 5] = [
     GoProgram {
         source: SCHEMAS,
+        need: Need::ChartOracles,
         folder: "schemas",
         go_mod: "v1.33.mod",
         is_unoptimized: true,
@@ -213,6 +226,7 @@ static ALL_SCHEMAS: [GoProgram; 5] = [
     },
     GoProgram {
         source: SCHEMAS,
+        need: Need::ChartOracles,
         folder: "schemas",
         go_mod: "v1.34.mod",
         is_unoptimized: true,
@@ -220,6 +234,7 @@ static ALL_SCHEMAS: [GoProgram; 5] = [
     },
     GoProgram {
         source: SCHEMAS,
+        need: Need::ChartOracles,
         folder: "schemas",
         go_mod: "v1.35.mod",
         is_unoptimized: true,
@@ -227,6 +242,7 @@ static ALL_SCHEMAS: [GoProgram; 5] = [
     },
     GoProgram {
         source: SCHEMAS,
+        need: Need::ChartOracles,
         folder: "schemas",
         go_mod: "v1.36.mod",
         is_unoptimized: true,
@@ -234,6 +250,7 @@ static ALL_SCHEMAS: [GoProgram; 5] = [
     },
     GoProgram {
         source: SCHEMAS,
+        need: Need::ChartOracles,
         folder: "schemas",
         go_mod: GO_MOD,
         is_unoptimized: true,
@@ -241,79 +258,38 @@ static ALL_SCHEMAS: [GoProgram; 5] = [
     },
 ];
 
-/// Returns the path of the oracle for a ReplicaSet's pod removal order. Blocks to build it if necessary.
-///
-/// # Errors
-/// Fails if Go is missing, the build fails or the cache cannot be written.
-pub fn removal_order() -> anyhow::Result<PathBuf> {
-    REMOVAL_ORDER.ensure()
-}
+static ORACLES: [&GoProgram; 6] =
+    [&REMOVAL_ORDER, &SCHEDULER_FILTERS, &DEVICE_ALLOCATOR, &DAEMON_PLACEMENT, &AUTOSCALER, &CONSOLIDATION];
 
-/// Returns the path of the oracle for kube-scheduler's filters. Blocks and fails like [`removal_order`].
-pub fn scheduler_filters() -> anyhow::Result<PathBuf> {
-    SCHEDULER_FILTERS.ensure()
-}
-
-/// Returns the path of the oracle for DaemonSet pod placement. Blocks and fails like [`removal_order`].
-pub fn daemon_placement() -> anyhow::Result<PathBuf> {
-    DAEMON_PLACEMENT.ensure()
-}
-
-/// Returns the path of the oracle for Cluster Autoscaler. Blocks and fails like [`removal_order`].
-pub fn autoscaler() -> anyhow::Result<PathBuf> {
-    AUTOSCALER.ensure()
-}
-
-/// Returns the path of the oracle for kube-scheduler's device allocator. Blocks and fails like [`removal_order`].
-pub fn device_allocator() -> anyhow::Result<PathBuf> {
-    DEVICE_ALLOCATOR.ensure()
-}
-
-/// Returns the path of Karpenter with its kwok provider. Blocks and fails like [`removal_order`].
+/// Returns the path of Karpenter with its kwok provider. Blocks and fails like [`GoProgram::ensure`].
 pub fn karpenter() -> anyhow::Result<PathBuf> {
     KARPENTER_KWOK.ensure()
 }
 
-/// Returns the path of the oracle for Karpenter's consolidation. Blocks and fails like [`removal_order`].
-pub fn consolidation() -> anyhow::Result<PathBuf> {
-    CONSOLIDATION.ensure()
-}
-
-/// Returns the path of the descheduler. Blocks and fails like [`removal_order`].
+/// Returns the path of the descheduler. Blocks and fails like [`GoProgram::ensure`].
 pub fn descheduler() -> anyhow::Result<PathBuf> {
     DESCHEDULER_PROGRAM.ensure()
 }
 
-/// Returns the path of the Argo Rollouts controller, and its CRDs. Blocks and fails like [`removal_order`].
+/// Returns the path of the Argo Rollouts controller, and its CRDs. Blocks and fails like [`GoProgram::ensure`].
 pub fn argo_rollouts() -> anyhow::Result<(PathBuf, String)> {
     Ok((ROLLOUTS_CONTROLLER.ensure()?, crds::ROLLOUTS.crds()?))
 }
 
-/// Returns the path of the oracle for Prometheus's parsers and engine. Blocks and fails like [`removal_order`].
+/// Returns the path of the oracle for Prometheus's parsers and engine. Blocks and fails like [`GoProgram::ensure`].
 pub fn promql() -> anyhow::Result<PathBuf> {
     PROMQL.ensure()
 }
 
-/// Returns the path of the benchmarks' controller-runtime webhook. Blocks and fails like [`removal_order`].
+/// Returns the path of the benchmarks' controller-runtime webhook. Blocks and fails like [`GoProgram::ensure`].
 pub fn peer_webhook() -> anyhow::Result<PathBuf> {
     PEER_WEBHOOK.ensure()
 }
 
 /// Returns the schema checker of each Kubernetes version, oldest first, with its Go module version (such as `v0.33.13`).
-/// Blocks and fails like [`removal_order`].
+/// Blocks and fails like [`GoProgram::ensure`].
 pub fn schemas() -> anyhow::Result<Vec<(String, PathBuf)>> {
     ALL_SCHEMAS.iter().map(|program| Ok((program.version()?, program.ensure()?))).collect()
-}
-
-/// Builds or downloads every program and CRD that `cargo xtask test --extended` needs.
-pub fn ensure_all() -> anyhow::Result<()> {
-    Programs::ensure()?;
-    let oracles =
-        [&REMOVAL_ORDER, &SCHEDULER_FILTERS, &DEVICE_ALLOCATOR, &DAEMON_PLACEMENT, &AUTOSCALER, &CONSOLIDATION];
-    for program in oracles.into_iter().chain([&KARPENTER_KWOK, &DESCHEDULER_PROGRAM, &PROMQL]).chain(&ALL_SCHEMAS) {
-        program.ensure()?;
-    }
-    [scaled_objects, cert_manager, prometheus_operator].iter().try_for_each(|read_crds| read_crds().map(drop))
 }
 
 impl GoProgram {
@@ -321,9 +297,22 @@ impl GoProgram {
         GoBuilder::new(module_dir(self.folder), self.go_mod, cache_dir()?.join("programs"), which("go"))
     }
 
-    fn ensure(&'static self) -> anyhow::Result<PathBuf> {
-        prebuilt_only::ensure_unset(&format!("the Go program {}", self.source.program))?;
+    /// Returns the program's path. Blocks to build it if necessary.
+    ///
+    /// # Errors
+    /// Fails if the stage does not declare the program, Go is missing, the build fails or the cache cannot be written.
+    pub fn ensure(&'static self) -> anyhow::Result<PathBuf> {
+        self.need.ensure_allowed(&format!("the Go program {}", self.name()))?;
         self.builder()?.ensure_program(self)
+    }
+
+    pub fn name(&self) -> &'static str {
+        self.source.program
+    }
+
+    /// Returns the contents of the files that determine the program's behavior. It needs no Go.
+    pub fn sources(&self) -> anyhow::Result<Vec<Vec<u8>>> {
+        self.builder()?.sources(self)
     }
 
     /// Returns the version of the upstream module.
@@ -345,35 +334,38 @@ pub struct Programs {
 }
 
 impl Programs {
-    /// Finds the programs in `KUBEBUILDER_ASSETS` or the cache, and builds any that are missing. The first call blocks for
-    /// minutes, and prints one line per build to standard error.
+    /// Returns the prebuilt control plane, or the newest one if the stage declares [`Need::NewestKubernetes`]. The first
+    /// call blocks to download or build it, and reports that on standard error.
     ///
     /// # Errors
-    /// Fails if Go is missing, a build fails or the cache cannot be written.
+    /// Fails if no download works, a build fails or the cache cannot be written.
     pub fn ensure() -> anyhow::Result<Self> {
-        let assets = std::env::var_os(ASSETS).map(PathBuf::from);
-        if !assets.as_deref().is_some_and(has_control_plane) {
-            prebuilt_only::ensure_unset("a control plane that is built from source")?;
-        }
-        control_plane()?.ensure(assets.as_deref())
+        if Need::NewestKubernetes.is_declared() == Some(true) { Self::newest() } else { prebuilt::ensure() }
     }
 
-    /// Returns each program with its file name in `KUBEBUILDER_ASSETS`.
-    pub fn by_name(&self) -> [(&'static str, &Path); 6] {
-        [
-            ("etcd", &self.etcd),
-            ("kube-apiserver", &self.kube_apiserver),
-            ("kube-controller-manager", &self.kube_controller_manager),
-            ("kube-scheduler", &self.kube_scheduler),
-            ("kubectl", &self.kubectl),
-            ("helm", &self.helm),
-        ]
+    fn newest() -> anyhow::Result<Self> {
+        control_plane()?.ensure()
+    }
+
+    /// Collects the programs from a function that returns the path for a file name.
+    fn from_paths(path_of: impl Fn(&str) -> anyhow::Result<PathBuf>) -> anyhow::Result<Self> {
+        Ok(Self {
+            etcd: path_of("etcd")?,
+            kube_apiserver: path_of("kube-apiserver")?,
+            kube_controller_manager: path_of("kube-controller-manager")?,
+            kube_scheduler: path_of("kube-scheduler")?,
+            kubectl: path_of("kubectl")?,
+            helm: path_of("helm")?,
+        })
     }
 }
 
-/// Returns whether the directory has every program of a test cluster.
-fn has_control_plane(directory: &Path) -> bool {
-    SOURCES.iter().all(|source| directory.join(source.program).is_file())
+/// Takes the lock for one entry of the cache. Blocks while another test or process holds it.
+fn lock(entry: &str) -> anyhow::Result<File> {
+    let cache = cache_dir()?;
+    let path = cache.join(format!(".{entry}.lock"));
+    let file = std::fs::create_dir_all(&cache).and_then(|()| File::create(&path));
+    file.and_then(|file| file.lock().map(|()| file)).with_context(|| format!("cannot lock {}", path.display()))
 }
 
 fn control_plane() -> anyhow::Result<GoBuilder> {

@@ -1,15 +1,14 @@
 //! The released commits. Every later commit must stay compatible with their behavior and stored data.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 
-use super::{cache_dir, prebuilt_only, which};
+use super::{Need, cache_dir, lock, which};
 
 /// A released commit.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Release(&'static str);
 
 /// The first release.
@@ -18,8 +17,14 @@ pub const FIRST: Release = Release("78c12ca");
 /// The first release with the ConsolidationPlan. It stores one command at a time, with at most one replacement.
 pub const SECOND: Release = Release("2513dd4");
 
-/// The most recent release.
-pub const LATEST: Release = Release("c7fbec59");
+/// The last release that cannot detach pods.
+pub const THIRD: Release = Release("c7fbec59");
+
+/// The most recent release. CI builds only this one.
+pub const LATEST: Release = Release("8eace780");
+
+/// The releases before [`LATEST`].
+pub(super) const EARLIER: [Release; 3] = [FIRST, SECOND, THIRD];
 
 /// The dev profile of today's `Cargo.toml`, with which Cargo can reuse the dependencies that it has already built.
 const PROFILE: [&str; 4] = [
@@ -34,20 +39,13 @@ fn repository() -> PathBuf {
 }
 
 impl Release {
-    /// Takes the lock for one part of the release (`source` or `binary`). Blocks while another test or process holds it.
-    fn lock(self, part: &str) -> anyhow::Result<File> {
-        let cache = cache_dir()?;
-        let path = cache.join(format!(".{}-{part}.lock", self.0));
-        let file = std::fs::create_dir_all(&cache).and_then(|()| File::create(&path));
-        file.and_then(|file| file.lock().map(|()| file)).with_context(|| format!("cannot lock {}", path.display()))
-    }
-
     /// Returns the directory with the commit's files. Extracts them from the repository the first time.
     pub fn source(self) -> anyhow::Result<PathBuf> {
         let Self(commit) = self;
-        prebuilt_only::ensure_unset(&format!("the commit {commit}"))?;
+        let need = if self == LATEST { Need::LatestRelease } else { Need::EarlierReleases };
+        need.ensure_allowed(&format!("the commit {commit}"))?;
         let directory = cache_dir()?.join(commit);
-        let _lock = self.lock("source")?;
+        let _lock = lock(&format!("{commit}-source"))?;
         if directory.is_dir() {
             return Ok(directory);
         }
@@ -65,7 +63,7 @@ impl Release {
         let Self(commit) = self;
         let source = self.source()?;
         let binary = source.join("belay");
-        let _lock = self.lock("binary")?;
+        let _lock = lock(&format!("{commit}-binary"))?;
         if binary.is_file() {
             return Ok(binary);
         }
@@ -77,11 +75,18 @@ impl Release {
             std::os::unix::fs::symlink(which("env").context("env is not in $PATH")?, &wrapper)
                 .with_context(|| format!("cannot create {}", wrapper.display()))?;
         }
-        let shared_build_dir =
-            repository().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
+        let build_dir = ["CARGO_BUILD_BUILD_DIR", "CARGO_TARGET_DIR"].into_iter().find_map(std::env::var_os);
+        let shared_build_dir = repository().join(build_dir.unwrap_or_else(|| "target".into()));
+        // This is how xtask builds today's binary, so the dependencies have the same features and are not compiled again.
+        let build: &[&str] = if self == LATEST {
+            &["test", "--no-run", "--workspace", "--test=seeds"]
+        } else {
+            &["build", "--bin=belay"]
+        };
         let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
             .current_dir(&source)
-            .args(["build", "--quiet", "--locked", "--bin=belay", "--target-dir=output"])
+            .args(build)
+            .args(["--quiet", "--locked", "--target-dir=output"])
             .args(PROFILE.map(|setting| format!("--config={setting}")))
             .env("CARGO_BUILD_BUILD_DIR", shared_build_dir)
             .env("CARGO_INCREMENTAL", "0")

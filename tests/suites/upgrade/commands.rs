@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::karpenter::{Karpenter, Pool};
-use belay_e2e::programs::released;
+use belay_e2e::programs::released::{self, Release};
 use belay_e2e::world::{Belay, Namespace, test_alone};
 use serde_json::json;
 
@@ -15,8 +15,9 @@ use crate::execute::writes::{deny_writes, wait_for_denied_eviction};
 use crate::karpenter::scene::PATIENCE;
 use crate::upgrade::{helm, helm_with_values, upgrade};
 
-#[test]
-fn running_commands_survive_upgrade_and_rollback_from_second_release() {
+/// The second release stores one command at a time, and has no step `Evicting`.
+#[expect(clippy::unwrap_used, reason = "it is the body of a test")]
+pub(super) fn upgrade_and_roll_back_single_commands() {
     let source = released::SECOND.source().unwrap();
     let old_binary = released::SECOND.binary().unwrap();
     test_alone("upgraded", async |ns: &Namespace| {
@@ -66,8 +67,13 @@ fn running_commands_survive_upgrade_and_rollback_from_second_release() {
 
 #[test]
 fn concurrent_commands_with_several_nodes_survive_upgrade_and_rollback_from_latest_release() {
-    let chart = released::LATEST.source().unwrap().join("charts/belay").display().to_string();
-    let old_binary = released::LATEST.binary().unwrap();
+    upgrade_and_roll_back_concurrent_commands(released::LATEST);
+}
+
+#[expect(clippy::unwrap_used, reason = "it is the body of several tests")]
+pub(super) fn upgrade_and_roll_back_concurrent_commands(release: Release) {
+    let chart = release.source().unwrap().join("charts/belay").display().to_string();
+    let old_binary = release.binary().unwrap();
     test_alone("upgraded", async |ns: &Namespace| {
         let cluster = ns.cluster();
         let _karpenter = Karpenter::start(cluster, &[]).await?;

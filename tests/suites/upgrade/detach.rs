@@ -1,17 +1,55 @@
-//! Version 0.2.0 cannot return a detached pod, so docs/operations/upgrade.md has steps to take before a rollback.
+//! Upgrades and rolls back while a pod is detached.
 
-use anyhow::ensure;
-use belay_e2e::world::{Belay, Namespace, policy, test_alone};
+use anyhow::{Context as _, ensure};
+use belay_e2e::world::{Belay, Namespace, PodInfo, Workload, policy, test_alone};
 use belay_test_programs::released;
+use serde_json::json;
 
-use super::{helm, start_blocked_surge, upgrade};
-use crate::detach::stage::{detached_without_capacity, evict_once, returned};
+use super::{helm, helm_with_values, start_blocked_surge, upgrade};
+use crate::detach::stage::{detached, detached_without_capacity, evict_once, gone, returned};
 use crate::handover::scene::handed_over;
-use crate::support::SOON;
+use crate::support::{SOON, evict, evict_until_allowed, protected_web};
 
 #[test]
-fn no_pod_stays_detached_after_the_documented_rollback_or_an_uninstall() {
-    let (old_source, binary) = (released::LATEST.source().unwrap(), released::LATEST.binary().unwrap());
+fn detached_pods_survive_upgrade_and_rollback_from_latest_release() {
+    let chart = released::LATEST.source().unwrap().join("charts/belay").display().to_string();
+    let old_binary = released::LATEST.binary().unwrap();
+    test_alone("detached", async |ns: &Namespace| {
+        Belay::prepare(ns.cluster()).await?;
+        Belay::register_image(ns.cluster(), "old", old_binary);
+        let install = ["install", "belay", &chart, "--create-namespace", "--set=image.repository=old"];
+        helm_with_values(ns, &install, &json!({})).await?;
+        ns.nodes(1).await?;
+        let (web, victim) = protected_web(ns.web("web"), "handover: Detach\nonBlocked: Wait").await?;
+
+        Belay::in_cluster(ns.cluster()).held_by_all(ns, &victim.name, SOON).await?;
+        evict_once(ns, &victim).await?;
+        upgrade(ns).await?;
+        let victim = complete_handover(ns, &web, &victim).await?;
+
+        Belay::in_cluster(ns.cluster()).held_by_all(ns, &victim.name, SOON).await?;
+        evict_once(ns, &victim).await?;
+        helm_with_values(ns, &["rollback", "belay", "1"], &json!({})).await?;
+        complete_handover(ns, &web, &victim).await.map(drop)
+    });
+}
+
+/// Checks that the other version continues the hold, adds a node for the replacement, and returns the replacement.
+async fn complete_handover(ns: &Namespace, web: &Workload, victim: &PodInfo) -> anyhow::Result<PodInfo> {
+    evict(ns, &victim.name).await?.context("the eviction was allowed")?;
+    detached(ns, victim).await?;
+    ns.nodes(1).await?;
+    evict_until_allowed(ns, victim).await?;
+    handed_over(ns, victim).await?;
+    gone(ns, victim).await?;
+    web.available(SOON).await?;
+    web.only_pod().await
+}
+
+/// The third release cannot return a detached pod, so docs/operations/upgrade.md has steps to take before a rollback.
+#[expect(clippy::unwrap_used, reason = "it is the body of a test")]
+pub(super) fn roll_back_as_documented_and_uninstall() {
+    let (old_source, binary) = (released::THIRD.source().unwrap(), released::THIRD.binary().unwrap());
     test_alone("detached", async |ns: &Namespace| {
         for crds in crate::busy_support::PRESET_CRDS {
             ns.cluster().install_crds(crds).await?;

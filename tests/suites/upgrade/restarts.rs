@@ -1,7 +1,7 @@
 //! Upgrades and rolls back during a Restart handover that has raised the Deployment's `minReadySeconds`.
 
 use anyhow::ensure;
-use belay_e2e::programs::released;
+use belay_e2e::programs::released::{self, Release};
 use belay_e2e::world::{Belay, Namespace, PodInfo, Workload, test_alone};
 use serde_json::json;
 
@@ -15,8 +15,13 @@ const ORIGINAL_SECONDS: i32 = 1;
 
 #[test]
 fn min_ready_seconds_is_restored_after_upgrade_and_rollback_from_latest_release() {
-    let chart = released::LATEST.source().unwrap().join("charts/belay").display().to_string();
-    let old_binary = released::LATEST.binary().unwrap();
+    upgrade_and_roll_back(released::LATEST);
+}
+
+#[expect(clippy::unwrap_used, reason = "it is the body of several tests")]
+pub(super) fn upgrade_and_roll_back(release: Release) {
+    let chart = release.source().unwrap().join("charts/belay").display().to_string();
+    let old_binary = release.binary().unwrap();
     test_alone("restarted", async |ns: &Namespace| {
         Belay::prepare(ns.cluster()).await?;
         Belay::register_image(ns.cluster(), "old", old_binary);

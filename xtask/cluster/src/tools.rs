@@ -61,7 +61,7 @@ pub(crate) fn connect(runtime: &Runtime, kubeconfig: &Path) -> anyhow::Result<(C
     let (kubectl, helm) = match (which("kubectl"), which("helm")) {
         (Some(kubectl), Some(helm)) => (kubectl, helm),
         _ => {
-            let programs = Programs::ready_made()?;
+            let programs = Programs::ensure()?;
             (programs.kubectl, programs.helm)
         }
     };

@@ -1,12 +1,13 @@
-//! Builds the test binaries, and creates the commands that run them.
+//! Builds the test binaries, and lists their tests.
 
-use std::path::PathBuf;
-use std::process::Command;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, bail, ensure};
 
-use super::runner::Log;
+use super::runner::Runner;
 use super::stages::{self, Stage, Suite, UNIT_TARGETS, Work};
+use super::times;
 use crate::workspace::{self, BELAY_BIN, Executable};
 
 #[derive(Default)]
@@ -17,48 +18,58 @@ pub(super) struct Binaries {
 }
 
 impl Binaries {
-    /// Builds the binaries that the stages run.
-    pub(super) fn build(stages: &[&Stage], log: &Log) -> anyhow::Result<Self> {
+    /// Builds the binaries that the stages run. Returns `None` if the build fails, which the runner reports.
+    pub(super) fn build<'a>(stages: impl Iterator<Item = &'a Stage>, runner: &Runner) -> anyhow::Result<Option<Self>> {
         let mut targets = workspace::packages()?.into_iter().flat_map(|package| package.tests);
         if let Some(target) = targets.find(|target| !stages::runs_target(target)) {
             bail!("no stage runs the test target {target}; add it to xtask/src/test/stages.rs");
         }
-        let mut cargo = workspace::cargo();
-        // Selecting the whole workspace gives the dependencies the same features in every run, so they are compiled once.
-        // Cargo builds the `belay` binary together with the root package's integration test.
-        cargo.args(["test", "--no-run", "--workspace", "--test=seeds"]);
+        let mut flags = Vec::new();
         for stage in stages {
             match &stage.work {
-                Work::Unit => cargo.args(["--lib", "--bins"]).args(UNIT_TARGETS.map(|name| format!("--test={name}"))),
-                Work::Suite(suite) => cargo.arg(format!("--test={}", suite.binary)),
-                _ => continue,
-            };
+                Work::Unit => {
+                    flags.extend(["--lib", "--bins"].map(str::to_owned));
+                    flags.extend(UNIT_TARGETS.map(|name| format!("--test={name}")));
+                }
+                Work::Suite(suite) => flags.push(format!("--test={}", suite.binary)),
+                _ => {}
+            }
         }
+        if flags.is_empty() {
+            return Ok(Some(Self::default()));
+        }
+        let cargo = || {
+            let mut cargo = workspace::cargo();
+            // Selecting the whole workspace gives the dependencies the same features in every run, so they are compiled
+            // once. Cargo builds the `belay` binary together with the root package's integration test.
+            cargo.args(["test", "--no-run", "--workspace", "--test=seeds"]).args(&flags);
+            cargo
+        };
+        if !runner.prepare(times::BUILD, &mut cargo()) {
+            return Ok(None);
+        }
+        // The second call compiles nothing, and reports the paths.
         let (tests, others): (Vec<_>, Vec<_>) =
-            workspace::build(log.attach(&mut cargo)?)?.into_iter().partition(|executable| executable.is_test);
+            workspace::build(cargo().stderr(Stdio::null()))?.into_iter().partition(|executable| executable.is_test);
         let needs_belay = std::env::var_os(BELAY_BIN).is_none() && tests.iter().any(|test| !is_unit(test));
         let belay = others
             .iter()
             .find(|executable| executable.target == "belay" && executable.path.ends_with("belay"))
             .context("cargo did not build belay")?;
-        Ok(Self { tests, belay: needs_belay.then(|| workspace::pin(&belay.path, "test")).transpose()? })
+        Ok(Some(Self { tests, belay: needs_belay.then(|| workspace::pin(&belay.path, "test")).transpose()? }))
     }
 
-    /// Returns the name and the command of each unit test binary.
-    pub(super) fn unit(&self) -> impl Iterator<Item = (&str, Command)> {
-        self.tests.iter().filter(|test| is_unit(test)).map(|test| (&*test.target, self.command(test)))
+    pub(super) fn unit(&self) -> impl Iterator<Item = &Executable> {
+        self.tests.iter().filter(|test| is_unit(test))
     }
 
-    /// Returns one command for each shard of a stage.
-    pub(super) fn shards(&self, stage: &str, suite: &Suite) -> anyhow::Result<Vec<Command>> {
+    /// Returns the binary and the tests of a stage.
+    pub(super) fn suite(&self, stage: &str, suite: &Suite) -> anyhow::Result<(&Executable, Vec<String>)> {
         let binary = self.tests.iter().find(|test| test.target == suite.binary);
         let binary = binary.with_context(|| format!("cargo did not build the test target {}", suite.binary))?;
-        let listed = self.command(binary).args(["--list", "--format=terse"]).output();
-        let listed = listed.with_context(|| format!("cannot run {}", binary.path.display()))?;
-        let listed = String::from_utf8_lossy(&listed.stdout);
         let mut tests = Vec::new();
-        for test in listed.lines().filter_map(|line| line.strip_suffix(": test")) {
-            let owner = stages::stage_of(suite.binary, test);
+        for test in Self::list(binary)? {
+            let owner = stages::stage_of(suite.binary, &test);
             let owner = owner
                 .with_context(|| format!("no stage runs the test {test}; add its suite to xtask/src/test/stages.rs"))?;
             tests.extend((owner == stage).then_some(test));
@@ -67,23 +78,22 @@ impl Binaries {
             let is_used = tests.iter().any(|test| test.starts_with(prefix));
             ensure!(is_used, "no test starts with {prefix}; update the stage {stage} in xtask/src/test/stages.rs");
         }
-        // Without any name, libtest would run all tests of the binary.
-        ensure!(tests.len() >= suite.shards, "the stage {stage} has only {} tests", tests.len());
-        let shard = |index: usize| {
-            let mut command = self.command(binary);
-            command.arg(format!("--test-threads={}", suite.threads)).arg("--exact");
-            command.args(tests.iter().skip(index).step_by(suite.shards));
-            // The control plane, kubectl and Helm use less CPU if Go collects garbage less often.
-            command.env("GOGC", "300");
-            command
-        };
-        Ok((0..suite.shards).map(shard).collect())
+        Ok((binary, tests))
     }
 
-    fn command(&self, test: &Executable) -> Command {
-        let mut command = Command::new(&test.path);
-        command.current_dir(&test.package).envs(self.belay.iter().map(|belay| (BELAY_BIN, belay)));
-        command
+    /// Returns the names of a binary's tests.
+    pub(super) fn list(binary: &Executable) -> anyhow::Result<Vec<String>> {
+        let mut command = Command::new(&binary.path);
+        let listed = command.args(["--list", "--format=terse"]).output();
+        let listed = listed.with_context(|| format!("cannot run {}", binary.path.display()))?;
+        ensure!(listed.status.success(), "{} cannot list its tests ({})", binary.path.display(), listed.status);
+        let listed = String::from_utf8_lossy(&listed.stdout);
+        Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
+    }
+
+    /// Returns the environment variable with which a test finds the `belay` binary.
+    pub(super) fn environment(&self) -> Option<(&str, &Path)> {
+        self.belay.as_deref().map(|belay| (BELAY_BIN, belay))
     }
 }
 

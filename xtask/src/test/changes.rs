@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 
 use super::stages::{CHARTS, Inputs, STAGES, SUITES, Stage, Suite};
 use crate::workspace::{self, Package};
@@ -34,30 +34,36 @@ const QUICK_FILES: [&str; 11] = [
 const SUITES_DIR: &str = "tests/suites/";
 
 /// Returns the stages that the changes since `base` can affect, and reports the others on standard error. Returns all
-/// stages if in doubt.
-pub(super) fn select(stages: Vec<&'static Stage>, base: &str) -> Vec<&'static Stage> {
-    match changed_files(&workspace::root_dir(), base).and_then(|files| Graph::read()?.affected(&files)) {
+/// stages if in doubt. With `adds_subjects`, it also returns the stages whose subject has changed.
+pub(super) fn select(stages: &[&'static Stage], base: &str, adds_subjects: bool) -> Vec<&'static Stage> {
+    let files = changed_files(&workspace::root_dir(), base);
+    let subjects = files.as_deref().ok().filter(|_| adds_subjects).map(with_changed_subject).unwrap_or_default();
+    let mut names: BTreeSet<&str> = stages.iter().map(|stage| stage.name).collect();
+    match files.and_then(|files| Graph::read()?.affected(&files)) {
         Ok(affected) => {
-            let (selected, skipped): (Vec<_>, Vec<_>) =
-                stages.into_iter().partition(|stage| affected.contains(stage.name));
-            let names: Vec<&str> = skipped.iter().map(|stage| stage.name).collect();
-            eprintln!("skipped by --changed: {}", if names.is_empty() { "none".to_owned() } else { names.join(", ") });
-            selected
+            let skipped: Vec<&str> = names.extract_if(.., |name| !affected.contains(name)).collect();
+            eprintln!(
+                "skipped by --changed: {}",
+                if skipped.is_empty() { "none".to_owned() } else { skipped.join(", ") }
+            );
         }
-        Err(doubt) => {
-            eprintln!("skipped by --changed: none, because {doubt:#}");
-            stages
-        }
+        Err(doubt) => eprintln!("skipped by --changed: none, because {doubt:#}"),
     }
+    let added: Vec<&str> = subjects.difference(&names).copied().collect();
+    if !added.is_empty() {
+        eprintln!("added by --changed: {}", added.join(", "));
+    }
+    STAGES.iter().filter(|stage| names.contains(stage.name) || added.contains(&stage.name)).collect()
+}
+
+fn with_changed_subject(files: &[String]) -> BTreeSet<&'static str> {
+    let stages = STAGES.iter().filter(|stage| files.iter().any(|file| has_prefix(file, stage.subject)));
+    stages.map(|stage| stage.name).collect()
 }
 
 /// Returns the files that differ from the common ancestor of `base` and HEAD, including uncommitted and untracked ones.
 fn changed_files(repository: &Path, base: &str) -> anyhow::Result<Vec<String>> {
-    let git = |args: &[&str]| {
-        let output = Command::new("git").args(args).current_dir(repository).output().context("git cannot run")?;
-        ensure!(output.status.success(), "git {} failed: {}", args[0], String::from_utf8_lossy(&output.stderr).trim());
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-    };
+    let git = |args: &[&str]| workspace::git(Command::new("git").current_dir(repository), args);
     let ancestor = git(&["merge-base", "--end-of-options", base, "HEAD"])?;
     // A moved file affects the stages of both its paths.
     let tracked = git(&["diff", "--name-only", "--no-renames", "-z", ancestor.trim(), "--"])?;

@@ -1,44 +1,26 @@
-//! Runs one step of a test run: writes its output to a log file, records its time, and prints its result.
+//! Runs one step of a test run: writes its output to a log file, records its times, and prints its result.
 
 use std::fs::File;
 use std::io::Write as _;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{Context as _, ensure};
 
+use super::cpu;
 use super::processes::RUN;
+use super::times::StepTime;
 
-/// The file in the log directory to which every run appends the time of each step.
+/// The file in the log directory to which every run appends the times of each step.
 const TIMES: &str = "times.tsv";
+const HEADER: &str = "run\tstep\tseconds\tresult\tcpu_seconds\n";
 
-/// The log file of a step.
-pub(super) struct Log(PathBuf);
-
-impl Log {
-    pub(super) fn path(&self) -> &Path {
-        &self.0
-    }
-
-    /// Sends the command's output to this log, and marks the command as a process of this run.
-    pub(super) fn attach<'a>(&self, command: &'a mut Command) -> anyhow::Result<&'a mut Command> {
-        let file = File::options().append(true).open(&self.0);
-        let file = file.with_context(|| format!("cannot write {}", self.0.display()))?;
-        // A failed test prints the state of its cluster. A backtrace would only bury that.
-        command.env(RUN, std::process::id().to_string()).env("RUST_BACKTRACE", "0");
-        Ok(command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file))
-    }
-
-    /// Runs a command that must succeed.
-    pub(super) fn run(&self, command: &mut Command) -> anyhow::Result<()> {
-        let program = command.get_program().display().to_string();
-        let status = self.attach(command)?.status().with_context(|| format!("cannot run {program}"))?;
-        ensure!(status.success(), "{program} failed ({status})");
-        Ok(())
-    }
+pub(super) struct Outcome {
+    pub(super) has_passed: bool,
+    /// The tests in libtest's closing list of failures. It is empty if the process crashed before that list.
+    pub(super) failed_tests: Vec<String>,
 }
 
 /// The results of the steps so far.
@@ -47,6 +29,7 @@ pub(super) struct Totals {
     pub(super) passed: usize,
     pub(super) failed: usize,
     pub(super) failed_steps: Vec<String>,
+    pub(super) times: Vec<StepTime>,
 }
 
 pub(super) struct Runner {
@@ -63,53 +46,88 @@ impl Runner {
         let path = logs.join(TIMES);
         let cannot_write = || format!("cannot write {}", path.display());
         let mut times = File::options().create(true).append(true).open(&path).with_context(cannot_write)?;
-        if times.metadata().with_context(cannot_write)?.len() == 0 {
-            times.write_all(b"run\tstep\tseconds\tresult\n").with_context(cannot_write)?;
+        // A file with other columns gets a second header.
+        if !std::fs::read_to_string(&path).with_context(cannot_write)?.contains(HEADER) {
+            times.write_all(HEADER.as_bytes()).with_context(cannot_write)?;
         }
         let id = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         Ok(Self { logs, id, times, totals: Mutex::default() })
     }
 
     /// Appends a row immediately, so that an interrupted run keeps its times.
-    fn record_time(&self, name: &str, time: Duration, has_passed: bool) {
+    fn record_times(&self, name: &str, wall: Duration, cpu: Duration, has_passed: bool) {
         let result = if has_passed { "ok" } else { "failed" };
-        let row = format!("{}\t{name}\t{:.1}\t{result}\n", self.id, time.as_secs_f64());
+        let row = format!("{}\t{name}\t{:.1}\t{result}\t{:.1}\n", self.id, wall.as_secs_f64(), cpu.as_secs_f64());
         if let Err(error) = (&self.times).write_all(row.as_bytes()) {
             eprintln!("cannot write {}: {error}", self.logs.join(TIMES).display());
         }
     }
 
-    /// Runs a step, and returns its value if it passed. If it failed, prints its log.
-    pub(super) fn step<T>(&self, name: &str, work: impl FnOnce(&Log) -> anyhow::Result<T>) -> Option<T> {
-        let (started, log) = (Instant::now(), Log(self.logs.join(format!("{name}.log"))));
-        let created = File::create(log.path()).with_context(|| format!("cannot write {}", log.path().display()));
-        let work = AssertUnwindSafe(|| work(&log));
-        let result = created.and_then(|_| catch_unwind(work).unwrap_or_else(|_| Err(anyhow!("the step panicked"))));
-        let time = started.elapsed();
-        self.record_time(name, time, result.is_ok());
-        let seconds = time.as_secs_f64();
-        let text = String::from_utf8_lossy(&std::fs::read(log.path()).unwrap_or_default()).into_owned();
+    /// Runs a step that later steps depend on, and returns whether it passed. It can take minutes, and nothing else
+    /// prints during that time.
+    pub(super) fn prepare(&self, name: &'static str, command: &mut Command) -> bool {
+        println!("running {name:28}the log is {}", self.log(name).display());
+        self.step(name, name, command).has_passed
+    }
+
+    /// Runs a step of a stage. If it fails, prints its log.
+    pub(super) fn step(&self, stage: &'static str, name: &str, command: &mut Command) -> Outcome {
+        let (started, log) = (Instant::now(), self.log(name));
+        let mut cpu = Duration::ZERO;
+        let result = run_logged(command, &log, &mut cpu);
+        let wall = started.elapsed();
+        self.record_times(name, wall, cpu, result.is_ok());
+        let text = String::from_utf8_lossy(&std::fs::read(&log).unwrap_or_default()).into_owned();
         let (passed, failed) = count_tests(&text);
-        let mut totals = self.totals.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let line = format!("{name:28}{:7.1} s {:7.1} CPU-s", wall.as_secs_f64(), cpu.as_secs_f64());
+        let mut totals = self.totals();
         totals.passed += passed;
+        totals.times.push(StepTime { stage, started, wall, cpu });
         match &result {
-            Ok(_) if passed == 0 => println!("ok      {name:28}{seconds:7.1} s"),
-            Ok(_) => println!("ok      {name:28}{seconds:7.1} s  {passed:4} passed"),
+            Ok(()) if passed == 0 => println!("ok      {line}"),
+            Ok(()) => println!("ok      {line}  {passed:4} passed"),
             Err(error) => {
                 totals.failed += failed.max(1);
                 totals.failed_steps.push(name.to_owned());
-                println!("{text}\nFAILED  {name:28}{seconds:7.1} s  {error:#}; the log is {}", log.path().display());
+                println!("{text}\nFAILED  {line}  {error:#}; the log is {}", log.display());
             }
         }
-        result.ok()
+        Outcome { has_passed: result.is_ok(), failed_tests: failed_tests(&text) }
     }
 
-    /// Records the time of the whole run, and returns its results.
-    pub(super) fn finish(self, time: Duration) -> Totals {
-        let totals = std::mem::take(&mut *self.totals.lock().unwrap_or_else(std::sync::PoisonError::into_inner));
-        self.record_time("total", time, totals.failed_steps.is_empty());
+    /// Records the times of the whole run, and returns its results.
+    pub(super) fn finish(self, wall: Duration) -> Totals {
+        let totals = std::mem::take(&mut *self.totals());
+        self.record_times(
+            "total",
+            wall,
+            totals.times.iter().map(|time| time.cpu).sum(),
+            totals.failed_steps.is_empty(),
+        );
         totals
     }
+
+    fn log(&self, name: &str) -> PathBuf {
+        self.logs.join(format!("{name}.log"))
+    }
+
+    fn totals(&self) -> MutexGuard<'_, Totals> {
+        self.totals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Runs a command that must succeed, and marks it as a process of this run. Sets `cpu` even if it fails.
+fn run_logged(command: &mut Command, log: &Path, cpu: &mut Duration) -> anyhow::Result<()> {
+    let file = File::create(log).with_context(|| format!("cannot write {}", log.display()))?;
+    // A failed test prints the state of its cluster. A backtrace would only bury that.
+    command.env(RUN, std::process::id().to_string()).env("RUST_BACKTRACE", "0");
+    command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
+    let program = command.get_program().display().to_string();
+    let mut child = command.spawn().with_context(|| format!("cannot run {program}"))?;
+    *cpu = cpu::measure_until_exit(&child);
+    let status = child.wait().with_context(|| format!("cannot wait for {program}"))?;
+    ensure!(status.success(), "{status}");
+    Ok(())
 }
 
 /// Adds up the passed and the failed tests in libtest's summaries.
@@ -119,6 +137,13 @@ fn count_tests(log: &str) -> (usize, usize) {
         summaries.filter_map(|line| line.split_once(outcome)?.0.rsplit(' ').next()?.parse::<usize>().ok()).sum()
     };
     (count(" passed;"), count(" failed;"))
+}
+
+/// Returns the names in the list that libtest prints before its summary.
+fn failed_tests(log: &str) -> Vec<String> {
+    let before_summary = log.rsplit_once("\n\ntest result: FAILED").map_or("", |(before, _)| before);
+    let list = before_summary.rsplit_once("\nfailures:\n").map_or("", |(_, list)| list);
+    list.lines().map(|line| line.trim().to_owned()).collect()
 }
 
 #[cfg(test)]

@@ -1,31 +1,26 @@
-//! The stages of `cargo xtask test`, and which of them a run selects.
+//! The stages of `cargo xtask test`, with their tiers, inputs and CPU budgets.
 
-use anyhow::{bail, ensure};
+use anyhow::bail;
+use belay_test_programs::Need;
 
 use crate::packages::{BUILDAH, CHROMIUM, Package};
+use crate::tools::{ACTIONLINT, DENY, MDBOOK, Tool};
 
 /// Every stage is in exactly one tier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tier {
     /// Needs only Rust and a C compiler.
     Quick,
-    /// Also needs the prebuilt control plane, which can be any supported version of Kubernetes.
-    Prebuilt,
-    /// Can need Go, Chromium, other tools and earlier commits. Uses the newest Kubernetes, built from source.
+    /// Also needs the prebuilt control plane.
+    Default,
+    /// The rest of CI. Can need Go, Chromium, other tools and the latest released commit.
     Extended,
-    /// Like `Extended`, but too slow to run for every commit.
-    Slow,
-}
-
-impl Tier {
-    /// Returns whether the tier must pass on a machine that has only Rust and a C compiler.
-    pub(super) fn is_prebuilt_only(self) -> bool {
-        matches!(self, Self::Quick | Self::Prebuilt)
-    }
+    /// Only the release run has it, because it is slow or builds other programs.
+    Release,
 }
 
 /// The tiers that a command runs.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Run {
     Quick,
     Default,
@@ -34,10 +29,10 @@ pub(super) enum Run {
 }
 
 impl Run {
-    fn includes(self, tier: Tier) -> bool {
+    pub(super) fn includes(self, tier: Tier) -> bool {
         match self {
             Self::Quick => tier == Tier::Quick,
-            Self::Default => tier.is_prebuilt_only(),
+            Self::Default => matches!(tier, Tier::Quick | Tier::Default),
             Self::Extended => tier == Tier::Extended,
             Self::All => true,
         }
@@ -50,7 +45,13 @@ pub(super) struct Stage {
     pub(super) tier: Tier,
     pub(super) work: Work,
     pub(super) inputs: Inputs,
+    /// The prefixes of the files that a stage of the release run exists to test. If one changes, `--changed` adds the
+    /// stage to a shorter run.
+    pub(super) subject: &'static [&'static str],
+    pub(super) needs: &'static [Need],
     pub(super) package: Option<Package>,
+    /// The CPU-seconds above which a run reports the stage. contributing/development.md states the processor.
+    pub(super) cpu_budget: u64,
 }
 
 #[derive(Debug)]
@@ -59,14 +60,9 @@ pub(super) enum Work {
     Lint,
     /// The unit tests of all crates, and the integration tests in [`UNIT_TARGETS`].
     Unit,
-    /// Builds the programs that later stages run. A stage that runs alone builds the ones that it needs.
-    Programs,
     Doc,
-    /// Licenses, banned crates and sources. Advisories are checked at a release, because they appear without any change.
-    Deny,
-    Workflows,
-    /// Builds the manual with mdBook.
-    Book,
+    /// Runs a tool with these arguments.
+    Tool(&'static Tool, &'static [&'static str]),
     Image,
     Suite(Suite),
 }
@@ -100,11 +96,17 @@ pub(super) struct Suite {
     pub(super) load: usize,
 }
 
+/// The load of work that has no timeouts. It runs at the lowest priority, in the CPU time that the suites leave.
+pub(super) const BACKGROUND: usize = 0;
+
 /// The integration tests that need neither a cluster nor Go.
 pub(super) const UNIT_TARGETS: [&str; 3] = ["seeds", "handshake", "rotation"];
 
 /// The test binary with the end-to-end suites.
 pub(super) const SUITES: &str = "suites";
+
+/// The test binary that compares Belay with upstream code. It starts no cluster.
+pub(super) const ORACLES: &str = "oracles";
 
 /// The directory of the Helm chart.
 pub(super) const CHARTS: &str = "charts/";
@@ -124,8 +126,19 @@ const CHART_ORACLES: &[&str] = &[
     "schemas::",
 ];
 
-const fn stage(name: &'static str, tier: Tier, work: Work, inputs: Inputs) -> Stage {
-    Stage { name, tier, work, inputs, package: None }
+/// The chart tests that render the chart once for each key of the values.
+const CHART_KEYS: &[&str] = &[
+    "empty::each_key_without_a_value_is_its_default",
+    "empty::empty_string_or_map_is_the_default_or_rejected",
+    "render::every_value_has_an_effect",
+];
+
+/// The code that issues, rotates and serves the webhook's certificates, and its tests.
+const CERTIFICATES: &[&str] =
+    &["webhook-certs/", "crates/controllers/src/certificates", "crates/webhook-server/", "tests/suites/certificates"];
+
+const fn stage(name: &'static str, tier: Tier, cpu_budget: u64, work: Work, inputs: Inputs) -> Stage {
+    Stage { name, tier, work, inputs, subject: &[], needs: &[], package: None, cpu_budget }
 }
 
 /// Returns the work of running tests from a binary that has only a few suites.
@@ -134,85 +147,122 @@ const fn tests(binary: &'static str, prefixes: &'static [&'static str], load: us
 }
 
 /// Returns an end-to-end suite that runs no plan, forecast or `belay fit`.
-const fn suite(name: &'static str, tier: Tier, prefixes: &'static [&'static str], sizes: [usize; 3]) -> Stage {
+const fn suite(
+    name: &'static str,
+    tier: Tier,
+    cpu_budget: u64,
+    prefixes: &'static [&'static str],
+    sizes: [usize; 3],
+) -> Stage {
     let [shards, threads, load] = sizes;
     let work = Work::Suite(Suite { binary: SUITES, prefixes, shards, threads, load });
-    stage(name, tier, work, Inputs::BelayWithoutSimulation)
+    stage(name, tier, cpu_budget, work, Inputs::BelayWithoutSimulation)
 }
 
-/// Returns an end-to-end suite that can run any part of Belay.
-const fn planning(name: &'static str, tier: Tier, prefixes: &'static [&'static str], sizes: [usize; 3]) -> Stage {
-    Stage { inputs: Inputs::Belay, ..suite(name, tier, prefixes, sizes) }
-}
+/// The licenses, banned crates and sources. Advisories are checked at a release, because they appear without any change.
+const DENY_CHECKS: Work = Work::Tool(&DENY, &["--workspace", "check", "licenses", "bans", "sources"]);
 
-/// The stages after `programs` run concurrently and start in this order, so the longest ones come first.
-/// The three numbers of a suite are its shards, threads and load.
+/// The stages after `unit` run concurrently and start in this order, so the longest ones come first. The number after
+/// the tier is the CPU budget. The three numbers of a suite are its shards, threads and load.
 pub(super) static STAGES: &[Stage] = &[
-    stage("format", Tier::Quick, Work::Format, Inputs::Everything),
-    stage("lint", Tier::Quick, Work::Lint, Inputs::Everything),
-    stage("unit", Tier::Quick, Work::Unit, Inputs::Everything),
-    stage("programs", Tier::Extended, Work::Programs, Inputs::Everything),
-    Stage { package: Some(BUILDAH), ..stage("image", Tier::Slow, Work::Image, Inputs::Belay) },
+    stage("format", Tier::Quick, 30, Work::Format, Inputs::Everything),
+    stage("lint", Tier::Quick, 700, Work::Lint, Inputs::Everything),
+    stage("unit", Tier::Quick, 450, Work::Unit, Inputs::Everything),
+    Stage { package: Some(BUILDAH), ..stage("image", Tier::Release, 4000, Work::Image, Inputs::Belay) }.subject(&[
+        "Dockerfile",
+        ".dockerignore",
+        "image/",
+    ]),
     // Each certificate test waits out the two minutes in which a new CA must be trusted.
-    suite("certificate-modes", Tier::Slow, &["certificates::"], [1, 2, 80]),
-    suite("certificates", Tier::Extended, &["certificates::rotation::"], [1, 1, 40]),
+    suite("certificate-modes", Tier::Release, 400, &["certificates::"], [1, 2, 80])
+        .needs(&[Need::CertManagerCrds])
+        .subject(CERTIFICATES),
+    suite("certificates", Tier::Release, 200, &["certificates::rotation::"], [1, 1, 40]).subject(CERTIFICATES),
+    suite("faults", Tier::Extended, 500, &["faults::"], [2, 1, 30]),
     // Most of its time is spent waiting for deadlines.
-    suite("differential", Tier::Extended, &["differential::"], [1, 1, 70]),
-    suite("faults", Tier::Extended, &["faults::"], [2, 1, 30]),
-    planning("execute", Tier::Extended, &["execute::"], [1, 4, 100]),
-    suite("cost", Tier::Extended, &["cost::"], [2, 1, 50]),
-    suite("cost-order", Tier::Prebuilt, &["cost::order::", "cost::bind::"], [1, 1, 50]),
-    planning("karpenter", Tier::Extended, &["karpenter::"], [1, 3, 100]),
-    planning("steering", Tier::Extended, &["execute::several::"], [1, 1, 100]),
-    suite("timeouts", Tier::Slow, &["setbacks::abandoned::"], [1, 7, 25]),
-    suite("soak", Tier::Slow, &["soak::"], [1, 1, 100]),
-    suite("security", Tier::Prebuilt, &["security::"], [1, 2, 80]),
-    suite("e2e", Tier::Prebuilt, &["e2e::"], [1, 4, 100]),
-    planning("plan", Tier::Prebuilt, &["plan::"], [1, 2, 50]),
-    planning("forecast", Tier::Prebuilt, &["forecast::"], [1, 2, 100]),
-    planning("upgrade", Tier::Extended, &["upgrade::"], [1, 3, 100]),
-    suite("handover", Tier::Extended, &["handover::"], [1, 4, 65]),
-    suite("detach", Tier::Extended, &["detach::"], [1, 5, 80]),
-    suite("busy", Tier::Extended, &["busy::"], [1, 1, 50]),
-    suite("install", Tier::Extended, &["install::"], [1, 3, 100]),
-    planning(
-        "upgrade-first",
-        Tier::Slow,
-        &["upgrade::holds_and_surges_survive_upgrade_and_rollback_from_first"],
-        [1, 1, 30],
-    ),
-    suite("rollouts", Tier::Slow, &["rollouts::"], [1, 3, 40]),
-    suite("setbacks", Tier::Extended, &["setbacks::"], [1, 4, 100]),
-    suite("requests", Tier::Extended, &["requests::"], [1, 4, 80]),
-    suite("harness", Tier::Extended, &["harness::"], [1, 3, 100]),
-    stage("oracles", Tier::Extended, tests("oracles", &[""], 150), Inputs::Files(&[])),
-    stage("chart", Tier::Prebuilt, tests("chart", &[""], 150), CHART_INPUTS),
-    stage("chart-oracles", Tier::Extended, tests("chart", CHART_ORACLES, 100), CHART_INPUTS),
+    suite("differential", Tier::Extended, 200, &["differential::"], [1, 1, 50]),
+    suite("execute", Tier::Extended, 400, &["execute::"], [1, 4, 100]).with_simulation().needs(&[Need::Karpenter]),
+    suite("cost", Tier::Extended, 400, &["cost::"], [2, 1, 50]),
+    suite("karpenter", Tier::Extended, 300, &["karpenter::"], [1, 3, 80]).with_simulation().needs(&[Need::Karpenter]),
+    suite("upgrade", Tier::Extended, 400, &["upgrade::"], [1, 2, 100])
+        .with_simulation()
+        .needs(&[Need::Karpenter, Need::LatestRelease]),
+    suite("steering", Tier::Extended, 200, &["execute::several::"], [1, 1, 60])
+        .with_simulation()
+        .needs(&[Need::Karpenter]),
+    suite("upgrade-earlier", Tier::Release, 700, &["upgrade::earlier::"], [1, 3, 150])
+        .with_simulation()
+        .needs(&[Need::Karpenter, Need::EarlierReleases])
+        .subject(&["tests/suites/upgrade/earlier.rs"]),
+    suite("timeouts", Tier::Release, 150, &["setbacks::abandoned::"], [1, 7, 25])
+        .subject(&["tests/suites/setbacks/abandoned.rs"]),
+    suite("soak", Tier::Release, 400, &["soak::"], [1, 1, 100]).subject(&["tests/src/soak", "tests/suites/soak"]),
+    suite("forecast", Tier::Default, 300, &["forecast::"], [1, 2, 80]).with_simulation(),
+    suite("cost-order", Tier::Default, 150, &["cost::order::", "cost::bind::"], [1, 1, 50]),
+    suite("e2e", Tier::Default, 300, &["e2e::"], [1, 4, 90]),
+    suite("security", Tier::Default, 200, &["security::"], [1, 2, 80]),
+    suite("plan", Tier::Default, 100, &["plan::"], [1, 2, 50]).with_simulation(),
+    suite("handover", Tier::Extended, 250, &["handover::"], [1, 4, 65]).needs(&[Need::KedaCrd]),
+    suite("detach", Tier::Extended, 150, &["detach::"], [1, 5, 60]),
+    suite("busy", Tier::Extended, 150, &["busy::"], [1, 1, 50]),
+    suite("setbacks", Tier::Extended, 200, &["setbacks::"], [1, 4, 70]),
+    suite("install", Tier::Extended, 200, &["install::"], [1, 3, 120]),
+    suite("rollouts", Tier::Release, 100, &["rollouts::"], [1, 3, 40])
+        .needs(&[Need::ArgoRollouts])
+        .subject(&["tests/go/argo-rollouts/", "tests/suites/rollouts"]),
+    suite("descheduler", Tier::Release, 100, &["handover::evictors::descheduler_"], [1, 1, 50])
+        .needs(&[Need::Descheduler, Need::KedaCrd])
+        .subject(&["tests/go/descheduler/", "tests/src/descheduler"]),
+    // The harness test enables the EvictionRequest API.
+    suite("requests", Tier::Release, 200, &["requests::", "harness::instances::options_reach_"], [1, 4, 80])
+        .needs(&[Need::NewestKubernetes])
+        .subject(&["crates/controllers/src/eviction_requests", "tests/src/eviction_requests", "tests/suites/requests"]),
+    suite("harness", Tier::Release, 400, &["harness::"], [1, 3, 100])
+        .needs(&[Need::KedaCrd])
+        .subject(&["tests/src/", "tests/suites/harness"]),
+    stage("oracles", Tier::Extended, 300, tests(ORACLES, &[""], BACKGROUND), Inputs::Files(&[])),
+    stage("chart", Tier::Default, 300, tests("chart", &[""], 120), CHART_INPUTS),
+    stage("chart-keys", Tier::Release, 400, tests("chart", CHART_KEYS, BACKGROUND), CHART_INPUTS).subject(&[CHARTS]),
+    stage("chart-oracles", Tier::Release, 200, tests("chart", CHART_ORACLES, 100), CHART_INPUTS)
+        .needs(&[Need::ChartOracles, Need::CertManagerCrds])
+        .subject(&[CHARTS, "tests/chart/monitoring", "tests/go/promql/", "tests/go/schemas/"]),
     // The control plane of 100 nodes uses two cores.
-    suite("cost-large", Tier::Extended, &["cost::rest::"], [1, 1, 200]),
-    planning("fit", Tier::Extended, &["fit::"], [1, 2, 70]),
-    Stage { package: Some(CHROMIUM), ..planning("page", Tier::Extended, &["page::"], [1, 1, 100]) },
-    stage("doc", Tier::Extended, Work::Doc, Inputs::Crates),
-    stage("deny", Tier::Extended, Work::Deny, Inputs::Files(&["deny.toml"])),
-    stage("workflows", Tier::Extended, Work::Workflows, Inputs::Files(&[".github/"])),
-    stage("book", Tier::Extended, Work::Book, Inputs::Files(&["docs/"])),
+    suite("cost-large", Tier::Release, 700, &["cost::rest::hundred_"], [1, 1, 200])
+        .subject(&["tests/suites/cost/rest.rs"]),
+    suite("fit", Tier::Extended, 150, &["fit::"], [1, 2, 70]).with_simulation(),
+    Stage { package: Some(CHROMIUM), ..suite("page", Tier::Extended, 100, &["page::"], [1, 1, 100]).with_simulation() },
+    stage("doc", Tier::Release, 150, Work::Doc, Inputs::Crates),
+    stage("deny", Tier::Extended, 20, DENY_CHECKS, Inputs::Files(&["deny.toml"])),
+    stage("workflows", Tier::Extended, 10, Work::Tool(&ACTIONLINT, &[]), Inputs::Files(&[".github/"])),
+    stage("book", Tier::Extended, 10, Work::Tool(&MDBOOK, &["build", "docs"]), Inputs::Files(&["docs/"])),
 ];
 
-/// Returns the stages in `only`, or those of the run if `only` is empty, except for those in `skip`.
-pub(super) fn select(run: Run, only: &[String], skip: &[String]) -> anyhow::Result<Vec<&'static Stage>> {
+/// Fails unless each name is the name of a stage.
+pub(super) fn ensure_known<'a>(mut given: impl Iterator<Item = &'a String>) -> anyhow::Result<()> {
     let names: Vec<&str> = STAGES.iter().map(|stage| stage.name).collect();
-    if let Some(unknown) = only.iter().chain(skip).find(|name| !names.contains(&name.as_str())) {
-        bail!("there is no stage {unknown:?}; the stages are {}", names.join(", "));
+    if let Some(unknown) = given.find(|name| !names.contains(&name.as_str())) {
+        bail!(
+            "there is no stage {unknown:?}; the stages are {}. To select a test by name, use --filter",
+            names.join(", ")
+        );
     }
-    let is_listed = |list: &[String], stage: &Stage| list.iter().any(|name| name == stage.name);
-    let wanted =
-        STAGES.iter().filter(|stage| if only.is_empty() { run.includes(stage.tier) } else { is_listed(only, stage) });
-    let selected: Vec<&Stage> = wanted.filter(|stage| !is_listed(skip, stage)).collect();
-    ensure!(!selected.is_empty(), "--skip leaves no stage to run");
-    Ok(selected)
+    Ok(())
 }
 
 impl Stage {
+    /// Marks an end-to-end suite that can run any part of Belay.
+    const fn with_simulation(self) -> Self {
+        Self { inputs: Inputs::Belay, ..self }
+    }
+
+    const fn needs(self, needs: &'static [Need]) -> Self {
+        Self { needs, ..self }
+    }
+
+    const fn subject(self, subject: &'static [&'static str]) -> Self {
+        Self { subject, ..self }
+    }
+
     pub(super) fn suite(&self) -> Option<&Suite> {
         match &self.work {
             Work::Suite(suite) => Some(suite),

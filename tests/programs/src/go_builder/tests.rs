@@ -15,7 +15,7 @@ struct Fake {
 impl Fake {
     fn new(name: &str) -> Self {
         let folder = std::env::temp_dir().join(format!("belay-programs-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(folder.join("assets")).unwrap();
+        std::fs::create_dir_all(&folder).unwrap();
         std::fs::write(folder.join("go.mod"), GO_MOD).unwrap();
         Self { folder }
     }
@@ -46,10 +46,10 @@ impl Drop for Fake {
 fn programs_are_built_once_and_cached_by_version() {
     let fake = Fake::new("once");
     let builder = fake.builder("echo \"$9\" > \"$6\"; echo built >> built");
-    let programs = builder.ensure(None).unwrap();
+    let programs = builder.ensure().unwrap();
     assert_eq!(programs.etcd, fake.folder.join("cache/etcd-v3.7.3"));
     assert_eq!(std::fs::read_to_string(&programs.helm).unwrap(), "helm.sh/helm/v4/cmd/helm\n");
-    builder.ensure(None).unwrap();
+    builder.ensure().unwrap();
     let count = std::fs::read_to_string(fake.folder.join("built")).unwrap().lines().count();
     assert_eq!(count, SOURCES.len());
 }
@@ -57,12 +57,12 @@ fn programs_are_built_once_and_cached_by_version() {
 #[test]
 fn interrupted_build_is_not_cached() {
     let fake = Fake::new("cut");
-    let error = fake.builder("echo half > \"$6\"; echo no space left >&2; exit 1").ensure(None).unwrap_err();
+    let error = fake.builder("echo half > \"$6\"; echo no space left >&2; exit 1").ensure().unwrap_err();
     assert!(format!("{error:#}").contains("no space left"), "{error:#}");
     assert_eq!(fake.cached(), [".kube-apiserver.unfinished", ".lock"]);
     // Like Go, the script refuses to overwrite an incomplete binary.
     let working_builder = fake.builder("test -e \"$6\" && exit 1; echo whole > \"$6\"");
-    let programs = working_builder.ensure(None).unwrap();
+    let programs = working_builder.ensure().unwrap();
     assert_eq!(std::fs::read_to_string(programs.kube_apiserver).unwrap(), "whole\n");
 }
 
@@ -72,7 +72,7 @@ fn concurrent_builders_build_each_program_once() {
     fake.builder("sleep 0.05; echo x > \"$6\"; echo built >> built");
     let build = || {
         let go = Some(fake.folder.join("go"));
-        GoBuilder::new(fake.folder.clone(), FILE, fake.folder.join("cache"), go).unwrap().ensure(None).unwrap();
+        GoBuilder::new(fake.folder.clone(), FILE, fake.folder.join("cache"), go).unwrap().ensure().unwrap();
     };
     std::thread::scope(|scope| {
         scope.spawn(build);
@@ -80,21 +80,6 @@ fn concurrent_builders_build_each_program_once() {
     });
     let count = std::fs::read_to_string(fake.folder.join("built")).unwrap().lines().count();
     assert_eq!(count, SOURCES.len());
-}
-
-#[test]
-fn prebuilt_programs_are_not_rebuilt() {
-    let fake = Fake::new("assets");
-    let assets = fake.folder.join("assets");
-    for provided in ["etcd", "kube-apiserver"] {
-        std::fs::write(assets.join(provided), "provided").unwrap();
-    }
-    let programs = fake.builder("echo x > \"$6\"").ensure(Some(&assets)).unwrap();
-    assert_eq!(programs.etcd, assets.join("etcd"));
-    assert_eq!(programs.kube_scheduler, fake.folder.join("cache/kube-scheduler-v1.37.2"));
-    let expected =
-        [".lock", "helm-v4.3.1", "kube-controller-manager-v1.37.2", "kube-scheduler-v1.37.2", "kubectl-v1.37.2"];
-    assert_eq!(fake.cached(), expected);
 }
 
 #[test]
@@ -119,7 +104,7 @@ fn program_is_rebuilt_when_source_changes() {
 fn missing_go_gives_one_line_install_hint() {
     let fake = Fake::new("no-go");
     let builder = GoBuilder::new(fake.folder.clone(), FILE, fake.folder.join("cache"), None).unwrap();
-    let error = format!("{:#}", builder.ensure(None).unwrap_err());
+    let error = format!("{:#}", builder.ensure().unwrap_err());
     assert!(error.starts_with("Go is missing: install Go 1.26") && !error.contains('\n'), "{error}");
 }
 
@@ -175,7 +160,7 @@ fn build_uses_toolchain_from_go_mod() {
     let built_with = |go_mod: &str| {
         std::fs::write(fake.folder.join("go.mod"), go_mod).unwrap();
         let _ = std::fs::remove_dir_all(fake.folder.join("cache"));
-        let programs = fake.builder("echo \"$GOTOOLCHAIN\" > \"$6\"").ensure(None).unwrap();
+        let programs = fake.builder("echo \"$GOTOOLCHAIN\" > \"$6\"").ensure().unwrap();
         std::fs::read_to_string(programs.etcd).unwrap()
     };
     assert_eq!(built_with(&format!("{GO_MOD}toolchain go9.8.7\n")), "go9.8.7\n");

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
-use belay_e2e::programs::{Programs, which};
+use belay_e2e::programs::which;
 use belay_e2e::tools::{Running, Tool};
 use belay_e2e::world::{Belay, Cluster, Namespace, Options, PodInfo, Workload, eventually};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -60,7 +60,7 @@ impl Environment {
     fn start_local() -> anyhow::Result<Self> {
         let started = Instant::now();
         println!("Starting a control plane: etcd, kube-apiserver, kube-controller-manager, kube-scheduler.");
-        let cluster = Cluster::start_with(Programs::ready_made()?, Options::default())?;
+        let cluster = Cluster::start(Options::default())?;
         let namespace = cluster.block_on(async {
             let namespace = cluster.namespace("demo").await?;
             namespace.nodes(2).await?;

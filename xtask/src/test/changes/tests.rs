@@ -39,7 +39,29 @@ fn files_select_the_stages_that_use_them() {
 fn unit_tests_and_benchmarks_select_no_suite() {
     let graph = Graph::read().unwrap();
     for files in ["", "README.md benches/figures/main.rs", "crates/core/src/a/tests.rs src/tests/layers.rs"] {
-        assert_eq!(affected(&graph, files).unwrap(), BTreeSet::from(["format", "lint", "programs", "unit"]), "{files}");
+        assert_eq!(affected(&graph, files).unwrap(), BTreeSet::from(["format", "lint", "unit"]), "{files}");
+    }
+}
+
+#[test]
+fn changed_subject_adds_its_stages_of_the_release_run() {
+    for (file, expected) in [
+        ("webhook-certs/src/cert.rs", "certificate-modes certificates"),
+        ("crates/controllers/src/certificates.rs", "certificate-modes certificates"),
+        ("crates/controllers/src/eviction_requests.rs", "requests"),
+        ("charts/belay/values.yaml", "chart-keys chart-oracles"),
+        ("Dockerfile", "image"),
+        ("crates/planner/src/lib.rs", ""),
+    ] {
+        assert_eq!(with_changed_subject(&[file.to_owned()]), expected.split_whitespace().collect(), "{file}");
+    }
+}
+
+#[test]
+fn every_subject_matches_a_file() {
+    for prefix in STAGES.iter().flat_map(|stage| stage.subject) {
+        let exists = |path: String| workspace::root_dir().join(path).exists();
+        assert!(exists((*prefix).to_owned()) || exists(format!("{prefix}.rs")), "{prefix}");
     }
 }
 

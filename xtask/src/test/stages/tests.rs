@@ -3,51 +3,45 @@ use std::collections::BTreeSet;
 use super::*;
 use crate::workspace;
 
-fn selected(run: Run, only: &str, skip: &str) -> Result<Vec<&'static str>, String> {
-    let list = |names: &str| names.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
-    let stages = select(run, &list(only), &list(skip)).map_err(|error| error.to_string())?;
-    Ok(stages.iter().map(|stage| stage.name).collect())
+fn stages_of(runs: &[Run]) -> impl Iterator<Item = &'static Stage> {
+    STAGES.iter().filter(|stage| runs.iter().any(|run| run.includes(stage.tier)))
 }
 
 #[test]
-fn flags_select_stages() {
-    assert_eq!(selected(Run::Quick, "", "").unwrap(), ["format", "lint", "unit"]);
-    assert_eq!(selected(Run::Quick, "", "lint").unwrap(), ["format", "unit"]);
-    assert_eq!(selected(Run::Default, "soak unit unit", "").unwrap(), ["unit", "soak"]);
+fn ci_builds_only_karpenter_and_the_latest_release() {
+    let needs: BTreeSet<Need> =
+        stages_of(&[Run::Default, Run::Extended]).flat_map(|stage| stage.needs).copied().collect();
+    // KEDA's CRD is only downloaded.
+    assert_eq!(needs, BTreeSet::from([Need::Karpenter, Need::KedaCrd, Need::LatestRelease]));
 }
 
 #[test]
-fn default_extended_and_slow_stages_partition_all_stages() {
-    let slow = vec!["certificate-modes", "image", "rollouts", "soak", "timeouts", "upgrade-first"];
-    let mut parts = [selected(Run::Default, "", "").unwrap(), selected(Run::Extended, "", "").unwrap(), slow].concat();
-    parts.sort_unstable();
-    let all: BTreeSet<&str> = selected(Run::All, "", "").unwrap().into_iter().collect();
-    assert_eq!(all.len(), STAGES.len());
-    assert_eq!(parts, Vec::from_iter(all));
+fn ci_has_the_suites_that_guard_safety() {
+    let ci: Vec<&str> = stages_of(&[Run::Default, Run::Extended]).map(|stage| stage.name).collect();
+    for test in [
+        "execute::leader::a",
+        "faults::leader::a",
+        "security::limits::a",
+        "upgrade::holds_and_surges_survive_upgrade_and_rollback_from_latest_release",
+        "differential::a",
+        "forecast::differential::a",
+    ] {
+        assert!(ci.contains(&stage_of(SUITES, test).unwrap()), "{test}");
+    }
 }
 
 #[test]
 fn ci_runs_the_default_and_the_extended_stages() {
     let script = std::fs::read_to_string(workspace::root_dir().join(".ci/run")).unwrap();
-    let commands: Vec<&str> = script.lines().filter(|line| line.starts_with("cargo ")).collect();
+    let commands: Vec<&str> = script.lines().filter(|line| line.starts_with("cargo xtask")).collect();
     assert_eq!(commands, ["cargo xtask test", "cargo xtask test --extended"]);
 }
 
 #[test]
 fn default_run_installs_no_package_and_no_tool() {
-    for stage in select(Run::Default, &[], &[]).unwrap() {
+    for stage in stages_of(&[Run::Default]) {
         let uses_only_cargo = matches!(stage.work, Work::Format | Work::Lint | Work::Unit | Work::Suite(_));
-        assert!(uses_only_cargo && stage.package.is_none(), "{}", stage.name);
-    }
-}
-
-#[test]
-fn unknown_stage_and_empty_selection_are_errors() {
-    for (only, skip, expected) in
-        [("uint", "", "no stage \"uint\""), ("", "pages", "no stage \"pages\""), ("unit", "unit", "leaves no stage")]
-    {
-        let error = selected(Run::Default, only, skip).unwrap_err();
-        assert!(error.contains(expected), "{error}");
+        assert!(uses_only_cargo && stage.package.is_none() && stage.needs.is_empty(), "{}", stage.name);
     }
 }
 

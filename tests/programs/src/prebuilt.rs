@@ -1,7 +1,6 @@
-//! Gets a prebuilt control plane for the demo and the default test run. Any supported version will do.
+//! Gets the prebuilt control plane, on which the demo and CI run.
 //!
-//! The sources are tried in this order: `KUBEBUILDER_ASSETS`, an earlier download, conda-forge, upstream releases, a
-//! build from source. A cached build is not preferred, so that a warm cache gives the same version as an empty one.
+//! The sources are tried in this order: `KUBEBUILDER_ASSETS`, an earlier download, conda-forge, upstream releases.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -9,11 +8,19 @@ use std::process::Stdio;
 use anyhow::{Context as _, ensure};
 
 use super::go_builder::{GoBuilder, error_tail};
-use super::{ASSETS, KUBERNETES, Programs, SOURCES, cache_dir, control_plane, has_control_plane, which};
+use super::{Programs, SOURCES, cache_dir, control_plane, lock, which};
 use crate::process;
 
-/// The conda-forge packages with the programs. Belay requires Kubernetes 1.33 and Helm 3.14.
-const PACKAGES: [&str; 4] = ["kubernetes-server>=1.33", "kubernetes-client>=1.33", "etcd", "kubernetes-helm>=3.14"];
+/// The environment variable for a directory of prebuilt programs, as in the Kubernetes test tooling.
+const ASSETS: &str = "KUBEBUILDER_ASSETS";
+
+/// The pinned versions. conda-forge must have them.
+const KUBERNETES: &str = "1.34.3";
+const HELM: &str = "4.2.0";
+
+/// conda-forge has only etcd 3.4, whose upstream release does not support Arm. A download from upstream therefore uses
+/// the etcd of `tests/go/control-plane`.
+const CONDA_ETCD: &str = "3.4.16";
 
 /// The base URLs of the upstream releases.
 struct ReleaseUrls<'a> {
@@ -38,38 +45,41 @@ struct Download {
     member: Option<String>,
 }
 
-impl Programs {
-    /// Finds the programs of any supported control plane, or installs them in the fastest way that works. Blocks, and
-    /// reports each attempt and failure on standard error.
-    ///
-    /// # Errors
-    /// Fails like [`Programs::ensure`] if no prebuilt binaries are available.
-    pub fn ready_made() -> anyhow::Result<Self> {
-        let (builder, cache) = (control_plane()?, cache_dir()?);
-        let assets = std::env::var_os(ASSETS).map(PathBuf::from);
-        let (conda, releases) = (cache.join("conda"), cache.join("releases").join(builder.version_of(KUBERNETES)?));
-        let folders = [assets, Some(conda.join("bin")), Some(releases.clone())];
-        if let Some(complete_dir) = folders.iter().flatten().find(|folder| has_control_plane(folder)) {
-            return builder.ensure(Some(complete_dir));
-        }
-        if let Some(micromamba) = which("micromamba") {
-            eprintln!("installing a control plane from conda-forge (once)");
-            match install(&micromamba, &conda) {
-                Ok(()) => return builder.ensure(Some(&conda.join("bin"))),
-                Err(error) => eprintln!("{error:#}"),
-            }
-        }
-        eprintln!("downloading the releases of Kubernetes, etcd and Helm (once)");
-        match downloads(&builder, &RELEASE_URLS)
-            .and_then(|files| files.iter().try_for_each(|file| file.fetch(&releases)))
-        {
-            Ok(()) => builder.ensure(Some(&releases)),
-            Err(error) => {
-                eprintln!("{error:#}");
-                Self::ensure()
-            }
+/// Finds the programs, or installs them. Blocks, and reports each attempt and failure on standard error.
+pub(super) fn ensure() -> anyhow::Result<Programs> {
+    let assets = std::env::var_os(ASSETS).map(PathBuf::from);
+    if let Some(programs) = assets.and_then(|assets| in_directory(&assets).ok()) {
+        return Ok(programs);
+    }
+    let _lock = lock("prebuilt")?;
+    let cache = cache_dir()?.join(format!("kubernetes-{KUBERNETES}-helm-{HELM}"));
+    let (conda, releases) = (cache.join(format!("conda-etcd-{CONDA_ETCD}")), cache.join("releases"));
+    if let Ok(programs) = in_directory(&conda.join("bin")).or_else(|_| in_directory(&releases)) {
+        return Ok(programs);
+    }
+    if let Some(micromamba) = which("micromamba") {
+        eprintln!("installing Kubernetes {KUBERNETES}, etcd and Helm from conda-forge (once)");
+        match install(&micromamba, &conda) {
+            Ok(()) => return in_directory(&conda.join("bin")),
+            Err(error) => eprintln!("{error:#}"),
         }
     }
+    eprintln!("downloading the releases of Kubernetes {KUBERNETES}, etcd and Helm (once)");
+    let files = downloads(&control_plane()?, &RELEASE_URLS)?;
+    files.iter().try_for_each(|file| file.fetch(&releases)).with_context(|| {
+        let names = SOURCES.map(|source| source.program).join(", ");
+        format!("cannot get a control plane; install micromamba, or set {ASSETS} to a directory with {names}")
+    })?;
+    in_directory(&releases)
+}
+
+/// Fails unless the directory has every program.
+fn in_directory(directory: &Path) -> anyhow::Result<Programs> {
+    Programs::from_paths(|name| {
+        let path = directory.join(name);
+        ensure!(path.is_file(), "{} does not exist", path.display());
+        Ok(path)
+    })
 }
 
 fn run(program: &Path, args: &[&str]) -> anyhow::Result<String> {
@@ -94,7 +104,13 @@ fn install(micromamba: &Path, prefix: &Path) -> anyhow::Result<()> {
     }
     let create =
         ["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge", "--prefix", path_str(prefix)?];
-    run(micromamba, &[&create[..], &PACKAGES].concat()).map(drop)
+    let packages = [
+        format!("kubernetes-server={KUBERNETES}"),
+        format!("kubernetes-client={KUBERNETES}"),
+        format!("etcd={CONDA_ETCD}"),
+        format!("kubernetes-helm={HELM}"),
+    ];
+    run(micromamba, &[&create[..], &packages.each_ref().map(String::as_str)].concat()).map(drop)
 }
 
 /// Returns the release downloads for the versions that the tests pin.
@@ -105,7 +121,12 @@ fn downloads(builder: &GoBuilder, release_urls: &ReleaseUrls<'_>) -> anyhow::Res
         other => other,
     };
     let download = |source: &super::Source| {
-        let (program, version) = (source.program, builder.version_of(source.module)?);
+        let program = source.program;
+        let version = match program {
+            "etcd" => builder.version_of(source.module)?,
+            "helm" => format!("v{HELM}"),
+            _ => format!("v{KUBERNETES}"),
+        };
         let name = format!("{program}-{version}-linux-{arch}");
         Ok(match program {
             "etcd" => {

@@ -1,0 +1,82 @@
+//! The programs that a test stage must declare, because they need Go or the repository's history.
+//!
+//! xtask builds what a stage declares before the stage starts. A request for anything else fails even if the program is
+//! cached, so a test cannot add a build to CI unnoticed.
+
+use anyhow::ensure;
+
+use super::{ALL_SCHEMAS, ORACLES, Programs, released};
+
+/// The environment variable with the comma-separated names of the declared needs. If it is unset, a test can request
+/// any program, and runs on the prebuilt control plane.
+pub const NEEDS: &str = "BELAY_NEEDS";
+
+/// A group of programs or CRDs that tests need in addition to the prebuilt control plane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    /// Replaces the prebuilt control plane with the version in `tests/go/control-plane`, which is built from source.
+    NewestKubernetes,
+    Karpenter,
+    Descheduler,
+    ArgoRollouts,
+    /// The Go programs of `tests/oracles`. A stage without them uses their recorded responses.
+    Oracles,
+    /// Prometheus's parsers, the API types of each Kubernetes version, and the Prometheus Operator's CRDs.
+    ChartOracles,
+    KedaCrd,
+    CertManagerCrds,
+    LatestRelease,
+    EarlierReleases,
+    /// Only the benchmarks run it.
+    PeerWebhook,
+}
+
+impl Need {
+    /// Returns the value of [`NEEDS`] that declares these needs.
+    pub fn list(needs: &[Self]) -> String {
+        needs.iter().map(|need| format!("{need:?}")).collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns whether the running stage declares this need, or `None` outside of a stage.
+    pub fn is_declared(self) -> Option<bool> {
+        std::env::var(NEEDS).ok().map(|list| self.is_in(&list))
+    }
+
+    fn is_in(self, list: &str) -> bool {
+        list.split(',').any(|name| name == format!("{self:?}"))
+    }
+
+    /// Fails if the running stage does not declare this need. `subject` names what the test requested.
+    pub(super) fn ensure_allowed(self, subject: &str) -> anyhow::Result<()> {
+        ensure!(
+            self.is_declared() != Some(false),
+            "this test needs {subject}, but its stage does not declare that; add Need::{self:?} to the stage in \
+             xtask/src/test/stages.rs, or move the test to a stage that has it"
+        );
+        Ok(())
+    }
+
+    /// Builds or downloads what the cache lacks. Blocks for minutes the first time.
+    pub fn prepare(self) -> anyhow::Result<()> {
+        match self {
+            Self::NewestKubernetes => Programs::newest().map(drop),
+            Self::Karpenter => super::karpenter().map(drop),
+            Self::Descheduler => super::descheduler().map(drop),
+            Self::ArgoRollouts => super::argo_rollouts().map(drop),
+            Self::Oracles => ORACLES.iter().try_for_each(|oracle| oracle.ensure().map(drop)),
+            Self::ChartOracles => {
+                super::promql()?;
+                ALL_SCHEMAS.iter().try_for_each(|checker| checker.ensure().map(drop))?;
+                super::prometheus_operator().map(drop)
+            }
+            Self::KedaCrd => super::scaled_objects().map(drop),
+            Self::CertManagerCrds => super::cert_manager().map(drop),
+            Self::LatestRelease => released::LATEST.binary().map(drop),
+            Self::EarlierReleases => released::EARLIER.iter().try_for_each(|release| release.binary().map(drop)),
+            Self::PeerWebhook => super::peer_webhook().map(drop),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

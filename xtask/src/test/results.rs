@@ -1,0 +1,149 @@
+//! Stores the result of each stage, for `--failed` and for resuming the release run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use anyhow::Context as _;
+use serde::{Deserialize, Serialize};
+
+use super::runner::Outcome;
+use super::selection::Selected;
+use super::steps::{self, Step};
+use crate::workspace;
+
+/// The prefixes of the environment variables that change what the tests do.
+const VARIABLES: [&str; 4] = ["BELAY_", "KUBEBUILDER_", "PROPTEST_", "UPDATE_GOLDEN"];
+
+#[derive(Default, Deserialize, Serialize)]
+struct StageResult {
+    /// The inputs with which the whole stage has passed, each from [`Results::key`].
+    passed_with: BTreeSet<String>,
+    failure: Failure,
+}
+
+/// The tests of a stage that have failed and have not passed since.
+#[derive(Clone, Default, Deserialize, Serialize)]
+pub(super) struct Failure {
+    pub(super) ids: BTreeSet<String>,
+    /// Whether the last one failed in the release run.
+    pub(super) is_release: bool,
+}
+
+pub(super) struct Results {
+    path: PathBuf,
+    repository: PathBuf,
+    /// The files when the run started, or `None` if Git cannot identify them.
+    tree: Option<String>,
+    /// How many steps of each stage have passed in this run. The lock also serializes the updates of the file.
+    passed_steps: Mutex<BTreeMap<&'static str, usize>>,
+}
+
+impl Results {
+    pub(super) fn open(directory: &Path) -> anyhow::Result<Self> {
+        Self::for_repository(directory, workspace::root_dir())
+    }
+
+    fn for_repository(directory: &Path, repository: PathBuf) -> anyhow::Result<Self> {
+        std::fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
+        let mut results =
+            Self { path: directory.join("results.json"), repository, tree: None, passed_steps: Mutex::default() };
+        results.read()?;
+        results.tree =
+            results.current_tree().inspect_err(|error| eprintln!("this run cannot be resumed: {error:#}")).ok();
+        Ok(results)
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns whether the whole stage has passed with the same files, programs and variables, and has not failed since.
+    pub(super) fn has_passed(&self, selected: &Selected) -> bool {
+        let result = self.stage(selected.stage.name);
+        self.key(selected).is_some_and(|key| result.passed_with.contains(&key))
+    }
+
+    pub(super) fn failure(&self, stage: &str) -> Option<Failure> {
+        Some(self.stage(stage).failure).filter(|failure| !failure.ids.is_empty())
+    }
+
+    /// Stores a step's outcome immediately, so that an interrupted run keeps it.
+    pub(super) fn record(&self, step: &Step<'_>, outcome: &Outcome) {
+        let mut passed_steps = self.lock();
+        let count = passed_steps.entry(step.selected.stage.name).or_default();
+        *count += usize::from(outcome.has_passed);
+        let has_stage_passed = step.selected.is_whole() && *count == step.step_count;
+        if let Err(error) = self.update(step, outcome, has_stage_passed) {
+            eprintln!("cannot store the result of {}: {error:#}", step.name);
+        }
+    }
+
+    fn update(&self, step: &Step<'_>, outcome: &Outcome, has_stage_passed: bool) -> anyhow::Result<()> {
+        let mut stages = self.read()?;
+        let result = stages.entry(step.selected.stage.name.to_owned()).or_default();
+        let ids = step.ids();
+        result.failure.ids.retain(|id| !ids.contains(id));
+        if !outcome.has_passed {
+            let reported: Vec<_> = outcome.failed_tests.iter().map(|test| steps::id(&step.target, test)).collect();
+            // If the process crashed, no test is known to have passed.
+            result.failure.ids.extend(if reported.is_empty() { ids } else { reported });
+            result.failure.is_release = step.selected.is_release;
+            result.passed_with.clear();
+        } else if has_stage_passed {
+            result.failure = Failure::default();
+            // A stage can have read files that were edited during the run.
+            if let Some(tree) = self.tree.as_ref().filter(|tree| self.current_tree().is_ok_and(|now| now == **tree)) {
+                result.passed_with.retain(|key| key.starts_with(tree));
+                result.passed_with.extend(self.key(step.selected));
+            }
+        }
+        let temporary = self.path.with_extension(std::process::id().to_string());
+        std::fs::write(&temporary, serde_json::to_vec_pretty(&stages)?)
+            .and_then(|()| std::fs::rename(&temporary, &self.path))
+            .with_context(|| format!("cannot write {}", self.path.display()))
+    }
+
+    /// Returns everything that a stage's result depends on.
+    fn key(&self, selected: &Selected) -> Option<String> {
+        let is_input = |name: &str| VARIABLES.iter().any(|prefix| name.starts_with(prefix));
+        let variables: BTreeMap<_, _> =
+            std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_input)).collect();
+        // The file at that path can change without a trace.
+        let tree = self.tree.as_ref().filter(|_| std::env::var_os(workspace::BELAY_BIN).is_none())?;
+        Some(format!("{tree} {:?} {variables:?}", selected.needs()))
+    }
+
+    /// Returns Git's ID for the contents of the work tree, including untracked files. It does not change Git's index.
+    fn current_tree(&self) -> anyhow::Result<String> {
+        let index = self.path.with_extension(format!("{}.index", std::process::id()));
+        let git = |args: &[&str]| {
+            workspace::git(Command::new("git").current_dir(&self.repository).env("GIT_INDEX_FILE", &index), args)
+        };
+        let tree = git(&["add", "--all"]).and_then(|_| git(&["write-tree"]))?;
+        std::fs::remove_file(&index).with_context(|| format!("cannot remove {}", index.display()))?;
+        Ok(tree.trim().to_owned())
+    }
+
+    /// Returns a stage's stored result. [`Results::open`] has already reported an unreadable file.
+    fn stage(&self, name: &str) -> StageResult {
+        self.read().ok().and_then(|mut stages| stages.remove(name)).unwrap_or_default()
+    }
+
+    fn read(&self) -> anyhow::Result<BTreeMap<String, StageResult>> {
+        let stages = match std::fs::read(&self.path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
+            file => file.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
+        };
+        stages.with_context(|| format!("cannot read the earlier results in {}; delete the file", self.path.display()))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, usize>> {
+        self.passed_steps.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests;

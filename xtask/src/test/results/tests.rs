@@ -1,0 +1,105 @@
+use super::*;
+use crate::test::selection::Tests;
+use crate::test::stages::STAGES;
+
+/// A repository with one file, and a directory for the results.
+struct Fixture(PathBuf);
+
+impl Fixture {
+    fn new(name: &str) -> Self {
+        let fixture = Self(std::env::temp_dir().join(format!("belay-results-{name}-{}", std::process::id())));
+        std::fs::create_dir_all(fixture.0.join("repository")).unwrap();
+        workspace::git(Command::new("git").current_dir(fixture.0.join("repository")), &["init"]).unwrap();
+        fixture.write("first");
+        fixture
+    }
+
+    fn write(&self, text: &str) {
+        std::fs::write(self.0.join("repository/untracked"), text).unwrap();
+    }
+
+    fn start_run(&self) -> Results {
+        Results::for_repository(&self.0, self.0.join("repository")).unwrap()
+    }
+}
+
+impl Drop for Fixture {
+    fn drop(&mut self) {
+        std::fs::remove_dir_all(&self.0).unwrap();
+    }
+}
+
+fn faults(is_release: bool, tests: Tests) -> Selected {
+    Selected { stage: STAGES.iter().find(|stage| stage.name == "faults").unwrap(), is_release, tests }
+}
+
+/// Records one of a stage's two steps. `failed` is `None` if it passed, and empty if it crashed.
+fn record(results: &Results, selected: &Selected, tests: &str, failed: Option<&str>) {
+    let names = |text: &str| text.split_whitespace().map(str::to_owned).collect();
+    let (name, target, command) = ("faults-1".to_owned(), "suites".to_owned(), Command::new("true"));
+    let step = Step { selected, name, step_count: 2, load: 0, tests: names(tests), target, command };
+    results.record(&step, &Outcome { has_passed: failed.is_none(), failed_tests: names(failed.unwrap_or_default()) });
+}
+
+fn pass(results: &Results, selected: &Selected) {
+    record(results, selected, "a b", None);
+    record(results, selected, "c d", None);
+}
+
+#[test]
+fn pass_counts_only_for_the_same_files_and_programs() {
+    let (fixture, release) = (Fixture::new("same"), faults(true, Tests::All));
+    pass(&fixture.start_run(), &release);
+    assert!(fixture.start_run().has_passed(&release));
+    assert!(!fixture.start_run().has_passed(&faults(false, Tests::All)));
+    fixture.write("second");
+    assert!(!fixture.start_run().has_passed(&release));
+    fixture.write("first");
+    assert!(fixture.start_run().has_passed(&release));
+}
+
+#[test]
+fn incomplete_or_outdated_pass_does_not_count() {
+    let (fixture, release) = (Fixture::new("incomplete"), faults(true, Tests::All));
+    for _ in 0..2 {
+        record(&fixture.start_run(), &release, "a b", None);
+    }
+    assert!(!fixture.start_run().has_passed(&release), "each run was interrupted");
+
+    pass(&fixture.start_run(), &faults(true, Tests::Containing(vec!["a".to_owned()])));
+    assert!(!fixture.start_run().has_passed(&release), "the run had a filter");
+
+    let results = fixture.start_run();
+    fixture.write("second");
+    pass(&results, &release);
+    fixture.write("first");
+    assert!(!fixture.start_run().has_passed(&release), "a file was edited during the run");
+
+    pass(&fixture.start_run(), &release);
+    record(&fixture.start_run(), &release, "a b", Some("a"));
+    assert!(!fixture.start_run().has_passed(&release), "a test has failed since");
+}
+
+#[test]
+fn test_stays_failed_until_it_passes() {
+    let (fixture, selected) = (Fixture::new("failed"), faults(true, Tests::All));
+    for (tests, failed, expected) in [
+        ("a b", Some("b"), "b"),
+        ("c d", Some(""), "b c d"),
+        ("a", None, "b c d"),
+        ("b c", Some("c"), "c d"),
+        ("c d", None, ""),
+    ] {
+        record(&fixture.start_run(), &selected, tests, failed);
+        let ids = fixture.start_run().failure("faults").map(|failure| failure.ids).unwrap_or_default();
+        assert_eq!(ids, expected.split_whitespace().map(|test| steps::id("suites", test)).collect(), "after {tests}");
+    }
+}
+
+#[test]
+fn damaged_file_is_an_error() {
+    let fixture = Fixture::new("damaged");
+    std::fs::write(fixture.start_run().path(), "{").unwrap();
+    let error = Results::for_repository(&fixture.0, fixture.0.join("repository")).err().unwrap();
+    assert!(error.to_string().ends_with("results.json; delete the file"), "{error}");
+}

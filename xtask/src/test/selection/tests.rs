@@ -1,0 +1,75 @@
+use clap::Parser;
+
+use super::*;
+
+#[derive(Parser)]
+struct Cli {
+    #[command(flatten)]
+    selection: SelectionArgs,
+}
+
+/// Selects the stages for a command line, without earlier results.
+fn select(line: &str) -> Result<Vec<Selected>, String> {
+    let cli =
+        Cli::try_parse_from(["test"].into_iter().chain(line.split_whitespace())).map_err(|error| error.to_string())?;
+    let directory =
+        std::env::temp_dir().join(format!("belay-selection-{}-{:?}", std::process::id(), std::thread::current().id()));
+    let selected = cli.selection.select(&Results::open(&directory).unwrap());
+    std::fs::remove_dir_all(directory).unwrap();
+    selected.map_err(|error| error.to_string())
+}
+
+fn names(line: &str) -> Vec<&'static str> {
+    select(line).unwrap().iter().map(|selected| selected.stage.name).collect()
+}
+
+#[test]
+fn flags_select_stages() {
+    assert_eq!(names("--quick"), ["format", "lint", "unit"]);
+    assert_eq!(names("--quick --skip lint"), ["format", "unit"]);
+    assert_eq!(names("soak unit unit"), ["unit", "soak"]);
+    assert_eq!(names("unit --filter a"), ["unit"]);
+    let searched = names("--filter a");
+    assert!(["e2e", "faults", "soak"].iter().all(|name| searched.contains(name)) && !searched.contains(&"unit"));
+}
+
+#[test]
+fn release_run_has_each_stage_of_ci_and_the_remaining_ones() {
+    let (default, extended, all) = (names(""), names("--extended"), names("--all"));
+    assert!(default.iter().all(|name| !extended.contains(name)));
+    let remaining: Vec<&str> =
+        all.iter().copied().filter(|name| !default.contains(name) && !extended.contains(name)).collect();
+    assert_eq!(default.len() + extended.len() + remaining.len(), STAGES.len());
+    let expected = "image certificate-modes certificates upgrade-earlier timeouts soak rollouts descheduler requests harness \
+                    chart-keys chart-oracles cost-large doc";
+    assert_eq!(remaining.join(" "), expected);
+}
+
+#[test]
+fn only_the_release_run_builds_kubernetes_for_suites_that_do_not_require_it() {
+    for (line, expected) in [
+        ("faults --filter a", &[][..]),
+        ("faults --all", &[Need::NewestKubernetes]),
+        ("e2e --all", &[]),
+        ("execute --all", &[Need::NewestKubernetes, Need::Karpenter]),
+        ("requests", &[Need::NewestKubernetes]),
+        ("oracles --all", &[Need::Oracles]),
+    ] {
+        assert_eq!(select(line).unwrap()[0].needs(), expected, "{line}");
+    }
+}
+
+#[test]
+fn unknown_stage_and_empty_selection_are_errors() {
+    for (line, expected) in [
+        ("uint", "no stage \"uint\""),
+        ("--skip pages", "no stage \"pages\""),
+        ("unit --skip unit", "leaves no stage"),
+        ("--failed", "no failed test is recorded"),
+        ("--failed unit", "cannot be used with"),
+        ("--filter=", "a value is required"),
+    ] {
+        let error = select(line).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}
