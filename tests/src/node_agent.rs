@@ -16,6 +16,7 @@ mod node;
 mod pod;
 mod probe;
 mod program;
+mod readiness;
 mod status;
 mod volumes;
 mod web;
@@ -39,6 +40,8 @@ use crate::process::Spawner;
 use crate::watching::{Change, Key, changes};
 
 pub use program::Program;
+pub use readiness::ReadinessGate;
+pub(crate) use readiness::ReadinessGates;
 
 /// The label that assigns a Node to the agent.
 pub const SIMULATED: &str = "belay.dev/simulated";
@@ -69,6 +72,7 @@ struct Host {
     tls: Arc<rustls::ServerConfig>,
     /// Registered programs by the last element of the image's name.
     programs: RwLock<BTreeMap<String, Program>>,
+    readiness_gates: Arc<ReadinessGates>,
 }
 
 impl Host {
@@ -102,6 +106,7 @@ impl NodeAgent {
             writers: kubelet::Writers::default(),
             tls: kubelet::tls()?,
             programs: RwLock::default(),
+            readiness_gates: Arc::default(),
         });
         for dir in [&host.pods_dir, &host.logs_dir] {
             std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
@@ -115,6 +120,10 @@ impl NodeAgent {
     /// name, without tag or digest.
     pub fn register_program(&self, image: &str, program: Program) {
         self.host.programs.write().insert(image.to_owned(), program);
+    }
+
+    pub(crate) fn readiness_gates(&self) -> Arc<ReadinessGates> {
+        self.host.readiness_gates.clone()
     }
 
     /// Kills a pod's containers with SIGKILL to simulate a crash. They are restarted as a kubelet would restart them.

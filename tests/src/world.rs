@@ -51,6 +51,7 @@ pub use waiting::{eventually, throughout};
 pub use workload::{PodInfo, Web, Workload, merge};
 
 pub use crate::control_plane::{Component, Options};
+pub use crate::node_agent::ReadinessGate;
 
 /// Runs a test in a new namespace on the default shared cluster. The namespace is called `name` plus a number.
 ///

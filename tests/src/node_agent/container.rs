@@ -204,8 +204,10 @@ impl ContainerRunner {
         self.states.update(self.index, |state| state.ready = ready);
     }
 
-    /// Waits for the delay in the pod's `ready-after` annotation, which can be infinite.
+    /// Waits for the test's readiness gates, and then for the delay in the pod's `ready-after` annotation, which can be
+    /// infinite.
     pub(super) async fn wait_for_ready_delay(&self) {
+        self.host.readiness_gates.wait_until_allowed(&self.pod).await;
         match self.pod.annotations().get(READY_AFTER).map(String::as_str) {
             None => {}
             Some(text) => match parse_duration(text) {

@@ -1,5 +1,6 @@
 //! Builds a web server's Deployment and Service, and inspects its pods.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::namespace::Namespace;
 use super::waiting;
-use crate::node_agent::{READY_AFTER, WEB_IMAGE};
+use crate::node_agent::{READY_AFTER, ReadinessGate, ReadinessGates, WEB_IMAGE};
 
 /// The simulated web server's port. It avoids 8080, which is often in use on all addresses of a developer's machine.
 const PORT: i32 = 8090;
@@ -92,6 +93,9 @@ impl<'a> Web<'a> {
     }
 
     /// Sets how long a pod takes to become Ready and serve. The default is no delay.
+    ///
+    /// Use a delay only to make an early eviction visible as an outage. If something must happen before a pod is Ready,
+    /// use [`Workload::block_readiness`].
     #[must_use]
     pub fn ready_after(self, duration: Duration) -> Self {
         self.pod_annotation(READY_AFTER, &format!("{}ms", duration.as_millis()))
@@ -215,6 +219,8 @@ pub struct Workload {
     deployments: Api<Deployment>,
     replica_sets: Api<ReplicaSet>,
     pods: Api<Pod>,
+    namespace: String,
+    readiness_gates: Arc<ReadinessGates>,
 }
 
 /// The pod fields that tests use most.
@@ -273,11 +279,31 @@ impl Workload {
             deployments: namespace.api(),
             replica_sets: namespace.api(),
             pods: namespace.api(),
+            namespace: namespace.name().to_owned(),
+            readiness_gates: namespace.cluster().node_agent().readiness_gates(),
         }
     }
 
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Keeps the pods that start from now on unready, until the gate is opened or dropped. Pods that are already Ready
+    /// remain Ready. A [`Web::ready_after`] delay starts when the gate allows the pod.
+    pub fn block_readiness(&self) -> ReadinessGate {
+        self.readiness_gates.block(&self.namespace, &self.name)
+    }
+
+    /// Waits for a pod that is scheduled, but neither Ready nor terminating, and returns the oldest such pod.
+    ///
+    /// # Errors
+    /// If there is no such pod `within` the timeout.
+    pub async fn unready_pod(&self, within: Duration) -> anyhow::Result<PodInfo> {
+        let check = async || {
+            let mut pods = self.pods().await?.into_iter();
+            pods.find(|pod| !pod.node.is_empty() && !pod.ready && !pod.terminating).context("there is no such pod")
+        };
+        waiting::eventually(&format!("an unready pod of {}", self.name), within, check).await
     }
 
     /// Returns the Deployment's current state.
