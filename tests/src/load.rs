@@ -2,6 +2,9 @@
 //!
 //! It watches the endpoints, syncs them and chooses among them as kube-proxy does, and opens a new connection for each
 //! request. A request therefore fails exactly when a real client's request would.
+//!
+//! A pod's preStop sleep lasts until every load has synced the pod's termination, so a slow EndpointSlice update does not
+//! fail a request. A pod without a preStop hook does not wait.
 
 use std::fmt;
 use std::io::ErrorKind;
@@ -24,7 +27,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::endpoints::{self, Endpoint};
-use crate::network::Network;
+use crate::network::{Network, RouteGuard};
 use crate::plain_http;
 use crate::service_proxy::{SERVICE_NAME, syncs};
 use crate::watching::{Change, changes};
@@ -178,6 +181,27 @@ struct Target {
     port_name: String,
 }
 
+/// The endpoints of one sync. Each request keeps its table until it completes, so that a preStop sleep also outlasts
+/// the requests that are in flight during the next sync.
+#[derive(Debug)]
+struct RoutingTable {
+    endpoints: Vec<Endpoint>,
+    _routes: RouteGuard,
+}
+
+impl RoutingTable {
+    fn new(network: &Network, endpoints: Vec<Endpoint>) -> Arc<Self> {
+        // A terminating pod is chosen only if no pod is ready. That outage must not extend the pod's preStop sleep.
+        let non_terminating = endpoints.iter().filter(|endpoint| !endpoint.terminating);
+        let routes = network.register_routes(non_terminating.map(|endpoint| endpoint.address).collect());
+        Arc::new(Self { endpoints, _routes: routes })
+    }
+
+    fn choose(&self, turn: usize) -> Option<&Endpoint> {
+        endpoints::choose(&self.endpoints, turn)
+    }
+}
+
 impl Load {
     /// Waits for the Service to have an endpoint, then starts sending `per_second` requests per second to its first
     /// port.
@@ -201,9 +225,10 @@ impl Load {
             service: service.to_owned(),
             port_name: port.name.unwrap_or_default(),
         };
-        let (endpoints_tx, mut endpoints) = watch::channel(Arc::default());
-        let endpoint_watch = AbortOnDropHandle::new(tokio::spawn(watch_endpoints(target, endpoints_tx)));
-        let first_endpoint = endpoints.wait_for(|known| endpoints::choose(known, 0).is_some());
+        let (endpoints_tx, mut endpoints) = watch::channel(RoutingTable::new(&network, Vec::new()));
+        let endpoint_watch =
+            AbortOnDropHandle::new(tokio::spawn(watch_endpoints(target, network.clone(), endpoints_tx)));
+        let first_endpoint = endpoints.wait_for(|known| known.choose(0).is_some());
         let in_time = tokio::time::timeout(ENDPOINT_WITHIN, first_endpoint).await.is_ok();
         ensure!(in_time, "Service {namespace}/{service} has no ready endpoint after {} s", ENDPOINT_WITHIN.as_secs());
 
@@ -251,7 +276,7 @@ impl Load {
 }
 
 /// Watches the Service's endpoints and publishes them to `endpoints_tx`.
-async fn watch_endpoints(target: Target, endpoints_tx: watch::Sender<Arc<Vec<Endpoint>>>) {
+async fn watch_endpoints(target: Target, network: Arc<Network>, endpoints_tx: watch::Sender<Arc<RoutingTable>>) {
     let service_selector = watcher::Config::default().labels(&format!("{SERVICE_NAME}={}", target.service));
     let mut slices = std::collections::BTreeMap::new();
     let mut syncs = std::pin::pin!(syncs(changes(target.slices, service_selector)));
@@ -267,13 +292,14 @@ async fn watch_endpoints(target: Target, endpoints_tx: watch::Sender<Arc<Vec<End
                 Change::Synced => {}
             }
         }
-        endpoints_tx.send_replace(Arc::new(endpoints::from_slices(slices.values(), &target.port_name)));
+        let endpoints = endpoints::from_slices(slices.values(), &target.port_name);
+        endpoints_tx.send_replace(RoutingTable::new(&network, endpoints));
     }
 }
 
 struct Sender {
     network: Arc<Network>,
-    endpoints: watch::Receiver<Arc<Vec<Endpoint>>>,
+    endpoints: watch::Receiver<Arc<RoutingTable>>,
     recorder: Arc<Mutex<Recorder>>,
     successes_tx: watch::Sender<u64>,
     _endpoint_watch: AbortOnDropHandle<()>,
@@ -298,8 +324,8 @@ impl Sender {
 
     async fn request(self: Arc<Self>, turn: usize) {
         let sent = Instant::now();
-        let endpoints = self.endpoints.borrow().clone();
-        let chosen = endpoints::choose(&endpoints, turn);
+        let table = self.endpoints.borrow().clone();
+        let chosen = table.choose(turn);
         let outcome = match chosen {
             None => Err(Failure::NoEndpoint),
             Some(endpoint) => {

@@ -11,6 +11,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 
 use anyhow::{Context as _, bail};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 /// Hosts per third octet. Hosts 0 and 255 are skipped because they look like network and broadcast addresses.
 const HOSTS: u32 = 254;
@@ -23,6 +24,28 @@ const BLOCKS: u32 = 255;
 pub struct Network {
     octet: u8,
     state: Mutex<State>,
+    route_counts: RouteCounts,
+}
+
+/// The number of [`RouteGuard`]s for each address that has any.
+type RouteCounts = watch::Sender<HashMap<Ipv4Addr, usize>>;
+
+/// Records that a client can still send requests to some pods, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct RouteGuard {
+    addresses: Vec<Ipv4Addr>,
+    route_counts: RouteCounts,
+}
+
+impl Drop for RouteGuard {
+    fn drop(&mut self) {
+        self.route_counts.send_modify(|counts| {
+            for address in &self.addresses {
+                counts.entry(*address).and_modify(|count| *count -= 1);
+            }
+            counts.retain(|_, count| *count > 0);
+        });
+    }
 }
 
 #[derive(Debug, Default)]
@@ -38,7 +61,7 @@ struct State {
 impl Network {
     /// Creates the network `10.octet.0.0/16`.
     pub fn new(octet: u8) -> Self {
-        Self { octet, state: Mutex::default() }
+        Self { octet, state: Mutex::default(), route_counts: RouteCounts::default() }
     }
 
     /// Allocates a free address. Free it with [`Network::release`].
@@ -63,6 +86,22 @@ impl Network {
         let mut state = self.state.lock();
         state.used.remove(&address);
         state.remapped_ports.retain(|(pod_address, _), _| *pod_address != address);
+    }
+
+    /// Records that a client routes requests to these addresses.
+    pub(crate) fn register_routes(&self, addresses: Vec<Ipv4Addr>) -> RouteGuard {
+        self.route_counts.send_modify(|counts| {
+            for address in &addresses {
+                *counts.entry(*address).or_default() += 1;
+            }
+        });
+        RouteGuard { addresses, route_counts: self.route_counts.clone() }
+    }
+
+    /// Waits until no [`RouteGuard`] includes the address.
+    pub(crate) async fn wait_until_unrouted(&self, address: Ipv4Addr) {
+        // The channel cannot close, because `self` has a sender.
+        let _ = self.route_counts.subscribe().wait_for(|counts| !counts.contains_key(&address)).await;
     }
 
     /// Maps a pod address to its loopback address. Other addresses are returned unchanged.

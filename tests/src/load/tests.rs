@@ -56,3 +56,24 @@ fn request_timeout_excludes_time_in_which_the_process_did_not_run() {
         assert!(futures::FutureExt::now_or_never(&mut timeout).is_none());
     });
 }
+
+#[test]
+fn pod_is_routed_until_its_termination_is_synced_and_earlier_requests_complete() {
+    let network = Network::new(1);
+    let address = network.allocate().unwrap();
+    let table = |terminating: bool| {
+        let pod = Endpoint { address, port: 80, ready: !terminating, serving: true, terminating, pod: "p".into() };
+        RoutingTable::new(&network, vec![pod])
+    };
+    let is_routed = || futures::FutureExt::now_or_never(network.wait_until_unrouted(address)).is_none();
+    let (tables_tx, tables) = watch::channel(table(false));
+    assert!(is_routed());
+
+    let request_in_flight = tables.borrow().clone();
+    tables_tx.send_replace(table(true));
+    assert!(is_routed());
+
+    drop(request_in_flight);
+    assert!(!is_routed());
+    assert!(tables.borrow().choose(0).is_some(), "requests still reach the pod, so an early eviction fails them");
+}

@@ -18,6 +18,7 @@ use super::pod::States;
 use super::status::{Phase, Run, Termination};
 use super::{Host, READY_AFTER, WEB_IMAGE, program, web};
 use crate::clock;
+use crate::network::Network;
 
 /// Delay before a container's second restart, which then doubles. A kubelet starts at 10 s, which is too slow for
 /// tests.
@@ -240,10 +241,7 @@ impl ContainerRunner {
             .and_then(|hook| hook.sleep.as_ref())
             .map_or(0, |sleep| sleep.seconds.max(0));
         if pre_stop > 0 {
-            tokio::select! {
-                () = tokio::time::sleep(Duration::from_secs(pre_stop as u64)) => {}
-                () = deadline.passed() => {}
-            }
+            pre_stop_sleep(Duration::from_secs(pre_stop as u64), &self.host.network, self.address, &mut deadline).await;
             deadline.not_before = Some(Instant::now() + MIN_GRACE);
         }
         deadline
@@ -256,6 +254,21 @@ impl ContainerRunner {
             std::future::pending::<()>().await;
         }
         Deadline { stop, not_before: None }
+    }
+}
+
+/// Runs a preStop sleep, at most until the end of the grace period.
+///
+/// A user chooses a sleep that is longer than an endpoint update takes. A busy test machine has no such bound, so the
+/// sleep continues until every [`Load`](crate::load::Load) has synced the termination of the pod at `address`.
+async fn pre_stop_sleep(duration: Duration, network: &Network, address: Ipv4Addr, deadline: &mut Deadline) {
+    let sleep = async {
+        tokio::time::sleep(duration).await;
+        network.wait_until_unrouted(address).await;
+    };
+    tokio::select! {
+        () = sleep => {}
+        () = deadline.passed() => {}
     }
 }
 

@@ -113,7 +113,8 @@ impl<'a> Web<'a> {
         self.with(&json!({ "spec": { "minReadySeconds": seconds } }))
     }
 
-    /// Adds a preStop sleep, so that terminating pods keep serving while endpoints catch up.
+    /// Adds a preStop sleep, so that terminating pods keep serving while endpoints catch up. If a load has not
+    /// synced the termination after `seconds`, the sleep continues until it has, or until the grace period ends.
     #[must_use]
     pub fn pre_stop(mut self, seconds: i64) -> Self {
         let sleep = json!({ "preStop": { "sleep": { "seconds": seconds } } });
