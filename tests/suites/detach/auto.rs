@@ -10,7 +10,7 @@ use crate::detach::gitops::revert_drift;
 use crate::detach::stage::detach;
 use crate::handover::scene::{Scene, handed_over, only_node, web};
 use crate::handover::surge::PATIENCE;
-use crate::support::SOON;
+use crate::support::{SOON, holds};
 
 /// Drains the pods' node without losing a request, and checks why they were detached.
 async fn ensure_detached_because(scene: Scene<'_>, reason: &str, flags: &[&str]) -> anyhow::Result<()> {
@@ -73,15 +73,29 @@ fn eviction_with_a_shorter_grace_period() {
 
 async fn drain_while_reverting(ns: &Namespace, replicas: i32, is_visibly_managed: bool) -> anyhow::Result<()> {
     ns.nodes(1).await?;
-    let mut web = web(ns, replicas).ready_after(Duration::from_secs(5));
+    let mut web = web(ns, replicas);
     if is_visibly_managed {
         web = web.annotation("argocd.argoproj.io/tracking-id", "shop:apps/Deployment:shop/web");
     }
     let scene = Scene::create(web, "handover: Auto").await?;
     ns.nodes(1).await?;
+    // A replacement that became Ready before the revert would complete the handover with the first method.
+    let (gate, held_pods) = (scene.web.block_readiness(), scene.pods.len());
+    let open_after_fallback = async {
+        ns.eventually("every hold uses Detach", SOON, async || {
+            let holds = holds(ns).await?;
+            let detaching = holds.iter().filter(|hold| hold["status"]["method"] == "Detach").count();
+            ensure!(detaching == held_pods, "{holds:?}");
+            Ok(())
+        })
+        .await?;
+        gate.open();
+        Ok(())
+    };
+    let reason = if is_visibly_managed { "ManagedWorkload" } else { "Reverted" };
     tokio::select! {
         result = revert_drift(ns, replicas as usize, Duration::ZERO) => result.and(Err(anyhow::anyhow!("the watch ended"))),
-        result = ensure_detached_because(scene, if is_visibly_managed { "ManagedWorkload" } else { "Reverted" }, &[]) => result,
+        result = futures::future::try_join(ensure_detached_because(scene, reason, &[]), open_after_fallback) => result.map(drop),
     }
 }
 

@@ -13,10 +13,12 @@ use crate::support::{SOON, hold_in_phase, restarts};
 #[test]
 fn handover_survives_an_api_server_restart() {
     fault("api-restart", async |ns: &Namespace, _: &Belay| {
-        let scene = Scene::create(ns, Duration::from_secs(8), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(2), "").await?;
+        let gate = scene.web.block_readiness();
         let drain = scene.drain(ns).await?;
         scene.wait_for_restart(ns).await?;
         kill_api_server(ns).await?;
+        gate.open();
         start_api_server_during(ns, &drain).await?;
         finish_drain(ns, &scene, drain).await?;
         ensure_never_failed_open(ns).await?;
@@ -46,7 +48,8 @@ fn handover_survives_an_api_server_restart() {
 #[test]
 fn handover_resumes_after_an_outage_without_a_leader() {
     fault("api-outage", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::create(ns, Duration::from_secs(10), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(2), "").await?;
+        let gate = scene.web.block_readiness();
         let drain = scene.drain(ns).await?;
         scene.wait_for_restart(ns).await?;
         let controllers = belay.controller_pods().await?;
@@ -60,6 +63,7 @@ fn handover_resumes_after_an_outage_without_a_leader() {
                 Ok(())
             })
             .await;
+        gate.open();
         start_api_server_during(ns, &drain).await?;
         leaderless?;
         finish_drain(ns, &scene, drain).await?;

@@ -15,6 +15,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use crate::faults::stage::{PATIENCE, Scene, fault, metric};
+use crate::handover::scene::wait_for_denied_retry;
 use crate::support::SOON;
 
 /// Clients of each kind per replica. The total is below a replica's connection limit.
@@ -42,7 +43,8 @@ const KINDS: [Kind; 5] = [Kind::Noise, Kind::SlowHead, Kind::HalfBody, Kind::Lar
 #[test]
 fn drain_is_unaffected_by_hostile_webhook_clients() {
     fault("attack", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::create(ns, Duration::from_secs(8), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(1), "").await?;
+        let gate = scene.web.block_readiness();
         let before = belay.webhook_pods().await?;
         let closed_before = closed_connections(belay, &before).await?;
         let caller = ReplicaClient::from_ca_bundle(ns).await?;
@@ -61,6 +63,8 @@ fn drain_is_unaffected_by_hostile_webhook_clients() {
         .await?;
         let drain = scene.drain(ns).await?;
         drain.line("belay: holding", SOON).await?;
+        wait_for_denied_retry(ns).await?;
+        gate.open();
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         drop(attackers);

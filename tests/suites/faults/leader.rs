@@ -12,11 +12,13 @@ use crate::support::{SOON, events, hold_in_phase};
 #[test]
 fn standby_completes_the_handover_of_a_lost_leader() {
     fault("leader-lost", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::create(ns, Duration::from_secs(5), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(1), "").await?;
+        let gate = scene.web.block_readiness();
         let drain = scene.drain(ns).await?;
         scene.wait_for_restart(ns).await?;
         let lost = belay.leader().await?;
         belay.force_delete(&lost).await?;
+        gate.open();
 
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
@@ -100,7 +102,8 @@ fn controller_scaled_to_zero_allows_evictions_with_a_warning() {
 #[test]
 fn paused_leader_writes_nothing_after_losing_its_lease() {
     fault("leader-paused", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::create(ns, Duration::from_secs(5), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(1), "").await?;
+        let gate = scene.web.block_readiness();
         let stale = belay.leader().await?;
         let paused = Paused::stop(&stale)?;
         let drain = scene.drain(ns).await?;
@@ -118,6 +121,7 @@ fn paused_leader_writes_nothing_after_losing_its_lease() {
         ensure!(before > 0, "the audit log has no writes by {}", stale.name);
         // The process resumes as if it were still the leader, with a new hold in its watches.
         drop(paused);
+        gate.open();
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         ns.eventually("the stale leader steps down", SOON, async || {

@@ -35,7 +35,11 @@ fn pdb_and_on_doom_hand_over_a_pod_without_a_webhook() {
         ns.kubectl(["create", "poddisruptionbudget", "web", "--selector=app=web", "--min-available=1"]).ok().await?;
         let body = async {
             scale(ns, belay, "webhook", 0).await?;
-            let exit = scene.drain(ns).await?.exit(PATIENCE).await?;
+            let gate = scene.web.block_readiness();
+            let drain = scene.drain(ns).await?;
+            drain.line("disruption budget", SOON).await?;
+            gate.open();
+            let exit = drain.exit(PATIENCE).await?;
             ensure!(exit.success() && exit.text().contains("disruption budget"), "{exit}");
             scene.ensure_handed_over(ns).await
         };

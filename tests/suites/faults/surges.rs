@@ -12,12 +12,6 @@ use crate::handover::scene::{Scene, spread, web};
 use crate::handover::surge::{up_and_back, written_by_belay};
 use crate::support::{hold_in_phase, hold_of};
 
-/// A surge pod startup time that is long enough to kill the leader in the meantime.
-const SLOW_START: Duration = Duration::from_secs(6);
-
-/// A startup time that is long enough to revoke a permission, which takes four kubectl calls on a loaded machine.
-const SLOWER_START: Duration = Duration::from_secs(13);
-
 /// The permission to raise and restore the replica count.
 const PATCH_DEPLOYMENTS: (&str, &str) = ("patch", "deployments.apps");
 
@@ -32,10 +26,11 @@ struct Surge<'a> {
 }
 
 impl<'a> Surge<'a> {
-    async fn create(ns: &'a Namespace, ready_after: Duration) -> anyhow::Result<Self> {
+    async fn create(ns: &'a Namespace) -> anyhow::Result<Self> {
         ns.nodes(3).await?;
         let scene =
-            Scene::create(spread(web(ns, 3).ready_after(ready_after)), "handover: Scale\nonBlocked: Wait").await?;
+            Scene::create(spread(web(ns, 3).ready_after(Duration::from_secs(1))), "handover: Scale\nonBlocked: Wait")
+                .await?;
         ns.nodes(1).await?;
         let victim = scene.pods.first().context("no pod")?.clone();
         Ok(Self { ns, scene, victim })
@@ -94,7 +89,7 @@ impl<'a> Surge<'a> {
 #[test]
 fn leader_killed_before_scaling_up_scales_up_once() {
     fault("surge-recorded", async |ns: &Namespace, belay: &Belay| {
-        let surge = Surge::create(ns, SLOW_START).await?;
+        let surge = Surge::create(ns).await?;
         let permission = RevokedPermission::revoke(ns, "controller", PATCH_DEPLOYMENTS.0, PATCH_DEPLOYMENTS.1).await?;
         let body = async {
             let drain = surge.drain().await?;
@@ -111,12 +106,14 @@ fn leader_killed_before_scaling_up_scales_up_once() {
 #[test]
 fn standby_resumes_a_surge_whose_pod_is_starting() {
     fault("surge-starting", async |ns: &Namespace, belay: &Belay| {
-        let surge = Surge::create(ns, SLOW_START).await?;
+        let surge = Surge::create(ns).await?;
+        let gate = surge.scene.web.block_readiness();
         let drain = surge.drain().await?;
         surge.scene.surged().await?;
         surge.wait_for_surge_pod(false).await?;
         let lost = belay.leader().await?;
         belay.force_delete(&lost).await?;
+        gate.open();
         surge.ensure_completed(drain).await?;
         ensure!(belay.leader().await?.name != lost.name, "the deleted pod is still the leader");
         Ok(())
@@ -126,12 +123,14 @@ fn standby_resumes_a_surge_whose_pod_is_starting() {
 #[test]
 fn leader_killed_with_surge_pod_available_releases_the_hold() {
     fault("surge-available", async |ns: &Namespace, belay: &Belay| {
-        let surge = Surge::create(ns, SLOWER_START).await?;
+        let surge = Surge::create(ns).await?;
+        let gate = surge.scene.web.block_readiness();
         let drain = surge.drain().await?;
         surge.scene.surged().await?;
         // The leader sees that the pod can be released but cannot write. This is the only external way to stop it at
         // this point.
         let permission = RevokedPermission::revoke(ns, "controller", PATCH_DEPLOYMENTS.0, PATCH_DEPLOYMENTS.1).await?;
+        gate.open();
         let body = async {
             surge.wait_for_surge_pod(true).await?;
             surge.wait_for_forbidden_write().await?;
@@ -146,10 +145,12 @@ fn leader_killed_with_surge_pod_available_releases_the_hold() {
 #[test]
 fn leader_killed_after_scaling_back_completes_the_hold() {
     fault("surge-released", async |ns: &Namespace, belay: &Belay| {
-        let surge = Surge::create(ns, SLOWER_START).await?;
+        let surge = Surge::create(ns).await?;
+        let gate = surge.scene.web.block_readiness();
         let drain = surge.drain().await?;
         surge.scene.surged().await?;
         let permission = RevokedPermission::revoke(ns, "controller", PATCH_HOLD_STATUS.0, PATCH_HOLD_STATUS.1).await?;
+        gate.open();
         let body = async {
             ns.eventually("the replica count is restored", PATIENCE, async || {
                 let written = written_by_belay(ns, "deployments", "replicas")?;

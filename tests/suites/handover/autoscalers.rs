@@ -42,10 +42,12 @@ async fn drain_and_check_handover(
     let ns = scene.ns;
     let node = only_node(&scene.pods)?;
     ns.nodes(2).await?;
+    let gate = scene.web.block_readiness();
     let drain = ns.drain(&node, &["--timeout=180s"]).await?;
     let record = surge::begun(ns, scaler_resource, "web").await?;
     ensure!(record["original"] == minimum && record["base"] == 3, "{record}");
     surge::ensure_none(ns, "deployment", "web").await?;
+    gate.open();
     let exit = drain.exit(PATIENCE).await?;
     ensure!(exit.success(), "{exit}");
     ns.eventually("the minimum is restored", SOON, async || surge::ensure_none(ns, scaler_resource, "web").await)

@@ -14,9 +14,10 @@ use crate::support::{SOON, holds};
 fn uncordon_does_not_end_surge() {
     handover("uncordoned", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let scene = Scene::create(web(ns, 3).ready_after(Duration::from_secs(5)), "handover: Scale").await?;
+        let scene = Scene::create(web(ns, 3).ready_after(Duration::from_secs(1)), "handover: Scale").await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(1).await?;
+        let gate = scene.web.block_readiness();
         let drain = ns.drain(&node, &[]).await?;
         ns.eventually("all pods are held", SOON, async || {
             ensure!(holds(ns).await?.len() == scene.pods.len());
@@ -27,6 +28,7 @@ fn uncordon_does_not_end_surge() {
         drain.kill();
         drain.exit(SOON).await?;
         ns.uncordon(&node).await?;
+        gate.open();
         for victim in &scene.pods {
             handed_over(ns, victim).await?;
         }

@@ -96,7 +96,18 @@ fn surge_replicas_sets_number_of_concurrent_handovers() {
         let scene = Scene::create(web(ns, 3).ready_after(Duration::from_secs(2)), spec).await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(2).await?;
-        scene.drained(&node, "--timeout=180s").await?;
+        let gate = scene.web.block_readiness();
+        let open_at_two_surge_pods = async {
+            ns.eventually("two surge pods exist", SOON, async || {
+                let count = scene.web.pods().await?.len();
+                ensure!(count >= 5, "{count} pods");
+                Ok(())
+            })
+            .await?;
+            gate.open();
+            Ok(())
+        };
+        tokio::try_join!(scene.drained(&node, "--timeout=180s"), open_at_two_surge_pods)?;
         let peak_pods = scene.availability.max_non_terminating();
         ensure!(peak_pods == 5, "the pod count peaked at {peak_pods}, expected 5");
         let written = written_by_belay(ns, "deployments", "replicas")?;

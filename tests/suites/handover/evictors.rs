@@ -7,7 +7,7 @@ use belay_e2e::descheduler::Descheduler;
 use belay_e2e::evictions::{self, EvictionAttempts, Table};
 use belay_e2e::world::Namespace;
 
-use crate::handover::scene::{Scene, only_node, web};
+use crate::handover::scene::{Scene, only_node, wait_for_denied_retry, web};
 use crate::handover::stage::handover;
 use crate::handover::surge::PATIENCE;
 use crate::support::hold_in_phase;
@@ -17,9 +17,6 @@ const TAINT: &str = "example.com/retired";
 
 /// The descheduler's interval, shortened for the test.
 const INTERVAL: Duration = Duration::from_secs(5);
-
-/// Startup time of a replacement pod. It is longer than the clients' retry intervals.
-const SLOW_START: Duration = Duration::from_secs(8);
 
 /// Checks that each original pod was handed over, and that `user` requested its eviction and was denied at first.
 async fn ensure_held_then_handed_over(scene: &Scene<'_>, user: &str) -> anyhow::Result<Vec<EvictionAttempts>> {
@@ -42,10 +39,14 @@ async fn ensure_held_then_handed_over(scene: &Scene<'_>, user: &str) -> anyhow::
 fn kubectl_drain_retries_until_eviction_is_allowed() {
     handover("kubectl", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let scene = Scene::create(web(ns, 1).ready_after(SLOW_START), "").await?;
+        let scene = Scene::create(web(ns, 1), "").await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(1).await?;
-        let exit = ns.drain(&node, &["--timeout=120s"]).await?.exit(PATIENCE).await?;
+        let gate = scene.web.block_readiness();
+        let drain = ns.drain(&node, &["--timeout=120s"]).await?;
+        wait_for_denied_retry(ns).await?;
+        gate.open();
+        let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         let attempts = ensure_held_then_handed_over(&scene, "belay-admin").await?;
         ensure!(attempts[0].agent.starts_with("kubectl"), "{attempts:?}");
@@ -57,11 +58,14 @@ fn kubectl_drain_retries_until_eviction_is_allowed() {
 fn descheduler_retries_in_its_next_cycle() {
     handover("descheduler", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let scene = Scene::create(web(ns, 3).ready_after(SLOW_START), "handover: Scale").await?;
+        let scene = Scene::create(web(ns, 3).ready_after(Duration::from_secs(2)), "handover: Scale").await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(2).await?;
         ns.kubectl(["taint", "node", &node, &format!("{TAINT}=:NoSchedule")]).ok().await?;
+        let gate = scene.web.block_readiness();
         let descheduler = Descheduler::start(ns, TAINT, INTERVAL).await?;
+        wait_for_denied_retry(ns).await?;
+        gate.open();
         let final_pods = ns
             .eventually("the descheduler has moved all pods", PATIENCE, async || {
                 descheduler.log()?;

@@ -1,10 +1,8 @@
 //! Another client sets the replica count during a surge. Belay raises it again once, and gives up the second time.
 
-use std::time::Duration;
-
 use anyhow::ensure;
 use belay_e2e::tools::Running;
-use belay_e2e::world::{Namespace, PodInfo};
+use belay_e2e::world::{Namespace, PodInfo, ReadinessGate};
 use serde_json::{Value, json};
 
 use crate::handover::scene::{Scene, handed_over, spread, web};
@@ -12,14 +10,12 @@ use crate::handover::stage::handover;
 use crate::handover::surge::{self, PATIENCE, written_by_belay};
 use crate::support::{SOON, events, hold_of};
 
-/// Startup time of a surge pod. It leaves time for another client to intervene.
-const SLOW_START: Duration = Duration::from_secs(12);
-
-/// A workload during a surge. One of its three pods is being drained, and the surge pod is not ready yet.
+/// A workload during a surge. One of its three pods is being drained, and new pods are unready until `gate` opens.
 struct Surging<'a> {
     scene: Scene<'a>,
     victim: PodInfo,
     drain: Running,
+    gate: ReadinessGate,
     record: Value,
     /// The user's manifest, which specifies three replicas.
     user_manifest: String,
@@ -28,7 +24,7 @@ struct Surging<'a> {
 impl<'a> Surging<'a> {
     async fn begin(ns: &'a Namespace) -> anyhow::Result<Self> {
         ns.nodes(3).await?;
-        let scene = Scene::create(spread(web(ns, 3).ready_after(SLOW_START)), "handover: Scale").await?;
+        let scene = Scene::create(spread(web(ns, 3)), "handover: Scale").await?;
         let spec = scene.web.deployment().await?.spec;
         let manifest_json =
             json!({ "apiVersion": "apps/v1", "kind": "Deployment", "metadata": { "name": "web" }, "spec": spec });
@@ -36,10 +32,11 @@ impl<'a> Surging<'a> {
         ns.apply(&user_manifest).await?;
         ns.nodes(1).await?;
         let victim = scene.pods[0].clone();
+        let gate = scene.web.block_readiness();
         let drain = ns.drain(&victim.node, &["--timeout=180s"]).await?;
         let record = scene.surged().await?;
         ensure!(record["renewed"].is_null() && record["base"] == 3, "{record}");
-        Ok(Self { scene, victim, drain, record, user_manifest })
+        Ok(Self { scene, victim, drain, gate, record, user_manifest })
     }
 
     /// Waits until Belay has raised the replica count again, to `replicas`.
@@ -62,6 +59,7 @@ fn surge_is_renewed_after_apply_resets_replicas() {
         let surging = Surging::begin(ns).await?;
         ns.apply(&surging.user_manifest).await?;
         surging.wait_for_renewal(4).await?;
+        surging.gate.open();
         let exit = surging.drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         handed_over(ns, &surging.victim).await?;
@@ -86,6 +84,7 @@ fn second_replica_reset_ends_surge() {
             surge::ensure_none(ns, "deployment", "web").await
         })
         .await?;
+        surging.gate.open();
         let exit = surging.drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         let final_pods = surging.scene.at_rest().await?;
@@ -110,6 +109,7 @@ fn surge_continues_from_replica_count_set_by_user() {
         ns.nodes(2).await?;
         ns.kubectl(["scale", "deployment", "web", "--replicas=5"]).ok().await?;
         surging.wait_for_renewal(6).await?;
+        surging.gate.open();
         let exit = surging.drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         handed_over(ns, &surging.victim).await?;

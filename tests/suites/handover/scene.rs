@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::availability::Availability;
+use belay_e2e::evictions;
 use belay_e2e::load::Load;
 use belay_e2e::world::{Namespace, PodInfo, Web, Workload};
 use serde_json::{Value, json};
@@ -139,6 +140,16 @@ pub(crate) fn only_node(pods: &[PodInfo]) -> anyhow::Result<String> {
     let node = nodes.first().context("no pods")?;
     ensure!(nodes.len() == 1, "expected pods on one node, found {nodes:?}");
     Ok((*node).to_owned())
+}
+
+/// Waits until a client has retried a denied eviction, and was denied again.
+pub(crate) async fn wait_for_denied_retry(ns: &Namespace) -> anyhow::Result<()> {
+    ns.eventually("an eviction is denied twice", PATIENCE, async || {
+        let attempts = evictions::attempts(ns)?;
+        ensure!(attempts.iter().any(|attempt| attempt.denials() >= 2), "{attempts:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// Waits until the pod's hold completes with outcome `HandedOver`, and returns the hold.

@@ -68,12 +68,25 @@ fn node_that_karpenter_adds_for_a_held_pod_is_consolidated() {
         cluster.install_belay(json!({})).await?;
         let pool = Pool::create(ns, Consolidation::WhenEmpty, NEVER).await?;
         // A node has room for one such pod.
-        let web = web(ns, 1).ready_after(Duration::from_secs(30)).edit(|deployment| {
+        let web = web(ns, 1).edit(|deployment| {
             let spec = deployment.spec.template.spec.get_or_insert_default();
             spec.containers[0].resources = serde_json::from_value(json!({ "requests": { "cpu": "3" } })).ok();
         });
         let scene = Scene::create(web, "handover: Detach").await?;
-        ns.kubectl(["delete", "nodeclaims", "--all", "--timeout=120s"]).ok().await?;
+        let (old_node, gate) = (only_node(&scene.pods)?, scene.web.block_readiness());
+        let open_at_two_new_nodes = async {
+            ns.eventually("Karpenter adds nodes for the held pod and its replacement", PATIENCE, async || {
+                let nodes = pool.nodes().await?;
+                let added = nodes.iter().filter(|node| node.metadata.name.as_ref() != Some(&old_node)).count();
+                ensure!(added >= 2, "Karpenter added {added} nodes");
+                Ok(())
+            })
+            .await?;
+            gate.open();
+            Ok(())
+        };
+        let delete = ns.kubectl(["delete", "nodeclaims", "--all", "--timeout=120s"]);
+        tokio::try_join!(delete.ok(), open_at_two_new_nodes)?;
         let added = pool.nodes().await?.len();
         ensure!(added == 2, "Karpenter added {added} nodes");
         pool.consolidate(Consolidation::WhenEmpty, Duration::ZERO).await?;

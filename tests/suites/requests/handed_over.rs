@@ -22,9 +22,8 @@ fn time(value: &Value) -> anyhow::Result<Timestamp> {
 fn request_starts_handover_and_reports_progress() {
     requested("requested", async |ns: &Namespace, simulator: &EvictionRequestSimulator| {
         ns.nodes(2).await?;
-        // Long enough for two progress reports, which are 20 seconds apart.
-        let slow = ns.web("web").ready_after(Duration::from_secs(24)).pre_stop(3);
-        let (web, victim) = protected_before(slow, "").await?;
+        let (web, victim) = protected_before(ns.web("web").pre_stop(3), "").await?;
+        let gate = web.block_readiness();
         let load = ns.load("web", 50).await?;
         load.wait_for_successes(20, SOON).await?;
 
@@ -49,6 +48,7 @@ fn request_starts_handover_and_reports_progress() {
         ensure!(later["message"].as_str().is_some_and(|message| message.contains("replacement pod web-")), "{later}");
         let interval = time(&later["heartbeatTime"])?.duration_since(time(&reported["heartbeatTime"])?);
         ensure!(interval.as_secs() >= 20, "the reports are only {interval:#} apart");
+        gate.open();
 
         let last = eviction(ns, simulator, &victim, "has succeeded", is_evicted).await?;
         let (state, reported) = report(&last, RESPONDER)?;

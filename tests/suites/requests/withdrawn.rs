@@ -1,7 +1,5 @@
 //! EvictionRequests that are withdrawn.
 
-use std::time::Duration;
-
 use anyhow::ensure;
 use belay_e2e::eviction_requests::EvictionRequestSimulator;
 use belay_e2e::node_agent::READY_AFTER;
@@ -70,8 +68,8 @@ fn early_withdrawal_deletes_hold_and_next_request_is_held() {
 fn started_handover_continues_after_withdrawal() {
     requested("begun", async |ns: &Namespace, simulator: &EvictionRequestSimulator| {
         ns.nodes(2).await?;
-        let slow = ns.web("web").ready_after(Duration::from_secs(10)).pre_stop(3);
-        let (web, victim) = protected_before(slow, "").await?;
+        let (web, victim) = protected_before(ns.web("web").pre_stop(3), "").await?;
+        let gate = web.block_readiness();
         let load = ns.load("web", 50).await?;
         load.wait_for_successes(20, SOON).await?;
         let request = simulator.request(&victim, REQUESTER).await?;
@@ -82,6 +80,7 @@ fn started_handover_continues_after_withdrawal() {
         .await?;
         simulator.withdraw(&request).await?;
         eviction(ns, simulator, &victim, "is canceled", is_canceled).await?;
+        gate.open();
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         ensure!(web.only_pod().await?.uid != victim.uid && restarts(ns, "web").await? == 1);
