@@ -63,6 +63,7 @@ async fn unchanged_plan_is_not_rewritten(ns: &Namespace, belay: &Belay) -> anyho
         Ok(())
     })
     .await?;
+    // The leader computes no plan while its inputs are unchanged. A new leader must compute and publish one.
     transfer_leadership(ns, belay).await?;
     ensure!(
         writes(ns)? == writes_before,

@@ -8,6 +8,7 @@
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+use std::fmt::Display;
 use std::hash::Hash;
 use std::time::{Duration, Instant};
 
@@ -52,7 +53,7 @@ const MAX_SLEEP: Duration = Duration::from_secs(10);
 /// A controller that the queue drives.
 pub trait Reconciler {
     /// The identifier of an object to reconcile.
-    type Key: Clone + Ord + Hash;
+    type Key: Clone + Ord + Hash + Display;
 
     /// Waits until an object changes.
     fn changed(&self) -> impl Future<Output = ()> + Send;
@@ -123,6 +124,7 @@ pub async fn run<W: Reconciler>(reconciler: W, leadership: &Leadership, health: 
             let reconciler = &reconciler;
             in_flight.push(async move {
                 let requeue_at = reconciler.reconcile(&key).await;
+                tracing::debug!(controller = std::any::type_name::<W>(), %key, started_at = %now, "reconciled");
                 (key, requeue_at)
             });
         }

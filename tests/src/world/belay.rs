@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
+use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -46,6 +47,9 @@ const INSTALL_TIMEOUT: &str = "--timeout=120s";
 
 /// Timeout for the proxy to sync an EndpointSlice. It normally takes at most one second.
 const SYNCED_WITHIN: Duration = Duration::from_mins(1);
+
+/// Timeout for an expected log line. It normally appears within a second.
+const LOGGED_WITHIN: Duration = Duration::from_mins(1);
 
 /// The documented default webhook port, which the image sets.
 pub(super) const WEBHOOK_PORT: u16 = 8443;
@@ -136,6 +140,14 @@ impl Belay {
         let exit = tool.output().await?;
         ensure!(exit.success(), "{exit}\n{}", self.logs());
         // Helm waits for the pods, but the API server can reach them only after the proxy's next sync.
+        self.wait_for_proxy_sync().await
+    }
+
+    /// Waits until the proxy routes by the current version of Belay's EndpointSlices.
+    ///
+    /// # Errors
+    /// If the proxy does not sync them.
+    pub async fn wait_for_proxy_sync(&self) -> anyhow::Result<()> {
         waiting::eventually("the proxy to sync Belay's endpoints", SYNCED_WITHIN, async || self.synced_slices().await)
             .await
             .map(drop)
@@ -301,6 +313,21 @@ impl Belay {
         logs
     }
 
+    /// Waits until Belay's pods have logged `count` lines after `since` that contain all of `texts`.
+    ///
+    /// # Errors
+    /// If they do not. The error is also returned if `logLevel` excludes the lines.
+    pub async fn wait_for_log_lines(&self, since: Timestamp, texts: &[&str], count: usize) -> anyhow::Result<()> {
+        waiting::eventually(&format!("{count} log lines with {texts:?}"), LOGGED_WITHIN, async || {
+            let logs = self.logs();
+            let matching = logs.lines().filter(|line| texts.iter().all(|text| line.contains(text)));
+            let found = matching.filter_map(start_time).filter(|at| *at > since).count();
+            ensure!(found >= count, "found {found} after {since}");
+            Ok(())
+        })
+        .await
+    }
+
     /// Fetches `/metrics` from one of Belay's pods.
     ///
     /// # Errors
@@ -328,6 +355,12 @@ impl Belay {
         }
         Ok(sum)
     }
+}
+
+/// Returns when the work that a JSON log line reports started. That is the line's own time, unless it has `started_at`.
+fn start_time(line: &str) -> Option<Timestamp> {
+    let line: Value = serde_json::from_str(line).ok()?;
+    line["fields"]["started_at"].as_str().or(line["timestamp"].as_str())?.parse().ok()
 }
 
 /// Returns the binary under test, which is built once per process.

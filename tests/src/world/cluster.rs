@@ -241,12 +241,14 @@ impl Cluster {
     }
 
     /// Like [`Cluster::belay`], but with custom values. The first caller's values apply, so all must pass the same
-    /// ones.
+    /// ones. Unless they set `logLevel`, the controller logs each reconcile for [`Namespace::reconcile`].
     ///
     /// # Errors
     /// See [`Cluster::install_belay`].
     pub async fn belay_with(&self, values: Value) -> anyhow::Result<Belay> {
-        let install = async || self.install_belay(values).await.map(drop);
+        let mut all_values = json!({ "logLevel": "info,belay::controllers::queue=debug" });
+        super::merge(&mut all_values, &values);
+        let install = async || self.install_belay(all_values).await.map(drop);
         self.0.belay.get_or_try_init(install).await?;
         Ok(Belay::in_cluster(self))
     }

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::cluster::Cluster;
 use super::waiting;
 use super::workload::{Web, merge};
+use crate::audit::Write;
 use crate::load::Load;
 use crate::node_agent::SIMULATED;
 use crate::service_proxy::SERVICE_NAME;
@@ -207,7 +208,9 @@ impl Namespace {
         waiting::eventually(what, within, condition).await
     }
 
-    /// Checks that `condition` keeps returning `Ok` for the whole duration.
+    /// Checks that `condition` keeps returning `Ok` for the whole duration. The last check starts after the duration.
+    ///
+    /// This does not show that Belay ran in that time. See [`Namespace::throughout_and_after_reconcile`].
     ///
     /// # Errors
     /// As soon as the condition fails.
@@ -218,6 +221,16 @@ impl Namespace {
         condition: impl AsyncFnMut() -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         waiting::throughout(what, during, condition).await
+    }
+
+    /// Returns the writes in this namespace by users whose name has this prefix, oldest first. Omits dry runs.
+    ///
+    /// # Errors
+    /// If the audit log cannot be read.
+    pub fn writes_by(&self, user_prefix: &str) -> anyhow::Result<Vec<Write>> {
+        let mut writes = self.cluster.writes_by(user_prefix)?;
+        writes.retain(|write| write.namespace == self.name && !write.dry_run);
+        Ok(writes)
     }
 
     /// Creates a Service with this port whose only endpoint is the returned listener. Use it for a server that the test

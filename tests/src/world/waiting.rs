@@ -38,7 +38,7 @@ pub async fn eventually<T>(
     }
 }
 
-/// Checks that `condition` keeps returning `Ok` for the whole duration.
+/// Checks that `condition` keeps returning `Ok` for the whole duration. The last check starts after the duration.
 ///
 /// # Errors
 /// As soon as the condition fails. The error includes `what`, the elapsed time and the reason.
@@ -48,14 +48,17 @@ pub async fn throughout(
     mut condition: impl AsyncFnMut() -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let started = Instant::now();
-    while started.elapsed() < during {
+    loop {
+        let is_last = started.elapsed() >= during;
         if let Err(error) = condition().await {
             let elapsed = started.elapsed().as_secs_f64();
             return Err(error.context(format!("no longer true after {elapsed:.1} s: {what}")));
         }
+        if is_last {
+            return Ok(());
+        }
         tokio::time::sleep(POLL).await;
     }
-    Ok(())
 }
 
 #[cfg(test)]

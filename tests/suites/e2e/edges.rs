@@ -11,7 +11,7 @@ use kube::api::PostParams;
 use serde_json::{Value, json};
 
 use crate::support::{
-    SOON, condition, events, events_with, evict, evict_until_allowed, hold_in_phase, holds, policy, protected,
+    SOON, condition, events, events_with, evict, evict_until_allowed, hold_in_phase, hold_of, holds, policy, protected,
     protected_web, restarts, test_with_belay,
 };
 
@@ -98,7 +98,7 @@ fn dry_run_drain_reports_the_hold_and_changes_nothing() {
         let exit = ns.drain(&victim.node, &["--dry-run=server"]).await?.exit(SOON).await?;
         ensure!(exit.success() && exit.text().contains("would be held"), "{exit}");
         ensure!(!exit.text().contains("will retry"), "{exit}");
-        ns.throughout("nothing changes", Duration::from_secs(3), async || {
+        ns.throughout_and_after_reconcile("nothing changes", "web", Duration::from_secs(3), async || {
             ensure!(holds(ns).await?.is_empty(), "a hold was recorded");
             ensure!(web.deployment().await?.metadata.generation == before.metadata.generation, "the template changed");
             ensure!(web.only_pod().await?.uid == victim.uid, "the pod was replaced");
@@ -231,12 +231,13 @@ fn pod_that_reuses_a_held_pods_name_is_not_held() {
         .await?;
         // The new pod only shares the held pod's name.
         evict_until_allowed(ns, &victim).await?;
-        let hold = hold_in_phase(ns, &victim, "Released").await;
-        let hold = match hold {
-            Ok(hold) => hold,
-            Err(_) => hold_in_phase(ns, &victim, "Completed").await?,
-        };
-        ensure!(hold["status"]["outcome"].is_string(), "{hold}");
+        ns.eventually("the hold has ended", SOON, async || {
+            let status = hold_of(ns, &victim).await?["status"].take();
+            let has_ended = status["phase"] == "Released" || status["phase"] == "Completed";
+            ensure!(has_ended && status["outcome"].is_string(), "{status}");
+            Ok(())
+        })
+        .await?;
         ensure!(holds(ns).await?.len() == 1, "the new pod got its own hold");
         Ok(())
     });

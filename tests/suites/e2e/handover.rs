@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{Namespace, PodInfo};
+use belay_e2e::world::{BELAY_USER_PREFIX, Namespace, PodInfo};
 use jiff::SignedDuration;
 use serde_json::json;
 
@@ -222,24 +222,22 @@ fn replacement_avoids_the_uncordoned_node_of_the_held_pod() {
 fn nothing_is_written_while_nothing_changes() {
     test_with_belay("quiet", async |ns: &Namespace| {
         ns.nodes(2).await?;
-        let (_, victim) = protected_web(ns.web("web"), "").await?;
+        let (web, victim) = protected_web(ns.web("web"), "").await?;
         evict_until_allowed(ns, &victim).await?;
         hold_in_phase(ns, &victim, "Completed").await?;
-        ns.eventually("the policy reports the handover", SOON, async || {
+        ns.eventually("the handover is cleaned up and reported", SOON, async || {
+            ensure!(web.replica_sets().await?.len() == 1, "the old ReplicaSet remains");
             let policy = ns.get("handoverpolicies.belay.dev", "web").await?;
             ensure!(policy["status"]["lastHandover"]["victim"] == *victim.name, "{policy}");
             Ok(())
         })
         .await?;
         events_with(ns, "web", &["EvictionReleased"]).await?;
-        let belay_writes = || {
-            let all = ns.cluster().writes_by("system:serviceaccount:belay-system:")?;
-            anyhow::Ok(all.into_iter().filter(|write| write.namespace == ns.name()).collect::<Vec<_>>())
-        };
-        let before = belay_writes()?;
+        ns.reconcile("web").await?;
+        let before = ns.writes_by(BELAY_USER_PREFIX)?;
         ensure!(!before.is_empty(), "the audit log lacks the writes of the handover itself");
-        ns.throughout("nothing is written", Duration::from_secs(15), async || {
-            let current = belay_writes()?;
+        ns.throughout_and_after_reconcile("nothing is written", "web", Duration::from_secs(15), async || {
+            let current = ns.writes_by(BELAY_USER_PREFIX)?;
             ensure!(current.len() == before.len(), "unexpected writes: {:?}", &current[before.len()..]);
             Ok(())
         })

@@ -2,9 +2,8 @@
 //!
 //! The cases share one cluster, and each has dedicated NodePools.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, ensure};
+use belay_e2e::clock;
 use belay_e2e::karpenter::{Karpenter, Pool};
 use belay_e2e::world::{Belay, Namespace, Workload, test_on};
 use serde_json::{Value, json};
@@ -21,7 +20,7 @@ const DRA_DRIVER: &str = "gpu.example.com";
 const CSI_DRIVER: &str = "disk.example.com";
 
 /// The leader checks a running command every second.
-const SEVERAL_CHECKS: Duration = Duration::from_secs(3);
+const SEVERAL_CHECKS: usize = 3;
 
 /// A pool with one pod on a node that is too large.
 struct Oversized<'a> {
@@ -61,6 +60,7 @@ fn commands_run_concurrently_and_check_the_launched_nodes() {
         let price = cluster.namespace("price").await?;
         let mut values = values("Execute", &[ns, &free, &drivers, &price]);
         values["consolidation"]["maxConcurrent"] = json!(2);
+        values["logLevel"] = json!("info,belay::controllers::execute::validate=debug");
         let (belay, blocked, free, drivers, price) = tokio::try_join!(
             cluster.install_belay(values),
             Oversized::create(ns),
@@ -75,7 +75,7 @@ fn commands_run_concurrently_and_check_the_launched_nodes() {
         create_instance_types(&cluster, &types).await?;
 
         blocked_drain_does_not_stall_another_pool(&blocked, &free, &belay).await.context("concurrent commands")?;
-        command_waits_for_drivers(&drivers).await.context("late drivers")?;
+        command_waits_for_drivers(&drivers, &belay).await.context("late drivers")?;
         let withdrawals = plan_event_notes(&cluster, "ConsolidationWithdrawn").await?;
         ensure!(withdrawals.is_empty(), "{withdrawals:?}");
         replacement_that_saves_nothing_is_deleted(&price).await.context("an expensive replacement")
@@ -115,7 +115,7 @@ async fn blocked_drain_does_not_stall_another_pool(
 }
 
 /// A node is initialized before its CSI and DRA drivers have started.
-async fn command_waits_for_drivers(scene: &Oversized<'_>) -> anyhow::Result<()> {
+async fn command_waits_for_drivers(scene: &Oversized<'_>, belay: &Belay) -> anyhow::Result<()> {
     let ns = scene.ns;
     add_device_and_volume(scene).await?;
     let pod = scene.web.only_pod().await?;
@@ -123,7 +123,9 @@ async fn command_waits_for_drivers(scene: &Oversized<'_>) -> anyhow::Result<()> 
     let claim = wait_for_launching(ns).await?;
     let claim = claim["metadata"]["name"].as_str().context("the NodeClaim has no name")?;
     let new_node = start_nodes(ns).await?;
-    let is_waiting = async || {
+    let ensure_waits_for = async |driver: &str| {
+        let texts = ["waiting for a replacement node", new_node.as_str(), driver];
+        belay.wait_for_log_lines(clock::now(), &texts, SEVERAL_CHECKS).await?;
         let record = execution(ns).await?;
         ensure!(record["step"] == "Launching" && record["replacement"]["nodeClaim"] == claim, "{record}");
         ensure!(ns.get("nodeclaim", claim).await?["metadata"]["deletionTimestamp"].is_null(), "{claim} is deleted");
@@ -132,11 +134,11 @@ async fn command_waits_for_drivers(scene: &Oversized<'_>) -> anyhow::Result<()> 
     };
 
     ns.apply(&resource_slice(&new_node).to_string()).await?;
-    ns.throughout("Belay waits for the CSINode", SEVERAL_CHECKS, async || is_waiting().await).await?;
+    ensure_waits_for(CSI_DRIVER).await?;
     ns.kubectl(["delete", "resourceslice", &new_node]).ok().await?;
-    ns.throughout("Belay waits for both drivers", SEVERAL_CHECKS, async || is_waiting().await).await?;
+    ensure_waits_for(CSI_DRIVER).await?;
     ns.apply(&csi_node(&new_node).to_string()).await?;
-    ns.throughout("Belay waits for the ResourceSlice", SEVERAL_CHECKS, async || is_waiting().await).await?;
+    ensure_waits_for(DRA_DRIVER).await?;
     ns.apply(&resource_slice(&new_node).to_string()).await?;
 
     scene.wait_until_replaced_by(&new_node).await?;

@@ -38,6 +38,20 @@ impl<'a> Underused<'a> {
     }
 }
 
+/// Waits until Karpenter has run its whole disruption loop once. The loop's last step is single-node consolidation, and
+/// the first such evaluation can belong to a loop that started earlier.
+async fn wait_for_disruption_loop(ns: &Namespace, karpenter: &Karpenter) -> anyhow::Result<()> {
+    let metric = "karpenter_voluntary_disruption_decision_evaluation_duration_seconds_count";
+    let evaluations = async || karpenter.metric_sum(metric, r#"consolidation_type="single""#).await;
+    let before = evaluations().await?;
+    ns.eventually("Karpenter completes two evaluations", PATIENCE, async || {
+        let completed = evaluations().await? - before;
+        ensure!(completed >= 2.0, "{completed} evaluations so far");
+        Ok(())
+    })
+    .await
+}
+
 #[test]
 fn pools_shrink_without_failed_requests_or_karpenter_conflicts() {
     let cluster = cluster();
@@ -70,12 +84,16 @@ fn pools_shrink_without_failed_requests_or_karpenter_conflicts() {
         ensure!(load_results.failed() == 0 && !single.holds().await?.is_empty(), "{load_results}");
 
         let (after, settled_at) = (pools.remaining().await?, clock::now());
-        ns.throughout("the pools do not change", KARPENTER_CYCLE, async || {
+        let ensure_unchanged = async || {
             let left = pools.remaining().await?;
             ensure!(left == after, "node count and cost changed to {left:?}");
             Ok(())
-        })
-        .await?;
+        };
+        tokio::try_join!(
+            ns.throughout("the pools do not change", KARPENTER_CYCLE, &ensure_unchanged),
+            wait_for_disruption_loop(ns, &karpenter),
+        )?;
+        ensure_unchanged().await?;
         let by_belay = [
             written_node_claims(&cluster, BELAY_USER_PREFIX, "create", since)?,
             written_node_claims(&cluster, BELAY_USER_PREFIX, "delete", since)?,

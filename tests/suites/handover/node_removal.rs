@@ -99,7 +99,7 @@ fn soft_taint_starts_no_handover() {
         let generation = web.deployment().await?.metadata.generation;
         // Each taint outlasts `signalStability`, so only its kind can prevent a handover.
         for _ in 0..5 {
-            taint(ns, &pod.node, &format!("{SOFT_TAINT}=1:PreferNoSchedule")).await?;
+            ns.reconcile_after("web", taint(ns, &pod.node, &format!("{SOFT_TAINT}=1:PreferNoSchedule"))).await?;
             ensure_unchanged(ns, &web, &pod, generation, STABILITY + Duration::from_secs(1)).await?;
             taint(ns, &pod.node, &format!("{SOFT_TAINT}-")).await?;
         }
@@ -127,7 +127,7 @@ fn unstable_signal_starts_no_handover() {
     });
 }
 
-/// Checks that the workload does not change for the given duration.
+/// Checks that the workload does not change for the given duration, or in a reconcile after it.
 async fn ensure_unchanged(
     ns: &Namespace,
     web: &Workload,
@@ -135,7 +135,7 @@ async fn ensure_unchanged(
     generation: Option<i64>,
     duration: Duration,
 ) -> anyhow::Result<()> {
-    ns.throughout("the workload is unchanged", duration, async || {
+    ns.throughout_and_after_reconcile("the workload is unchanged", "web", duration, async || {
         ensure!(holds(ns).await?.is_empty(), "a hold was created");
         ensure!(web.deployment().await?.metadata.generation == generation, "the Deployment was changed");
         ensure!(web.only_pod().await?.uid == pod.uid, "the pod was replaced");
@@ -155,11 +155,16 @@ fn to_be_deleted_taint_starts_handover() {
         taint(ns, &victim.node, &format!("{HARD_TAINT}=1:NoSchedule")).await?;
         let replacement = web.only_pod().await?;
         let generation = web.deployment().await?.metadata.generation;
-        ns.throughout("the replacement pod keeps running", STABILITY + Duration::from_secs(2), async || {
-            ensure!(web.deployment().await?.metadata.generation == generation, "the Deployment was changed");
-            ensure!(web.only_pod().await?.uid == replacement.uid, "the pod was replaced");
-            Ok(())
-        })
+        ns.throughout_and_after_reconcile(
+            "the replacement pod keeps running",
+            "web",
+            STABILITY + Duration::from_secs(2),
+            async || {
+                ensure!(web.deployment().await?.metadata.generation == generation, "the Deployment was changed");
+                ensure!(web.only_pod().await?.uid == replacement.uid, "the pod was replaced");
+                Ok(())
+            },
+        )
         .await
     });
 }
@@ -173,12 +178,17 @@ fn cordon_starts_no_handover_with_default_trigger() {
         let first = scene.pods.first().context("no pod")?;
         ns.nodes(1).await?;
         let generation = scene.web.deployment().await?.metadata.generation;
-        ns.cordon(&node).await?;
-        ns.throughout("the workload is unchanged", STABILITY + Duration::from_secs(2), async || {
-            ensure!(holds(ns).await?.is_empty(), "a hold was created");
-            ensure!(scene.web.deployment().await?.metadata.generation == generation, "the Deployment was changed");
-            Ok(())
-        })
+        ns.reconcile_after("web", ns.cordon(&node)).await?;
+        ns.throughout_and_after_reconcile(
+            "the workload is unchanged",
+            "web",
+            STABILITY + Duration::from_secs(2),
+            async || {
+                ensure!(holds(ns).await?.is_empty(), "a hold was created");
+                ensure!(scene.web.deployment().await?.metadata.generation == generation, "the Deployment was changed");
+                Ok(())
+            },
+        )
         .await?;
         ensure!(ns.pod_info(&first.name).await?.ready);
         scene.ensure_served().await

@@ -43,7 +43,7 @@ fn dry_run_drain_reports_hold_without_scaling() {
         let generation = scene.web.deployment().await?.metadata.generation;
         let exit = ns.drain(&node, &["--dry-run=server"]).await?.exit(SOON).await?;
         ensure!(exit.success() && exit.text().contains("would be held"), "{exit}");
-        ns.throughout("the dry run has no effect", Duration::from_secs(3), async || {
+        ns.throughout_and_after_reconcile("the dry run has no effect", "web", Duration::from_secs(3), async || {
             ensure!(holds(ns).await?.is_empty(), "a hold was recorded");
             ensure!(scene.web.deployment().await?.metadata.generation == generation, "the Deployment changed");
             Ok(())

@@ -61,7 +61,8 @@ fn runner_deletion_waits_only_for_running_job() {
         let [idle, busy] = names.as_slice() else { anyhow::bail!("{names:?}") };
         // No object in the cluster shows this job.
         arc.start_job(busy)?;
-        for name in [idle, busy] {
+        // The simulator observes deletions in order, so it has seen both when it removes the idle runner.
+        for name in [busy, idle] {
             arc.api().delete(name, &DeleteParams::default()).await?;
         }
         let ensure_deleted = async |name: &str| {

@@ -136,8 +136,8 @@ fn failed_on_doom_handover_restarts_after_new_cordon() {
         ns.cordon(&victim.node).await?;
         ends_as(ns, &victim, "Expired").await?;
         web.available(SOON).await?;
-        ns.apply(&policy("web", "trigger: OnDoom")).await?;
-        ns.throughout("no handover starts", A_WHILE, async || {
+        ns.reconcile_after("web", ns.apply(&policy("web", "trigger: OnDoom"))).await?;
+        ns.throughout_and_after_reconcile("no handover starts", "web", A_WHILE, async || {
             ensure!(hold_of(ns, &victim).await?["status"]["phase"] == "Released");
             Ok(())
         })

@@ -70,7 +70,10 @@ fn old_replica_set_is_kept_for_pdb_while_pod_terminates() {
             ensure!(sets == count, "the Deployment has {sets} ReplicaSets");
             Ok(())
         };
-        ns.throughout("the old ReplicaSet is kept", A_WHILE, async || ensure_replica_set_count(2).await).await?;
+        ns.throughout_and_after_reconcile("the old ReplicaSet is kept", "web", A_WHILE, async || {
+            ensure_replica_set_count(2).await
+        })
+        .await?;
         ns.kubectl(["wait", "pdb/web", "--for=condition=DisruptionAllowed", "--timeout=60s"]).ok().await?;
         ns.kubectl(["delete", "pod", &victim.name, "--grace-period=0", "--force"]).ok().await?;
         ns.eventually("the old ReplicaSet is deleted", SOON, async || ensure_replica_set_count(1).await).await
@@ -106,7 +109,10 @@ fn undo_neither_leaks_nor_revives_surge() {
         web.scale(2).await?;
         for _ in 0..2 {
             rollout(ns, "undo").await?;
-            ns.throughout("the user's replica count is kept", A_WHILE, async || at_rest(ns, &web, 2).await).await?;
+            ns.throughout_and_after_reconcile("the user's replica count is kept", "web", A_WHILE, async || {
+                at_rest(ns, &web, 2).await
+            })
+            .await?;
         }
         Ok(())
     });

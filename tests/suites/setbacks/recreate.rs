@@ -53,8 +53,8 @@ fn removal_taint_starts_restart_but_cordon_does_not() {
     setback("cordoned", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let (_, victim) = protected_web(ns.web("web").recreate(), "trigger: OnDoom").await?;
-        ns.cordon(&victim.node).await?;
-        ns.throughout("no handover starts", A_WHILE, async || {
+        ns.reconcile_after("web", ns.cordon(&victim.node)).await?;
+        ns.throughout_and_after_reconcile("no handover starts", "web", A_WHILE, async || {
             ensure!(holds(ns).await?.is_empty(), "a hold was created");
             Ok(())
         })

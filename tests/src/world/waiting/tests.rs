@@ -45,3 +45,14 @@ fn throughout_reports_when_the_condition_fails() {
     assert_eq!(format!("{:#}", result.unwrap_err()), "no longer true after 0.2 s: the light: the bulb broke");
     block_on(throughout("the sun", Duration::from_secs(10), async || Ok(()))).unwrap();
 }
+
+#[test]
+fn throughout_checks_again_after_a_check_that_outlasts_the_period() {
+    let mut is_first = true;
+    let result = block_on(throughout("the light", Duration::from_secs(1), async || {
+        anyhow::ensure!(std::mem::take(&mut is_first), "the bulb broke");
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        Ok(())
+    }));
+    assert!(result.is_err());
+}
