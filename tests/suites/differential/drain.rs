@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{anyhow, ensure};
+use anyhow::{Context as _, anyhow, ensure};
+use belay_e2e::audit::{self, Write};
 use belay_e2e::availability::Availability;
 use belay_e2e::node_agent::READY_AFTER;
 use belay_e2e::world::{Namespace, PodInfo};
+use jiff::Timestamp;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
@@ -41,8 +43,39 @@ pub(super) struct Outcome {
     pub(super) skew: usize,
     /// What remains of Belay's changes, other than what the manual lists.
     pub(super) leftover: Option<String>,
-    /// The outcome and message of each hold.
-    pub(super) holds: Vec<(String, String)>,
+    pub(super) holds: Vec<Hold>,
+}
+
+/// How an EvictionHold ended.
+#[derive(Debug)]
+pub(super) struct Hold {
+    pub(super) outcome: String,
+    pub(super) message: String,
+    pub(super) deadline: Timestamp,
+    pub(super) ended_at: Option<Timestamp>,
+    /// When Belay last denied the pod's eviction.
+    pub(super) last_denied_at: Option<Timestamp>,
+}
+
+impl Hold {
+    fn new(hold: &Value, writes: &[Write]) -> anyhow::Result<Self> {
+        let (spec, status) = (&hold["spec"], &hold["status"]);
+        let text = |field: &str| status[field].as_str().unwrap_or_default().to_owned();
+        let time = |value: &Value| value.as_str()?.parse::<Timestamp>().ok();
+        let is_denial = |write: &&Write| {
+            write.resource == "pods/eviction"
+                && write.message.contains("belay: ")
+                && hold["metadata"]["namespace"] == *write.namespace
+                && spec["victim"]["name"] == *write.name
+        };
+        Ok(Self {
+            outcome: text("outcome"),
+            message: text("message"),
+            deadline: time(&status["deadline"]).or(time(&spec["deadline"])).context("the hold has no deadline")?,
+            ended_at: time(&status["releasedAt"]).or(time(&status["completedAt"])),
+            last_denied_at: writes.iter().filter(is_denial).map(|write| write.at).max(),
+        })
+    }
 }
 
 #[derive(Debug)]
@@ -91,6 +124,8 @@ async fn drain(case: &Case, scene: &Scene<'_>) -> anyhow::Result<Outcome> {
     if case.rollout == Rollout::InProgress {
         scene.web.roll_out("2").await?;
     }
+    let audit_log = ns.cluster().control_plane().audit_log();
+    let audit_offset = std::fs::metadata(&audit_log)?.len();
     let (original, started) = (user_objects(ns).await?, Instant::now());
     let is_finished = case.client.drain(ns, scene.drained_node(), &pods).await?;
     let duration = started.elapsed();
@@ -100,7 +135,8 @@ async fn drain(case: &Case, scene: &Scene<'_>) -> anyhow::Result<Outcome> {
         None => 0,
     };
     let ready: Vec<PodInfo> = pods.pods().into_iter().filter(|pod| pod.ready && !pod.terminating).collect();
-    let text = |hold: &Value, field: &str| hold["status"][field].as_str().unwrap_or_default().to_owned();
+    let holds = ns.holds().await?;
+    let writes = if holds.is_empty() { Vec::new() } else { audit::writes_since(&audit_log, audit_offset, "")?.0 };
     Ok(Outcome {
         is_finished,
         duration,
@@ -109,7 +145,7 @@ async fn drain(case: &Case, scene: &Scene<'_>) -> anyhow::Result<Outcome> {
         ready: ready.len().min(case.replicas),
         skew: skew(case, scene, &ready),
         leftover,
-        holds: ns.holds().await?.iter().map(|hold| (text(hold, "outcome"), text(hold, "message"))).collect(),
+        holds: holds.iter().map(|hold| Hold::new(hold, &writes)).collect::<anyhow::Result<_>>()?,
     })
 }
 

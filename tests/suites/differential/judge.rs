@@ -1,17 +1,7 @@
 //! Decides in which ways the drain with Belay was worse than the plain one.
 
-use std::time::Duration;
-
-use super::case::{Case, Client, DEADLINE, Hook, PRE_STOP, Rollout};
-use super::drain::{Outcome, Pair, REQUESTS_PER_SECOND};
-
-/// The waits that docs/concepts/handovers.md specifies, in seconds.
-const REJECTED_WAIT: u64 = 25;
-const UNSCHEDULABLE_WAIT: u64 = 60;
-const PROPAGATION_DELAY: u64 = 3;
-
-/// Seconds for the controllers to react on a busy machine. A hold that waits without a reason takes longer.
-const REACTION_TIME: u64 = 20;
+use super::case::{Case, Client, Hook};
+use super::drain::{Hold, Outcome, Pair, REQUESTS_PER_SECOND};
 
 /// Seconds by which the same outage varies. A ReplicaSet retries a rejected pod after 5 and after 10 seconds.
 const OUTAGE_VARIATION: u64 = 10;
@@ -34,25 +24,35 @@ pub(super) fn violations(case: &Case, Pair { plain, belay }: &Pair) -> Vec<Strin
         let variation = if plain.failed_requests > 0 { OUTAGE_VARIATION * u64::from(REQUESTS_PER_SECOND) } else { 0 };
         check(!is_comparable || belay.failed_requests <= plain.failed_requests + variation, "more failed requests");
     }
-    let waits: Option<u64> = belay.holds.iter().map(|hold| allowed_wait(case, plain, hold)).sum();
-    check(waits.is_some(), "a hold ended without a valid reason");
-    let limit = plain.duration + Duration::from_secs(waits.unwrap_or_default() + REACTION_TIME);
-    check(!belay.is_finished || belay.duration <= limit, "the drain took too long");
+    for hold in &belay.holds {
+        check(is_explained(case, plain, hold), "a hold ended without a valid reason");
+        check(
+            has_timed_out(hold) || !blocked_until_deadline(case, hold),
+            "a hold blocked the drain until its deadline",
+        );
+    }
     found
 }
 
-/// Returns for how many seconds a hold may delay the drain, or `None` if nothing in the case explains its outcome.
-fn allowed_wait(case: &Case, plain: &Outcome, (outcome, message): &(String, String)) -> Option<u64> {
-    let rollout_steps = if case.rollout == Rollout::InProgress { case.replicas as u64 } else { 0 };
-    let replacement = (1 + rollout_steps) * (case.start.as_secs() + PROPAGATION_DELAY + PRE_STOP);
-    let is_unschedulable = message.contains("unschedulable");
+/// Returns whether the hold ended for a reason that docs/concepts/handovers.md specifies and that applies to the case.
+fn is_explained(case: &Case, plain: &Outcome, hold: &Hold) -> bool {
     let needs_the_pod = plain.fewest_ready == 0 || !plain.is_finished;
-    let wait = match outcome.as_str() {
-        "HandedOver" | "NotNeeded" | "VictimGone" => 0,
-        "Failed" if is_unschedulable => UNSCHEDULABLE_WAIT,
-        "Failed" if case.quota_headroom.is_some() || case.is_frozen => REJECTED_WAIT,
-        "Expired" | "Abandoned" if needs_the_pod => DEADLINE,
-        _ => return None,
-    };
-    Some(wait + replacement + case.client.retry_interval().as_secs())
+    match hold.outcome.as_str() {
+        "HandedOver" | "NotNeeded" | "VictimGone" => true,
+        "Failed" => hold.message.contains("unschedulable") || case.quota_headroom.is_some() || case.is_frozen,
+        _ => has_timed_out(hold) && needs_the_pod,
+    }
+}
+
+fn has_timed_out(hold: &Hold) -> bool {
+    matches!(hold.outcome.as_str(), "Expired" | "Abandoned")
+}
+
+/// Returns whether only the deadline unblocked the eviction. Either the controller missed the event that should have
+/// ended the hold, or the webhook ignored the end of the hold.
+fn blocked_until_deadline(case: &Case, hold: &Hold) -> bool {
+    let Some(ended_at) = hold.ended_at else { return true };
+    let last_denial_after_end = hold.last_denied_at.filter(|at| *at > ended_at);
+    ended_at >= hold.deadline
+        || last_denial_after_end.is_some_and(|at| at + case.client.retry_interval() >= hold.deadline)
 }

@@ -4,11 +4,12 @@
 //! window. These tests check that the window ends when the endpoint is removed, and does not reopen on restart.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::endpoints;
-use belay_e2e::service_proxy::{MIN_SYNC_PERIOD, SERVICE_NAME};
+use belay_e2e::service_proxy::SERVICE_NAME;
 use belay_e2e::watching::{Change, changes};
 use belay_e2e::world::{Belay, Namespace, PodInfo};
 use futures::StreamExt as _;
@@ -64,8 +65,6 @@ fn evictions_fail_open_only_until_the_dead_endpoint_is_removed() {
     const MAX_EXTRA_CLIENTS: usize = 32;
     /// The interval between each client's requests.
     const INTERVAL: Duration = Duration::from_millis(20);
-    /// The tolerance between when this test and the proxy observe an endpoint change, on a loaded machine.
-    const TOLERANCE: Duration = Duration::from_secs(1);
 
     fault("endpoint-leaves", async |ns: &Namespace, belay: &Belay| {
         let scene = Scene::create(ns, Duration::from_secs(1), "").await?;
@@ -92,9 +91,7 @@ fn evictions_fail_open_only_until_the_dead_endpoint_is_removed() {
         let killed = pods.first().context("no webhook replica")?;
         let removal = EndpointRemoval::follow(ns, killed);
         let killed_at = Instant::now();
-        kill_and_await(ns, belay, killed).await?;
-        // The proxy applies the removal at its next sync.
-        let removed_at = removal.wait(ns).await? + MIN_SYNC_PERIOD;
+        let ((), removed_at) = tokio::try_join!(kill_and_await(ns, belay, killed), removal.wait(ns, belay))?;
         belay.wait_for_endpoints(SOON).await?;
         let mut extra_clients = 0..MAX_EXTRA_CLIENTS;
         ns.eventually("the restarted replica receives requests", SOON, async || {
@@ -113,10 +110,8 @@ fn evictions_fail_open_only_until_the_dead_endpoint_is_removed() {
         let in_window = attempts.iter().filter(|one| one.sent_at >= killed_at && one.sent_at < removed_at).count();
         let window = removed_at.duration_since(killed_at);
         eprintln!("{in_window} evictions in the {window:.0?} between kill and endpoint removal; not held: {unheld:?}");
-        let outside_window: Vec<_> = unheld
-            .iter()
-            .filter(|one| one.sent_at < killed_at - TOLERANCE || one.sent_at > removed_at + TOLERANCE)
-            .collect();
+        let outside_window: Vec<_> =
+            unheld.iter().filter(|one| one.answered_at < killed_at || one.sent_at > removed_at).collect();
         ensure!(
             outside_window.is_empty(),
             "evictions were not held although no dead endpoint was listed: {outside_window:?}"
@@ -179,18 +174,18 @@ pub(crate) async fn failed_open(ns: &Namespace) -> anyhow::Result<f64> {
     line.rsplit(' ').next().unwrap_or_default().parse().with_context(|| format!("not a metric line: {line}"))
 }
 
-/// A watch for the time at which a pod's endpoint is removed from its Service.
+/// A watch that detects when a pod's endpoint is removed from its Service.
 struct EndpointRemoval {
-    removed_at: Arc<Mutex<Option<Instant>>>,
+    is_removed: Arc<AtomicBool>,
     _task: AbortOnDropHandle<()>,
 }
 
 impl EndpointRemoval {
     fn follow(ns: &Namespace, pod: &PodInfo) -> Self {
-        let removed_at = Arc::new(Mutex::new(None));
+        let is_removed = Arc::new(AtomicBool::new(false));
         let slices: Api<EndpointSlice> = Api::namespaced(ns.client(), SYSTEM);
         let webhook_only = watcher::Config::default().labels(&format!("{SERVICE_NAME}=belay-webhook"));
-        let (shared_time, name) = (removed_at.clone(), pod.name.clone());
+        let (shared_flag, name) = (is_removed.clone(), pod.name.clone());
         let task = tokio::spawn(async move {
             let mut stream = std::pin::pin!(changes(slices, webhook_only));
             while let Some(change) = stream.next().await {
@@ -199,16 +194,22 @@ impl EndpointRemoval {
                 let slice_endpoints = endpoints::from_slices(std::iter::once(&slice), &port);
                 if !slice_endpoints.iter().any(|endpoint| endpoint.pod == name && endpoint.ready) {
                     tracing::debug!(slice = slice.name_any(), "the endpoint was removed");
-                    shared_time.lock().get_or_insert_with(Instant::now);
+                    shared_flag.store(true, Ordering::Relaxed);
                 }
             }
         });
-        Self { removed_at, _task: AbortOnDropHandle::new(task) }
+        Self { is_removed, _task: AbortOnDropHandle::new(task) }
     }
 
-    async fn wait(&self, ns: &Namespace) -> anyhow::Result<Instant> {
-        ns.eventually("the endpoint is removed", SOON, async || self.removed_at.lock().context("it is still listed"))
-            .await
+    /// Returns a time at which the proxy had applied the removal.
+    async fn wait(&self, ns: &Namespace, belay: &Belay) -> anyhow::Result<Instant> {
+        ns.eventually("the endpoint is removed", SOON, async || {
+            ensure!(self.is_removed.load(Ordering::Relaxed), "it is still listed");
+            Ok(())
+        })
+        .await?;
+        belay.wait_for_proxy_sync().await?;
+        Ok(Instant::now())
     }
 }
 
@@ -227,6 +228,7 @@ enum Answer {
 #[derive(Debug)]
 struct Attempt {
     sent_at: Instant,
+    answered_at: Instant,
     answer: Answer,
 }
 
@@ -260,6 +262,6 @@ async fn send_dry_run_evictions(
             }
             _ => Answer::Refused,
         };
-        attempts.lock().push(Attempt { sent_at, answer });
+        attempts.lock().push(Attempt { sent_at, answered_at: Instant::now(), answer });
     }
 }

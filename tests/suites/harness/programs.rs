@@ -181,7 +181,7 @@ fn program_follows_readiness_probe_and_restarts_when_killed() {
              --listen-peer-urls=http://0.0.0.0:2380 --initial-advertise-peer-urls=http://0.0.0.0:2380 \
              --initial-cluster=default=http://0.0.0.0:2380"
         );
-        let started_at = Instant::now();
+        // The first startup probe fails, because etcd is not listening yet. The second must not wait for a full period.
         create_pod(
             ns,
             "etcd",
@@ -190,8 +190,9 @@ fn program_follows_readiness_probe_and_restarts_when_killed() {
                 "containers": [{
                     "name": "etcd", "image": "shell", "args": ["-c", script],
                     "ports": [{ "name": "client", "containerPort": 2379 }],
+                    "startupProbe": { "httpGet": { "path": "/readyz", "port": "client" }, "periodSeconds": 3600 },
                     "readinessProbe": {
-                        "httpGet": { "path": "/readyz", "port": "client" }, "periodSeconds": 4, "failureThreshold": 1,
+                        "httpGet": { "path": "/readyz", "port": "client" }, "periodSeconds": 1, "failureThreshold": 1,
                     },
                     "volumeMounts": [{ "name": "data", "mountPath": "/data" }],
                 }],
@@ -205,11 +206,6 @@ fn program_follows_readiness_probe_and_restarts_when_killed() {
             anyhow::Ok(())
         };
         ns.eventually("etcd is Ready", SOON, async || ensure_state(true, 0).await).await?;
-        ensure!(
-            started_at.elapsed() < Duration::from_secs(4),
-            "readiness took a full probe period: {:?}",
-            started_at.elapsed()
-        );
 
         let log = ns.cluster().pod_log(ns.name(), "etcd")?;
         let process = log.lines().find_map(|line| line.strip_prefix("pid ")).context("no process id")?.to_owned();
@@ -261,26 +257,39 @@ fn program_gets_sigterm_and_is_killed_after_grace_period() {
     super::test("stopped", async |ns: &Namespace| {
         ns.nodes(1).await?;
         register_shell_image(ns)?;
-        for (name, script, min_secs, max_secs) in [
-            ("obedient", "trap 'echo asked; exit 0' TERM; echo up; while :; do sleep 0.05; done", 0.0, 2.0),
-            ("stubborn", "trap 'echo asked' TERM; echo up; while :; do sleep 0.05; done", 3.0, 6.0),
+        // The first grace period is longer than any wait in this test, so that pod must be removed before it ends.
+        for (name, script, grace, min_secs, exit_code) in [
+            ("obedient", "trap 'echo asked; exit 0' TERM; echo up; while :; do sleep 0.05; done", 600, 0, 0),
+            ("stubborn", "trap 'echo asked' TERM; echo up; while :; do sleep 0.05; done", 3, 3, 137),
         ] {
             let container = json!({ "name": "c", "image": "shell", "args": ["-c", script] });
-            create_pod(ns, name, json!({ "terminationGracePeriodSeconds": 3, "containers": [container] })).await?;
+            create_pod(ns, name, json!({ "terminationGracePeriodSeconds": grace, "containers": [container] })).await?;
             ns.eventually("the program has started", SOON, async || {
                 ensure!(ns.cluster().pod_log(ns.name(), name)?.contains("up"), "the program has logged nothing yet");
                 Ok(())
             })
             .await?;
+            // The finalizer keeps the pod's final status readable.
+            let set_finalizers = async |finalizers: Value| {
+                let patch = Patch::Merge(json!({ "metadata": { "finalizers": finalizers } }));
+                ns.api::<Pod>().patch(name, &PatchParams::default(), &patch).await
+            };
+            set_finalizers(json!(["example.com/keep"])).await?;
             let deleted_at = Instant::now();
             ns.api::<Pod>().delete(name, &DeleteParams::default()).await?;
+            let terminated = ns.eventually("the program has exited", SOON, async || {
+                let (_, container) = status_of(ns, name).await?;
+                container.state.and_then(|state| state.terminated).context("the container is not terminated")
+            });
+            let (terminated, took) = (terminated.await?, deleted_at.elapsed());
+            ensure!(terminated.exit_code == exit_code, "{name}: {terminated:?}");
+            ensure!(took >= Duration::from_secs(min_secs), "{name} was killed after {took:?}");
+            set_finalizers(Value::Null).await?;
             ns.eventually("the pod is deleted", SOON, async || {
                 ensure!(ns.api::<Pod>().get_opt(name).await?.is_none(), "the pod still exists");
                 Ok(())
             })
             .await?;
-            let elapsed_secs = deleted_at.elapsed().as_secs_f64();
-            ensure!((min_secs..max_secs).contains(&elapsed_secs), "{name} was gone after {elapsed_secs:.1} s");
             let log = ns.cluster().pod_log(ns.name(), name)?;
             ensure!(log.contains("asked"), "{name} did not receive SIGTERM: {log}");
         }

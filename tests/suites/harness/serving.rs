@@ -98,28 +98,30 @@ fn a_rolling_update_with_a_pre_stop_sleep_loses_no_request() {
 fn pod_serves_during_pre_stop_and_exits_within_grace_period() {
     super::test("graceful", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let web = ns.web("web").pre_stop(2).grace(20).create().await?;
+        // The grace period is longer than any wait in this test, so the pod must exit before it ends.
+        let web = ns.web("web").pre_stop(2).grace(600).create().await?;
         web.available(SOON).await?;
         let victim = web.only_pod().await?;
         let pods = ns.api::<Pod>();
         let deleted_at = std::time::Instant::now();
         pods.delete(&victim.name, &DeleteParams::default()).await?;
         let address = ns.cluster().resolve(&victim.address, 8090)?;
-        ns.throughout("the pod serves during its preStop sleep", Duration::from_millis(1500), async || {
-            let (status, body) = belay_e2e::plain_http::get(address, "/").await?;
-            ensure!(status.is_success() && body.starts_with(victim.name.as_bytes()), "{status} {body:?}");
-            Ok(())
-        })
-        .await?;
+        let stopped_after = ns.eventually("the pod stops serving or is removed", SOON, async || {
+            let exists = pods.get_opt(&victim.name).await?.is_some();
+            let response = belay_e2e::plain_http::get(address, "/").await;
+            let serves =
+                response.is_ok_and(|(status, body)| status.is_success() && body.starts_with(victim.name.as_bytes()));
+            ensure!(!(exists && serves), "the pod still serves");
+            Ok(deleted_at.elapsed())
+        });
+        let stopped_after = stopped_after.await?;
+        ensure!(stopped_after >= Duration::from_secs(2), "the pod stopped after {stopped_after:?}, during preStop");
         ns.eventually("the Pod object is deleted", SOON, async || {
             let existing = pods.get_opt(&victim.name).await?;
             ensure!(existing.is_none(), "the pod still exists");
             Ok(())
         })
         .await?;
-        let took = deleted_at.elapsed();
-        ensure!(took >= Duration::from_secs(2), "the pod was removed after {took:?}, before preStop finished");
-        ensure!(took < Duration::from_secs(10), "the pod was removed only after {took:?}");
         ensure!(belay_e2e::plain_http::get(address, "/").await.is_err(), "the deleted pod still serves");
         Ok(())
     });
