@@ -57,6 +57,8 @@ fn restarted_controllers_write_nothing() {
         // The new leader reports the node order in an Event on its own pod.
         let leader_event_prefix = format!("{}.", belay.leader().await?.name);
         new_writes.retain(|write| write.resource != "events" || !write.name.starts_with(&leader_event_prefix));
+        // The namespaces of earlier tests can still be terminating.
+        new_writes.retain(|write| [ns.name(), "belay-system", "default", ""].contains(&&*write.namespace));
         ensure!(new_writes.is_empty(), "{new_writes:#?}");
         ensure!(order(ns, belay, &web).await? == nodes, "the order differs from {nodes:?}");
         Ok(())

@@ -26,15 +26,18 @@ async fn wait_for_probe_metric(ns: &Namespace, belay: &Belay, expected: f64) -> 
     .await
 }
 
-/// Waits for an Event with this reason on the leader's pod, and returns its note.
-async fn wait_for_leader_event(ns: &Namespace, belay: &Belay, reason: &str) -> anyhow::Result<String> {
-    ns.eventually(&format!("the leader emits a {reason} Event"), PATIENCE, async || {
+/// Waits for an Event on the leader's pod that has this reason and whose note contains `text`. Other tests on this
+/// cluster can have caused Events with the same reason.
+async fn wait_for_leader_event(ns: &Namespace, belay: &Belay, reason: &str, text: &str) -> anyhow::Result<()> {
+    ns.eventually(&format!("the leader emits a {reason} Event with {text:?}"), PATIENCE, async || {
         let leader = belay.leader().await?;
         let args = ["--namespace", SYSTEM, "get", "events.events.k8s.io", "-o", "json"];
         let list: Value = serde_json::from_str(&ns.cluster().kubectl(args).ok().await?)?;
-        let mut events = list["items"].as_array().into_iter().flatten();
-        let event = events.find(|event| event["reason"] == reason && event["regarding"]["uid"] == *leader.uid);
-        Ok(event.context("no such Event yet")?["note"].as_str().unwrap_or_default().to_owned())
+        let events = list["items"].as_array().into_iter().flatten();
+        let events = events.filter(|event| event["reason"] == reason && event["regarding"]["uid"] == *leader.uid);
+        let notes: Vec<&str> = events.map(|event| event["note"].as_str().unwrap_or_default()).collect();
+        ensure!(notes.iter().any(|note| note.contains(text)), "the notes are {notes:?}");
+        Ok(())
     })
     .await
 }
@@ -76,8 +79,7 @@ fn probe_reports_a_webhook_outage_and_its_recovery() {
         let outage = Box::pin(async {
             scale(ns, belay, "webhook", 0).await?;
             wait_for_probe_metric(ns, belay, 0.0).await?;
-            let note = wait_for_leader_event(ns, belay, "WebhookNotReached").await?;
-            ensure!(note.contains("no webhook replica answered"), "{note}");
+            wait_for_leader_event(ns, belay, "WebhookNotReached", "no webhook replica answered").await?;
             let (code, report) = run_probe(belay, "2").await?;
             ensure!(code == Some(3) && report["reason"] == "Silent", "{code:?}: {report}");
             let exit = belay.helm_test().await?;
@@ -89,7 +91,7 @@ fn probe_reports_a_webhook_outage_and_its_recovery() {
         });
         Box::pin(finally(outage, scale(ns, belay, "webhook", 2))).await?;
         wait_for_probe_metric(ns, belay, 1.0).await?;
-        wait_for_leader_event(ns, belay, "WebhookReached").await?;
+        wait_for_leader_event(ns, belay, "WebhookReached", "").await?;
         let leader = belay.leader().await?;
         for result in ["Reached", "NotReached"] {
             let count = metric(belay, &leader, &format!("belay_probes_total{{result=\"{result}\"}}")).await?;
@@ -178,8 +180,8 @@ fn only_annotated_dry_runs_in_belays_namespace_are_probes() {
             ensure!((excluded_reviews(belay).await? > before) == expected, "{query} {overrides}");
         }
         let asked = ns.cluster().writes_by("system:serviceaccount:belay-system:belay-controller")?;
-        // The test in `faults::detach` can share this cluster, and Belay evicts the pods that it detaches.
-        let asked = asked.into_iter().filter(|write| !write.namespace.starts_with("detach-"));
+        // Belay can evict pods in the namespaces of other tests on this cluster.
+        let asked = asked.into_iter().filter(|write| [SYSTEM, "kube-system", ns.name()].contains(&&*write.namespace));
         let asked: Vec<_> = asked.filter(|write| write.resource == "pods/eviction").collect();
         ensure!(
             !asked.is_empty() && asked.iter().all(|write| write.dry_run && write.name == "belay-canary"),

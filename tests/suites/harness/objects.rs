@@ -82,9 +82,15 @@ fn audit_log_reports_pod_writes_by_namespace() {
         };
         label("--dry-run=server").ok().await?;
         label("--dry-run=none").ok().await?;
-        let account_writes = ns.cluster().writes_by(account)?;
-        let namespace_writes = ns.pod_writes()?;
-        ensure!(namespace_writes.len() == 2 && account_writes.len() == 2, "{account_writes:?}");
+        // The API server logs a request after it has responded.
+        let namespace_writes = ns.eventually("both writes are logged", SOON, async || {
+            let writes = ns.pod_writes()?;
+            ensure!(writes.len() == 2, "{writes:?}");
+            Ok(writes)
+        });
+        let namespace_writes = namespace_writes.await?;
+        let real_writes = ns.writes_by(account)?;
+        ensure!(matches!(&real_writes[..], [write] if !write.dry_run), "{real_writes:?}");
         ensure!(
             namespace_writes.iter().all(|write| write.name == "one" && write.verb == "patch"),
             "{namespace_writes:?}"
