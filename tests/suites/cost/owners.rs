@@ -128,6 +128,8 @@ impl Scene {
 
     /// Changes Belay's cost on one pod of each kind, and repeatedly removes it from another pod.
     async fn users_change_values(&mut self, ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
+        let conflicts = async || counted(belay, "belay_deletion_cost_conflicts_total", "").await;
+        let conflicts_before = conflicts().await?;
         // Use different nodes. Belay attributes changes to several workloads on one node to another controller.
         let stripped = ready_pods(&self.stripped).await?.swap_remove(0);
         let mut edited_nodes = BTreeSet::from([stripped.node]);
@@ -161,8 +163,8 @@ impl Scene {
         .await?;
         self.conflicts.push(pod);
         self.wait_for_conflict_events(ns).await?;
-        let conflict_count = counted(belay, "belay_deletion_cost_conflicts_total", "").await?;
-        ensure!(conflict_count == 3, "the metric reports {conflict_count} conflicts, expected 3");
+        let conflict_count = conflicts().await?.saturating_sub(conflicts_before);
+        ensure!(conflict_count == 3, "the metric reports {conflict_count} new conflicts, expected 3");
         Ok(())
     }
 

@@ -6,6 +6,8 @@ use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::GroupVersionKind;
 use serde_json::{Value, json};
 
+use crate::support::SOON;
+
 /// The CRD manifest, group, version and kind of each resource that a busy rule reads.
 const OWNER_KINDS: [(&str, &str, &str, &str); 4] = [
     (include_str!("../../fixtures/crds/actions.github.com.yaml"), "actions.github.com", "v1alpha1", "EphemeralRunner"),
