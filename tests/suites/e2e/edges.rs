@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::node_agent::READY_AFTER;
 use belay_e2e::world::Namespace;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
@@ -116,15 +115,19 @@ fn rollout_in_progress_hands_over_its_old_pod() {
         let load = ns.load("web", 50).await?;
         load.wait_for_successes(10, SOON).await?;
         // Start a rollout that is still in progress when kubectl requests the eviction.
-        let annotations = json!({ READY_AFTER: "15s" });
-        web.patch(json!({ "spec": { "template": { "metadata": { "annotations": annotations } } } })).await?;
+        let gate = web.block_readiness();
+        web.roll_out("2").await?;
         ns.eventually("the rollout has started", SOON, async || {
             ensure!(web.replica_sets().await?.len() == 2);
             Ok(())
         })
         .await?;
-        let exit = ns.drain(&victim.node, &["--timeout=120s"]).await?.exit(SOON).await?;
-        ensure!(exit.success() && exit.text().contains("belay: holding"), "{exit}");
+        let drain = ns.drain(&victim.node, &["--timeout=120s"]).await?;
+        drain.line("belay: holding", SOON).await?;
+        ns.reconcile("web").await?;
+        gate.open();
+        let exit = drain.exit(SOON).await?;
+        ensure!(exit.success(), "{exit}");
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         ensure!(restarts(ns, "web").await? == 0, "Belay restarted during the rollout");
@@ -139,8 +142,10 @@ fn rollout_in_progress_hands_over_its_old_pod() {
 fn rollout_completes_before_its_new_pod_is_handed_over() {
     test_with_belay("mid-release-new", async |ns: &Namespace| {
         ns.nodes(3).await?;
-        let (web, old) = protected_web(ns.web("web").min_ready_seconds(10), "").await?;
-        web.roll_out("2").await?;
+        let (web, old) = protected_web(ns.web("web"), "").await?;
+        // The new pod is not available until the test lowers minReadySeconds.
+        let template = json!({ "metadata": { "annotations": { "example.com/version": "2" } } });
+        web.patch(json!({ "spec": { "minReadySeconds": 300, "template": template } })).await?;
         let victim = ns
             .eventually("the new pod is ready and not yet available", SOON, async || {
                 let pods = web.pods().await?;
@@ -153,6 +158,9 @@ fn rollout_completes_before_its_new_pod_is_handed_over() {
             Ok(())
         })
         .await?;
+        ns.reconcile("web").await?;
+        ensure!(restarts(ns, "web").await? == 0, "Belay restarted during the rollout");
+        web.patch(json!({ "spec": { "minReadySeconds": 0 } })).await?;
         evict_until_allowed(ns, &victim).await?;
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");

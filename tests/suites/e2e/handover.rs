@@ -111,11 +111,16 @@ fn a_workload_opts_in_by_its_annotation_alone() {
 fn concurrent_drains_cause_one_restart() {
     test_with_belay("two-drains", async |ns: &Namespace| {
         ns.nodes(2).await?;
-        let (_, victim) = protected_web(ns.web("web").ready_after(Duration::from_secs(2)).pre_stop(3), "").await?;
+        let (web, victim) = protected_web(ns.web("web").ready_after(Duration::from_secs(2)).pre_stop(3), "").await?;
         let load = ns.load("web", 50).await?;
         load.wait_for_successes(20, SOON).await?;
+        let gate = web.block_readiness();
         let first = ns.drain(&victim.node, &["--timeout=120s"]).await?;
         let second = ns.drain(&victim.node, &["--timeout=120s"]).await?;
+        for drain in [&first, &second] {
+            drain.line("belay: holding", SOON).await?;
+        }
+        gate.open();
         for exit in [first.exit(SOON).await?, second.exit(SOON).await?] {
             ensure!(exit.success(), "{exit}");
         }
@@ -132,15 +137,23 @@ fn workloads_on_a_node_are_handed_over_concurrently() {
     test_with_belay("several", async |ns: &Namespace| {
         let nodes = ns.nodes(1).await?;
         let names = ["red", "green", "blue"];
+        let mut gated = Vec::new();
         for name in names {
-            let web = ns.web(name).ready_after(Duration::from_secs(2)).create().await?;
+            let web = ns.web(name).create().await?;
             web.available(SOON).await?;
+            gated.push((web.block_readiness(), web));
             ns.apply(&policy(name, "")).await?;
             protected(ns, name).await?;
         }
         ns.nodes(1).await?;
         let node = nodes.first().context("no node")?;
-        let exit = ns.drain(node, &["--timeout=120s"]).await?.exit(SOON).await?;
+        let drain = ns.drain(node, &["--timeout=120s"]).await?;
+        // Every replacement starts before any of them is Ready.
+        for (_, web) in &gated {
+            web.unready_pod(SOON).await?;
+        }
+        drop(gated);
+        let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
         for name in names {
             ensure!(restarts(ns, name).await? == 1, "{name}");

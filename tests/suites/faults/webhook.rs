@@ -33,22 +33,27 @@ const FAILED_OPEN: &str = "apiserver_admission_webhook_fail_open_count{name=\"ev
 #[test]
 fn drain_is_held_while_the_responding_replica_is_killed_twice() {
     fault("replicas-killed", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::create(ns, Duration::from_secs(16), "").await?;
+        let scene = Scene::create(ns, Duration::from_secs(1), "").await?;
+        let gate = scene.web.block_readiness();
         let unheld = failed_open(ns).await?;
         let mut before = denials_per_replica(belay).await?;
         let drain = scene.drain(ns).await?;
+        let next_denying_replica = async |before: &[(PodInfo, f64)]| {
+            ns.eventually("a replica holds the eviction", SOON, async || {
+                let now = denials_per_replica(belay).await?;
+                let increased = now.into_iter().zip(before).find(|((_, now), (_, before))| now > before);
+                increased.map(|((replica, _), _)| replica).context("no replica has denied the eviction yet")
+            })
+            .await
+        };
         for _ in 0..2 {
-            let replica = ns
-                .eventually("a replica holds the eviction", SOON, async || {
-                    let now = denials_per_replica(belay).await?;
-                    let increased = now.into_iter().zip(&before).find(|((_, now), (_, before))| now > before);
-                    increased.map(|((replica, _), _)| replica).context("no replica has denied the eviction yet")
-                })
-                .await?;
+            let replica = next_denying_replica(&before).await?;
             // Kill the replica just after it responds. kubectl retries 5 s later, long after the endpoint is removed.
             kill_and_await(ns, belay, &replica).await?;
             before = denials_per_replica(belay).await?;
         }
+        next_denying_replica(&before).await?;
+        gate.open();
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         let unheld = failed_open(ns).await? - unheld;

@@ -72,6 +72,7 @@ fn cordon_moves_three_pods_in_turn() {
         let scene = Scene::create(web(ns, 3).ready_after(Duration::from_secs(2)), spec).await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(2).await?;
+        let gate = scene.web.block_readiness();
         ns.cordon(&node).await?;
         let record = scene.surged().await?;
         ensure!(record["base"] == 3 && record["floor"] == 3, "{record}");
@@ -83,6 +84,7 @@ fn cordon_moves_three_pods_in_turn() {
             Ok(())
         })
         .await?;
+        gate.open();
         // No client evicts the pods. A scale-down removes each one, and a new surge starts for the next.
         let final_pods = scene.at_rest().await?;
         scene.ensure_moved(&final_pods, &[&node])?;
