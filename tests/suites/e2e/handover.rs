@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{Namespace, PodInfo};
+use belay_e2e::world::{BELAY_USER_PREFIX, Namespace, PodInfo};
 use jiff::SignedDuration;
 use serde_json::json;
 
@@ -111,11 +111,16 @@ fn a_workload_opts_in_by_its_annotation_alone() {
 fn concurrent_drains_cause_one_restart() {
     test_with_belay("two-drains", async |ns: &Namespace| {
         ns.nodes(2).await?;
-        let (_, victim) = protected_web(ns.web("web").ready_after(Duration::from_secs(2)).pre_stop(3), "").await?;
+        let (web, victim) = protected_web(ns.web("web").ready_after(Duration::from_secs(2)).pre_stop(3), "").await?;
         let load = ns.load("web", 50).await?;
         load.wait_for_successes(20, SOON).await?;
+        let gate = web.block_readiness();
         let first = ns.drain(&victim.node, &["--timeout=120s"]).await?;
         let second = ns.drain(&victim.node, &["--timeout=120s"]).await?;
+        for drain in [&first, &second] {
+            drain.line("belay: holding", SOON).await?;
+        }
+        gate.open();
         for exit in [first.exit(SOON).await?, second.exit(SOON).await?] {
             ensure!(exit.success(), "{exit}");
         }
@@ -132,15 +137,23 @@ fn workloads_on_a_node_are_handed_over_concurrently() {
     test_with_belay("several", async |ns: &Namespace| {
         let nodes = ns.nodes(1).await?;
         let names = ["red", "green", "blue"];
+        let mut gated = Vec::new();
         for name in names {
-            let web = ns.web(name).ready_after(Duration::from_secs(2)).create().await?;
+            let web = ns.web(name).create().await?;
             web.available(SOON).await?;
+            gated.push((web.block_readiness(), web));
             ns.apply(&policy(name, "")).await?;
             protected(ns, name).await?;
         }
         ns.nodes(1).await?;
         let node = nodes.first().context("no node")?;
-        let exit = ns.drain(node, &["--timeout=120s"]).await?.exit(SOON).await?;
+        let drain = ns.drain(node, &["--timeout=120s"]).await?;
+        // Every replacement starts before any of them is Ready.
+        for (_, web) in &gated {
+            web.unready_pod(SOON).await?;
+        }
+        drop(gated);
+        let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
         for name in names {
             ensure!(restarts(ns, name).await? == 1, "{name}");
@@ -222,24 +235,22 @@ fn replacement_avoids_the_uncordoned_node_of_the_held_pod() {
 fn nothing_is_written_while_nothing_changes() {
     test_with_belay("quiet", async |ns: &Namespace| {
         ns.nodes(2).await?;
-        let (_, victim) = protected_web(ns.web("web"), "").await?;
+        let (web, victim) = protected_web(ns.web("web"), "").await?;
         evict_until_allowed(ns, &victim).await?;
         hold_in_phase(ns, &victim, "Completed").await?;
-        ns.eventually("the policy reports the handover", SOON, async || {
+        ns.eventually("the handover is cleaned up and reported", SOON, async || {
+            ensure!(web.replica_sets().await?.len() == 1, "the old ReplicaSet remains");
             let policy = ns.get("handoverpolicies.belay.dev", "web").await?;
             ensure!(policy["status"]["lastHandover"]["victim"] == *victim.name, "{policy}");
             Ok(())
         })
         .await?;
         events_with(ns, "web", &["EvictionReleased"]).await?;
-        let belay_writes = || {
-            let all = ns.cluster().writes_by("system:serviceaccount:belay-system:")?;
-            anyhow::Ok(all.into_iter().filter(|write| write.namespace == ns.name()).collect::<Vec<_>>())
-        };
-        let before = belay_writes()?;
+        ns.reconcile("web").await?;
+        let before = ns.writes_by(BELAY_USER_PREFIX)?;
         ensure!(!before.is_empty(), "the audit log lacks the writes of the handover itself");
-        ns.throughout("nothing is written", Duration::from_secs(15), async || {
-            let current = belay_writes()?;
+        ns.throughout_and_after_reconcile("nothing is written", "web", Duration::from_secs(15), async || {
+            let current = ns.writes_by(BELAY_USER_PREFIX)?;
             ensure!(current.len() == before.len(), "unexpected writes: {:?}", &current[before.len()..]);
             Ok(())
         })
