@@ -190,9 +190,9 @@ fn program_follows_readiness_probe_and_restarts_when_killed() {
                 "containers": [{
                     "name": "etcd", "image": "shell", "args": ["-c", script],
                     "ports": [{ "name": "client", "containerPort": 2379 }],
-                    "startupProbe": { "httpGet": { "path": "/readyz", "port": "client" }, "periodSeconds": 3600 },
+                    "startupProbe": { "httpGet": { "path": "/health", "port": "client" }, "periodSeconds": 3600 },
                     "readinessProbe": {
-                        "httpGet": { "path": "/readyz", "port": "client" }, "periodSeconds": 1, "failureThreshold": 1,
+                        "httpGet": { "path": "/health", "port": "client" }, "periodSeconds": 1, "failureThreshold": 1,
                     },
                     "volumeMounts": [{ "name": "data", "mountPath": "/data" }],
                 }],
