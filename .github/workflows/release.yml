@@ -15,7 +15,7 @@ defaults:
 env:
   IMAGE: ${{ vars.REGISTRY }}/${{ vars.IMAGE_REPOSITORY }}
   REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
-  # The version that the chart tests use (tests/go/control-plane/go.mod).
+  # The version in tests/go/control-plane/go.mod.
   HELM_VERSION: v4.3.1
 
 jobs:

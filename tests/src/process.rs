@@ -176,7 +176,8 @@ pub fn tail(log: &Path, lines: usize) -> String {
         Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
         Err(error) => return format!("  (cannot read {}: {error})", log.display()),
     };
-    let all_lines: Vec<&str> = text.lines().collect();
+    // Belay logs every reconcile for the tests, which would displace the useful lines.
+    let all_lines: Vec<&str> = text.lines().filter(|line| !line.contains(r#""message":"reconciled""#)).collect();
     let shown = all_lines.iter().skip(all_lines.len().saturating_sub(lines));
     shown.map(|line| format!("  {line}")).collect::<Vec<_>>().join("\n")
 }

@@ -31,7 +31,6 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::endpoints::{self, Endpoint};
 use crate::network::Network;
 use crate::watching::{Change, changes};
-pub use sync::MIN_SYNC_PERIOD;
 pub(crate) use sync::syncs;
 
 /// The label that links an EndpointSlice to its Service.

@@ -45,13 +45,14 @@ pub(crate) struct TestArgs {
 pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
     let directory = workspace::target_dir()?.join("xtask");
     let results = Results::open(&directory)?;
-    let selected = args.selection.select(&results)?;
+    let mut selected = args.selection.select(&results)?;
     if args.list {
         for selected in &selected {
             println!("{}", selected.stage.name);
         }
         return Ok(());
     }
+    args.selection.skip_passed(&mut selected, &results);
     let started = Instant::now();
     // A filter decides which stages run only after the build.
     ensure_requirements(selected.iter().filter(|selected| selected.is_whole()).map(|selected| selected.stage))?;
@@ -91,12 +92,12 @@ fn run_stages(runner: &Runner, results: &Results, selected: &[Selected], args: &
         schedule::run(jobs, limits, &mut cpu::Meter::default(), args.keep_going) || args.keep_going
     };
     let (format, others): (Vec<_>, Vec<_>) = selected.iter().partition(|one| matches!(one.stage.work, Work::Format));
-    if !run_phase(steps::of(&format, &Binaries::default())?, Limits::fixed(cores)) {
+    if !run_phase(steps::for_stages(&format, &Binaries::default())?, Limits::fixed(cores)) {
         return Ok(());
     }
     let Some(binaries) = Binaries::build(others.iter().map(|one| one.stage), runner)? else { return Ok(()) };
-    let steps = steps::of(&others, &binaries)?;
-    args.selection.ensure_filter_matches(&format, &steps)?;
+    let steps = steps::for_stages(&others, &binaries)?;
+    selection::ensure_tests_exist(&others, &steps)?;
     ensure_requirements(steps.iter().map(|step| step.selected.stage))?;
     let (unit, rest): (Vec<_>, Vec<_>) =
         steps.into_iter().partition(|step| matches!(step.selected.stage.work, Work::Unit));

@@ -33,7 +33,7 @@ pub(crate) struct Recording {
 }
 
 /// Calls `action` with the recording of the running test.
-pub(crate) fn of_current_test<T>(action: impl FnOnce(&mut Recording) -> T) -> T {
+pub(crate) fn with_current<T>(action: impl FnOnce(&mut Recording) -> T) -> T {
     thread_local! {
         static RECORDING: RefCell<Recording> = {
             // libtest runs each test in a thread with the test's name.

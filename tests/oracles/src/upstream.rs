@@ -38,6 +38,8 @@ impl Upstream {
             _ if std::env::var_os("UPDATE_GOLDEN").is_some() => Mode::Record,
             _ => Mode::Live,
         };
+        let has_other_cases = std::env::vars_os().any(|(name, _)| name.to_string_lossy().starts_with("BELAY_ORACLE_"));
+        assert!(mode != Mode::Record || !has_other_cases, "CI needs the default cases; record without BELAY_ORACLE_*");
         let files = program.sources().expect("the oracle's files can be read");
         let sources = files.iter().fold(Key::EMPTY.with(program.name().as_bytes()), |key, file| key.with(file));
         // A benchmark must not measure the start of the program.
@@ -60,7 +62,7 @@ impl Upstream {
             Mode::Live => ask_program(),
             Mode::Record | Mode::Replay => {
                 let key = self.sources.with(request.as_bytes());
-                recording::of_current_test(|recording| recording.response(key, ask_program))
+                recording::with_current(|recording| recording.response(key, ask_program))
             }
         };
         serde_json::from_str(&response).expect("the response has the expected JSON format")
@@ -71,7 +73,7 @@ impl Drop for Upstream {
     fn drop(&mut self) {
         // A failed test has not sent all of its requests.
         if self.mode == Mode::Record && !std::thread::panicking() {
-            recording::of_current_test(|recording| recording.save());
+            recording::with_current(|recording| recording.save());
         }
     }
 }

@@ -47,9 +47,9 @@ struct Download {
 
 /// Finds the programs, or installs them. Blocks, and reports each attempt and failure on standard error.
 pub(super) fn ensure() -> anyhow::Result<Programs> {
-    let assets = std::env::var_os(ASSETS).map(PathBuf::from);
-    if let Some(programs) = assets.and_then(|assets| in_directory(&assets).ok()) {
-        return Ok(programs);
+    if let Some(assets) = std::env::var_os(ASSETS).filter(|assets| !assets.is_empty()) {
+        let context = || format!("{ASSETS} must have all of {}; unset it to download them", names());
+        return in_directory(Path::new(&assets)).with_context(context);
     }
     let _lock = lock("prebuilt")?;
     let cache = cache_dir()?.join(format!("kubernetes-{KUBERNETES}-helm-{HELM}"));
@@ -67,10 +67,13 @@ pub(super) fn ensure() -> anyhow::Result<Programs> {
     eprintln!("downloading the releases of Kubernetes {KUBERNETES}, etcd and Helm (once)");
     let files = downloads(&control_plane()?, &RELEASE_URLS)?;
     files.iter().try_for_each(|file| file.fetch(&releases)).with_context(|| {
-        let names = SOURCES.map(|source| source.program).join(", ");
-        format!("cannot get a control plane; install micromamba, or set {ASSETS} to a directory with {names}")
+        format!("cannot get a control plane; install micromamba, or set {ASSETS} to a directory with {}", names())
     })?;
     in_directory(&releases)
+}
+
+fn names() -> String {
+    SOURCES.map(|source| source.program).join(", ")
 }
 
 /// Fails unless the directory has every program.

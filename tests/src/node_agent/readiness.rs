@@ -1,7 +1,5 @@
 //! Lets a test decide when simulated pods become Ready, so that its result does not depend on a timer.
 
-use std::collections::BTreeSet;
-
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use parking_lot::Mutex;
@@ -13,17 +11,10 @@ use tokio::sync::watch;
 #[derive(Debug)]
 #[must_use = "dropping the gate opens it"]
 pub struct ReadinessGate {
-    allowed_pods: watch::Sender<BTreeSet<String>>,
+    _sender: watch::Sender<()>,
 }
 
 impl ReadinessGate {
-    /// Lets one pod become Ready. The gate still blocks all other pods.
-    pub fn allow(&self, pod: &str) {
-        self.allowed_pods.send_modify(|allowed| {
-            allowed.insert(pod.to_owned());
-        });
-    }
-
     /// Lets all blocked pods and all later pods become Ready.
     pub fn open(self) {
         drop(self);
@@ -41,30 +32,29 @@ struct Entry {
     namespace: String,
     app: String,
     /// The channel closes when the gate opens.
-    allowed_pods: watch::Receiver<BTreeSet<String>>,
+    receiver: watch::Receiver<()>,
 }
 
 impl ReadinessGates {
     /// Blocks the containers that start from now on in pods with this namespace and `app` label.
     pub(crate) fn block(&self, namespace: &str, app: &str) -> ReadinessGate {
-        let (sender, receiver) = watch::channel(BTreeSet::new());
+        let (sender, receiver) = watch::channel(());
         let mut entries = self.entries.lock();
-        entries.retain(|entry| entry.allowed_pods.has_changed().is_ok());
-        entries.push(Entry { namespace: namespace.to_owned(), app: app.to_owned(), allowed_pods: receiver });
-        ReadinessGate { allowed_pods: sender }
+        entries.retain(|entry| entry.receiver.has_changed().is_ok());
+        entries.push(Entry { namespace: namespace.to_owned(), app: app.to_owned(), receiver });
+        ReadinessGate { _sender: sender }
     }
 
-    /// Waits until every gate that blocks the pod now is open or allows the pod.
+    /// Waits until every gate that blocks the pod now is open.
     pub(super) async fn wait_until_allowed(&self, pod: &Pod) {
         let selects_pod = |entry: &&Entry| {
             pod.metadata.namespace.as_ref() == Some(&entry.namespace) && pod.labels().get("app") == Some(&entry.app)
         };
         let gates: Vec<_> =
-            self.entries.lock().iter().filter(selects_pod).map(|entry| entry.allowed_pods.clone()).collect();
-        let name = pod.name_any();
+            self.entries.lock().iter().filter(selects_pod).map(|entry| entry.receiver.clone()).collect();
         for mut gate in gates {
-            // An error means that the gate is open.
-            let _ = gate.wait_for(|allowed| allowed.contains(&name)).await;
+            // Nothing is sent, so this returns when the channel closes.
+            let _ = gate.changed().await;
         }
     }
 }

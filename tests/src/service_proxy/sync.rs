@@ -10,7 +10,7 @@ use futures::{Stream, StreamExt as _, stream};
 use tokio::time::Instant;
 
 /// The default of kube-proxy's `--iptables-min-sync-period`.
-pub const MIN_SYNC_PERIOD: Duration = Duration::from_secs(1);
+const MIN_SYNC_PERIOD: Duration = Duration::from_secs(1);
 
 /// Groups `changes` into syncs, and yields each sync at the time when kube-proxy would apply it.
 pub(crate) fn syncs<S: Stream>(changes: S) -> impl Stream<Item = Vec<S::Item>> {

@@ -90,14 +90,7 @@ impl Cluster {
     /// # Errors
     /// If missing binaries cannot be built, or a component does not start.
     pub fn start(options: Options) -> anyhow::Result<Self> {
-        Self::start_with(Programs::ensure()?, options)
-    }
-
-    /// Like [`Cluster::start`], but with these binaries.
-    ///
-    /// # Errors
-    /// If a component does not start.
-    pub fn start_with(programs: Programs, options: Options) -> anyhow::Result<Self> {
+        let programs = Programs::ensure()?;
         let (started_tx, started) = std::sync::mpsc::channel();
         let (shutdown, shutdown_rx) = oneshot::channel();
         let thread = std::thread::Builder::new()

@@ -290,7 +290,7 @@ impl Workload {
     }
 
     /// Keeps the pods that start from now on unready, until the gate is opened or dropped. Pods that are already Ready
-    /// remain Ready. A [`Web::ready_after`] delay starts when the gate allows the pod.
+    /// remain Ready. A [`Web::ready_after`] delay starts when the gate opens.
     pub fn block_readiness(&self) -> ReadinessGate {
         self.readiness_gates.block(&self.namespace, &self.name)
     }

@@ -37,8 +37,8 @@ fn pods_on_one_node_are_replaced_concurrently_without_a_write_to_the_deployment(
             ensure!(status["method"] == "Detach" && status["methodReason"] == "Specified", "{status}");
         }
         ensure!(scene.web.deployment().await?.metadata.generation == generation, "the Deployment changed");
-        let writes = ns.cluster().writes_by("system:serviceaccount:belay-system:")?;
-        let to_workload = writes.iter().find(|write| write.namespace == ns.name() && write.resource == "deployments");
+        let writes = ns.writes_by("system:serviceaccount:belay-system:")?;
+        let to_workload = writes.iter().find(|write| write.resource == "deployments");
         ensure!(to_workload.is_none(), "{to_workload:?}");
         scene.ensure_served().await
     });

@@ -18,8 +18,8 @@ fn handover_survives_an_api_server_restart() {
         let drain = scene.drain(ns).await?;
         scene.wait_for_restart(ns).await?;
         kill_api_server(ns).await?;
-        gate.open();
         start_api_server_during(ns, &drain).await?;
+        gate.open();
         finish_drain(ns, &scene, drain).await?;
         ensure_never_failed_open(ns).await?;
 
@@ -63,8 +63,8 @@ fn handover_resumes_after_an_outage_without_a_leader() {
                 Ok(())
             })
             .await;
-        gate.open();
         start_api_server_during(ns, &drain).await?;
+        gate.open();
         leaderless?;
         finish_drain(ns, &scene, drain).await?;
         ensure_never_failed_open(ns).await?;

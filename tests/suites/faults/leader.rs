@@ -6,7 +6,9 @@ use anyhow::ensure;
 use belay_e2e::world::{Belay, Namespace, Paused, PodInfo};
 use serde_json::Value;
 
-use crate::faults::stage::{PATIENCE, RevokedPermission, Scene, fault, finally, metric, scale, strand_controllers};
+use crate::faults::stage::{
+    PATIENCE, RevokedPermission, Scene, fault, finally, metric, scale, strand_controllers, wait_for_other_leader,
+};
 use crate::support::{SOON, events, hold_in_phase};
 
 #[test]
@@ -18,12 +20,12 @@ fn standby_completes_the_handover_of_a_lost_leader() {
         scene.wait_for_restart(ns).await?;
         let lost = belay.leader().await?;
         belay.force_delete(&lost).await?;
+        wait_for_other_leader(ns, belay, &lost).await?;
         gate.open();
 
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         scene.ensure_handed_over(ns).await?;
-        ensure!(belay.leader().await?.name != lost.name, "the deleted pod is still the leader");
         for reason in ["EvictionHeld", "HandoverStarted", "EvictionReleased"] {
             let deployment_events = events(ns, "web").await?;
             let count = deployment_events.iter().filter(|event| event.starts_with(reason)).count();

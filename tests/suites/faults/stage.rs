@@ -217,11 +217,9 @@ impl Scene {
     async fn ensure_restarted_once(&self, ns: &Namespace) -> anyhow::Result<()> {
         let recorded = restarts(ns, "web").await?;
         let revision = self.revision().await?;
-        let patches = ns.cluster().writes_by(CONTROLLER)?;
-        let patches: Vec<_> = patches
-            .iter()
-            .filter(|write| write.resource == "deployments" && write.namespace == ns.name() && write.code < 300)
-            .collect();
+        let patches = ns.writes_by(CONTROLLER)?;
+        let patches: Vec<_> =
+            patches.iter().filter(|write| write.resource == "deployments" && write.code < 300).collect();
         ensure!(
             recorded == 1 && revision == 2 && patches.len() == 1,
             "{recorded} restarts recorded, revision {revision}, and the controllers wrote {patches:?}"
@@ -248,4 +246,13 @@ pub(crate) async fn metric_sum(belay: &Belay, pod: &PodInfo, name: &str, labels:
             value.parse::<f64>().with_context(|| format!("the value is not a number: {line}"))
         })
         .sum()
+}
+
+/// Waits until a controller pod other than `lost` is the leader.
+pub(crate) async fn wait_for_other_leader(ns: &Namespace, belay: &Belay, lost: &PodInfo) -> anyhow::Result<()> {
+    ns.eventually("another pod is the leader", PATIENCE, async || {
+        ensure!(belay.leader().await?.name != lost.name, "{} is still the leader", lost.name);
+        Ok(())
+    })
+    .await
 }

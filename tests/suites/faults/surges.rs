@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::tools::Running;
 use belay_e2e::world::{Belay, Namespace, PodInfo};
 
-use crate::faults::stage::{CONTROLLER, PATIENCE, RevokedPermission, fault, finally};
+use crate::faults::stage::{CONTROLLER, PATIENCE, RevokedPermission, fault, finally, wait_for_other_leader};
 use crate::handover::scene::{Scene, spread, web};
 use crate::handover::surge::{up_and_back, written_by_belay};
 use crate::support::{hold_in_phase, hold_of};
@@ -55,8 +55,8 @@ impl<'a> Surge<'a> {
 
     /// Returns how many of the controller's Deployment writes were forbidden.
     fn forbidden_writes(&self) -> anyhow::Result<usize> {
-        let writes = self.ns.cluster().writes_by(CONTROLLER)?;
-        let denied = writes.iter().filter(|write| write.namespace == self.ns.name() && write.code == 403);
+        let writes = self.ns.writes_by(CONTROLLER)?;
+        let denied = writes.iter().filter(|write| write.code == 403);
         Ok(denied.filter(|write| write.resource == "deployments").count())
     }
 
@@ -113,10 +113,9 @@ fn standby_resumes_a_surge_whose_pod_is_starting() {
         surge.wait_for_surge_pod(false).await?;
         let lost = belay.leader().await?;
         belay.force_delete(&lost).await?;
+        wait_for_other_leader(ns, belay, &lost).await?;
         gate.open();
-        surge.ensure_completed(drain).await?;
-        ensure!(belay.leader().await?.name != lost.name, "the deleted pod is still the leader");
-        Ok(())
+        surge.ensure_completed(drain).await
     });
 }
 

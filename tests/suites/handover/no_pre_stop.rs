@@ -24,10 +24,10 @@ fn ready_since(pod: &PodInfo) -> Option<Timestamp> {
 
 /// Returns the time of the first request that deleted or evicted the pod.
 fn removed_at(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<Timestamp> {
-    let writes = ns.cluster().writes_by("")?;
+    let writes = ns.writes_by("")?;
     let removals = writes.iter().filter(|write| {
         let is_removal = matches!((&*write.verb, &*write.resource), ("delete", "pods") | ("create", "pods/eviction"));
-        is_removal && write.namespace == ns.name() && write.name == pod.name && write.code < 300
+        is_removal && write.name == pod.name && write.code < 300
     });
     removals.map(|write| write.at).min().with_context(|| format!("the audit log has no removal of pod {}", pod.name))
 }

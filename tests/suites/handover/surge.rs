@@ -42,8 +42,8 @@ pub(crate) async fn ensure_none(ns: &Namespace, resource: &str, name: &str) -> a
 /// is null. Writes that do not change the value are omitted.
 pub(crate) fn written_by_belay(ns: &Namespace, resource: &str, field: &str) -> anyhow::Result<Vec<Value>> {
     let scale = format!("{resource}/scale");
-    let mut writes = ns.cluster().writes_by("")?;
-    writes.retain(|write| write.namespace == ns.name() && write.code < 300 && !write.dry_run);
+    let mut writes = ns.writes_by("")?;
+    writes.retain(|write| write.code < 300);
     writes.retain(|write| write.resource == resource || write.resource == scale);
     // The log is in the order of the responses, in which Belay's reaction can precede the write that caused it.
     writes.sort_by_key(|write| write.at);

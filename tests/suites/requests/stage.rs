@@ -105,7 +105,7 @@ pub(crate) fn is_evicted(eviction: &Value) -> bool {
 
 /// Returns the status codes of the namespace's eviction API calls, oldest first.
 pub(crate) fn eviction_status_codes(ns: &Namespace) -> anyhow::Result<Vec<u16>> {
-    let all = ns.cluster().writes_by("")?;
-    let evictions = all.into_iter().filter(|write| write.namespace == ns.name() && write.resource == "pods/eviction");
+    let all = ns.writes_by("")?;
+    let evictions = all.into_iter().filter(|write| write.resource == "pods/eviction");
     Ok(evictions.map(|write| write.code).collect())
 }

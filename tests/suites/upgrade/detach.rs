@@ -1,4 +1,4 @@
-//! Upgrades and rolls back while a pod is detached.
+//! Upgrades, rolls back and uninstalls while a pod is detached.
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Namespace, PodInfo, Workload, policy, test_alone};
@@ -30,7 +30,13 @@ fn detached_pods_survive_upgrade_and_rollback_from_latest_release() {
         Belay::in_cluster(ns.cluster()).held_by_all(ns, &victim.name, SOON).await?;
         evict_once(ns, &victim).await?;
         helm_with_values(ns, &["rollback", "belay", "1"], &json!({})).await?;
-        complete_handover(ns, &web, &victim).await.map(drop)
+        let victim = complete_handover(ns, &web, &victim).await?;
+
+        helm_with_values(ns, &["rollback", "belay", "2"], &json!({})).await?;
+        Belay::in_cluster(ns.cluster()).held_by_all(ns, &victim.name, SOON).await?;
+        evict_once(ns, &victim).await?;
+        Belay::in_cluster(ns.cluster()).uninstall().await?;
+        returned(ns, &web, &victim).await
     });
 }
 

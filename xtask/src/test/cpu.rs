@@ -10,10 +10,10 @@ use super::schedule::Capacity;
 const TICK: Duration = Duration::from_millis(10);
 
 /// How often a step is checked for its exit.
-const EXIT_POLL: Duration = Duration::from_millis(25);
+const EXIT_POLL: Duration = Duration::from_millis(100);
 
 /// How often the times of a step's processes are added up.
-const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
+const SAMPLE_PERIOD: Duration = Duration::from_secs(2);
 
 /// The period over which the machine's CPU use is measured. A control plane takes about this long to start.
 const WINDOW: Duration = Duration::from_secs(10);
@@ -47,7 +47,7 @@ impl Stat {
 /// for the child.
 ///
 /// The kernel adds a process's time to its parent's only if the parent waits for it. A suite does not wait for its
-/// shared control plane, so the descendants are sampled. Their last second can be missing.
+/// shared control plane, so the descendants are sampled. Their last two seconds can be missing.
 pub(super) fn measure_until_exit(child: &Child) -> Duration {
     let (mut ticks, mut sampled_at) = (0, Instant::now());
     while let Some(stat) = Stat::read(child.id()) {

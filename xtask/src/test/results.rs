@@ -15,7 +15,7 @@ use super::steps::{self, Step};
 use crate::workspace;
 
 /// The prefixes of the environment variables that change what the tests do.
-const VARIABLES: [&str; 4] = ["BELAY_", "KUBEBUILDER_", "PROPTEST_", "UPDATE_GOLDEN"];
+const VARIABLES: [&str; 5] = ["BELAY_", "KUBEBUILDER_", "PROPTEST_", "RUSTFLAGS", "UPDATE_GOLDEN"];
 
 #[derive(Default, Deserialize, Serialize)]
 struct StageResult {
@@ -37,6 +37,8 @@ pub(super) struct Results {
     repository: PathBuf,
     /// The files when the run started, or `None` if Git cannot identify them.
     tree: Option<String>,
+    /// The version of Cargo, which identifies the toolchain.
+    toolchain: String,
     /// How many steps of each stage have passed in this run. The lock also serializes the updates of the file.
     passed_steps: Mutex<BTreeMap<&'static str, usize>>,
 }
@@ -48,8 +50,15 @@ impl Results {
 
     fn for_repository(directory: &Path, repository: PathBuf) -> anyhow::Result<Self> {
         std::fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
-        let mut results =
-            Self { path: directory.join("results.json"), repository, tree: None, passed_steps: Mutex::default() };
+        let version = workspace::cargo().arg("--version").output().context("cannot run cargo")?;
+        let toolchain = String::from_utf8_lossy(&version.stdout).trim().to_owned();
+        let mut results = Self {
+            path: directory.join("results.json"),
+            repository,
+            tree: None,
+            toolchain,
+            passed_steps: Mutex::default(),
+        };
         results.read()?;
         results.tree =
             results.current_tree().inspect_err(|error| eprintln!("this run cannot be resumed: {error:#}")).ok();
@@ -60,7 +69,7 @@ impl Results {
         &self.path
     }
 
-    /// Returns whether the whole stage has passed with the same files, programs and variables, and has not failed since.
+    /// Returns whether the whole stage has passed with the same inputs, and has not failed since.
     pub(super) fn has_passed(&self, selected: &Selected) -> bool {
         let result = self.stage(selected.stage.name);
         self.key(selected).is_some_and(|key| result.passed_with.contains(&key))
@@ -75,7 +84,7 @@ impl Results {
         let mut passed_steps = self.lock();
         let count = passed_steps.entry(step.selected.stage.name).or_default();
         *count += usize::from(outcome.has_passed);
-        let has_stage_passed = step.selected.is_whole() && *count == step.step_count;
+        let has_stage_passed = step.selected.is_whole() && *count == step.steps_in_stage;
         if let Err(error) = self.update(step, outcome, has_stage_passed) {
             eprintln!("cannot store the result of {}: {error:#}", step.name);
         }
@@ -88,8 +97,8 @@ impl Results {
         result.failure.ids.retain(|id| !ids.contains(id));
         if !outcome.has_passed {
             let reported: Vec<_> = outcome.failed_tests.iter().map(|test| steps::id(&step.target, test)).collect();
-            // If the process crashed, no test is known to have passed.
-            result.failure.ids.extend(if reported.is_empty() { ids } else { reported });
+            // If the process crashed, no test is known to have passed. A step such as `doc` runs only as a whole.
+            result.failure.ids.extend(if reported.is_empty() || step.tests.is_empty() { ids } else { reported });
             result.failure.is_release = step.selected.is_release;
             result.passed_with.clear();
         } else if has_stage_passed {
@@ -113,7 +122,7 @@ impl Results {
             std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_input)).collect();
         // The file at that path can change without a trace.
         let tree = self.tree.as_ref().filter(|_| std::env::var_os(workspace::BELAY_BIN).is_none())?;
-        Some(format!("{tree} {:?} {variables:?}", selected.needs()))
+        Some(format!("{tree} {} {:?} {variables:?}", self.toolchain, selected.needs()))
     }
 
     /// Returns Git's ID for the contents of the work tree, including untracked files. It does not change Git's index.

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use belay_test_programs::Need;
 use clap::Args;
 
 use super::changes;
 use super::results::Results;
-use super::stages::{self, ORACLES, Run, STAGES, SUITES, Stage, Tier};
+use super::stages::{self, ORACLES, Run, STAGES, SUITES, Stage, Tier, Work};
 use super::steps::Step;
 
 #[derive(Args)]
@@ -102,15 +102,27 @@ impl SelectionArgs {
         let mut selected = if self.failed { failed(results)? } else { self.by_stage_flags() };
         selected.retain(|one| !self.skip.iter().any(|name| name == one.stage.name));
         ensure!(!selected.is_empty() || self.skip.is_empty(), "--skip leaves no stage to run");
-        if self.all && self.filter.is_empty() {
-            let passed: Vec<_> =
-                selected.extract_if(.., |one| results.has_passed(one)).map(|one| one.stage.name).collect();
-            if !passed.is_empty() {
-                eprintln!("passed on the same files: {}", passed.join(", "));
-                eprintln!("to repeat these stages, delete {}", results.path().display());
-            }
-        }
+        let has_tests = |one: &Selected| matches!(one.stage.work, Work::Unit | Work::Suite(_));
+        ensure!(
+            self.filter.is_empty() || selected.iter().any(has_tests),
+            "the selected stages have no tests to filter"
+        );
+        // The oracles would answer from the recordings, and the other tests would compare nothing.
+        ensure!(
+            !self.all || std::env::var_os("UPDATE_GOLDEN").is_none(),
+            "the release run must compare the generated files; unset UPDATE_GOLDEN"
+        );
         Ok(selected)
+    }
+
+    /// Resumes the release run.
+    pub(super) fn skip_passed(&self, selected: &mut Vec<Selected>, results: &Results) {
+        let has_passed = |one: &mut Selected| self.all && one.is_whole() && results.has_passed(one);
+        let passed: Vec<_> = selected.extract_if(.., has_passed).map(|one| one.stage.name).collect();
+        if !passed.is_empty() {
+            println!("passed on the same files: {}", passed.join(", "));
+            println!("to repeat these stages, delete {}", results.path().display());
+        }
     }
 
     fn by_stage_flags(&self) -> Vec<Selected> {
@@ -133,27 +145,36 @@ impl SelectionArgs {
         stages.into_iter().map(|stage| Selected { stage, is_release: self.all, tests: tests() }).collect()
     }
 
-    /// Fails if a filter or `--failed` has selected nothing, because such a run would pass without testing anything.
-    pub(super) fn ensure_filter_matches(&self, format: &[&Selected], steps: &[Step<'_>]) -> anyhow::Result<()> {
-        for text in &self.filter {
-            ensure!(
-                steps.iter().flat_map(|step| &step.tests).any(|test| test.contains(text)),
-                "no test of the selected stages has {text:?} in its name; for a test that is not an end-to-end test, specify \
-                 its stage, as in `cargo xtask test unit --filter TEXT`"
-            );
-        }
-        ensure!(
-            !self.failed || !format.is_empty() || !steps.is_empty(),
-            "the failed tests no longer exist; run their stages, which `cargo xtask test --failed --list` prints"
-        );
-        Ok(())
-    }
-
     pub(super) fn print_skipped(&self) {
         if !self.skip.is_empty() {
             println!("skipped by --skip: {}", self.skip.join(", "));
         }
     }
+}
+
+/// Fails if a filter matches no test, or a failed test no longer exists. The run would pass without running them.
+pub(super) fn ensure_tests_exist(selected: &[&Selected], steps: &[Step<'_>]) -> anyhow::Result<()> {
+    for one in selected {
+        match &one.tests {
+            Tests::All => {}
+            Tests::Containing(texts) => {
+                for text in texts {
+                    ensure!(
+                        steps.iter().flat_map(|step| &step.tests).any(|test| test.contains(text)),
+                        "no test of the selected stages has {text:?} in its name; if it is not an end-to-end test, \
+                         specify its stage, as in `cargo xtask test unit --filter TEXT`"
+                    );
+                }
+            }
+            Tests::Failed(ids) => {
+                let existing: BTreeSet<String> = steps.iter().flat_map(Step::ids).collect();
+                if let Some(missing) = ids.difference(&existing).next() {
+                    bail!("the failed test {missing} no longer exists; run `cargo xtask test {}`", one.stage.name);
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 fn failed(results: &Results) -> anyhow::Result<Vec<Selected>> {

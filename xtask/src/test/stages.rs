@@ -134,8 +134,14 @@ const CHART_KEYS: &[&str] = &[
 ];
 
 /// The code that issues, rotates and serves the webhook's certificates, and its tests.
-const CERTIFICATES: &[&str] =
-    &["webhook-certs/", "crates/controllers/src/certificates", "crates/webhook-server/", "tests/suites/certificates"];
+const CERTIFICATES: &[&str] = &[
+    "webhook-certs/",
+    "charts/belay/templates/_certs.tpl",
+    "charts/belay/templates/webhook/certificates.yaml",
+    "crates/controllers/src/certificates",
+    "crates/webhook-server/",
+    "tests/suites/certificates",
+];
 
 const fn stage(name: &'static str, tier: Tier, cpu_budget: u64, work: Work, inputs: Inputs) -> Stage {
     Stage { name, tier, work, inputs, subject: &[], needs: &[], package: None, cpu_budget }
@@ -193,7 +199,7 @@ pub(super) static STAGES: &[Stage] = &[
     suite("upgrade-earlier", Tier::Release, 700, &["upgrade::earlier::"], [1, 3, 150])
         .with_simulation()
         .needs(&[Need::Karpenter, Need::EarlierReleases])
-        .subject(&["tests/suites/upgrade/earlier.rs"]),
+        .subject(&["tests/suites/upgrade", "tests/programs/src/released.rs"]),
     suite("timeouts", Tier::Release, 150, &["setbacks::abandoned::"], [1, 7, 25])
         .subject(&["tests/suites/setbacks/abandoned.rs"]),
     suite("soak", Tier::Release, 400, &["soak::"], [1, 1, 100]).subject(&["tests/src/soak", "tests/suites/soak"]),
@@ -212,20 +218,27 @@ pub(super) static STAGES: &[Stage] = &[
         .subject(&["tests/go/argo-rollouts/", "tests/suites/rollouts"]),
     suite("descheduler", Tier::Release, 100, &["handover::evictors::descheduler_"], [1, 1, 50])
         .needs(&[Need::Descheduler, Need::KedaCrd])
-        .subject(&["tests/go/descheduler/", "tests/src/descheduler"]),
+        .subject(&["tests/go/descheduler/", "tests/src/descheduler", "tests/suites/handover/evictors.rs"]),
     // The harness test enables the EvictionRequest API.
     suite("requests", Tier::Release, 200, &["requests::", "harness::instances::options_reach_"], [1, 4, 80])
         .needs(&[Need::NewestKubernetes])
-        .subject(&["crates/controllers/src/eviction_requests", "tests/src/eviction_requests", "tests/suites/requests"]),
+        .subject(&[
+            "crates/controllers/src/eviction_requests",
+            "crates/decide/src/lifecycle",
+            "tests/src/eviction_requests",
+            "tests/suites/harness/instances.rs",
+            "tests/suites/requests",
+        ]),
     suite("harness", Tier::Release, 400, &["harness::"], [1, 3, 100])
         .needs(&[Need::KedaCrd])
         .subject(&["tests/src/", "tests/suites/harness"]),
     stage("oracles", Tier::Extended, 300, tests(ORACLES, &[""], BACKGROUND), Inputs::Files(&[])),
     stage("chart", Tier::Default, 300, tests("chart", &[""], 120), CHART_INPUTS),
-    stage("chart-keys", Tier::Release, 400, tests("chart", CHART_KEYS, BACKGROUND), CHART_INPUTS).subject(&[CHARTS]),
+    stage("chart-keys", Tier::Release, 400, tests("chart", CHART_KEYS, BACKGROUND), CHART_INPUTS)
+        .subject(&[CHARTS, "tests/chart/"]),
     stage("chart-oracles", Tier::Release, 200, tests("chart", CHART_ORACLES, 100), CHART_INPUTS)
         .needs(&[Need::ChartOracles, Need::CertManagerCrds])
-        .subject(&[CHARTS, "tests/chart/monitoring", "tests/go/promql/", "tests/go/schemas/"]),
+        .subject(&[CHARTS, "tests/chart/", "tests/go/promql/", "tests/go/schemas/"]),
     // The control plane of 100 nodes uses two cores.
     suite("cost-large", Tier::Release, 700, &["cost::rest::hundred_"], [1, 1, 200])
         .subject(&["tests/suites/cost/rest.rs"]),

@@ -14,7 +14,7 @@ pub(super) struct Step<'a> {
     pub(super) selected: &'a Selected,
     pub(super) name: String,
     /// How many steps its stage has.
-    pub(super) step_count: usize,
+    pub(super) steps_in_stage: usize,
     /// The average CPU use, in percent of one core.
     pub(super) load: usize,
     /// The tests that it runs. A step such as `lint` has none.
@@ -39,13 +39,13 @@ pub(super) fn id(target: &str, test: &str) -> String {
     format!("{target} {test}")
 }
 
-pub(super) fn of<'a>(selected: &[&'a Selected], binaries: &Binaries) -> anyhow::Result<Vec<Step<'a>>> {
+pub(super) fn for_stages<'a>(selected: &[&'a Selected], binaries: &Binaries) -> anyhow::Result<Vec<Step<'a>>> {
     let mut all = Vec::new();
     for selected in selected {
-        let mut steps = of_stage(selected, binaries)?;
-        let (step_count, needs) = (steps.len(), Need::list(&selected.needs()));
+        let mut steps = for_stage(selected, binaries)?;
+        let (steps_in_stage, needs) = (steps.len(), Need::list(&selected.needs()));
         for step in &mut steps {
-            step.step_count = step_count;
+            step.steps_in_stage = steps_in_stage;
             step.command.env(NEEDS, &needs);
         }
         all.append(&mut steps);
@@ -53,13 +53,13 @@ pub(super) fn of<'a>(selected: &[&'a Selected], binaries: &Binaries) -> anyhow::
     Ok(all)
 }
 
-fn of_stage<'a>(selected: &'a Selected, binaries: &Binaries) -> anyhow::Result<Vec<Step<'a>>> {
+fn for_stage<'a>(selected: &'a Selected, binaries: &Binaries) -> anyhow::Result<Vec<Step<'a>>> {
     let stage = selected.stage;
     let check = |load, program: &std::ffi::OsStr, args: &[&str]| {
         let mut command = with_priority(program, load);
         command.args(args).current_dir(workspace::root_dir());
         let (name, target) = (stage.name.to_owned(), stage.name.to_owned());
-        let step = Step { selected, name, step_count: 1, load, tests: Vec::new(), target, command };
+        let step = Step { selected, name, steps_in_stage: 1, load, tests: Vec::new(), target, command };
         // A name filter selects only tests.
         if matches!(selected.tests, Tests::Containing(_)) { Vec::new() } else { vec![step] }
     };
@@ -76,7 +76,7 @@ fn of_stage<'a>(selected: &'a Selected, binaries: &Binaries) -> anyhow::Result<V
         let mut command = with_priority(binary.path.as_os_str(), load);
         command.current_dir(&binary.package).envs(binaries.environment()).arg("--exact").args(&tests);
         command.args((!selected.is_whole()).then_some("--show-output"));
-        Step { selected, name, step_count: 1, load, tests, target: binary.target.clone(), command }
+        Step { selected, name, steps_in_stage: 1, load, tests, target: binary.target.clone(), command }
     };
     let mut steps = Vec::new();
     match &stage.work {

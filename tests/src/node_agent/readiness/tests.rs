@@ -19,18 +19,13 @@ fn gate_blocks_only_its_workload() {
 }
 
 #[test]
-fn allow_unblocks_one_pod_and_open_unblocks_the_rest() {
-    let gates = ReadinessGates::default();
+fn open_unblocks_waiting_and_later_pods() {
+    let (gates, pod) = (ReadinessGates::default(), pod("shop", "web", "pod"));
     let gate = gates.block("shop", "web");
-    let pods = ["first", "second", "later"].map(|name| pod("shop", "web", name));
-    let [mut first, mut second, later] = pods.each_ref().map(|pod| Box::pin(gates.wait_until_allowed(pod)));
-    assert!((&mut first).now_or_never().is_none());
-
-    gate.allow("first");
-    assert!(first.now_or_never().is_some());
-    assert!((&mut second).now_or_never().is_none());
+    let mut waiting = Box::pin(gates.wait_until_allowed(&pod));
+    assert!((&mut waiting).now_or_never().is_none());
 
     gate.open();
-    assert!(second.now_or_never().is_some());
-    assert!(later.now_or_never().is_some());
+    assert!(waiting.now_or_never().is_some());
+    assert!(gates.wait_until_allowed(&pod).now_or_never().is_some());
 }

@@ -37,7 +37,7 @@ fn faults(is_release: bool, tests: Tests) -> Selected {
 fn record(results: &Results, selected: &Selected, tests: &str, failed: Option<&str>) {
     let names = |text: &str| text.split_whitespace().map(str::to_owned).collect();
     let (name, target, command) = ("faults-1".to_owned(), "suites".to_owned(), Command::new("true"));
-    let step = Step { selected, name, step_count: 2, load: 0, tests: names(tests), target, command };
+    let step = Step { selected, name, steps_in_stage: 2, load: 0, tests: names(tests), target, command };
     results.record(&step, &Outcome { has_passed: failed.is_none(), failed_tests: names(failed.unwrap_or_default()) });
 }
 

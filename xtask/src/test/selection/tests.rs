@@ -67,6 +67,7 @@ fn unknown_stage_and_empty_selection_are_errors() {
         ("unit --skip unit", "leaves no stage"),
         ("--failed", "no failed test is recorded"),
         ("--failed unit", "cannot be used with"),
+        ("format --filter a", "no tests to filter"),
         ("--filter=", "a value is required"),
     ] {
         let error = select(line).unwrap_err();
