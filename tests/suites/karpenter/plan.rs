@@ -113,7 +113,10 @@ async fn ensure_dumps_match(plugin: &Plugin<'_>, at: Timestamp, plan: &Value) ->
     ];
     let file = plugin.file("dump");
     for (args, lacks_pools) in table {
-        std::fs::write(&file, plugin.cluster.kubectl(args.to_vec()).output().await?.stdout())?;
+        // kubectl 1.34 has `-o kyaml` only with this variable.
+        let dump = plugin.cluster.kubectl(args.to_vec()).env("KUBECTL_KYAML", "true").output().await?;
+        ensure!(!dump.stdout().trim().is_empty(), "{dump}");
+        std::fs::write(&file, dump.stdout())?;
         let dump_plan = plugin.plan(at, &["--from", &file]).await?;
         ensure!(dump_plan["command"] == plan["command"], "from {args:?}: {dump_plan:#}\nfrom the cluster: {plan:#}");
         ensure!(unread_kinds(&dump_plan).contains(&"NodePool") == lacks_pools, "from {args:?}: {dump_plan:#}");
