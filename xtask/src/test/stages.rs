@@ -184,16 +184,16 @@ pub(super) static STAGES: &[Stage] = &[
         .needs(&[Need::CertManagerCrds])
         .subject(CERTIFICATES),
     suite("certificates", Tier::Release, 200, &["certificates::rotation::"], [1, 1, 40]).subject(CERTIFICATES),
-    suite("faults", Tier::Extended, 500, &["faults::"], [2, 1, 30]),
+    suite("faults", Tier::Extended, 480, &["faults::"], [2, 1, 30]),
     // Most of its time is spent waiting for deadlines.
-    suite("differential", Tier::Extended, 200, &["differential::"], [1, 1, 50]),
-    suite("execute", Tier::Extended, 400, &["execute::"], [1, 4, 100]).with_simulation().needs(&[Need::Karpenter]),
-    suite("cost", Tier::Extended, 400, &["cost::"], [2, 1, 50]),
-    suite("karpenter", Tier::Extended, 300, &["karpenter::"], [1, 3, 80]).with_simulation().needs(&[Need::Karpenter]),
-    suite("upgrade", Tier::Extended, 400, &["upgrade::"], [1, 2, 100])
+    suite("differential", Tier::Extended, 180, &["differential::"], [1, 1, 50]),
+    suite("execute", Tier::Extended, 500, &["execute::"], [1, 4, 100]).with_simulation().needs(&[Need::Karpenter]),
+    suite("cost", Tier::Extended, 300, &["cost::"], [2, 1, 50]),
+    suite("karpenter", Tier::Extended, 440, &["karpenter::"], [1, 3, 80]).with_simulation().needs(&[Need::Karpenter]),
+    suite("upgrade", Tier::Extended, 360, &["upgrade::"], [1, 2, 100])
         .with_simulation()
         .needs(&[Need::Karpenter, Need::LatestRelease]),
-    suite("steering", Tier::Extended, 200, &["execute::several::"], [1, 1, 60])
+    suite("steering", Tier::Extended, 110, &["execute::several::"], [1, 1, 60])
         .with_simulation()
         .needs(&[Need::Karpenter]),
     suite("upgrade-earlier", Tier::Release, 700, &["upgrade::earlier::"], [1, 3, 150])
@@ -208,17 +208,21 @@ pub(super) static STAGES: &[Stage] = &[
     suite("e2e", Tier::Default, 300, &["e2e::"], [1, 4, 90]),
     suite("security", Tier::Default, 200, &["security::"], [1, 2, 80]),
     suite("plan", Tier::Default, 100, &["plan::"], [1, 2, 50]).with_simulation(),
-    suite("handover", Tier::Extended, 250, &["handover::"], [1, 4, 65]).needs(&[Need::KedaCrd]),
-    suite("detach", Tier::Extended, 150, &["detach::"], [1, 5, 60]),
-    suite("busy", Tier::Extended, 150, &["busy::"], [1, 1, 50]),
-    suite("setbacks", Tier::Extended, 200, &["setbacks::"], [1, 4, 70]),
-    suite("install", Tier::Extended, 200, &["install::"], [1, 3, 120]),
+    suite("handover", Tier::Extended, 290, &["handover::"], [1, 4, 65]).needs(&[Need::KedaCrd]),
+    suite("detach", Tier::Extended, 110, &["detach::"], [1, 5, 60]),
+    suite("busy", Tier::Extended, 200, &["busy::"], [1, 1, 50]),
+    suite("setbacks", Tier::Extended, 160, &["setbacks::"], [1, 4, 70]),
+    suite("install", Tier::Extended, 140, &["install::"], [1, 3, 120]),
     suite("rollouts", Tier::Release, 100, &["rollouts::"], [1, 3, 40])
         .needs(&[Need::ArgoRollouts])
         .subject(&["tests/go/argo-rollouts/", "tests/suites/rollouts"]),
     suite("descheduler", Tier::Release, 100, &["handover::evictors::descheduler_"], [1, 1, 50])
         .needs(&[Need::Descheduler, Need::KedaCrd])
         .subject(&["tests/go/descheduler/", "tests/src/descheduler", "tests/suites/handover/evictors.rs"]),
+    // The Kustomize in kubectl 1.34 cannot run Helm 4.
+    suite("kustomize", Tier::Release, 60, &["install::rendered::kustomize_"], [1, 1, 60])
+        .needs(&[Need::NewestKubernetes])
+        .subject(&["tests/suites/install/rendered.rs"]),
     // The harness test enables the EvictionRequest API.
     suite("requests", Tier::Release, 200, &["requests::", "harness::instances::options_reach_"], [1, 4, 80])
         .needs(&[Need::NewestKubernetes])
@@ -242,8 +246,8 @@ pub(super) static STAGES: &[Stage] = &[
     // The control plane of 100 nodes uses two cores.
     suite("cost-large", Tier::Release, 700, &["cost::rest::hundred_"], [1, 1, 200])
         .subject(&["tests/suites/cost/rest.rs"]),
-    suite("fit", Tier::Extended, 150, &["fit::"], [1, 2, 70]).with_simulation(),
-    Stage { package: Some(CHROMIUM), ..suite("page", Tier::Extended, 100, &["page::"], [1, 1, 100]).with_simulation() },
+    suite("fit", Tier::Extended, 80, &["fit::"], [1, 2, 70]).with_simulation(),
+    Stage { package: Some(CHROMIUM), ..suite("page", Tier::Extended, 20, &["page::"], [1, 1, 100]).with_simulation() },
     stage("doc", Tier::Release, 150, Work::Doc, Inputs::Crates),
     stage("deny", Tier::Extended, 20, DENY_CHECKS, Inputs::Files(&["deny.toml"])),
     stage("workflows", Tier::Extended, 10, Work::Tool(&ACTIONLINT, &[]), Inputs::Files(&[".github/"])),
