@@ -52,7 +52,7 @@ pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
         }
         return Ok(());
     }
-    args.selection.skip_passed(&mut selected, &results);
+    args.selection.resume(&mut selected, &results)?;
     let started = Instant::now();
     // A filter decides which stages run only after the build.
     ensure_requirements(selected.iter().filter(|selected| selected.is_whole()).map(|selected| selected.stage))?;

@@ -13,6 +13,7 @@ mod crds;
 mod go_builder;
 mod needs;
 mod prebuilt;
+mod prepare;
 pub mod process;
 pub mod released;
 

@@ -5,8 +5,6 @@
 
 use anyhow::ensure;
 
-use super::{ALL_SCHEMAS, ORACLES, Programs, released};
-
 /// The environment variable with the comma-separated names of the declared needs. If it is unset, a test can request
 /// any program, and runs on the prebuilt control plane.
 pub const NEEDS: &str = "BELAY_NEEDS";
@@ -54,27 +52,6 @@ impl Need {
              xtask/src/test/stages.rs, or move the test to a stage that has it"
         );
         Ok(())
-    }
-
-    /// Builds or downloads what the cache lacks. Blocks for minutes the first time.
-    pub fn prepare(self) -> anyhow::Result<()> {
-        match self {
-            Self::NewestKubernetes => Programs::newest().map(drop),
-            Self::Karpenter => super::karpenter().map(drop),
-            Self::Descheduler => super::descheduler().map(drop),
-            Self::ArgoRollouts => super::argo_rollouts().map(drop),
-            Self::Oracles => ORACLES.iter().try_for_each(|oracle| oracle.ensure().map(drop)),
-            Self::ChartOracles => {
-                super::promql()?;
-                ALL_SCHEMAS.iter().try_for_each(|checker| checker.ensure().map(drop))?;
-                super::prometheus_operator().map(drop)
-            }
-            Self::KedaCrd => super::scaled_objects().map(drop),
-            Self::CertManagerCrds => super::cert_manager().map(drop),
-            Self::LatestRelease => released::LATEST.binary().map(drop),
-            Self::EarlierReleases => released::EARLIER.iter().try_for_each(|release| release.binary().map(drop)),
-            Self::PeerWebhook => super::peer_webhook().map(drop),
-        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Stores the result of each stage, for `--failed` and for resuming the release run.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::{OsStr, OsString};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -39,16 +40,24 @@ pub(super) struct Results {
     tree: Option<String>,
     /// The version of Cargo, which identifies the toolchain.
     toolchain: String,
+    /// The environment variables that change what the tests do.
+    variables: BTreeMap<OsString, OsString>,
     /// How many steps of each stage have passed in this run. The lock also serializes the updates of the file.
     passed_steps: Mutex<BTreeMap<&'static str, usize>>,
 }
 
 impl Results {
     pub(super) fn open(directory: &Path) -> anyhow::Result<Self> {
-        Self::for_repository(directory, workspace::root_dir())
+        let is_input = |name: &str| VARIABLES.iter().any(|prefix| name.starts_with(prefix));
+        let variables = std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_input)).collect();
+        Self::for_repository(directory, workspace::root_dir(), variables)
     }
 
-    fn for_repository(directory: &Path, repository: PathBuf) -> anyhow::Result<Self> {
+    fn for_repository(
+        directory: &Path,
+        repository: PathBuf,
+        variables: BTreeMap<OsString, OsString>,
+    ) -> anyhow::Result<Self> {
         std::fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
         let version = workspace::cargo().arg("--version").output().context("cannot run cargo")?;
         let toolchain = String::from_utf8_lossy(&version.stdout).trim().to_owned();
@@ -57,6 +66,7 @@ impl Results {
             repository,
             tree: None,
             toolchain,
+            variables,
             passed_steps: Mutex::default(),
         };
         results.read()?;
@@ -117,12 +127,9 @@ impl Results {
 
     /// Returns everything that a stage's result depends on.
     fn key(&self, selected: &Selected) -> Option<String> {
-        let is_input = |name: &str| VARIABLES.iter().any(|prefix| name.starts_with(prefix));
-        let variables: BTreeMap<_, _> =
-            std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_input)).collect();
-        // The file at that path can change without a trace.
-        let tree = self.tree.as_ref().filter(|_| std::env::var_os(workspace::BELAY_BIN).is_none())?;
-        Some(format!("{tree} {} {:?} {variables:?}", self.toolchain, selected.needs()))
+        // The binary at that path can change without a trace.
+        let tree = self.tree.as_ref().filter(|_| !self.variables.contains_key(OsStr::new(workspace::BELAY_BIN)))?;
+        Some(format!("{tree} {} {:?} {:?}", self.toolchain, selected.needs(), self.variables))
     }
 
     /// Returns Git's ID for the contents of the work tree, including untracked files. It does not change Git's index.

@@ -56,10 +56,11 @@ pub(super) fn run(mut waiting: Vec<Job<'_>>, limits: Limits, capacity: &mut impl
     let (mut running, mut load, mut all_passed) = (0, 0, true);
     std::thread::scope(|scope| {
         loop {
-            while all_passed || keep_going {
-                let limit = if capacity.is_available() { limits.maximum } else { limits.unmeasured };
-                let fits = |job: &Job<'_>| load == 0 || job.load == 0 || load + job.load <= limit;
-                let Some(next) = waiting.iter().position(fits) else { break };
+            while (all_passed || keep_going)
+                && let limit = if capacity.is_available() { limits.maximum } else { limits.unmeasured }
+                && let Some(next) =
+                    waiting.iter().position(|job| load == 0 || job.load == 0 || load + job.load <= limit)
+            {
                 let (job, job_sender) = (waiting.remove(next), sender.clone());
                 (running, load) = (running + 1, load + job.load);
                 capacity.job_started();

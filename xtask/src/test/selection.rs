@@ -107,22 +107,23 @@ impl SelectionArgs {
             self.filter.is_empty() || selected.iter().any(has_tests),
             "the selected stages have no tests to filter"
         );
+        Ok(selected)
+    }
+
+    /// Removes the stages that the release run does not have to repeat.
+    pub(super) fn resume(&self, selected: &mut Vec<Selected>, results: &Results) -> anyhow::Result<()> {
         // The oracles would answer from the recordings, and the other tests would compare nothing.
         ensure!(
             !self.all || std::env::var_os("UPDATE_GOLDEN").is_none(),
             "the release run must compare the generated files; unset UPDATE_GOLDEN"
         );
-        Ok(selected)
-    }
-
-    /// Resumes the release run.
-    pub(super) fn skip_passed(&self, selected: &mut Vec<Selected>, results: &Results) {
         let has_passed = |one: &mut Selected| self.all && one.is_whole() && results.has_passed(one);
         let passed: Vec<_> = selected.extract_if(.., has_passed).map(|one| one.stage.name).collect();
         if !passed.is_empty() {
             println!("passed on the same files: {}", passed.join(", "));
             println!("to repeat these stages, delete {}", results.path().display());
         }
+        Ok(())
     }
 
     fn by_stage_flags(&self) -> Vec<Selected> {

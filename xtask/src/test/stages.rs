@@ -172,8 +172,8 @@ const DENY_CHECKS: Work = Work::Tool(&DENY, &["--workspace", "check", "licenses"
 /// the tier is the CPU budget. The three numbers of a suite are its shards, threads and load.
 pub(super) static STAGES: &[Stage] = &[
     stage("format", Tier::Quick, 30, Work::Format, Inputs::Everything),
-    stage("lint", Tier::Quick, 700, Work::Lint, Inputs::Everything),
-    stage("unit", Tier::Quick, 450, Work::Unit, Inputs::Everything),
+    stage("lint", Tier::Quick, 600, Work::Lint, Inputs::Everything),
+    stage("unit", Tier::Quick, 470, Work::Unit, Inputs::Everything),
     Stage { package: Some(BUILDAH), ..stage("image", Tier::Release, 4000, Work::Image, Inputs::Belay) }.subject(&[
         "Dockerfile",
         ".dockerignore",
@@ -236,8 +236,8 @@ pub(super) static STAGES: &[Stage] = &[
     suite("harness", Tier::Release, 400, &["harness::"], [1, 3, 100])
         .needs(&[Need::KedaCrd])
         .subject(&["tests/src/", "tests/suites/harness"]),
-    stage("oracles", Tier::Extended, 300, tests(ORACLES, &[""], BACKGROUND), Inputs::Files(&[])),
-    stage("chart", Tier::Default, 300, tests("chart", &[""], 120), CHART_INPUTS),
+    stage("oracles", Tier::Extended, 420, tests(ORACLES, &[""], BACKGROUND), Inputs::Files(&[])),
+    stage("chart", Tier::Default, 380, tests("chart", &[""], 120), CHART_INPUTS),
     stage("chart-keys", Tier::Release, 400, tests("chart", CHART_KEYS, BACKGROUND), CHART_INPUTS)
         .subject(&[CHARTS, "tests/chart/"]),
     stage("chart-oracles", Tier::Release, 200, tests("chart", CHART_ORACLES, 100), CHART_INPUTS)

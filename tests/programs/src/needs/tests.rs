@@ -1,7 +1,7 @@
 use std::process::Command;
 
 use super::*;
-use crate::{REMOVAL_ORDER, promql, scaled_objects};
+use crate::{REMOVAL_ORDER, promql, released, scaled_objects};
 
 #[test]
 fn undeclared_programs_are_denied() {

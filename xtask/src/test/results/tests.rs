@@ -19,7 +19,12 @@ impl Fixture {
     }
 
     fn start_run(&self) -> Results {
-        Results::for_repository(&self.0, self.0.join("repository")).unwrap()
+        self.start_run_with(&[]).unwrap()
+    }
+
+    fn start_run_with(&self, variables: &[&str]) -> anyhow::Result<Results> {
+        let variables = variables.iter().map(|name| (name.into(), "1".into())).collect();
+        Results::for_repository(&self.0, self.0.join("repository"), variables)
     }
 }
 
@@ -47,11 +52,15 @@ fn pass(results: &Results, selected: &Selected) {
 }
 
 #[test]
-fn pass_counts_only_for_the_same_files_and_programs() {
+fn pass_counts_only_for_the_same_inputs() {
     let (fixture, release) = (Fixture::new("same"), faults(true, Tests::All));
     pass(&fixture.start_run(), &release);
     assert!(fixture.start_run().has_passed(&release));
     assert!(!fixture.start_run().has_passed(&faults(false, Tests::All)));
+    assert!(!fixture.start_run_with(&["BELAY_DRAIN_PAIRS"]).unwrap().has_passed(&release));
+    let with_other_binary = fixture.start_run_with(&[workspace::BELAY_BIN]).unwrap();
+    pass(&with_other_binary, &release);
+    assert!(!with_other_binary.has_passed(&release));
     fixture.write("second");
     assert!(!fixture.start_run().has_passed(&release));
     fixture.write("first");
@@ -100,6 +109,6 @@ fn test_stays_failed_until_it_passes() {
 fn damaged_file_is_an_error() {
     let fixture = Fixture::new("damaged");
     std::fs::write(fixture.start_run().path(), "{").unwrap();
-    let error = Results::for_repository(&fixture.0, fixture.0.join("repository")).err().unwrap();
+    let error = fixture.start_run_with(&[]).err().unwrap();
     assert!(error.to_string().ends_with("results.json; delete the file"), "{error}");
 }
