@@ -34,7 +34,7 @@ pub(crate) struct TestArgs {
     /// Run the remaining stages after a stage has failed.
     #[arg(long)]
     keep_going: bool,
-    /// Print the names of the selected stages, and do not run them.
+    /// Print the names of the selected stages, and do not run them. With --filter, these are the stages to search.
     #[arg(long)]
     list: bool,
     /// Schedule the stages for this many cores. The default is all cores.

@@ -64,7 +64,8 @@ fn with_changed_subject(files: &[String]) -> BTreeSet<&'static str> {
 /// Returns the files that differ from the common ancestor of `base` and HEAD, including uncommitted and untracked ones.
 fn changed_files(repository: &Path, base: &str) -> anyhow::Result<Vec<String>> {
     let git = |args: &[&str]| workspace::git(Command::new("git").current_dir(repository), args);
-    let ancestor = git(&["merge-base", "--end-of-options", base, "HEAD"])?;
+    let ancestor = git(&["merge-base", "--end-of-options", base, "HEAD"])
+        .with_context(|| format!("{base} is not a usable base (specify a commit or branch, as in `--changed main`)"))?;
     // A moved file affects the stages of both its paths.
     let tracked = git(&["diff", "--name-only", "--no-renames", "-z", ancestor.trim(), "--"])?;
     let untracked = git(&["ls-files", "--others", "--exclude-standard", "-z"])?;

@@ -14,9 +14,9 @@ use crate::workspace;
 #[derive(Args)]
 pub(crate) struct ProgramsArgs {
     /// The stages, as `cargo xtask test --list` prints them.
-    #[arg(value_delimiter = ',')]
+    #[arg(value_delimiter = ',', required_unless_present = "all")]
     stages: Vec<String>,
-    /// The stages that run as in `cargo xtask test --all`.
+    /// Prepare this stage for the release run. Can be repeated.
     #[arg(long, value_name = "STAGE", value_delimiter = ',')]
     all: Vec<String>,
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{bail, ensure};
 use belay_test_programs::Need;
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 
 use super::changes;
 use super::results::Results;
@@ -29,16 +30,16 @@ pub(super) struct SelectionArgs {
     all: bool,
     /// Skip the stages that the changes since this commit or branch cannot affect. Add the stages of the release run whose
     /// subject has changed.
-    #[arg(long, value_name = "BASE", num_args = 0..=1, default_missing_value = "origin/main", conflicts_with = "stages")]
+    #[arg(long, value_name = "BASE", num_args = 0..=1, default_missing_value = "origin/main", value_parser = NonEmptyStringValueParser::new(), conflicts_with = "stages")]
     changed: Option<String>,
     /// Run only the tests that have failed and have not passed since.
     #[arg(long, conflicts_with_all = ["quick", "extended", "all", "stages", "changed", "filter"])]
     failed: bool,
     /// Run only the tests whose name contains this text. Can be repeated. Without a stage or another flag, it searches all
     /// end-to-end suites.
-    #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     filter: Vec<String>,
-    /// Do not run this stage. Can be repeated.
+    /// Do not run these stages. Separate several with commas.
     #[arg(long, value_name = "STAGE", value_delimiter = ',')]
     skip: Vec<String>,
 }
@@ -100,12 +101,22 @@ impl SelectionArgs {
     pub(super) fn select(&self, results: &Results) -> anyhow::Result<Vec<Selected>> {
         stages::ensure_known(self.stages.iter().chain(&self.skip))?;
         let mut selected = if self.failed { failed(results)? } else { self.by_stage_flags() };
+        // `--skip a b` would otherwise run only `b`.
+        if let Some(name) = self.skip.iter().find(|name| !self.stages.is_empty() && !self.stages.contains(name)) {
+            bail!(
+                "--skip {name} has no effect on the listed stages; to skip several stages, separate them with commas"
+            );
+        }
+        if selected.is_empty() {
+            eprintln!("no stage to run, because the changes affect none");
+            return Ok(selected);
+        }
         selected.retain(|one| !self.skip.iter().any(|name| name == one.stage.name));
-        ensure!(!selected.is_empty() || self.skip.is_empty(), "--skip leaves no stage to run");
-        let has_tests = |one: &Selected| matches!(one.stage.work, Work::Unit | Work::Suite(_));
+        ensure!(!selected.is_empty(), "--skip leaves no stage to run");
+        selected.retain(|one| self.filter.is_empty() || matches!(one.stage.work, Work::Unit | Work::Suite(_)));
         ensure!(
-            self.filter.is_empty() || selected.iter().any(has_tests),
-            "the selected stages have no tests to filter"
+            !selected.is_empty(),
+            "--filter applies only to `unit` and to test suites; select one, or remove --filter"
         );
         Ok(selected)
     }
@@ -162,8 +173,9 @@ pub(super) fn ensure_tests_exist(selected: &[&Selected], steps: &[Step<'_>]) -> 
                 for text in texts {
                     ensure!(
                         steps.iter().flat_map(|step| &step.tests).any(|test| test.contains(text)),
-                        "no test of the selected stages has {text:?} in its name; if it is not an end-to-end test, \
-                         specify its stage, as in `cargo xtask test unit --filter TEXT`"
+                        "no test has {text:?} in its name; specify its stage, as in `cargo xtask test unit --filter TEXT`. \
+                         The searched stages are {}",
+                        selected.iter().map(|one| one.stage.name).collect::<Vec<_>>().join(", ")
                     );
                 }
             }

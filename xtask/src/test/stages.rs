@@ -259,7 +259,7 @@ pub(super) fn ensure_known<'a>(mut given: impl Iterator<Item = &'a String>) -> a
     let names: Vec<&str> = STAGES.iter().map(|stage| stage.name).collect();
     if let Some(unknown) = given.find(|name| !names.contains(&name.as_str())) {
         bail!(
-            "there is no stage {unknown:?}; the stages are {}. To select a test by name, use --filter",
+            "there is no stage {unknown:?}; to run a test by name, use `cargo xtask test --filter TEXT`. The stages are {}",
             names.join(", ")
         );
     }

@@ -59,9 +59,7 @@ fn for_stage<'a>(selected: &'a Selected, binaries: &Binaries) -> anyhow::Result<
         let mut command = with_priority(program, load);
         command.args(args).current_dir(workspace::root_dir());
         let (name, target) = (stage.name.to_owned(), stage.name.to_owned());
-        let step = Step { selected, name, steps_in_stage: 1, load, tests: Vec::new(), target, command };
-        // A name filter selects only tests.
-        if matches!(selected.tests, Tests::Containing(_)) { Vec::new() } else { vec![step] }
+        vec![Step { selected, name, steps_in_stage: 1, load, tests: Vec::new(), target, command }]
     };
     let cargo = |load, args| check(load, workspace::cargo().get_program(), args);
     let selected_tests = |binary: &Executable, mut tests: Vec<String>| {

@@ -99,5 +99,5 @@ fn changes_are_committed_uncommitted_and_untracked_files_since_the_common_ancest
     std::fs::remove_dir_all(repository).unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert_eq!(changed.unwrap(), ["edited", "moved", "renamed", "untracked"]);
-    assert!(without_base.unwrap_err().to_string().starts_with("git merge-base failed"));
+    assert!(without_base.unwrap_err().to_string().starts_with("missing is not a usable base"));
 }

@@ -67,7 +67,8 @@ fn unknown_stage_and_empty_selection_are_errors() {
         ("unit --skip unit", "leaves no stage"),
         ("--failed", "no failed test is recorded"),
         ("--failed unit", "cannot be used with"),
-        ("format --filter a", "no tests to filter"),
+        ("format --filter a", "--filter applies only to"),
+        ("--skip e2e unit", "separate them with commas"),
         ("--filter=", "a value is required"),
     ] {
         let error = select(line).unwrap_err();
