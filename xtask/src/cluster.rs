@@ -19,7 +19,7 @@ pub enum Command {
     /// Test install, drains, upgrade and uninstall on an existing cluster, and count the failed requests.
     ///
     /// The cluster needs two schedulable nodes, and must not have Belay installed. Each drain cordons one node, and
-    /// evicts only the suite's own pod.
+    /// evicts only the suite's own pods.
     Conformance(ConformanceArgs),
     /// Drain nodes repeatedly while parts of Belay and of the control plane are killed, and count the violations.
     Soak(SoakArgs),

@@ -1,19 +1,22 @@
 //! `cargo xtask conformance`: installs, upgrades and uninstalls Belay on an existing cluster, and counts the requests
-//! that fail during drains.
+//! that fail during drains. It also drains a database with a local volume, and a busy worker.
 //!
 //! The drains run one after another. kube-proxy has one sync timer for all Services, so concurrent drains would delay
 //! each other's endpoint updates.
 
+mod busy;
 mod client;
 mod drain;
+mod pinned;
 mod release;
 mod results;
 
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, ensure};
 use belay_e2e::world::{Belay, PodInfo};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::api::ListParams;
 use kube::{Api, Client};
 use parking_lot::Mutex;
@@ -26,9 +29,10 @@ use results::{Case, Measurement};
 const NAMESPACE: &str = "belay-conformance";
 
 /// The objects that the suite creates and deletes. None of them may exist before it starts.
-const OWNED_OBJECTS: [&str; 5] = [
+const OWNED_OBJECTS: [&str; 6] = [
     "namespace/belay-conformance",
     "namespace/belay-system",
+    "persistentvolume/belay-conformance",
     "crd/handoverpolicies.belay.dev",
     "crd/evictionholds.belay.dev",
     "crd/consolidationplans.belay.dev",
@@ -79,13 +83,11 @@ pub(crate) fn run(args: &ConformanceArgs) -> anyhow::Result<()> {
 
 impl Suite<'_> {
     async fn run_steps(&self, measurements: &mut Vec<Measurement>) -> anyhow::Result<()> {
-        let [without_belay, restart, scale, detach] = [None, Some("Restart"), Some("Scale"), Some("Detach")]
-            .map(|handover| [false, true].map(|has_pre_stop| Case { handover, has_pre_stop }));
-        let (before_upgrade, after_upgrade) = if self.args.scoped {
-            (&detach[..1], detach[1..].to_vec())
-        } else {
-            (&restart[..], [scale, detach].concat())
-        };
+        let [without_belay, restart, scale, detach, auto] =
+            [None, Some("Restart"), Some("Scale"), Some("Detach"), Some("Auto")]
+                .map(|handover| [false, true].map(|has_pre_stop| Case { handover, has_pre_stop }));
+        let (before_upgrade, after_upgrade) =
+            if self.args.scoped { (&detach[..], auto.to_vec()) } else { (&restart[..], [scale, auto].concat()) };
         let mut measure = async |cases: &[Case]| {
             for &case in cases {
                 measurements.push(drain::measure(self, case).await.with_context(|| format!("drain {case}"))?);
@@ -99,11 +101,17 @@ impl Suite<'_> {
         let original_workloads = release::workloads(self).await?;
 
         measure(&without_belay).await?;
+        let baseline_outages = pinned::measure(self, false).await.context("pinned database without Belay")?;
+        busy::check_without_belay(self).await.context("busy worker without Belay")?;
         release::install(self).await?;
+        // No other pod is protected yet. A protected pod that the drain does not select would delay this drain.
+        let outages = pinned::measure(self, true).await.context("pinned database with Auto")?;
+        busy::check_with_belay(self).await.context("busy worker with Auto")?;
         measure(before_upgrade).await?;
         release::upgrade(self).await?;
         measure(&after_upgrade).await?;
-        release::uninstall(self, &original_workloads).await
+        release::uninstall(self, &original_workloads).await?;
+        pinned::compare(baseline_outages, outages)
     }
 
     async fn ensure_cluster_is_unused(&self) -> anyhow::Result<()> {
@@ -131,7 +139,7 @@ impl Suite<'_> {
     }
 
     async fn clean_up(&self) -> anyhow::Result<()> {
-        self.log("Deleting the namespaces and CRDs.");
+        self.log("Deleting the namespaces, the volume and the CRDs.");
         self.uncordon().await?;
         // Without its namespace, Helm could no longer remove the release's cluster-scoped objects.
         self.tools.uninstall_belay().await?;
@@ -150,6 +158,22 @@ impl Suite<'_> {
     async fn pods(&self, namespace: &str, selector: &str) -> anyhow::Result<Vec<PodInfo>> {
         let api: Api<Pod> = Api::namespaced(self.client.clone(), namespace);
         Ok(api.list(&ListParams::default().labels(selector)).await?.into_iter().map(PodInfo::from).collect())
+    }
+
+    /// Returns a URL with the Service's cluster IP, so that clients need no DNS.
+    async fn service_url(&self, name: &str) -> anyhow::Result<String> {
+        let services: Api<Service> = Api::namespaced(self.client.clone(), NAMESPACE);
+        let spec = services.get(name).await?.spec;
+        let address = spec.and_then(|spec| spec.cluster_ip).context("the Service has no cluster IP")?;
+        Ok(format!("http://{}/", SocketAddr::new(address.parse()?, 80)))
+    }
+
+    /// Deletes objects by type and name, and waits until they and their pods are gone.
+    async fn delete(&self, objects: &[(&str, &str)]) -> anyhow::Result<()> {
+        let names: Vec<_> = objects.iter().map(|(kind, name)| format!("{kind}/{name}")).collect();
+        let mut args = vec!["delete", "--namespace", NAMESPACE, "--cascade=foreground"];
+        args.extend(names.iter().map(String::as_str));
+        self.tools.kubectl(&args).ok().await.map(drop)
     }
 
     fn log(&self, message: &str) {

@@ -21,6 +21,11 @@ pub(crate) const AVAILABLE_WITHIN: Duration = Duration::from_mins(5);
 
 /// Returns a single-replica Deployment and its Service, which listens on port 80.
 pub(crate) fn manifest(name: &str, image: &str, port: u16, has_pre_stop: bool) -> Value {
+    json!({"apiVersion": "v1", "kind": "List", "items": [deployment(name, image, port, has_pre_stop), service(name, port)]})
+}
+
+/// Returns a single-replica Deployment whose pods have the label `app=NAME`.
+pub(crate) fn deployment(name: &str, image: &str, port: u16, has_pre_stop: bool) -> Value {
     let labels = json!({"app": name});
     let mut container = json!({
         "name": "web",
@@ -36,22 +41,24 @@ pub(crate) fn manifest(name: &str, image: &str, port: u16, has_pre_stop: bool) -
     if has_pre_stop {
         container["lifecycle"] = json!({"preStop": {"sleep": {"seconds": PRE_STOP}}});
     }
-    json!({"apiVersion": "v1", "kind": "List", "items": [
-        {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": {
-            "replicas": 1, "selector": {"matchLabels": labels},
-            "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}}}},
-        {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": {
-            "selector": labels, "ports": [{"port": 80, "targetPort": port}]}},
-    ]})
+    json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": {
+        "replicas": 1, "selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}}}})
 }
 
-/// Returns a HandoverPolicy with default settings for the Deployment `name`.
-pub(crate) fn policy(name: &str) -> Value {
+/// Returns a Service that forwards port 80 to the pods with the label `app=NAME`.
+pub(crate) fn service(name: &str, port: u16) -> Value {
+    json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": {
+        "selector": {"app": name}, "ports": [{"port": 80, "targetPort": port}]}})
+}
+
+/// Returns a HandoverPolicy with the given `handover` mode for the Deployment `name`.
+pub(crate) fn policy(name: &str, handover: &str) -> Value {
     json!({
         "apiVersion": "belay.dev/v1alpha1",
         "kind": "HandoverPolicy",
         "metadata": {"name": name},
-        "spec": {"targetRef": {"name": name}},
+        "spec": {"targetRef": {"name": name}, "handover": handover},
     })
 }
 

@@ -1,8 +1,8 @@
 //! A pod that sends requests to a Service's cluster IP, so that they pass through the cluster's own service proxy.
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{bail, ensure};
 use belay_e2e::world::eventually;
-use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{DeleteParams, LogParams, PostParams};
 use serde_json::json;
@@ -44,10 +44,7 @@ pub(super) struct ClientPod {
 impl ClientPod {
     /// Creates the pod, and waits until it has sent requests for one second.
     pub(super) async fn start(suite: &Suite<'_>, service: &str) -> anyhow::Result<Self> {
-        let services: Api<Service> = Api::namespaced(suite.client.clone(), NAMESPACE);
-        let spec = services.get(service).await?.spec;
-        let address = spec.and_then(|spec| spec.cluster_ip).context("the Service has no cluster IP")?;
-        let url = format!("http://{}/", std::net::SocketAddr::new(address.parse()?, 80));
+        let url = suite.service_url(service).await?;
         // In a container's command, Kubernetes expands `$(NAME)` and reads `$$` as `$`.
         let script = include_str!("client.sh").replace('$', "$$");
         let name = format!("client-{service}");

@@ -1,11 +1,12 @@
-//! Drains the node of one Deployment while a client sends it requests.
+//! Drains the node of one Deployment while a client sends it requests. The other scenarios share its steps.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
+use belay_e2e::tools::Running;
 use belay_e2e::world::{PodInfo, eventually};
 use kube::api::ListParams;
-use serde_json::json;
+use serde_json::Value;
 
 use super::client::ClientPod;
 use super::results::{Case, Measurement};
@@ -27,10 +28,7 @@ pub(super) async fn create_workloads(suite: &Suite<'_>, cases: &[Case]) -> anyho
 pub(super) async fn measure(suite: &Suite<'_>, case: Case) -> anyhow::Result<Measurement> {
     let name = case.name();
     if let Some(handover) = case.handover {
-        let mut policy = web::policy(&name);
-        policy["spec"]["handover"] = json!(handover);
-        suite.tools.apply(NAMESPACE, &policy).await?;
-        web::wait_until_protected(&suite.client, NAMESPACE, &name).await?;
+        protect(suite, &name, handover).await?;
     }
     let old_pod = wait_for_only_pod(suite, &name).await?;
     let client = ClientPod::start(suite, &name).await?;
@@ -38,25 +36,51 @@ pub(super) async fn measure(suite: &Suite<'_>, case: Case) -> anyhow::Result<Mea
     ensure!(counts_before.failed == 0, "{} requests failed before the drain", counts_before.failed);
 
     suite.log(&format!("Draining {} {case}.", old_pod.node));
-    *suite.cordoned_node.lock() = Some(old_pod.node.clone());
-    // The selector protects the client and all pods that the suite did not create.
-    let selector = format!("--pod-selector=app={name}");
-    let drain = suite.tools.kubectl(&["drain", &old_pod.node, &selector, "--timeout=4m"]).output().await?;
-    ensure!(drain.success(), "{drain}");
+    let drain_time = finish(&start(suite, &old_pod.node, &format!("app={name}")).await?).await?;
     let new_pod = wait_for_only_pod(suite, &name).await?;
     ensure!(new_pod.node != old_pod.node, "the pod {} is on the drained node", new_pod.name);
-    let hold_outcome = match case.handover {
-        Some(_) => Some(wait_for_hold_outcome(suite, &old_pod).await?),
+    let hold_outcome = match case.method() {
+        Some(method) => {
+            let status = wait_for_hold_status(suite, &old_pod).await?;
+            ensure!(status["method"] == method, "the handover's method is {}, not {method}", status["method"]);
+            Some(status["outcome"].as_str().unwrap_or_default().to_owned())
+        }
         None => None,
     };
     let counts = client.stop().await?;
     let rate = counts.total.saturating_sub(counts_before.total) as f64 / started.elapsed().as_secs_f64();
     suite.uncordon().await?;
-    Ok(Measurement { case, counts, rate, drain_time: drain.took, hold_outcome })
+    Ok(Measurement { case, counts, rate, drain_time, hold_outcome })
 }
 
-/// Waits until the Deployment has exactly one pod, which is ready.
-async fn wait_for_only_pod(suite: &Suite<'_>, name: &str) -> anyhow::Result<PodInfo> {
+/// Creates a HandoverPolicy for the Deployment, and waits for its `Protected` condition.
+pub(super) async fn protect(suite: &Suite<'_>, name: &str, handover: &str) -> anyhow::Result<()> {
+    suite.tools.apply(NAMESPACE, &web::policy(name, handover)).await?;
+    web::wait_until_protected(&suite.client, NAMESPACE, name).await
+}
+
+/// Starts `kubectl drain`. The selector protects the client and all pods that the suite did not create.
+pub(super) async fn start(suite: &Suite<'_>, node: &str, selector: &str) -> anyhow::Result<Running> {
+    *suite.cordoned_node.lock() = Some(node.to_owned());
+    suite.tools.kubectl(&["drain", node, "--pod-selector", selector, "--timeout=4m"]).start().await
+}
+
+/// Waits until the drain has succeeded, and returns its duration.
+pub(super) async fn finish(drain: &Running) -> anyhow::Result<Duration> {
+    let exit = drain.exit(AVAILABLE_WITHIN).await?;
+    ensure!(exit.success(), "{exit}");
+    Ok(exit.took)
+}
+
+/// Deletes the Deployment, and its HandoverPolicy if it has one.
+pub(super) async fn delete_workload(suite: &Suite<'_>, name: &str, has_policy: bool) -> anyhow::Result<()> {
+    let objects: Vec<_> =
+        [("deployment", name)].into_iter().chain(has_policy.then_some(("handoverpolicy", name))).collect();
+    suite.delete(&objects).await
+}
+
+/// Waits until the workload has exactly one pod, which is ready.
+pub(super) async fn wait_for_only_pod(suite: &Suite<'_>, name: &str) -> anyhow::Result<PodInfo> {
     eventually(&format!("{name} to have one ready pod"), AVAILABLE_WITHIN, async || {
         match suite.pods(NAMESPACE, &format!("app={name}")).await?.as_slice() {
             [pod] if pod.ready && !pod.terminating => Ok(pod.clone()),
@@ -67,8 +91,8 @@ async fn wait_for_only_pod(suite: &Suite<'_>, name: &str) -> anyhow::Result<PodI
     .await
 }
 
-/// Waits until the pod's EvictionHold is completed, and returns its outcome.
-async fn wait_for_hold_outcome(suite: &Suite<'_>, pod: &PodInfo) -> anyhow::Result<String> {
+/// Waits until the pod's EvictionHold is completed, and returns its status.
+async fn wait_for_hold_status(suite: &Suite<'_>, pod: &PodInfo) -> anyhow::Result<Value> {
     let holds = web::belay_api(&suite.client, NAMESPACE, "EvictionHold", "evictionholds");
     eventually(&format!("the handover of {} to complete", pod.name), SETTLED_WITHIN, async || {
         let list = holds.list(&ListParams::default()).await?;
@@ -77,7 +101,7 @@ async fn wait_for_hold_outcome(suite: &Suite<'_>, pod: &PodInfo) -> anyhow::Resu
         };
         let status = &hold.data["status"];
         ensure!(status["phase"] == "Completed", "the hold's status is {status}");
-        Ok(status["outcome"].as_str().unwrap_or_default().to_owned())
+        Ok(status.clone())
     })
     .await
 }

@@ -9,7 +9,7 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::{NAMESPACE, SETTLED_WITHIN, Suite};
+use super::{NAMESPACE, SETTLED_WITHIN, Suite, busy};
 use crate::tools::BELAY_NAMESPACE;
 
 /// The annotations that `docs/operations/uninstall.md` lists as remaining, and the rollout counter of Kubernetes.
@@ -56,7 +56,11 @@ async fn apply_chart(suite: &Suite<'_>, flags: &[&str]) -> anyhow::Result<()> {
     let scope = format!("--set=scope.namespaces={{{NAMESPACE}}}");
     let only_detach =
         "--set=evictionHold.restart.enabled=false,evictionHold.scale.enabled=false,evictionHold.detach.enabled=true";
-    let flags = if suite.args.scoped { [flags, &[&scope, only_detach]].concat() } else { flags.to_vec() };
+    let busy_hints = format!("--set-json=busyHints={}", busy::helm_values());
+    let mut flags = [flags, &[&busy_hints]].concat();
+    if suite.args.scoped {
+        flags.extend([&scope, only_detach]);
+    }
     suite.tools.install_belay(&suite.chart, &suite.args.image, &flags).await
 }
 

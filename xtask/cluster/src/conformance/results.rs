@@ -22,6 +22,11 @@ impl Case {
         let suffix = if self.has_pre_stop { "-pre-stop" } else { "" };
         format!("{}{suffix}", self.handover.unwrap_or("baseline").to_lowercase())
     }
+
+    /// Returns the method that Belay must use, or `None` without Belay.
+    pub(super) fn method(self) -> Option<&'static str> {
+        self.handover.map(|handover| if handover == "Auto" { "Detach" } else { handover })
+    }
 }
 
 impl fmt::Display for Case {

@@ -5,6 +5,7 @@ use std::io::IsTerminal as _;
 
 use belay_e2e::tools::Line;
 use belay_e2e::world::PodInfo;
+use kube::ResourceExt as _;
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -19,7 +20,7 @@ pub(super) struct Narrator {
     last_denial: String,
     pods: BTreeMap<String, PodState>,
     holds: BTreeMap<String, String>,
-    restart_annotation: Value,
+    detached_pods: BTreeSet<String>,
     deleted_pods: BTreeSet<String>,
 }
 
@@ -54,7 +55,7 @@ impl Narrator {
             last_denial: String::new(),
             pods: state.pods.iter().map(|pod| (pod.name.clone(), PodState::of(pod))).collect(),
             holds: state.holds.iter().map(|hold| (name_of(hold), phase_of(hold))).collect(),
-            restart_annotation: state.restart_annotation,
+            detached_pods: BTreeSet::new(),
             deleted_pods: BTreeSet::new(),
         };
         narrator.print_event(Actor::Cluster, &format!("{} is serving on node {}", evicted_pod.name, evicted_pod.node));
@@ -101,9 +102,11 @@ impl Narrator {
 
     /// Reports what changed in the cluster since the last call.
     pub(super) fn report_changes(&mut self, state: &WorkloadState) {
-        if self.restart_annotation != state.restart_annotation {
-            self.print_event(Actor::Belay, "restarted the Deployment to create a replacement pod");
-            self.restart_annotation.clone_from(&state.restart_annotation);
+        for pod in &state.pods {
+            if pod.pod.labels().contains_key("belay.dev/detached") && self.detached_pods.insert(pod.name.clone()) {
+                let message = format!("detached {}: it keeps serving, and its ReplicaSet replaces it", pod.name);
+                self.print_event(Actor::Belay, &message);
+            }
         }
         for pod in &state.pods {
             let known = self.pods.get(&pod.name).copied();

@@ -37,7 +37,6 @@ enum ClusterKind {
 pub(super) struct WorkloadState {
     pub(super) pods: Vec<PodInfo>,
     pub(super) holds: Vec<Value>,
-    pub(super) restart_annotation: Value,
 }
 
 impl WorkloadState {
@@ -175,8 +174,8 @@ impl Environment {
 
     /// Creates a HandoverPolicy, and waits for its `Protected` condition.
     pub(super) async fn protect(&self) -> anyhow::Result<()> {
-        println!("Creating a HandoverPolicy to protect the Deployment.");
-        self.apply(&web::policy(WORKLOAD)).await?;
+        println!("Creating a HandoverPolicy with handover: Auto to protect the Deployment.");
+        self.apply(&web::policy(WORKLOAD, "Auto")).await?;
         web::wait_until_protected(&self.client, &self.namespace, WORKLOAD).await
     }
 
@@ -227,10 +226,7 @@ impl Environment {
             Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
             Err(error) => return Err(error.into()),
         };
-        let deployments: Api<Deployment> = Api::namespaced(self.client.clone(), &self.namespace);
-        let deployment = serde_json::to_value(deployments.get(WORKLOAD).await?)?;
-        let restart_annotation = deployment["spec"]["template"]["metadata"]["annotations"]["belay.dev/restart"].clone();
-        Ok(WorkloadState { pods, holds, restart_annotation })
+        Ok(WorkloadState { pods, holds })
     }
 
     /// Prints commands to try, and waits for Ctrl-C.
