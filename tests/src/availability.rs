@@ -58,6 +58,30 @@ impl Availability {
         self.history.lock().min_available.unwrap_or_default()
     }
 
+    /// Returns the number of pods that are available now.
+    pub fn available(&self) -> usize {
+        self.history.lock().last_available.unwrap_or_default()
+    }
+
+    /// Returns the total time during which no pod was available.
+    pub fn outage(&self) -> Duration {
+        self.history.lock().outage(Instant::now())
+    }
+
+    /// Returns one line for each change of the count.
+    pub fn timeline(&self) -> String {
+        self.history.lock().timeline.clone()
+    }
+
+    /// Discards the history, as if the watch had just started.
+    pub fn reset(&self) {
+        let mut history = self.history.lock();
+        *history = History { pods: std::mem::take(&mut history.pods), listing: history.listing, ..History::new() };
+        if !history.listing {
+            history.count("at the start", Instant::now());
+        }
+    }
+
     /// Returns the pods that exist now.
     pub fn pods(&self) -> Vec<PodInfo> {
         self.history.lock().pods.values().cloned().collect()
@@ -92,6 +116,9 @@ struct History {
     /// One line for each change of the count.
     timeline: String,
     last_available: Option<usize>,
+    /// The length of the outages that have ended, and the start of the current one.
+    past_outages: Duration,
+    down_since: Option<Instant>,
 }
 
 impl History {
@@ -104,6 +131,8 @@ impl History {
             max_non_terminating: 0,
             timeline: String::new(),
             last_available: None,
+            past_outages: Duration::ZERO,
+            down_since: None,
         }
     }
 
@@ -135,17 +164,23 @@ impl History {
             }
         };
         if !self.listing {
-            self.count(&description);
+            self.count(&description, Instant::now());
         }
     }
 
-    fn count(&mut self, description: &str) {
+    fn outage(&self, now: Instant) -> Duration {
+        self.past_outages + self.down_since.map_or(Duration::ZERO, |since| now - since)
+    }
+
+    fn count(&mut self, description: &str, now: Instant) {
         let non_terminating = self.pods.values().filter(|pod| !pod.terminating);
         self.max_non_terminating = self.max_non_terminating.max(non_terminating.clone().count());
         let available = non_terminating.filter(|pod| pod.ready).count();
         self.min_available = Some(self.min_available.map_or(available, |min| min.min(available)));
         if self.last_available != Some(available) {
-            let elapsed = self.started.elapsed().as_secs_f64();
+            self.past_outages = self.outage(now);
+            self.down_since = (available == 0).then_some(now);
+            let elapsed = (now - self.started).as_secs_f64();
             let _ = writeln!(self.timeline, "  {elapsed:6.2} s: {available} available ({description})");
             self.last_available = Some(available);
         }

@@ -11,8 +11,10 @@
 
 mod container;
 mod environment;
+mod init;
 mod kubelet;
 mod node;
+mod peers;
 mod pod;
 mod probe;
 mod program;
@@ -55,6 +57,17 @@ pub const IDLE_IMAGE: &str = "belay.dev/idle";
 /// Pod annotation for the time a simulated container takes to become Ready (`250ms`, `3s`, `2m`), or `never`.
 pub const READY_AFTER: &str = "test.belay.dev/ready-after";
 
+/// Pod annotation with the `app` label of the pods that an idle container needs. The pod's init containers run until
+/// such a pod is Ready. A pod without init containers is Ready only while such a pod is.
+pub const NEEDS: &str = "test.belay.dev/needs";
+
+/// Pod annotation for how many idle containers with the same `app` label can be Ready. The others are standbys.
+pub const MAX_READY: &str = "test.belay.dev/max-ready";
+
+/// Pod annotation that makes an idle container crash while another with the same `app` label runs. It is restarted with
+/// a real kubelet's backoff.
+pub const FILE_LOCK: &str = "test.belay.dev/file-lock";
+
 /// State shared by all pod workers.
 struct Host {
     client: kube::Client,
@@ -73,6 +86,7 @@ struct Host {
     /// Registered programs by the last element of the image's name.
     programs: RwLock<BTreeMap<String, Program>>,
     readiness_gates: Arc<ReadinessGates>,
+    peers: peers::Peers,
 }
 
 impl Host {
@@ -107,6 +121,7 @@ impl NodeAgent {
             tls: kubelet::tls()?,
             programs: RwLock::default(),
             readiness_gates: Arc::default(),
+            peers: peers::Peers::default(),
         });
         for dir in [&host.pods_dir, &host.logs_dir] {
             std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
@@ -241,6 +256,7 @@ impl State {
                 else {
                     return;
                 };
+                self.host.peers.observe(&uid, Some(&pod));
                 let pod = Arc::new(pod);
                 let tracked =
                     self.pods.entry(uid).or_insert_with(|| TrackedPod { pod: pod.clone(), node, worker: None });
@@ -248,6 +264,7 @@ impl State {
                 sync_pod_worker(&self.host, &self.nodes, tracked);
             }
             Change::Gone(key) => {
+                self.host.peers.observe(&key.uid, None);
                 self.pods.remove(&key.uid);
             }
             Change::Synced => {}

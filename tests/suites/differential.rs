@@ -1,87 +1,75 @@
-//! Runs the same drain with and without Belay, and checks that Belay makes nothing worse.
+//! Runs the same cluster upgrade with and without Belay, and checks that Belay makes no workload worse.
 //!
-//! Each pair of drains has two namespaces with the same nodes and the same Deployment. One has a HandoverPolicy. The
-//! other has the label `belay.dev/ignore`, so the API server sends none of its requests to the webhook.
+//! Each case has two namespaces with the same nodes, workloads and placement. One has HandoverPolicies with
+//! `handover: Auto`. The other has the label `belay.dev/ignore`, so the API server sends none of its requests to Belay.
 //!
-//! `BELAY_DRAIN_PAIRS` sets the number of pairs, and `BELAY_DRAIN_SEED` the seed of the first one. Each following pair
-//! has the next seed, so `BELAY_DRAIN_PAIRS=1` repeats one pair of a longer run.
-
-#![expect(clippy::expect_used, reason = "a panic in a helper fails the calling test")]
+//! `BELAY_UPGRADES` sets the number of generated upgrades, and `BELAY_UPGRADE_SEED` the seed of the first one. Each
+//! following upgrade has the next seed. `BELAY_SITUATIONS` selects fixed situations by name, separated by commas.
 
 mod case;
-mod clients;
-mod drain;
 mod judge;
+mod manifests;
 mod scene;
+mod situations;
+mod third_parties;
 mod totals;
+mod upgrade;
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
-use belay_e2e::world::{Cluster, Namespace};
+use anyhow::ensure;
+use belay_e2e::keda;
+use belay_e2e::world::Cluster;
 use parking_lot::Mutex;
 use serde_json::json;
 
-use self::case::Case;
-use self::drain::Pair;
+use self::case::{Case, Trait};
 use self::totals::Totals;
 use crate::support::number_from_env;
 
-/// The size of the run that is part of the tests.
-const DEFAULT_PAIRS: u64 = 12;
+/// The seed of the first upgrade that CI runs. Its upgrades are short, because they drain two nodes at a time.
+const DEFAULT_SEED: u64 = 6;
 
-/// The number of concurrent pairs. Most of them are waiting at any time, so two cores are enough.
-const CONCURRENCY: u64 = 24;
+/// The number of upgrades that CI runs.
+const DEFAULT_UPGRADES: u64 = 2;
 
-/// A short run shares the machine with other suites. If all its drains start together, each API request takes seconds.
-const MIN_PAIRS_PER_THREAD: u64 = 3;
-
-/// Seconds after which Belay undoes the handover of a drain that has timed out. This is the shortest valid value.
-const ABANDON_AFTER: u64 = 270;
+/// The number of concurrent cases. Most of them are waiting at any time, so two cores are enough.
+const CONCURRENCY: usize = 24;
 
 #[test]
-fn drain_with_belay_is_never_worse() -> anyhow::Result<()> {
-    let first = number_from_env("BELAY_DRAIN_SEED")?.unwrap_or(1);
-    let pairs = number_from_env("BELAY_DRAIN_PAIRS")?.unwrap_or(DEFAULT_PAIRS);
+fn upgrade_with_belay_is_never_worse() -> anyhow::Result<()> {
+    let first = number_from_env("BELAY_UPGRADE_SEED")?.unwrap_or(DEFAULT_SEED);
+    let count = number_from_env("BELAY_UPGRADES")?.unwrap_or(DEFAULT_UPGRADES);
+    compare((first..first + count).map(Case::generate).collect())
+}
+
+#[test]
+fn situation_with_belay_is_never_worse() -> anyhow::Result<()> {
+    let mut cases = situations::all();
+    if let Ok(names) = std::env::var("BELAY_SITUATIONS") {
+        for name in names.split(',') {
+            ensure!(cases.iter().any(|case| case.name == name), "there is no situation {name:?}");
+        }
+        cases.retain(|case| names.split(',').any(|name| case.name == name));
+    }
+    compare(cases)
+}
+
+fn compare(cases: Vec<Case>) -> anyhow::Result<()> {
+    ensure!(!cases.is_empty(), "no case is selected");
     let cluster = Cluster::shared("differential");
-    let values = json!({
-        "admissionPolicy": {"enabled": true},
-        "evictionHold": {"scale": {"abandonAfter": format!("{ABANDON_AFTER}s")}},
-    });
-    cluster.block_on(cluster.belay_with(values))?;
-    let (next, totals) = (AtomicU64::new(first), Mutex::new(Totals::default()));
+    if cases.iter().flat_map(|case| &case.workloads).any(|workload| workload.has(Trait::BrokenScaledObject)) {
+        cluster.block_on(keda::install_crd(&cluster))?;
+    }
+    cluster.block_on(cluster.belay_with(json!({"logLevel": "info", "admissionPolicy": {"enabled": true}})))?;
+    let threads = CONCURRENCY.min(cases.len());
+    let (remaining, totals) = (Mutex::new(cases.into_iter().enumerate()), Mutex::new(Totals::default()));
     let work = || {
-        let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-        for case in seeds.take_while(|seed| *seed < first + pairs).map(Case::generate) {
-            let result = cluster.block_on(run(&cluster, &case));
-            totals.lock().add(&case, &result);
+        for (position, case) in std::iter::from_fn(|| remaining.lock().next()) {
+            let pair = cluster.block_on(Box::pin(upgrade::run_pair(&cluster, &case)));
+            totals.lock().add(position, &case, &pair);
         }
     };
-    let threads = CONCURRENCY.min(pairs.div_ceil(MIN_PAIRS_PER_THREAD));
     std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
     let totals = totals.into_inner();
     println!("{totals}");
     totals.ensure_clean()
-}
-
-async fn run(cluster: &Cluster, case: &Case) -> anyhow::Result<Pair> {
-    let plain = cluster.namespace(&format!("plain-{}", case.seed)).await?;
-    let protected = cluster.namespace(&format!("belay-{}", case.seed)).await?;
-    let pair = Box::pin(drain::run_pair(case, &plain, &protected)).await;
-    let is_failed = pair.as_ref().map_or(true, |pair| !judge::violations(case, pair).is_empty());
-    if is_failed {
-        print_state(&protected).await?;
-    }
-    if case.is_frozen {
-        protected.thaw().await?;
-    }
-    tokio::join!(plain.clean_up(), protected.clean_up());
-    pair
-}
-
-async fn print_state(ns: &Namespace) -> anyhow::Result<()> {
-    let objects =
-        ns.kubectl(["get", "deployments,replicasets,pods,poddisruptionbudgets", "--output=wide"]).ok().await?;
-    let events = ns.kubectl(["events", "--for=deployment/web"]).ok().await?;
-    println!("Namespace {}:\n{objects}\n{events}", ns.name());
-    Ok(())
 }

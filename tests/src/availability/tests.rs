@@ -45,3 +45,15 @@ fn minimum_follows_watch_events_and_ignores_partial_lists() {
     }
     assert_eq!(history_from(vec![Event::Init, Event::InitApply(pod("a", true, false))]).min_available, None);
 }
+
+#[test]
+fn outage_sums_the_periods_without_an_available_pod() {
+    let mut history = History::new();
+    let started = history.started;
+    let at = |second| started + Duration::from_secs(second);
+    for (second, is_ready) in [(0, true), (10, false), (12, false), (15, true), (30, false)] {
+        history.pods.insert("a".to_owned(), pod("a", is_ready, false).into());
+        history.count("", at(second));
+    }
+    assert_eq!(history.outage(at(32)), Duration::from_secs(7));
+}

@@ -16,16 +16,15 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::pod::States;
 use super::status::{Phase, Run, Termination};
-use super::{Host, READY_AFTER, WEB_IMAGE, program, web};
+use super::{FILE_LOCK, Host, READY_AFTER, WEB_IMAGE, peers, program, web};
 use crate::clock;
 use crate::network::Network;
 
-/// Delay before a container's second restart, which then doubles. A kubelet starts at 10 s, which is too slow for
-/// tests.
-const INITIAL_RESTART_BACKOFF: Duration = Duration::from_secs(1);
+/// A kubelet's delay before a container's second restart, and the maximum up to which it then doubles.
+const KUBELET_BACKOFF: (Duration, Duration) = (Duration::from_secs(10), Duration::from_mins(5));
 
-/// Maximum delay between restarts. A kubelet's is 5 minutes.
-const MAX_RESTART_BACKOFF: Duration = Duration::from_secs(10);
+/// The default delays, because a kubelet's are too slow for most tests.
+const FAST_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 
 /// The time a kubelet allows between SIGTERM and SIGKILL if preStop has used up the grace period.
 const MIN_GRACE: Duration = Duration::from_secs(2);
@@ -110,6 +109,8 @@ pub(super) fn start_all(
 
 impl ContainerRunner {
     async fn run_with_restarts(self) {
+        let (initial, max) =
+            if self.pod.annotations().contains_key(FILE_LOCK) { KUBELET_BACKOFF } else { FAST_BACKOFF };
         let mut backoff = Duration::ZERO;
         loop {
             let started = clock::time();
@@ -136,7 +137,7 @@ impl ContainerRunner {
                 () = tokio::time::sleep(backoff) => {}
                 _ = self.wait_for_stop() => {}
             }
-            backoff = (backoff * 2).clamp(INITIAL_RESTART_BACKOFF, MAX_RESTART_BACKOFF);
+            backoff = (backoff * 2).clamp(initial, max);
         }
     }
 
@@ -158,12 +159,10 @@ impl ContainerRunner {
     /// Runs a container that only becomes Ready.
     async fn idle(&self) -> Termination {
         self.set_running();
-        let mut exit = std::pin::pin!(self.wait_for_exit());
         tokio::select! {
-            () = self.wait_for_ready_delay() => self.set_ready(true),
-            termination = &mut exit => return termination,
+            termination = peers::run(self) => termination,
+            termination = self.wait_for_exit() => termination,
         }
-        exit.await
     }
 
     fn restarts_after(&self, exit_code: i32) -> bool {

@@ -1,7 +1,7 @@
 //! One pod on a simulated node, from its binding to the deletion of its object.
 
 use std::net::Ipv4Addr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
@@ -13,9 +13,9 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Host;
 use super::container::{self, Controls, ExitRequests};
 use super::status::{self, Addresses, ContainerState, Transitions};
+use super::{Host, init};
 use crate::clock;
 
 /// Delay after a failed write, which usually means that a test is restarting the API server.
@@ -105,8 +105,12 @@ async fn run_pod(
     let count = pod.spec.as_ref().map_or(0, |spec| spec.containers.len());
     let states = Arc::new(States::new(count));
     let (stop, stop_rx) = watch::channel(None);
-    let containers =
-        container::start_all(&host, &pod, addresses.pod, &states, &Controls { stop: stop_rx, crash, exits });
+    let initialized = OnceLock::new();
+    let containers = async {
+        wait_for_init_containers(&host, &pod, stop_rx.clone()).await;
+        initialized.get_or_init(clock::time);
+        container::start_all(&host, &pod, addresses.pod, &states, &Controls { stop: stop_rx, crash, exits }).await;
+    };
     let mut containers = std::pin::pin!(containers);
 
     let writer = StatusWriter::start(pods.clone(), pod.name_any());
@@ -116,15 +120,10 @@ async fn run_pod(
         let deadline = deadline_of(&current);
         stop.send_if_modified(|known: &mut Option<Instant>| shorten(known, deadline));
         let (states_now, now) = (states.snapshot(), clock::time());
-        writer.set_desired(status::patch(
-            &current,
-            addresses,
-            &states_now,
-            containers_done,
-            &started,
-            &mut transitions,
-            &now,
-        ));
+        let mut patch =
+            status::patch(&current, addresses, &states_now, containers_done, &started, &mut transitions, &now);
+        init::add_status(&mut patch, &current, &started, initialized.get());
+        writer.set_desired(patch);
         if status::has_stale_readiness(&current, &states_now) {
             writer.repeat();
         }
@@ -138,6 +137,16 @@ async fn run_pod(
             () = &mut containers => containers_done = true,
             () = states.changed.notified() => {}
             changed = updates.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// Waits until the pod's init containers have finished, or the pod is terminating.
+async fn wait_for_init_containers(host: &Host, pod: &Pod, mut stop: watch::Receiver<Option<Instant>>) {
+    if !init::containers(pod).is_empty() {
+        tokio::select! {
+            () = host.peers.wait_for_dependency(pod, true) => {}
+            _ = stop.wait_for(Option::is_some) => {}
         }
     }
 }

@@ -184,7 +184,7 @@ pub(super) fn patch(
     })
 }
 
-fn container_status(uid: &str, name: &str, image: &str, state: &ContainerState) -> Value {
+pub(super) fn container_status(uid: &str, name: &str, image: &str, state: &ContainerState) -> Value {
     let id = format!("belay://{uid}/{name}/{}", state.restarts);
     let running = matches!(state.phase, Phase::Running { .. });
     let current = match &state.phase {

@@ -1,167 +1,231 @@
-//! Generates a workload, its nodes and an eviction client from a seed.
+//! Describes a cluster and its upgrade, and generates one from a seed.
 
 use std::time::Duration;
 
 use belay_testing::chance::SeededRng;
 
-/// Seconds that a pod with a preStop sleep keeps serving.
-pub(super) const PRE_STOP: u64 = 6;
+/// The name of the workload that others can need.
+pub(super) const DATABASE: &str = "db";
 
-/// The policy's `readinessDeadlineSeconds`. It is longer than Belay's wait for an unschedulable replacement.
-pub(super) const DEADLINE: u64 = 100;
-
-/// Everything that the two drains of a pair have in common.
+/// Everything that the two upgrades of a pair have in common.
 #[derive(Clone, Debug)]
 pub(super) struct Case {
-    pub(super) seed: u64,
-    /// The policy's `handover`.
-    pub(super) handover: &'static str,
-    pub(super) replicas: usize,
-    /// The number of pods on the drained node, which is in zone `a`. Every other pod fills a node of its own.
-    pub(super) drained_pods: usize,
-    /// The zones of the empty nodes.
-    pub(super) spare_zones: &'static [&'static str],
-    /// How long a pod takes to become ready.
-    pub(super) start: Duration,
-    pub(super) strategy: Strategy,
-    pub(super) rollout: Rollout,
-    /// How many more pods a ResourceQuota allows.
-    pub(super) quota_headroom: Option<usize>,
-    pub(super) placement: Placement,
-    pub(super) budget: Option<Budget>,
-    /// How many more replicas a HorizontalPodAutoscaler allows.
-    pub(super) autoscaler_headroom: Option<usize>,
-    pub(super) hook: Hook,
-    pub(super) self_healing: Option<SelfHealing>,
-    /// Whether an admission policy denies every update of the Deployment.
-    pub(super) is_frozen: bool,
-    pub(super) client: Client,
+    pub(super) name: String,
+    pub(super) is_generated: bool,
+    /// Each node's capacity for [`Trait::Slots`].
+    pub(super) nodes: Vec<u32>,
+    pub(super) workloads: Vec<Workload>,
+    /// The nodes that each step drains concurrently.
+    pub(super) steps: Vec<Vec<usize>>,
+    /// The time between the end of a drain and the uncordon.
+    pub(super) maintenance: Duration,
+    /// Whether each step waits for the pods that the previous step displaced.
+    pub(super) waits_for_pods: bool,
+    pub(super) limit: Limit,
+    /// What a user does during the first drain.
+    pub(super) interference: Option<Interference>,
 }
 
+/// The seconds after which an unfinished drain ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Strategy {
-    Default,
-    /// `maxSurge` and `maxUnavailable`.
-    Rolling(i32, i32),
-    Recreate,
+pub(super) enum Limit {
+    /// The drain has failed.
+    Timeout(u64),
+    /// The user has canceled the drain, which is not a failure.
+    Cancel(u64),
 }
 
-/// The state of the Deployment's rollout when the drain starts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Rollout {
-    Complete,
-    Paused,
-    /// The new pods never become ready, and the progress deadline has passed.
-    Failed,
-    InProgress,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Placement {
-    Anywhere,
-    /// A required spread over zones. The pods also prefer zone `b`, so a scheduler that counts a held pod breaks it.
-    ZoneSpread,
-    PreferredZoneSpread,
-    HostSpread,
-    HostAntiAffinity,
-    ZoneAntiAffinity,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Budget {
-    MaxUnavailable(usize),
-    MinAvailable(usize),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Hook {
-    None,
-    Sleep,
-    /// Only a container that serves no requests has the preStop sleep.
-    SleepInSidecar,
-}
-
-/// A GitOps tool that reverts drift.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct SelfHealing {
-    /// Whether the Deployment has Argo CD's tracking annotation.
-    pub(super) is_visible: bool,
-    pub(super) delay: Duration,
+pub(super) enum Interference {
+    /// Starts a rollout of the first workload whose pods never become ready.
+    BadRollout,
+    Cordon(usize),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Workload {
+    pub(super) name: String,
+    /// The initial node of each replica.
+    pub(super) nodes: Vec<usize>,
+    /// The seconds that a pod takes to become ready.
+    pub(super) startup: u64,
+    /// The seconds that a pod takes to terminate.
+    pub(super) shutdown: u64,
+    pub(super) traits: Vec<Trait>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Client {
-    Kubectl,
-    /// `kubectl drain --grace-period`, for pods whose preStop sleep would take ten minutes.
-    KubectlWithGracePeriod,
-    /// Taints the node, and retries each eviction every second, as Karpenter does at first.
-    Eager,
-    /// Cordons the node, and retries each eviction every 10 seconds, as Cluster Autoscaler does.
-    Slow,
-    /// Evicts one pod, and waits until it is deleted before it evicts the next.
-    Sequential,
-    /// Requests each eviction once, and then removes the remaining pods by force, as a reboot does.
-    Once,
+pub(super) enum Trait {
+    /// Has no HandoverPolicy.
+    Unprotected,
+    /// Is a StatefulSet with a local PersistentVolume.
+    Pinned,
+    /// Has an init container that waits for the database.
+    NeedsDatabaseToStart,
+    /// Is ready only while the database is.
+    NeedsDatabaseToBeReady,
+    /// Has a PodDisruptionBudget with this `maxUnavailable`.
+    MaxUnavailable(u32),
+    /// Has a PodDisruptionBudget with `minAvailable: 50%`.
+    HalfAvailable,
+    HostPort,
+    /// Must run on the same node as the other pods with this trait.
+    PodAffinity,
+    /// Has a scheduling gate, and a queue that admits only as many pods as there are replicas.
+    Gated,
+    /// Only this many pods are ready at a time. With 1, only the leader is ready.
+    MaxReady(usize),
+    /// A pod crashes while another pod runs.
+    FileLock,
+    /// Is applied server-side without force, also during each drain.
+    ServerSideApply,
+    /// Is a Helm release, which is upgraded during the drain and after it.
+    Helm,
+    /// Another tool's webhook changes each update of its pods.
+    Webhook(Mutation),
+    Recreate,
+    HostSpread,
+    ZoneSpread,
+    AntiAffinity,
+    /// Has a ResourceQuota that allows no additional pod.
+    Quota,
+    Autoscaler,
+    /// Has a KEDA ScaledObject that is not ready and has no HorizontalPodAutoscaler.
+    BrokenScaledObject,
+    Paused,
+    /// Has a rollout whose pod never becomes ready, and whose progress deadline has passed.
+    FailedRollout,
+    /// Has a rollout whose pod never becomes ready, and that has just started.
+    StuckRollout,
+    /// Requests this much of an extended resource.
+    Slots(u32),
+    HighPriority,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mutation {
+    /// Changes the spec, so that the API server rejects the update.
+    Spec,
+    Label,
+    Annotation,
+}
+
+/// The traits that complicate a handover. A generated workload has at most one, and no two workloads have the same.
+const OBSTACLES: [Trait; 18] = [
+    Trait::HostPort,
+    Trait::PodAffinity,
+    Trait::Gated,
+    Trait::MaxReady(1),
+    Trait::FileLock,
+    Trait::ServerSideApply,
+    Trait::Webhook(Mutation::Spec),
+    Trait::Webhook(Mutation::Label),
+    Trait::Webhook(Mutation::Annotation),
+    Trait::Recreate,
+    Trait::HostSpread,
+    Trait::ZoneSpread,
+    Trait::AntiAffinity,
+    Trait::Quota,
+    Trait::Autoscaler,
+    Trait::Paused,
+    Trait::FailedRollout,
+    Trait::Slots(1),
+];
+
+impl Workload {
+    pub(super) fn new(name: &str, nodes: &[usize], traits: &[Trait]) -> Self {
+        Self { name: name.to_owned(), nodes: nodes.to_vec(), startup: 10, shutdown: 2, traits: traits.to_vec() }
+    }
+
+    pub(super) fn has(&self, wanted: Trait) -> bool {
+        self.traits.contains(&wanted)
+    }
+
+    /// Returns whether a tool applies the manifest again during the upgrade.
+    pub(super) fn has_applier(&self) -> bool {
+        self.has(Trait::ServerSideApply) || self.has(Trait::Helm)
+    }
+
+    /// Returns the number of ready pods while no node is drained.
+    pub(super) fn normally_ready(&self) -> usize {
+        if self.has(Trait::MaxReady(1)) { 1 } else { self.nodes.len() }
+    }
 }
 
 impl Case {
-    pub(super) fn generate(seed: u64) -> Self {
-        use {Client::*, Placement::*};
-        let rng = &mut SeededRng::from_seed(seed);
-        let replicas: usize = rng.choose(&[1, 1, 2, 2, 3, 4]);
-        let placements = [ZoneSpread, ZoneSpread, PreferredZoneSpread, HostSpread, HostAntiAffinity, ZoneAntiAffinity];
-        let placement = sometimes(rng, 2, &placements).filter(|it| *it != ZoneAntiAffinity || replicas <= 2);
-        let strategies = [Strategy::Rolling(1, 0), Strategy::Rolling(0, 1), Strategy::Rolling(1, 1)];
-        let strategy = sometimes(rng, 15, &[Strategy::Recreate]).or(sometimes(rng, 2, &strategies));
-        // With Recreate, a rollout leaves no old pod to drain.
-        let rollout = sometimes(rng, 3, &[Rollout::Paused, Rollout::Failed, Rollout::InProgress])
-            .filter(|it| *it == Rollout::Paused || strategy != Some(Strategy::Recreate));
-        let is_rolling_out = rollout == Some(Rollout::InProgress);
-        let budgets = [
-            Budget::MaxUnavailable(1),
-            Budget::MaxUnavailable(1),
-            Budget::MinAvailable(replicas - 1),
-            Budget::MinAvailable(1),
-            Budget::MaxUnavailable(0),
-        ];
-        let healers = [(true, 2), (false, 2), (false, 0)]
-            .map(|(is_visible, delay)| SelfHealing { is_visible, delay: Duration::from_secs(delay) });
-        let client =
-            rng.choose(&[Kubectl, Kubectl, Kubectl, KubectlWithGracePeriod, Eager, Eager, Slow, Sequential, Once]);
-        // The drain must start before the rollout has replaced a pod.
-        let start = Duration::from_secs(rng.choose(&[1, 3, 8]).max(if is_rolling_out { 8 } else { 0 }));
+    /// Returns a case that drains only the first node.
+    pub(super) fn new(name: &str, nodes: usize, workloads: Vec<Workload>) -> Self {
         Self {
-            seed,
-            handover: rng.choose(&["Auto", "Detach"]),
-            replicas,
-            drained_pods: if placement.is_some() { 1 } else { 1 + rng.below(replicas) },
-            spare_zones: sometimes(rng, 4, &[&[][..], &["a"], &["b"]]).unwrap_or(&["a", "b"]),
-            start,
-            strategy: strategy.unwrap_or(Strategy::Default),
-            rollout: rollout.unwrap_or(Rollout::Complete),
-            quota_headroom: sometimes(rng, 6, &[0, 1]).filter(|_| !is_rolling_out),
-            placement: placement.unwrap_or(Anywhere),
-            budget: sometimes(rng, 3, &budgets),
-            autoscaler_headroom: sometimes(rng, 4, &[0, 3]),
-            hook: sometimes(rng, 4, &[Hook::None, Hook::SleepInSidecar]).unwrap_or(Hook::Sleep),
-            self_healing: sometimes(rng, 4, &healers),
-            is_frozen: rng.one_in(12) && !is_rolling_out,
-            client,
+            name: name.to_owned(),
+            is_generated: false,
+            nodes: vec![0; nodes],
+            workloads,
+            steps: vec![vec![0]],
+            maintenance: Duration::from_secs(10),
+            waits_for_pods: false,
+            // A hold that lasts for the default `readinessDeadlineSeconds` still lets the drain finish.
+            limit: Limit::Timeout(700),
+            interference: None,
         }
     }
 
-    /// Returns the zones of the nodes that run one pod each. With the drained node, they are spread evenly.
-    pub(super) fn other_zones(&self) -> impl Iterator<Item = &'static str> {
-        ["b", "a"].into_iter().cycle().take(self.replicas - self.drained_pods)
+    pub(super) fn generate(seed: u64) -> Self {
+        let rng = &mut SeededRng::from_seed(seed);
+        let (nodes, count) = (4 + rng.below(3), 5 + rng.below(6));
+        let mut case = Self::new(&format!("seed-{seed}"), nodes, Vec::new());
+        case.add_database_and_client(rng);
+        case.workloads.push(Workload::new("web", &[rng.below(nodes)], &[]));
+        let mut obstacles = OBSTACLES.to_vec();
+        while case.workloads.len() < count {
+            let obstacle = obstacles.swap_remove(rng.below(obstacles.len()));
+            case.add_workload(rng, obstacle);
+        }
+        // Pod affinity adds two workloads. The first one is also valid without the second.
+        case.workloads.truncate(count);
+        for workload in &mut case.workloads {
+            workload.startup = rng.choose(&[2, 4, 8]);
+            workload.shutdown = rng.choose(&[1, 2, 5]);
+        }
+        let order: Vec<usize> = (0..nodes).collect();
+        let steps = order.chunks(1 + rng.below(2)).map(<[usize]>::to_vec).collect();
+        Self { is_generated: true, steps, waits_for_pods: !rng.one_in(4), ..case }
     }
 
-    /// Returns whether a second pod is ruled out, so that Belay stops the old pod before its replacement starts.
-    pub(super) fn stops_first(&self) -> bool {
-        self.strategy == Strategy::Recreate && self.handover == "Auto" && self.replicas == 1
+    fn add_database_and_client(&mut self, rng: &mut SeededRng) {
+        let node = rng.below(self.nodes.len());
+        let traits: &[Trait] = if rng.one_in(5) { &[Trait::Unprotected] } else { &[Trait::Unprotected, Trait::Pinned] };
+        self.workloads.push(Workload::new(DATABASE, &[node], traits));
+        let need = rng.choose(&[Trait::NeedsDatabaseToStart, Trait::NeedsDatabaseToBeReady]);
+        let client_node = if rng.one_in(4) { rng.below(self.nodes.len()) } else { node };
+        self.workloads.push(Workload::new("client", &[client_node], &[need]));
+    }
+
+    fn add_workload(&mut self, rng: &mut SeededRng, obstacle: Trait) {
+        let replicas = match obstacle {
+            Trait::PodAffinity | Trait::FileLock | Trait::Recreate | Trait::Slots(_) => 1,
+            Trait::MaxReady(_) => 1 + rng.below(2),
+            Trait::HostPort | Trait::HostSpread | Trait::ZoneSpread | Trait::AntiAffinity => 2 + rng.below(2),
+            _ => 1 + rng.below(3),
+        };
+        let first = rng.below(self.nodes.len() - replicas + 1);
+        let nodes: Vec<usize> = (first..first + replicas).collect();
+        let name = format!("app-{}", self.workloads.len());
+        let mut workload = Workload::new(&name, &nodes, &[obstacle]);
+        // A budget that counts a pod that is never ready would block both drains.
+        if workload.normally_ready() > 1 && obstacle != Trait::FailedRollout && !rng.one_in(3) {
+            workload.traits.push(rng.choose(&[Trait::HalfAvailable, Trait::MaxUnavailable(1)]));
+        }
+        workload.traits.extend(rng.one_in(8).then_some(Trait::Unprotected));
+        self.workloads.push(workload);
+        match obstacle {
+            Trait::PodAffinity => {
+                self.workloads.push(Workload::new(&format!("{name}-peer"), &nodes, &[obstacle, Trait::Unprotected]));
+            }
+            Trait::Slots(slots) => self.nodes[first] = slots,
+            _ => {}
+        }
     }
 }
 
-/// Returns one of `choices` with a probability of 1 in `times`.
-fn sometimes<T: Copy>(rng: &mut SeededRng, times: usize, choices: &[T]) -> Option<T> {
-    rng.one_in(times).then(|| rng.choose(choices))
-}
+#[cfg(test)]
+mod tests;

@@ -1,58 +1,46 @@
-//! Decides in which ways the drain with Belay was worse than the plain one.
+//! Decides in which ways the upgrade with Belay was worse than the plain one.
 
-use super::case::{Case, Client, Hook};
-use super::drain::{Hold, Outcome, Pair, REQUESTS_PER_SECOND};
+use std::time::Duration;
 
-/// Seconds by which the same outage varies. A ReplicaSet retries a rejected pod after 5 and after 10 seconds.
-const OUTAGE_VARIATION: u64 = 10;
+use super::case::{Case, Limit, Trait, Workload};
+use super::upgrade::Pair;
 
-/// Returns a description of each way in which Belay made the drain worse.
+/// The seconds by which a workload's outage can grow. A hold without progress ends after about a minute.
+const MAX_OUTAGE_GROWTH: u64 = 90;
+
+/// Returns a description of each way in which Belay made the upgrade worse.
 pub(super) fn violations(case: &Case, Pair { plain, belay }: &Pair) -> Vec<String> {
-    let mut found: Vec<String> = [plain, belay].iter().filter_map(|it| it.leftover.clone()).collect();
-    let mut check = |is_ok: bool, problem: &str| found.extend((!is_ok).then(|| problem.to_owned()));
-    // A plain drain that did not finish has left its pods where they were.
-    check(belay.ready >= plain.ready, "fewer ready pods at the end");
-    check(!plain.is_finished || belay.skew <= plain.skew.max(1), "a worse spread");
-    if case.client == Client::Once {
-        return found;
+    let mut found = Vec::new();
+    found.extend(plain.leftover.iter().map(|leftover| format!("the upgrade without Belay did not settle: {leftover}")));
+    found.extend(belay.leftover.clone());
+    if belay.failed_writes.len() > plain.failed_writes.len() {
+        found.extend(belay.failed_writes.clone());
     }
-    check(belay.is_finished || !plain.is_finished, "the drain did not finish");
-    if !case.stops_first() {
-        check(belay.fewest_ready >= plain.fewest_ready, "fewer ready pods during the drain");
-        // If no pod remains ready, an outage is as long as it is observed.
-        let is_comparable = case.hook == Hook::Sleep && plain.ready > 0;
-        let variation = if plain.failed_requests > 0 { OUTAGE_VARIATION * u64::from(REQUESTS_PER_SECOND) } else { 0 };
-        check(!is_comparable || belay.failed_requests <= plain.failed_requests + variation, "more failed requests");
+    let is_canceled = matches!(case.limit, Limit::Cancel(_));
+    for (node, (plain, belay)) in case.steps.concat().into_iter().zip(plain.drains().zip(belay.drains())) {
+        if plain.is_finished && !belay.is_finished && !is_canceled {
+            found.push(format!("the drain of node {} failed", node + 1));
+        }
     }
-    for hold in &belay.holds {
-        check(is_explained(case, plain, hold), "a hold ended without a valid reason");
-        check(
-            has_timed_out(hold) || !blocked_until_deadline(case, hold),
-            "a hold blocked the drain until its deadline",
-        );
+    for (workload, (plain, belay)) in case.workloads.iter().zip(plain.workloads.iter().zip(&belay.workloads)) {
+        let mut check =
+            |is_ok: bool, problem: &str| found.extend((!is_ok).then(|| format!("{} {problem}", workload.name)));
+        check(belay.fewest_ready >= plain.fewest_ready, "had fewer ready pods during the upgrade");
+        check(belay.finally_ready >= plain.finally_ready, "has fewer ready pods at the end");
+        check(belay.outage <= plain.outage + allowed_growth(workload), "had a much longer outage");
+    }
+    // Every generated cluster has a workload that Belay can protect. A fixed situation can lack one.
+    if case.is_generated && belay.outage() >= plain.outage() {
+        found.push("the summed outage is not lower".to_owned());
     }
     found
 }
 
-/// Returns whether the hold ended for a reason that docs/concepts/handovers.md specifies and that applies to the case.
-fn is_explained(case: &Case, plain: &Outcome, hold: &Hold) -> bool {
-    let needs_the_pod = plain.fewest_ready == 0 || !plain.is_finished;
-    match hold.outcome.as_str() {
-        "HandedOver" | "NotNeeded" | "VictimGone" => true,
-        "Failed" => hold.message.contains("unschedulable") || case.quota_headroom.is_some() || case.is_frozen,
-        _ => has_timed_out(hold) && needs_the_pod,
-    }
+/// With `Recreate`, the replacement starts only after the old pod has terminated, however long that takes.
+fn allowed_growth(workload: &Workload) -> Duration {
+    let shutdown = if workload.has(Trait::Recreate) { workload.shutdown } else { 0 };
+    Duration::from_secs(MAX_OUTAGE_GROWTH.max(shutdown))
 }
 
-fn has_timed_out(hold: &Hold) -> bool {
-    matches!(hold.outcome.as_str(), "Expired" | "Abandoned")
-}
-
-/// Returns whether only the deadline unblocked the eviction. Either the controller missed the event that should have
-/// ended the hold, or the webhook ignored the end of the hold.
-fn blocked_until_deadline(case: &Case, hold: &Hold) -> bool {
-    let Some(ended_at) = hold.ended_at else { return true };
-    let last_denial_after_end = hold.last_denied_at.filter(|at| *at > ended_at);
-    ended_at >= hold.deadline
-        || last_denial_after_end.is_some_and(|at| at + case.client.retry_interval() >= hold.deadline)
-}
+#[cfg(test)]
+mod tests;

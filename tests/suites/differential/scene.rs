@@ -1,175 +1,212 @@
-//! Creates the nodes and objects of a case in one namespace.
+//! Creates the nodes and workloads of a case in one namespace.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::node_agent::{IDLE_IMAGE, READY_AFTER};
-use belay_e2e::world::{Namespace, Web, Workload, merge};
-use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
-use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::api::{Patch, PatchParams};
+use belay_e2e::admission::Webhook;
+use belay_e2e::availability::Availability;
+use belay_e2e::node_agent::READY_AFTER;
+use belay_e2e::world::{self, Namespace};
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::Api;
+use kube::api::{Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+use tokio_util::task::AbortOnDropHandle;
 
-use super::case::{Budget, Case, Client, Hook, PRE_STOP, Placement, Rollout, Strategy};
-use crate::support::SOON;
+use super::case::{Case, Trait, Workload};
+use super::manifests::{self, OPEN, SLOTS, ZONE};
+use super::third_parties::{self, apply};
 
-const ZONE: &str = "topology.kubernetes.io/zone";
-const HOSTNAME: &str = "kubernetes.io/hostname";
+/// Timeout for each stage of the setup, during which other cases also start.
+const SETUP_WITHIN: Duration = Duration::from_mins(5);
 
-/// A Deployment that is ready to be drained.
+/// How long the setup waits for `Protected: True`. Belay cannot protect some workloads, and reports that.
+const PROTECTED_WITHIN: Duration = Duration::from_secs(20);
+
+/// Limits how many scenes create their nodes concurrently, so that each API request remains fast.
+static CREATING: Semaphore = Semaphore::const_new(4);
+
+/// A cluster that is ready to be upgraded.
 pub(super) struct Scene<'a> {
     pub(super) ns: &'a Namespace,
-    pub(super) web: Workload,
-    /// The name and zone of each node. The first one is drained.
-    pub(super) nodes: Vec<(String, &'static str)>,
+    pub(super) case: &'a Case,
+    pub(super) nodes: Vec<String>,
+    /// The pods of each workload.
+    pub(super) pods: Vec<Arc<Availability>>,
+    webhooks: Vec<Webhook>,
+    queues: Vec<AbortOnDropHandle<()>>,
 }
 
 impl<'a> Scene<'a> {
-    pub(super) async fn create(ns: &'a Namespace, case: &Case) -> anyhow::Result<Self> {
-        // The nodes have exactly as much capacity as the pods need, so both namespaces start with the same placement.
-        let mut nodes = vec![add_node(ns, "a", case.drained_pods).await?];
-        for zone in case.other_zones() {
-            nodes.push(add_node(ns, zone, 1).await?);
+    pub(super) async fn create(ns: &'a Namespace, case: &'a Case) -> anyhow::Result<Self> {
+        let mut scene =
+            Self { ns, case, nodes: Vec::new(), pods: Vec::new(), webhooks: Vec::new(), queues: Vec::new() };
+        let permit = CREATING.acquire().await?;
+        for (slots, zone) in case.nodes.iter().zip(["a", "b"].into_iter().cycle()) {
+            let capacity = json!({"cpu": "16", "memory": "64Gi", "pods": "110", SLOTS: slots.to_string()});
+            let node = json!({"metadata": {"labels": {ZONE: zone}}, "status": {"capacity": capacity}});
+            scene.nodes.extend(ns.nodes_with(1, &node).await?);
         }
-        let web = deployment(ns, case).create().await?;
-        web.available(SOON).await?;
-        for zone in case.spare_zones {
-            nodes.push(add_node(ns, zone, 20).await?);
+        for workload in &case.workloads {
+            scene.add_workload(workload).await?;
         }
-        let scene = Self { ns, web, nodes };
-        scene.set_rollout_state(case).await?;
-        scene.add_limits(case).await?;
+        drop(permit);
+        for (workload, pods) in scene.workloads() {
+            scene.place(workload, pods).await?;
+        }
+        poll(SETUP_WITHIN, async || scene.ensure_ready()).await?;
+        for node in 0..scene.nodes.len() {
+            scene.patch_node(node, json!({"metadata": {"labels": {OPEN: "true"}}})).await?;
+        }
+        for workload in &case.workloads {
+            scene.add_obstacles(workload).await?;
+        }
+        poll(SETUP_WITHIN, async || scene.ensure_reconciled().await).await?;
         Ok(scene)
     }
 
-    pub(super) fn drained_node(&self) -> &str {
-        &self.nodes[0].0
+    pub(super) fn workloads(&self) -> impl Iterator<Item = (&Workload, &Arc<Availability>)> {
+        self.case.workloads.iter().zip(&self.pods)
     }
 
-    async fn set_rollout_state(&self, case: &Case) -> anyhow::Result<()> {
-        if matches!(case.rollout, Rollout::Failed | Rollout::InProgress) {
-            // The rollout then removes the same pods in both namespaces, and those of the drained node last.
-            for pod in self.web.pods().await? {
-                let position = self.nodes.iter().position(|(name, _)| *name == pod.node).context("unknown node")?;
-                let cost = json!({"controller.kubernetes.io/pod-deletion-cost": (100 - position).to_string()});
-                let patch = Patch::Merge(json!({"metadata": {"annotations": cost}}));
-                self.ns.api::<Pod>().patch(&pod.name, &PatchParams::default(), &patch).await?;
-            }
+    async fn add_workload(&mut self, workload: &Workload) -> anyhow::Result<()> {
+        for object in manifests::prerequisites(self.ns, &self.nodes, workload) {
+            apply(self.ns, &object).await?;
         }
-        match case.rollout {
-            Rollout::Complete | Rollout::InProgress => Ok(()),
-            Rollout::Paused => self.web.patch(json!({"spec": {"paused": true}})).await.map(drop),
-            Rollout::Failed => {
-                let never_ready = json!({"metadata": {"annotations": {READY_AFTER: "never"}}});
-                self.web.patch(json!({"spec": {"progressDeadlineSeconds": 2, "template": never_ready}})).await?;
-                self.ns
-                    .eventually("the rollout has failed", SOON, async || {
-                        let status = json!(self.web.deployment().await?.status).to_string();
-                        ensure!(status.contains("ProgressDeadlineExceeded"), "{status}");
-                        ensure!(self.web.pods().await?.iter().all(|pod| !pod.terminating), "a pod is terminating");
-                        Ok(())
-                    })
-                    .await
-            }
+        self.deploy(workload, |_| ()).await?;
+        let pods = Arc::new(Availability::watch(self.ns, &workload.name).await?);
+        if workload.has(Trait::Gated) {
+            let queue = third_parties::run_queue(self.ns.api(), pods.clone(), workload.nodes.len());
+            self.queues.push(AbortOnDropHandle::new(tokio::spawn(queue)));
+        }
+        self.pods.push(pods);
+        Ok(())
+    }
+
+    /// Applies a workload's manifest after `edit` has changed its spec.
+    pub(super) async fn deploy(&self, workload: &Workload, edit: impl FnOnce(&mut Value)) -> anyhow::Result<()> {
+        let mut object = manifests::controller(self.ns, &self.nodes, workload);
+        edit(&mut object["spec"]);
+        if workload.has(Trait::Helm) {
+            third_parties::helm_upgrade(self.ns, &object).await
+        } else {
+            apply(self.ns, &object).await
         }
     }
 
-    async fn add_limits(&self, case: &Case) -> anyhow::Result<()> {
-        if let Some(headroom) = case.quota_headroom {
-            let spec = json!({"hard": {"pods": (self.web.pods().await?.len() + headroom).to_string()}});
-            self.create_reconciled::<ResourceQuota>(spec, "used").await?;
-        }
-        if let Some(budget) = case.budget {
-            let mut spec = match budget {
-                Budget::MaxUnavailable(count) => json!({"maxUnavailable": count}),
-                Budget::MinAvailable(count) => json!({"minAvailable": count}),
+    /// Binds the pods of a workload to their initial nodes.
+    async fn place(&self, workload: &Workload, pods: &Availability) -> anyhow::Result<()> {
+        let mut placed = Vec::new();
+        for &node in &workload.nodes {
+            let unplaced = async || {
+                let mut pods = pods.pods().into_iter();
+                let pod = pods.find(|pod| !placed.contains(&pod.name) && !third_parties::is_gated(pod));
+                Ok(pod.with_context(|| format!("{} has too few pods", workload.name))?.name)
             };
-            spec["selector"] = selector();
-            self.create_reconciled::<PodDisruptionBudget>(spec, "observedGeneration").await?;
-        }
-        if let Some(headroom) = case.autoscaler_headroom {
-            let spec = json!({"minReplicas": case.replicas, "maxReplicas": case.replicas + headroom,
-                "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}});
-            self.create_reconciled::<HorizontalPodAutoscaler>(spec, "conditions").await?;
+            let name = poll(SETUP_WITHIN, unplaced).await?;
+            let binding = manifests::object("v1", "Binding", &name, json!({"target": {"name": self.nodes[node]}}));
+            let api = self.ns.api::<Pod>();
+            api.create_subresource::<_, Value>("binding", &name, &PostParams::default(), &binding).await?;
+            placed.push(name);
+            if workload.has(Trait::MaxReady(1)) {
+                let has_leader = async || (pods.available() > 0).then_some(()).context("there is no leader");
+                poll(SETUP_WITHIN, has_leader).await?;
+            }
         }
         Ok(())
     }
 
-    /// Creates an object, and waits until its controller has set a field of its status.
-    async fn create_reconciled<K>(&self, spec: Value, status_field: &str) -> anyhow::Result<()>
-    where
-        K: kube::Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>,
-        K: Clone + std::fmt::Debug + serde::Serialize + serde::de::DeserializeOwned,
-    {
-        let api = self.ns.api::<K>();
-        let object = serde_json::from_value(json!({"metadata": {"name": "web"}, "spec": spec}))?;
-        api.create(&kube::api::PostParams::default(), &object).await?;
-        self.ns
-            .eventually(&format!("the {} is reconciled", K::kind(&())), SOON, async || {
-                ensure!(!json!(api.get("web").await?)["status"][status_field].is_null(), "no status.{status_field}");
-                Ok(())
-            })
-            .await
-    }
-}
-
-async fn add_node(ns: &Namespace, zone: &'static str, pods: usize) -> anyhow::Result<(String, &'static str)> {
-    let capacity = json!({"cpu": "16", "memory": "64Gi", "pods": pods.to_string()});
-    let node = json!({"metadata": {"labels": {ZONE: zone}}, "status": {"capacity": capacity}});
-    Ok((ns.nodes_with(1, &node).await?.pop().context("no node")?, zone))
-}
-
-fn selector() -> Value {
-    json!({"matchLabels": {"app": "web"}})
-}
-
-fn deployment<'a>(ns: &'a Namespace, case: &Case) -> Web<'a> {
-    let sleep =
-        if case.client == Client::KubectlWithGracePeriod { Duration::from_mins(10).as_secs() } else { PRE_STOP };
-    // A rollout would wait for the sleep, with or without Belay.
-    let sleep = if matches!(case.rollout, Rollout::Failed | Rollout::InProgress) { PRE_STOP } else { sleep } as i64;
-    let mut web = ns.web("web").replicas(case.replicas as i32).ready_after(case.start).grace(sleep.max(30));
-    web = match case.strategy {
-        Strategy::Default => web,
-        Strategy::Rolling(max_surge, max_unavailable) => web.rolling(max_surge, max_unavailable),
-        Strategy::Recreate => web.recreate(),
-    };
-    if case.hook == Hook::Sleep {
-        web = web.pre_stop(sleep);
-    }
-    if case.self_healing.is_some_and(|healer| healer.is_visible) {
-        web = web.annotation("argocd.argoproj.io/tracking-id", "shop:apps/Deployment:shop/web");
-    }
-    let (placement, has_sidecar) = (placement(case.placement), case.hook == Hook::SleepInSidecar);
-    web.edit(move |deployment| {
-        let mut spec = json!(deployment.spec.template.spec);
-        merge(&mut spec, &placement);
-        let hook = json!({"preStop": {"sleep": {"seconds": sleep}}});
-        let sidecar = has_sidecar.then(|| json!({"name": "sidecar", "image": IDLE_IMAGE, "lifecycle": hook}));
-        spec["containers"].as_array_mut().expect("a list of containers").extend(sidecar);
-        deployment.spec.template.spec = serde_json::from_value(spec).expect("a valid pod spec");
-    })
-}
-
-/// Returns the fields of the pod spec that constrain the placement.
-fn placement(placement: Placement) -> Value {
-    let spread = |key: &str, otherwise: &str| json!([{"maxSkew": 1, "topologyKey": key, "whenUnsatisfiable": otherwise, "labelSelector": selector()}]);
-    let anti_affinity = |key: &str| {
-        let terms = json!([{"topologyKey": key, "labelSelector": selector()}]);
-        json!({"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}})
-    };
-    match placement {
-        Placement::Anywhere => json!({}),
-        Placement::ZoneSpread => {
-            let in_b = json!({"matchExpressions": [{"key": ZONE, "operator": "In", "values": ["b"]}]});
-            let preferred = json!([{"weight": 100, "preference": in_b}]);
-            json!({"topologySpreadConstraints": spread(ZONE, "DoNotSchedule"),
-                "affinity": {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preferred}}})
+    async fn add_obstacles(&mut self, workload: &Workload) -> anyhow::Result<()> {
+        for object in manifests::limits(self.ns, workload) {
+            apply(self.ns, &object).await?;
         }
-        Placement::PreferredZoneSpread => json!({"topologySpreadConstraints": spread(ZONE, "ScheduleAnyway")}),
-        Placement::HostSpread => json!({"topologySpreadConstraints": spread(HOSTNAME, "DoNotSchedule")}),
-        Placement::HostAntiAffinity => anti_affinity(HOSTNAME),
-        Placement::ZoneAntiAffinity => anti_affinity(ZONE),
+        let deployment = world::Workload::named(self.ns, &workload.name);
+        for it in &workload.traits {
+            match it {
+                Trait::Webhook(mutation) => {
+                    self.webhooks.push(third_parties::mutate_pods(self.ns, workload, *mutation).await?);
+                }
+                Trait::BrokenScaledObject => third_parties::fail_scaled_object(self.ns, &workload.name).await?,
+                Trait::Paused => drop(deployment.patch(json!({"spec": {"paused": true}})).await?),
+                Trait::StuckRollout => self.start_bad_rollout(workload).await?,
+                Trait::FailedRollout => {
+                    deployment.patch(json!({"spec": {"progressDeadlineSeconds": 2}})).await?;
+                    self.start_bad_rollout(workload).await?;
+                    let has_failed = async || {
+                        let status = json!(deployment.deployment().await?.status).to_string();
+                        ensure!(status.contains("ProgressDeadlineExceeded"), "the rollout has not failed: {status}");
+                        Ok(())
+                    };
+                    poll(SETUP_WITHIN, has_failed).await?;
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts a rollout whose pods never become ready.
+    pub(super) async fn start_bad_rollout(&self, workload: &Workload) -> anyhow::Result<()> {
+        let patch = json!({"spec": {"template": {"metadata": {"annotations": {READY_AFTER: "never"}}}}});
+        world::Workload::named(self.ns, &workload.name).patch(patch).await.map(drop)
+    }
+
+    async fn ensure_reconciled(&self) -> anyhow::Result<()> {
+        for object in self.ns.list("poddisruptionbudgets,resourcequotas,persistentvolumeclaims").await? {
+            let status = &object["status"];
+            let is_reconciled =
+                status["observedGeneration"].is_number() || status["used"].is_object() || status["phase"] == "Bound";
+            ensure!(is_reconciled, "a {} has the status {status}", object["kind"]);
+        }
+        Ok(())
+    }
+
+    /// Creates the HandoverPolicies. Returns a line for each policy that does not report `Protected: True`.
+    pub(super) async fn opt_in(&self) -> anyhow::Result<Vec<String>> {
+        for workload in self.case.workloads.iter().filter(|workload| !workload.has(Trait::Unprotected)) {
+            apply(self.ns, &manifests::policy(workload)).await?;
+        }
+        let started = Instant::now();
+        poll(SETUP_WITHIN, async || {
+            let mut unprotected = Vec::new();
+            for policy in self.ns.list("handoverpolicies.belay.dev").await? {
+                let mut conditions = policy["status"]["conditions"].as_array().into_iter().flatten();
+                let condition = conditions.find(|it| it["type"] == "Protected").context("a policy has no status")?;
+                if condition["status"] != "True" {
+                    let name = &policy["metadata"]["name"];
+                    unprotected.push(format!("policy {name}: {}: {}", condition["reason"], condition["message"]));
+                }
+            }
+            ensure!(unprotected.is_empty() || started.elapsed() > PROTECTED_WITHIN, "{unprotected:?}");
+            Ok(unprotected)
+        })
+        .await
+    }
+
+    /// Fails unless each workload has its normal number of ready pods.
+    pub(super) fn ensure_ready(&self) -> anyhow::Result<()> {
+        for (workload, pods) in self.workloads() {
+            ensure!(pods.available() >= workload.normally_ready(), "{} has too few ready pods", workload.name);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn patch_node(&self, node: usize, patch: Value) -> anyhow::Result<()> {
+        let nodes: Api<Node> = Api::all(self.ns.client());
+        nodes.patch(&self.nodes[node], &PatchParams::default(), &Patch::Merge(patch)).await?;
+        Ok(())
+    }
+}
+
+/// Like [`world::eventually`], but checks only once per second, because dozens of scenes wait concurrently.
+pub(super) async fn poll<T>(within: Duration, mut check: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let started = Instant::now();
+    loop {
+        match check().await {
+            Err(_) if started.elapsed() < within => tokio::time::sleep(Duration::from_secs(1)).await,
+            result => return result,
+        }
     }
 }

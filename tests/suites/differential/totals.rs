@@ -1,115 +1,121 @@
-//! Sums up the pairs of a run.
+//! Prints the results of each case, and sums up a run.
 
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use anyhow::ensure;
 
-use super::case::{Case, Client, Hook};
-use super::drain::{Outcome, Pair, REQUESTS_PER_SECOND};
+use super::case::Case;
 use super::judge;
-
-/// The length of an outage varies by this many requests, because kube-proxy syncs once per second at each end of it.
-const RESOLUTION: u64 = 2 * REQUESTS_PER_SECOND as u64;
+use super::upgrade::{Drain, Outcome, Pair};
 
 #[derive(Default)]
 pub(super) struct Totals {
-    rows: BTreeMap<String, Row>,
+    /// The table's rows, by the position of their case in the run.
+    rows: BTreeMap<usize, String>,
     problems: Vec<String>,
+    plain: Sums,
+    belay: Sums,
 }
 
 #[derive(Default)]
-struct Row {
-    pairs: usize,
-    /// The pairs in which Belay kept more and fewer pods ready.
-    ready: [usize; 2],
-    /// The pairs in which Belay's outage was shorter and longer.
-    outages: [usize; 2],
-    /// The rest is without Belay and with it.
-    failed_requests: [u64; 2],
-    finished: [usize; 2],
-    /// The durations of the pairs in which both drains finished.
-    durations: [Vec<Duration>; 2],
+struct Sums {
+    drains: usize,
+    finished: usize,
+    duration: Duration,
+    outage: Duration,
 }
 
 impl Totals {
-    /// Adds a pair, and prints its results.
-    pub(super) fn add(&mut self, case: &Case, pair: &anyhow::Result<Pair>) {
+    /// Adds a case, and prints its results, so that an interrupted run can continue with the missing seeds.
+    pub(super) fn add(&mut self, position: usize, case: &Case, pair: &anyhow::Result<Pair>) {
         let problems = match pair {
             Ok(pair) => judge::violations(case, pair),
             Err(error) => vec![format!("{error:#}")],
         };
-        println!("{case:?}");
+        println!("Case {}: steps {:?}", case.name, case.steps);
         if let Ok(pair) = pair {
-            println!("  without Belay: {:?}\n  with Belay: {:?}", pair.plain, pair.belay);
-            self.rows.entry(group(case)).or_default().add(pair);
+            print_details(case, pair, !problems.is_empty());
+            let (plain, belay) = (&pair.plain, &pair.belay);
+            let cells = [drain_times(plain), drain_times(belay), outages(plain), outages(belay)].join(" | ");
+            let row = format!("| {} | {cells} | {} |", case.name, problems.len());
+            println!("{row}");
+            self.rows.insert(position, row);
+            self.plain.add(plain);
+            self.belay.add(belay);
         }
         for problem in problems {
-            println!("  violation in seed {}: {problem}", case.seed);
-            self.problems.push(format!("seed {}: {problem}", case.seed));
+            println!("  violation in {}: {problem}", case.name);
+            self.problems.push(format!("{}: {problem}", case.name));
         }
     }
 
     pub(super) fn ensure_clean(&self) -> anyhow::Result<()> {
-        ensure!(self.problems.is_empty(), "Belay made drains worse:\n{}", self.problems.join("\n"));
-        ensure!(self.rows.values().any(|row| row.ready[0] > 0), "Belay protected no drain");
+        ensure!(self.problems.is_empty(), "Belay made upgrades worse:\n{}", self.problems.join("\n"));
         Ok(())
     }
 }
 
-fn group(case: &Case) -> String {
-    match case {
-        Case { client: Client::Once, .. } => "Client that evicts once".to_owned(),
-        _ if case.stops_first() => "Auto, strategy Recreate".to_owned(),
-        Case { hook: Hook::Sleep, handover, .. } => format!("{handover}, preStop sleep"),
-        Case { handover, .. } => format!("{handover}, no preStop sleep"),
+fn print_details(case: &Case, Pair { plain, belay }: &Pair, with_timelines: bool) {
+    for (workload, (plain, belay)) in case.workloads.iter().zip(plain.workloads.iter().zip(&belay.workloads)) {
+        println!(
+            "  {} on {:?} {:?}: outage {:.0} s → {:.0} s, fewest ready pods {} → {}",
+            workload.name,
+            workload.nodes,
+            workload.traits,
+            plain.outage.as_secs_f64(),
+            belay.outage.as_secs_f64(),
+            plain.fewest_ready,
+            belay.fewest_ready
+        );
+        if with_timelines && (belay.outage > plain.outage || belay.fewest_ready < plain.fewest_ready) {
+            print!("  Without Belay:\n{}  With Belay:\n{}", plain.timeline, belay.timeline);
+        }
+    }
+    for note in belay.notes.values() {
+        println!("  {note}");
     }
 }
 
-impl Row {
-    fn add(&mut self, Pair { plain, belay }: &Pair) {
-        self.pairs += 1;
-        match belay.fewest_ready.cmp(&plain.fewest_ready) {
-            Ordering::Greater => self.ready[0] += 1,
-            Ordering::Less => self.ready[1] += 1,
-            Ordering::Equal => {}
-        }
-        // An outage that does not end is as long as it is observed.
-        let has_recovered = plain.ready > 0 && belay.ready > 0;
-        let failed = |outcome: &Outcome| if has_recovered { outcome.failed_requests } else { 0 };
-        self.outages[0] += usize::from(failed(belay) + RESOLUTION < failed(plain));
-        self.outages[1] += usize::from(failed(plain) + RESOLUTION < failed(belay));
-        for (side, outcome) in [plain, belay].into_iter().enumerate() {
-            self.failed_requests[side] += failed(outcome);
-            self.finished[side] += usize::from(outcome.is_finished);
-            self.durations[side].extend((plain.is_finished && belay.is_finished).then_some(outcome.duration));
-        }
-    }
+/// Lists the seconds of each drain. Concurrent drains are separated by a slash.
+fn drain_times(outcome: &Outcome) -> String {
+    let time = |drain: &Drain| {
+        format!("{:.0}{}", drain.duration.as_secs_f64(), if drain.is_finished { "" } else { " (unfinished)" })
+    };
+    let steps = outcome.steps.iter().map(|step| step.drains.iter().map(time).collect::<Vec<_>>().join("/"));
+    steps.collect::<Vec<_>>().join(", ")
 }
 
-fn median_seconds(durations: &[Duration]) -> u64 {
-    let mut sorted = durations.to_vec();
-    sorted.sort_unstable();
-    sorted.get(sorted.len() / 2).map_or(0, Duration::as_secs)
+/// Lists the summed outage of each step in seconds, and their total.
+fn outages(outcome: &Outcome) -> String {
+    let steps: Vec<String> = outcome.steps.iter().map(|step| format!("{:.0}", step.outage.as_secs_f64())).collect();
+    let total = format!("{:.0}", outcome.outage().as_secs_f64());
+    if steps.len() > 1 { format!("{} = {total}", steps.join(" + ")) } else { total }
+}
+
+impl Sums {
+    fn add(&mut self, outcome: &Outcome) {
+        self.outage += outcome.outage();
+        for drain in outcome.drains() {
+            self.drains += 1;
+            self.finished += usize::from(drain.is_finished);
+            self.duration += drain.duration;
+        }
+    }
 }
 
 impl fmt::Display for Totals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "| Case | Pairs | More / fewer ready pods | Shorter / longer outage | Failed requests | Finished drains | \
-             Median drain |\n|---|---|---|---|---|---|---|"
+            "| Case | Drains without Belay (s) | With Belay | Outage without Belay (s) | With Belay | Violations |"
         )?;
-        for (name, Row { pairs, ready, outages, failed_requests: failed, finished, durations }) in &self.rows {
-            let [plain, belay] = durations.each_ref().map(|side| median_seconds(side));
-            writeln!(
-                f,
-                "| {name} | {pairs} | {} / {} | {} / {} | {} → {} | {} → {} | {plain} s → {belay} s |",
-                ready[0], ready[1], outages[0], outages[1], failed[0], failed[1], finished[0], finished[1]
-            )?;
-        }
-        Ok(())
+        writeln!(f, "|---|---|---|---|---|---|")?;
+        self.rows.values().try_for_each(|row| writeln!(f, "{row}"))?;
+        let sides = [&self.plain, &self.belay];
+        let drains = sides.map(|it| format!("{} ({} of {} finished)", it.duration.as_secs(), it.finished, it.drains));
+        let [plain, belay] = sides.map(|it| it.outage.as_secs());
+        writeln!(f, "| Total | {} | {plain} | {belay} | {} |", drains.join(" | "), self.problems.len())
     }
 }

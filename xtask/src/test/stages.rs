@@ -187,6 +187,9 @@ pub(super) static STAGES: &[Stage] = &[
     suite("faults", Tier::Extended, 480, &["faults::"], [2, 1, 30]),
     // Most of its time is spent waiting for deadlines.
     suite("differential", Tier::Extended, 180, &["differential::"], [1, 1, 50]),
+    suite("situations", Tier::Release, 400, &["differential::situation_"], [1, 1, 100])
+        .needs(&[Need::KedaCrd])
+        .subject(&["tests/suites/differential/situations.rs"]),
     suite("execute", Tier::Extended, 500, &["execute::"], [1, 4, 100]).with_simulation().needs(&[Need::Karpenter]),
     suite("cost", Tier::Extended, 300, &["cost::"], [2, 1, 50]),
     suite("karpenter", Tier::Extended, 440, &["karpenter::"], [1, 3, 80]).with_simulation().needs(&[Need::Karpenter]),
