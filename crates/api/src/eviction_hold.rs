@@ -58,6 +58,10 @@ pub struct EvictionHoldSpec {
     /// User name of the client that first requested the eviction. Unset if it is unknown or no client requested one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evictor: Option<String>,
+    /// Eviction client whose taint the pod's node had when the hold started, such as Cluster Autoscaler. It identifies
+    /// the client if Belay does not recognize the user name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_tainted_by: Option<String>,
     /// What started the hold. Eviction: a client called the Eviction API. Doom: Belay detected that the pod's node is
     /// about to be removed. EvictionRequest: a lifecycle.k8s.io EvictionRequest targeted the pod.
     #[serde(default)]
@@ -148,9 +152,9 @@ pub struct EvictionHoldStatus {
     /// Method that replaces the held pod: Restart, Scale or Detach. Only set for handovers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub method: Option<String>,
-    /// Why Belay uses that method. Specified: the policy or the annotation specifies it. With Auto, ReplicaCount,
-    /// ManagedWorkload, GracePeriod, WriteRejected, Reverted, or the reason that the usual method is unsupported, such as
-    /// Paused.
+    /// Why Belay uses that method. Specified: the policy or the annotation specifies it. With Auto, Preferred,
+    /// ReplicaCount, ManagedWorkload, GracePeriod, WriteRejected, Reverted, or the reason that Restart or Scale is
+    /// unsupported, such as Paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub method_reason: Option<String>,
     /// Revision of the Deployment immediately before Belay restarted it. Only set for Restart handovers.
@@ -180,6 +184,7 @@ pub struct EvictionHoldStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed_at: Option<Time>,
     /// Conditions of the hold. Each is present only while its status is True. Released: the pod can be evicted.
+    /// Waiting: the handover's hold continues, for the reason Progress, LastPod, Budget or Policy.
     /// WriteRejected: the API server rejects Belay's write or the replacement pod. NodeRemovalCanceled: the
     /// pod's node is no longer being removed, so a later removal can start another handover.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -254,6 +259,7 @@ impl EvictionHold {
                     decided::HoldReason::Retire => HoldReason::Retire,
                 },
                 evictor: non_empty(&spec.evictor),
+                node_tainted_by: spec.tainted_by.map(|client| client.name.to_owned()),
                 trigger: match spec.trigger {
                     decided::HoldTrigger::Eviction => HoldTrigger::Eviction,
                     decided::HoldTrigger::NodeRemoval => HoldTrigger::Doom,

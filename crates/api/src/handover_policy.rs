@@ -59,9 +59,8 @@ pub struct HandoverPolicySpec {
     /// How Belay creates the replacement pod. Restart triggers one rollout, like `kubectl rollout restart`; use it for
     /// Deployments with one replica. Scale temporarily adds replicas, through the workload's autoscaler if it has one;
     /// use it for workloads that can run an extra replica. Detach removes the pod from its ReplicaSet, which then
-    /// creates the replacement; it does not modify the Deployment. Auto uses Restart while the workload has one replica,
-    /// and Scale otherwise. It uses Detach if that method cannot work, or if a GitOps tool or an operator manages the
-    /// Deployment.
+    /// creates the replacement; it does not modify the Deployment. Auto uses Detach. If that is disabled, cannot work or is
+    /// rejected, Auto uses Restart while the workload has one replica, and Scale otherwise.
     #[serde(default)]
     pub handover: HandoverMode,
     /// When a handover starts. OnEviction starts it when a client requests the pod's eviction. OnDoom also starts it
@@ -79,7 +78,7 @@ pub struct HandoverPolicySpec {
     #[schemars(range(min = 1, max = 100))]
     pub max_detached_pods: Option<i32>,
     /// Maximum time in seconds that Belay holds an eviction. After this time the eviction is allowed, even if no
-    /// replacement pod is available.
+    /// replacement pod is available. A value above 600 declares a slow startup, so a running replacement gets all of it.
     #[serde(default = "default_readiness_deadline")]
     #[schemars(range(min = 1, max = 86400))]
     pub readiness_deadline_seconds: i32,
@@ -87,7 +86,7 @@ pub struct HandoverPolicySpec {
     /// reverts Belay's change to the pod template and then allows the eviction.
     #[serde(default)]
     pub on_failure: OnFailure,
-    /// What Belay does if waiting cannot make a replacement pod available. Defaults to Release.
+    /// What Belay does if a handover makes no progress. Defaults to Release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_blocked: Option<OnBlocked>,
     /// Field manager that Belay uses to patch the pod template and the replica count. Set it if a GitOps tool removes
@@ -170,9 +169,9 @@ pub enum OnFailure {
     RollBack,
 }
 
-/// What Belay does if waiting cannot make a replacement pod available. Release, the default, allows the eviction after
-/// 25 seconds if no replacement pod can be created. It allows the eviction after a minute if the replacement
-/// is unschedulable, no node is being added for it, and other pods are available. Wait holds the pod until the deadline.
+/// What Belay does if a handover makes no progress. Release, the default, allows the eviction after about a minute,
+/// unless waiting protects the workload's last pod or a PodDisruptionBudget denies the eviction. Wait holds the pod
+/// until the deadline.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema)]
 pub enum OnBlocked {
     /// Allows the eviction before the deadline.

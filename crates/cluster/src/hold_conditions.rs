@@ -6,17 +6,20 @@
 //!
 //! - `Released`: The pod can be evicted. The condition's reason is the outcome. To wait for a release, run `kubectl
 //!   wait evictionhold/NAME --for=condition=Released`.
+//! - `Waiting`: The hold of a handover continues. The condition's reason is one of the reasons to wait, and its
+//!   transition time is the start of the handover's current step.
 //! - `WriteRejected`: The API server rejects the restart, the scale-up or the replacement pod. The message includes the
 //!   error. Check quotas, admission policies and Belay's permissions.
 //! - `NodeRemovalCanceled`: The node of a released pod is no longer being removed, so a later removal of the node can
 //!   start another handover.
 
 use belay_api::{EvictionHoldStatus, HoldPhase};
-use belay_decide::view::hold::HoldStatus;
+use belay_decide::view::hold::{HoldStatus, Wait, WaitReason};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 const RELEASED: &str = "Released";
+const WAITING: &str = "Waiting";
 const WRITE_REJECTED: &str = "WriteRejected";
 const NODE_REMOVAL_CANCELED: &str = "NodeRemovalCanceled";
 
@@ -27,7 +30,9 @@ const LEGACY_NODE_REMOVAL_CANCELED: &str = "its node has stayed";
 /// Returns the conditions to store for a status.
 pub(crate) fn from_status(status: &HoldStatus) -> Vec<Condition> {
     let (reason, message) = (status.reason.as_str(), status.message.as_str());
+    let wait_reason = status.wait.map_or(WaitReason::Progress, |wait| wait.reason);
     let conditions = [
+        (WAITING, status.wait.map(|wait| wait.since), wait_reason.as_str(), wait_reason.describe()),
         (RELEASED, status.released_at, reason, message),
         (WRITE_REJECTED, status.write_rejected_at, reason, message),
         (NODE_REMOVAL_CANCELED, status.node_removal_canceled_at, "", "the pod's node is no longer being removed"),
@@ -51,6 +56,13 @@ pub(crate) fn from_status(status: &HoldStatus) -> Vec<Condition> {
 pub(crate) fn write_rejected_at(status: &EvictionHoldStatus, requested_at: Timestamp) -> Option<Timestamp> {
     since(status, WRITE_REJECTED, LEGACY_WRITE_REJECTED, requested_at)
         .filter(|_| status.phase == Some(HoldPhase::Active))
+}
+
+/// Returns why an active hold continues.
+pub(crate) fn wait(status: &EvictionHoldStatus) -> Option<Wait> {
+    let condition = status.conditions.iter().find(|it| it.type_ == WAITING && it.status == "True")?;
+    let reason = WaitReason::ALL.into_iter().find(|reason| reason.as_str() == condition.reason)?;
+    Some(Wait { reason, since: condition.last_transition_time.0 })
 }
 
 /// Returns when the hold's node was no longer being removed.

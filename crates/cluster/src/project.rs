@@ -7,10 +7,13 @@ pub mod busy;
 pub mod cost;
 pub mod intern;
 pub mod lifecycle;
+pub mod node_claim;
+pub mod pinning;
 mod problem;
 pub mod removers;
 pub mod rollout;
-mod template;
+mod startup;
+pub(crate) mod template;
 pub mod termination;
 #[cfg(test)]
 mod tests;
@@ -60,6 +63,8 @@ pub struct StatefulSet {
     pub object: ObjectRef,
     /// The warning to report if the StatefulSet has the opt-in annotation.
     pub annotation_error: Option<String>,
+    /// Whether the annotation is `Off`.
+    pub is_opted_out: bool,
 }
 
 /// Builds an object reference from metadata.
@@ -174,11 +179,15 @@ pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
         // Without a transition time, the pod is treated as having been ready for a long time.
         ready_since: ready
             .map(|ready| ready.last_transition_time.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0)),
+        unready_since: condition(&pod.status.conditions, "Ready")
+            .filter(|ready| ready.status == "False" && pod.status.phase.as_deref() == Some("Running"))
+            .and_then(|ready| Some(ready.last_transition_time.as_ref()?.0)),
         terminating: meta.deletion_timestamp.is_some(),
         unschedulable: scheduled.is_some_and(|scheduled| {
             scheduled.status == "False" && scheduled.reason.as_deref() == Some("Unschedulable")
         }),
         problem: if ready.is_some() { None } else { problem::describe(&pod.status).map(Into::into) },
+        startup: startup::view(pod),
         has_busy_hints: managed.is_some_and(|record| hints::has_busy_hints(record, costs_are_ranked)),
         // Nearly all pods have neither.
         scale_down_mark: match (cost, managed) {
@@ -241,7 +250,8 @@ pub fn stateful_set(set: &StatefulSetSubset) -> StatefulSet {
     let object = object_ref(&set.metadata);
     let error = annotation(&set.metadata, HANDOVER_ANNOTATION)
         .and_then(|value| stateful_set_annotation_error(&object.name, value));
-    StatefulSet { object, annotation_error: error }
+    let is_opted_out = belay_decide::policy::is_opted_out(annotation(&set.metadata, HANDOVER_ANNOTATION));
+    StatefulSet { object, annotation_error: error, is_opted_out }
 }
 
 fn bound(value: Option<&IntOrString>) -> IntOrPercent {
@@ -359,6 +369,7 @@ pub fn hold(hold: &api::EvictionHold) -> HoldView {
     let status = hold.status.clone().unwrap_or_default();
     let write_rejected_at = hold_conditions::write_rejected_at(&status, spec.requested_at.0);
     let node_removal_canceled_at = hold_conditions::node_removal_canceled_at(&status, spec.requested_at.0);
+    let wait = hold_conditions::wait(&status);
     HoldView {
         namespace: meta.namespace.clone().unwrap_or_default(),
         name: meta.name.clone().unwrap_or_default(),
@@ -382,6 +393,7 @@ pub fn hold(hold: &api::EvictionHold) -> HoldView {
                 uid: workload.uid.clone(),
             }),
             evictor: spec.evictor.clone().unwrap_or_default(),
+            tainted_by: spec.node_tainted_by.as_deref().and_then(belay_decide::evictors::named),
             trigger: match spec.trigger {
                 api::HoldTrigger::Eviction => HoldTrigger::Eviction,
                 api::HoldTrigger::Doom => HoldTrigger::NodeRemoval,
@@ -425,6 +437,7 @@ pub fn hold(hold: &api::EvictionHold) -> HoldView {
             completed_at: status.completed_at.map(|time| time.0),
             write_rejected_at,
             node_removal_canceled_at,
+            wait,
         },
     }
 }

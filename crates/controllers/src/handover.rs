@@ -57,6 +57,8 @@ pub struct Controller {
     copies: SurgeCopies,
     /// The webhook's pods, if the controller must check their version before it detaches a pod.
     webhook_pods: Option<WebhookPods>,
+    /// The cache has not observed evictions before this time.
+    started_at: Timestamp,
 }
 
 /// The pods of Belay's webhook.
@@ -111,6 +113,7 @@ impl Controller {
             refusals: Refusals::default(),
             copies: SurgeCopies::default(),
             webhook_pods,
+            started_at: Clock::wall(),
         }
     }
 
@@ -229,7 +232,10 @@ impl Controller {
     ) -> Result<LiveReads, ApplyError> {
         let mut reads = LiveReads::default();
         if let Some(query) = outlook {
-            reads.outlook = Some(live::handover::outlook(&self.shared.client, &key.namespace, query, now).await?);
+            let Shared { client, index, .. } = &self.shared;
+            let read =
+                live::handover::outlook(client, &key.namespace, query, index.is_node_launching(now), now).await?;
+            reads.outlook = Some(Outlook { stranded_since: index.stranded_since(query, self.started_at), ..read });
         }
         if let Some(query) = pods {
             reads.pods = Some(self.read_live_pods(key, query, now).await?);

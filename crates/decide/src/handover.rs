@@ -5,7 +5,6 @@
 //! and its holds, and returns the controller's actions.
 
 pub mod awaited;
-pub mod blocked;
 mod deadlines;
 pub mod detach;
 mod held;
@@ -14,15 +13,19 @@ pub mod live;
 pub mod marks;
 pub mod method;
 pub mod min_ready;
+mod outlook;
 pub mod plan;
 mod proactive;
+mod progress;
 pub mod reconcile;
 mod restart;
 mod revisions;
 pub mod scale;
 pub mod situation;
+pub mod step;
 #[cfg(test)]
 mod tests;
+pub mod wait;
 
 pub use self::plan::{HandoverRules, Plan};
 pub use live::LivePod;

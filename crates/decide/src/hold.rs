@@ -21,7 +21,8 @@ use jiff::{SignedDuration, Timestamp};
 use crate::answer::{Allowed, Answer, Held};
 use crate::drain::{self, Drain, LocalHoldState, Moment};
 use crate::evictors;
-use crate::handover::{Situation, Workload, detach, method, scale, situation};
+use crate::handover::{Situation, Workload, method, scale, situation, step, wait};
+use crate::node_removal;
 use crate::policy::{self, Mode, Protection, Source, Unsupported};
 use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, WorkloadRef, deadline};
 use crate::view::{PodPhase, PodView, Strategy};
@@ -80,7 +81,7 @@ impl Default for Rules {
 impl Rules {
     /// Returns whether `user` is a tool that restarts or resizes pods, and such tools are ignored. They need a new pod
     /// rather than an empty node, enforce their own availability limits, and would trigger a rollout on every eviction.
-    fn ignores_restarter(&self, user: &str) -> bool {
+    pub(crate) fn ignores_restarter(&self, user: &str) -> bool {
         self.ignore_restarters && evictors::recognize(user).is_some_and(|evictor| evictor.restarts)
     }
 
@@ -197,8 +198,7 @@ fn decide_for_pod(
     let hold = facts.hold.filter(|hold| hold.is_for(HoldReason::Handover, &victim.uid));
     let drain = Drain::current(&victim.uid, memory, hold, workload.deployment, rules.abandon_after, now);
     let open_hold = drain.hold.filter(|hold| !hold.status.phase.is_released());
-    let unrecorded_grace_period = request.grace_period_seconds.filter(|_| drain.hold.is_none());
-    let protection = &*method::current(workload, protection, open_hold.into_iter(), unrecorded_grace_period, now.wall);
+    let protection = &*method::current(workload, protection, open_hold.into_iter());
     let unsupported = workload.supported(&protection.settings).err();
     match unsupported {
         Some(why) if why.ends_holds() || !drain.has_begun() => Decision::allow(Allowed::Unsupported(why)),
@@ -247,12 +247,16 @@ fn hold_or_release(
     if memory.released || is_released_by_surge || hold.is_some_and(|hold| hold.status.phase.is_released()) {
         return release(Allowed::Released);
     }
-    let node_deadline = victim.node.as_deref().and_then(|node| workload.node_deadline(node));
+    let tainted_by = victim.node.as_deref().and_then(|node| workload.node_removals.get(node)?.tainted_by);
     let bounds = Bounds::earliest(
         &memory,
         drain.hold,
         record.map(|record| (record.requested_at, record.deadline)),
-        node_deadline,
+        |requested_at| {
+            let grace_period = workload.deployment.template.grace_period_seconds;
+            let of_client = node_removal::client_deadline(request.evictor, tainted_by, requested_at, grace_period);
+            victim.node.as_deref().and_then(|node| workload.node_deadline(node)).into_iter().chain(of_client).min()
+        },
     );
     let situation = situation(workload, victim, now.wall);
     // With the other methods, several held pods can depend on one new pod, so only the controller can release one.
@@ -274,15 +278,23 @@ fn hold_or_release(
     {
         return release(Allowed::Reverted);
     }
-    let awaiting = |awaited| Held::awaiting(workload, victim, &awaited, bounds.deadline, now.wall);
-    let denial = match mode {
-        Mode::Restart => Held::new(workload.deployment, victim, &situation, bounds.deadline, now.wall),
-        Mode::Scale => awaiting(scale::awaited(workload, victim, now.wall)),
-        Mode::Detach => awaiting(detach::awaited(workload, victim, now.wall)),
-    };
+    let awaited = step::awaited(workload, victim, mode, true, now.wall);
+    if wait::is_overdue(workload, &protection.settings, victim, hold, bounds.requested_at, now.wall) {
+        return release(Allowed::ReleasedUnreplaced(format!(
+            "eviction of {} is allowed because its handover makes no progress ({}); check that Belay's controller is \
+             running, and can update EvictionHolds",
+            victim.name,
+            awaited.describe(workload)
+        )));
+    }
+    let denial = Held::awaiting(workload, victim, &awaited, bounds.deadline, now.wall);
     let refusal = hold.map(|hold| &hold.status).filter(|status| status.is_refused()).map(|status| &*status.message);
     let unsupported = unsupported.filter(|_| workload.deployment.is_observed());
     let mut denial = denial.with_blocker(victim, unsupported, refusal, now.wall);
+    if let Some(wait) = hold.and_then(|hold| hold.status.wait).filter(|wait| wait.reason != wait::WaitReason::Progress)
+    {
+        denial.message = format!("{}; the hold continues because {}", denial.message, wait.reason.describe());
+    }
     if mode != Mode::Detach
         && !protection.settings.is_auto
         && method::shortens_grace_period(workload, request.grace_period_seconds)
@@ -298,6 +310,7 @@ fn hold_or_release(
         reason: HoldReason::Handover,
         workload: WorkloadRef::from_view(workload.deployment),
         evictor: request.evictor.to_owned(),
+        tainted_by,
         trigger: HoldTrigger::Eviction,
         grace_period_seconds: request.grace_period_seconds,
         requested_at: bounds.requested_at,
@@ -337,12 +350,12 @@ struct Bounds {
 }
 
 impl Bounds {
-    /// Combines all sources. `node_deadline` is the termination time of the pod's node, if known.
+    /// Combines all sources. `node_deadline` returns the limit that the node's termination sets for a hold's start.
     fn earliest(
         memory: &LocalHoldState,
         hold: Option<&HoldView>,
         record: Option<(Timestamp, Timestamp)>,
-        node_deadline: Option<Timestamp>,
+        node_deadline: impl FnOnce(Timestamp) -> Option<Timestamp>,
     ) -> Self {
         let moved = hold.and_then(|hold| hold.status.deadline?.duration_since(hold.spec.requested_at).try_into().ok());
         let limit = memory.limit.max(moved.unwrap_or_default());
@@ -351,11 +364,9 @@ impl Bounds {
         let from_hold = hold.map(|hold| (hold.spec.requested_at, hold.spec.deadline));
         let all = [Some(from_memory), from_hold, record];
         let known = || all.iter().flatten();
-        Self {
-            requested_at: known().map(|(at, _)| *at).min().unwrap_or(from_memory.0),
-            deadline: known().map(|(_, until)| *until).chain(node_deadline).min().unwrap_or(from_memory.1),
-            limit,
-        }
+        let requested_at = known().map(|(at, _)| *at).min().unwrap_or(from_memory.0);
+        let deadline = known().map(|(_, until)| *until).chain(node_deadline(requested_at)).min();
+        Self { requested_at, deadline: deadline.unwrap_or(from_memory.1), limit }
     }
 
     fn is_expired(&self, memory: &LocalHoldState, now: Moment) -> bool {

@@ -92,6 +92,8 @@ pub(crate) fn pod(name: &str, hash: &str, node: &str) -> PodView {
         terminating: false,
         unschedulable: false,
         problem: None,
+        startup: crate::view::Startup::Unknown,
+        unready_since: None,
         has_busy_hints: false,
         scale_down_mark: ScaleDownMark::Free,
         created_at: jiff::Timestamp::UNIX_EPOCH,
@@ -119,6 +121,7 @@ pub(crate) fn hold(victim: &str, hash: &str) -> HoldView {
             reason: HoldReason::Handover,
             workload: WorkloadRef::deployment("web", "web-uid"),
             evictor: "drainer".into(),
+            tainted_by: None,
             trigger: HoldTrigger::Eviction,
             requested_at: START,
             deadline: after(600),
@@ -282,7 +285,12 @@ impl Scene {
 
     /// Runs one reconcile with a history TTL of one hour.
     pub(crate) fn plan(&self) -> Plan {
-        self.plan_with(None, None)
+        self.plan_with(None, self.usual_outlook())
+    }
+
+    /// A restart with strategy Recreate needs to know that no budget denies the eviction.
+    fn usual_outlook(&self) -> Option<Outlook> {
+        (self.deployment.strategy == Strategy::Recreate).then(Outlook::default)
     }
 
     /// Like [`Self::plan`], with the API server's last rejection and the result of a live read.
@@ -356,7 +364,7 @@ impl Scene {
 
     /// Reconciles until no hold or pod changes, and returns the last reconcile's other actions.
     pub(crate) fn settle(&mut self) -> Vec<Action> {
-        self.settle_with(None, None)
+        self.settle_with(None, self.usual_outlook())
     }
 
     pub(crate) fn settle_with(&mut self, refused: Option<&str>, outlook: Option<Outlook>) -> Vec<Action> {
@@ -460,6 +468,7 @@ pub(crate) fn cordoned_long_ago() -> NodeRemoval {
         notice: None,
         deadline: None,
         only_cordoned: false,
+        tainted_by: None,
     }
 }
 

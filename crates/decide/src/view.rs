@@ -9,6 +9,7 @@ pub mod handover;
 pub mod hold;
 mod node;
 mod object;
+mod startup;
 pub mod surge;
 mod template;
 
@@ -24,6 +25,7 @@ use self::handover::HandoverRecord;
 use self::hold::HoldView;
 pub use self::node::{NodeView, Preemption};
 pub use self::object::{GroupKind, ObjectRef};
+pub use self::startup::{STALL_WAIT, Starting, Startup};
 use self::surge::SurgeRecord;
 pub use self::template::{Spread, TemplateView};
 
@@ -44,12 +46,15 @@ pub struct PodView {
     pub phase: PodPhase,
     /// When the `Ready` condition became true. `None` while the pod is not ready.
     pub ready_since: Option<Timestamp>,
+    /// When the `Ready` condition became false. `None` unless the pod is running and not ready.
+    pub unready_since: Option<Timestamp>,
     /// `metadata.deletionTimestamp` is set.
     pub terminating: bool,
     /// The scheduler reported that no node fits (`PodScheduled` is false with reason `Unschedulable`).
     pub unschedulable: bool,
     /// Why the pod is not ready, if the scheduler or the kubelet reports a reason, such as `ImagePullBackOff`.
     pub problem: Option<Box<str>>,
+    pub startup: Startup,
     /// The pod has hints that Belay wrote for a busy rule.
     pub has_busy_hints: bool,
     /// Whether the pod is marked to be deleted first in a scale-down.

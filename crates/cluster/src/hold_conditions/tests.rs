@@ -21,6 +21,14 @@ fn conditions_round_trip() {
 }
 
 #[test]
+fn reason_to_wait_round_trips() {
+    for expected in WaitReason::ALL.map(|reason| Some(Wait { reason, since: at(5) })).into_iter().chain([None]) {
+        let conditions = from_status(&HoldStatus { wait: expected, ..HoldStatus::default() });
+        assert_eq!(wait(&EvictionHoldStatus { conditions, ..EvictionHoldStatus::default() }), expected);
+    }
+}
+
+#[test]
 fn messages_of_version_0_1_0_are_understood() {
     let rejected = "no replica can be added to stand in for it, tried again and again: denied";
     for (phase, message, expected) in [

@@ -1,5 +1,7 @@
 //! Live reads for decisions that a handover needs too rarely to watch their objects.
 
+use std::collections::BTreeSet;
+
 use belay_decide::handover::plan::{Outlook, OutlookQuery};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Event, Pod};
@@ -30,17 +32,51 @@ const MAX_REPLACEMENTS: usize = 10;
 /// How long after a scale-up its nodes can still be starting.
 const SCALE_UP_DURATION: SignedDuration = SignedDuration::from_mins(5);
 
-/// Reads what could still help the unschedulable replacements of a held pod.
+/// The Event with which a kubelet starts to pull an image, and those with which it ends (`pkg/kubelet/events`).
+const PULLING: &str = "Pulling";
+const PULL_ENDED: [&str; 3] = ["Pulled", "Failed", "BackOff"];
+
+/// Reads the budgets and Events that can be a reason for a hold. `is_node_launching` is the evidence of NodeClaims.
 pub async fn outlook(
     client: &Client,
     namespace: &str,
     query: &OutlookQuery,
+    is_node_launching: bool,
     now: Timestamp,
 ) -> Result<Outlook, ApplyError> {
-    let budgets_allow_eviction = budgets_allow_eviction(client, namespace, query).await?;
-    // The Events matter only then, and listing them is expensive.
-    let is_node_being_added = budgets_allow_eviction && is_node_being_added(client, namespace, query, now).await?;
-    Ok(Outlook { is_node_being_added, budgets_allow_eviction })
+    let budget_denies = unless_forbidden(budget_denies(client, namespace, query).await)?;
+    let mut outlook = Outlook { budget_denies, is_node_being_added: is_node_launching, ..Outlook::default() };
+    // One reason is enough, and listing Events is expensive.
+    if budget_denies {
+        return Ok(outlook);
+    }
+    if !is_node_launching && !query.unschedulable.is_empty() {
+        outlook.is_node_being_added = unless_forbidden(is_node_being_added(client, namespace, query, now).await)?;
+    }
+    let events = unless_forbidden(events_of(client, namespace, &query.creating).await)?;
+    outlook.is_pulling_image = events.iter().any(|events| reports_pull(events));
+    Ok(outlook)
+}
+
+/// Treats a missing permission as no evidence. A retry would not help, and would keep the hold until its timeout.
+fn unless_forbidden<T: Default>(result: Result<T, ApplyError>) -> Result<T, ApplyError> {
+    match result {
+        Err(error @ ApplyError::Forbidden { .. }) => {
+            tracing::warn!(%error, "cannot check whether a hold has a reason to continue, so it can end too early");
+            Ok(T::default())
+        }
+        result => result,
+    }
+}
+
+/// Returns the Events of each pod.
+async fn events_of(client: &Client, namespace: &str, uids: &BTreeSet<String>) -> Result<Vec<Vec<Event>>, ApplyError> {
+    let (api, mut events) = (Api::<Event>::namespaced(client.clone(), namespace), Vec::new());
+    for uid in uids.iter().take(MAX_REPLACEMENTS) {
+        let params = ListParams::default().fields(&format!("involvedObject.uid={uid}"));
+        events.push(with_timeout(format!("the Events in namespace {namespace}"), api.list(&params)).await?.items);
+    }
+    Ok(events)
 }
 
 async fn is_node_being_added(
@@ -49,14 +85,8 @@ async fn is_node_being_added(
     query: &OutlookQuery,
     now: Timestamp,
 ) -> Result<bool, ApplyError> {
-    let events: Api<Event> = Api::namespaced(client.clone(), namespace);
-    let mut verdict = None;
-    for uid in query.replacements.iter().take(MAX_REPLACEMENTS) {
-        let params = ListParams::default().fields(&format!("involvedObject.uid={uid}"));
-        let listed = with_timeout(format!("the Events in namespace {namespace}"), events.list(&params)).await?;
-        verdict = verdict.max(reports_new_node(&listed.items));
-    }
-    if let Some(is_added) = verdict {
+    let events = events_of(client, namespace, &query.unschedulable).await?;
+    if let Some(is_added) = events.iter().filter_map(|events| reports_new_node(events)).max() {
         return Ok(is_added);
     }
     // Cluster Autoscaler emits no Event for a pod that fits on a node that it is adding for another pod.
@@ -66,11 +96,22 @@ async fn is_node_being_added(
     Ok(scale_ups.items.iter().filter_map(last_seen).any(|at| now.duration_since(at) < SCALE_UP_DURATION))
 }
 
+/// Returns whether a pod's Events show a pull that has not ended.
+fn reports_pull(events: &[Event]) -> bool {
+    let has_reason = |event: &Event, reasons: &[&str]| event.reason.as_deref().is_some_and(|it| reasons.contains(&it));
+    let ends = |pull: &Event, other: &Event| {
+        has_reason(other, &PULL_ENDED)
+            && other.involved_object.field_path == pull.involved_object.field_path
+            && last_seen(other) >= last_seen(pull)
+    };
+    events.iter().any(|pull| has_reason(pull, &[PULLING]) && !events.iter().any(|other| ends(pull, other)))
+}
+
 fn last_seen(event: &Event) -> Option<Timestamp> {
     Some(event.last_timestamp.as_ref().or(event.metadata.creation_timestamp.as_ref())?.0)
 }
 
-async fn budgets_allow_eviction(client: &Client, namespace: &str, query: &OutlookQuery) -> Result<bool, ApplyError> {
+async fn budget_denies(client: &Client, namespace: &str, query: &OutlookQuery) -> Result<bool, ApplyError> {
     let name = &query.held_pod;
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
     let pod = with_timeout(format!("Pod {namespace}/{name}"), pods.get_metadata(name)).await?;
@@ -79,16 +120,22 @@ async fn budgets_allow_eviction(client: &Client, namespace: &str, query: &Outloo
         with_timeout(format!("the PodDisruptionBudgets in namespace {namespace}"), budgets.list(&params)).await?;
     let mut selecting =
         budgets.items.iter().filter(|budget| budget_selector(budget).is_some_and(|it| it.matches(pod.labels())));
-    Ok(selecting.all(|budget| allows_eviction(budget, query.surge_replicas)))
+    Ok(selecting.any(|budget| !allows_eviction(budget, query.is_ready, query.surge_replicas)))
 }
 
 /// Returns whether the budget allows an eviction once the surge replicas, which are not healthy, are removed. With a
 /// percentage it can still deny the eviction then, as it would without Belay.
-fn allows_eviction(budget: &PodDisruptionBudget, surge_replicas: i32) -> bool {
+fn allows_eviction(budget: &PodDisruptionBudget, is_ready: bool, surge_replicas: i32) -> bool {
+    // An unready pod is not part of the healthy pods (`pkg/registry/core/pod/storage/eviction.go`).
+    let policy = budget.spec.as_ref().and_then(|spec| spec.unhealthy_pod_eviction_policy.as_deref());
+    if !is_ready && policy == Some("AlwaysAllow") {
+        return true;
+    }
     let Some(status) = &budget.status else { return false };
     let is_fixed = budget.spec.as_ref().is_some_and(|spec| matches!(spec.min_available, Some(IntOrString::Int(_))));
     let relief = if is_fixed { 0 } else { surge_replicas };
-    status.current_healthy.unwrap_or(0).saturating_add(relief) > status.desired_healthy.unwrap_or(0)
+    status.current_healthy.unwrap_or(0).saturating_add(relief + i32::from(!is_ready))
+        > status.desired_healthy.unwrap_or(0)
 }
 
 /// Returns whether an autoscaler's latest Event for a pod announces a node, or `None` if there is no such Event.

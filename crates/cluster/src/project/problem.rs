@@ -3,11 +3,9 @@
 #[cfg(test)]
 mod tests;
 
+use super::startup::NORMAL_REASONS;
 use super::{condition, truncate_message};
 use crate::watch::subset::{ContainerStatus, PodStatus};
-
-/// Container state reasons of a pod that starts normally (`pkg/kubelet/kubelet_pods.go`).
-const NORMAL_REASONS: [&str; 3] = ["ContainerCreating", "PodInitializing", "Completed"];
 
 /// Returns the scheduler's message for an unscheduled pod, or the state of the first failing container.
 pub(super) fn describe(status: &PodStatus) -> Option<String> {

@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::TopologySpreadConstraint;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 
-use crate::watch::subset::{TemplateContainer, TemplateMeta, TemplateSpec};
+use crate::watch::subset::{Probe, TemplateContainer, TemplateMeta, TemplateSpec};
 
 /// Projects a pod template's spec.
 pub(super) fn view(spec: &TemplateSpec) -> TemplateView {
@@ -25,7 +25,23 @@ pub(super) fn view(spec: &TemplateSpec) -> TemplateView {
         is_pinned_to_node: is_pinned_to_node(spec),
         spread: spec.topology_spread_constraints.iter().map(spread).max(),
         grace_period_seconds: spec.termination_grace_period_seconds,
+        declared_startup_seconds: spec.containers.iter().map(declared_startup_seconds).max().unwrap_or(0),
     }
+}
+
+/// Returns how long a container's probes allow it to start. The other probes begin once the startup probe has succeeded.
+fn declared_startup_seconds(container: &TemplateContainer) -> u32 {
+    // The API server's defaults (`pkg/apis/core/v1/defaults.go`, `SetDefaults_Probe`).
+    const PERIOD: i32 = 10;
+    const SUCCESSES: i32 = 1;
+    const FAILURES: i32 = 3;
+    let seconds = |probe: &Probe| {
+        let attempts = probe.failure_threshold.unwrap_or(FAILURES).max(probe.success_threshold.unwrap_or(SUCCESSES));
+        let probing = probe.period_seconds.unwrap_or(PERIOD).saturating_mul(attempts);
+        u32::try_from(probe.initial_delay_seconds.unwrap_or(0).saturating_add(probing)).unwrap_or(0)
+    };
+    let of = |probe: &Option<Probe>| probe.as_ref().map_or(0, seconds);
+    of(&container.startup_probe).saturating_add(of(&container.readiness_probe).max(of(&container.liveness_probe)))
 }
 
 fn spread(constraint: &TopologySpreadConstraint) -> Spread {
@@ -52,7 +68,7 @@ fn sleeps(hook: &Value) -> bool {
 }
 
 /// Returns whether the template specifies one node by name. Any other label could also be set on a new node.
-fn is_pinned_to_node(spec: &TemplateSpec) -> bool {
+pub(crate) fn is_pinned_to_node(spec: &TemplateSpec) -> bool {
     let required = &spec.affinity["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
     // A node must match any one of the terms, so every term must specify the same node.
     let nodes: Option<BTreeSet<&str>> = items(&required["nodeSelectorTerms"]).iter().map(only_node).collect();

@@ -52,6 +52,7 @@ pub(crate) struct InitContainer {
 pub(crate) struct PodStatus {
     pub(crate) phase: Option<String>,
     pub(crate) start_time: Option<Time>,
+    pub(crate) nominated_node_name: Option<String>,
     #[serde(default)]
     pub(crate) conditions: Vec<Condition>,
     #[serde(default)]
@@ -72,13 +73,17 @@ pub(crate) struct ContainerStatus {
 
 #[derive(Deserialize, Clone, Debug, Default)]
 pub(crate) struct ContainerState {
-    pub(crate) waiting: Option<StateReason>,
-    pub(crate) terminated: Option<StateReason>,
+    pub(crate) waiting: Option<StateDetails>,
+    pub(crate) running: Option<StateDetails>,
+    pub(crate) terminated: Option<StateDetails>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
-pub(crate) struct StateReason {
+#[serde(rename_all = "camelCase")]
+pub(crate) struct StateDetails {
     pub(crate) reason: Option<String>,
+    pub(crate) started_at: Option<Time>,
+    pub(crate) finished_at: Option<Time>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
@@ -215,8 +220,18 @@ pub(crate) struct TemplateContainer {
     pub(crate) lifecycle: Option<Lifecycle>,
     #[serde(default)]
     pub(crate) ports: Vec<IgnoredAny>,
-    pub(crate) readiness_probe: Option<IgnoredAny>,
-    pub(crate) startup_probe: Option<IgnoredAny>,
+    pub(crate) readiness_probe: Option<Probe>,
+    pub(crate) liveness_probe: Option<Probe>,
+    pub(crate) startup_probe: Option<Probe>,
+}
+
+#[derive(Deserialize, Clone, Debug, Default)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Probe {
+    pub(crate) initial_delay_seconds: Option<i32>,
+    pub(crate) period_seconds: Option<i32>,
+    pub(crate) success_threshold: Option<i32>,
+    pub(crate) failure_threshold: Option<i32>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]

@@ -1,4 +1,4 @@
-//! What a hold is waiting for in a Scale or Detach handover.
+//! What a hold is waiting for.
 //!
 //! # Held evictions
 //!
@@ -11,8 +11,8 @@
 
 use jiff::Timestamp;
 
-use super::situation::{self, Replacement, Workload};
-use crate::view::PodView;
+use super::situation::{self, Replacement, Situation, Workload};
+use crate::view::{PodView, Strategy};
 
 /// What a hold is waiting for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +23,8 @@ pub enum Awaited<'a> {
     Rolling(Replacement<'a>),
     /// The held pod belongs to the newest revision, whose rollout has not completed.
     Rollout,
+    /// The Deployment is about to be restarted.
+    Restart,
     /// The workload is about to be scaled up.
     Surge,
     /// The pod is about to be detached.
@@ -70,13 +72,34 @@ pub(super) fn check_rolled_out<'a>(
     if deployment.status.replicas > deployment.status.updated { Err(Awaited::Rollout) } else { Ok(()) }
 }
 
-impl Awaited<'_> {
+impl<'a> From<Situation<'a>> for Awaited<'a> {
+    fn from(situation: Situation<'a>) -> Self {
+        match situation {
+            Situation::Served { .. } => Self::Turn,
+            Situation::Unobserved => Self::Unobserved,
+            Situation::Rolling(replacement) => Self::Rolling(replacement),
+            Situation::Settling => Self::Rollout,
+            Situation::Steady => Self::Restart,
+        }
+    }
+}
+
+impl<'a> Awaited<'a> {
+    /// Returns the replacement pod, if the hold is waiting for one that exists.
+    pub(super) fn pod(&self) -> Option<&'a PodView> {
+        match self {
+            Self::Rolling(replacement) | Self::SurgePod { replacement, .. } => replacement.pod(),
+            _ => None,
+        }
+    }
+
     /// Returns a stable identifier for metrics and conditions.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Unobserved => "RolloutNotObserved",
             Self::Rolling(replacement) | Self::SurgePod { replacement, .. } => replacement.reason(),
             Self::Rollout => "ReleaseUnderWay",
+            Self::Restart => "AwaitingRestart",
             Self::Surge => "AwaitingSurge",
             Self::Detach => "AwaitingDetach",
             Self::Turn => "AwaitingTurn",
@@ -100,6 +123,10 @@ impl Awaited<'_> {
             Self::Unobserved => format!("waiting for {name} to start rolling out its latest spec"),
             Self::Rolling(replacement) => replacement.describe(deployment.min_ready_seconds),
             Self::Rollout => format!("waiting for the current rollout of {name} to complete"),
+            Self::Restart if deployment.strategy == Strategy::Recreate => {
+                format!("waiting for Belay to restart {name}; strategy Recreate stops this pod first")
+            }
+            Self::Restart => format!("waiting for Belay to restart {name} to replace this pod"),
             Self::Surge => format!("waiting for Belay to add a surge replica to {name}"),
             Self::Detach => format!("waiting for Belay to detach this pod, so that {name} starts a replacement"),
             Self::SurgePod { replacement, serving, floor } => {

@@ -41,7 +41,7 @@ pub(super) fn adjusted<'a>(input: &Input<'a>) -> Vec<(Cow<'a, HoldView>, Option<
         let seconds = settings.readiness_deadline_seconds.saturating_add(TURN_OVERHEAD_SECONDS);
         Some(deadline(waits_in_line.then(|| turn_started_at(input, hold))??, seconds))
     };
-    let node_deadline = |hold: &HoldView| input.workload?.node_deadline(&hold.spec.victim_node);
+    let node_deadline = |hold: &HoldView| input.workload?.final_deadline(&hold.spec);
     let adjust = |hold: &'a HoldView| {
         let terminates_at = node_deadline(hold);
         // Keep a stored cap. After a controller restart, the node's notice period appears to start later.

@@ -7,6 +7,10 @@
 //! that was already broken does not block the others. It is also released if its ReplicaSet has enough available pods
 //! without it, as after a scale-down or a rollout.
 //!
+//! A replacement on a node that is being removed counts, because its own eviction is held in turn. Two drains would
+//! otherwise wait for each other. The exception is a hold without an eviction request: it delays no drain, and its
+//! release would start the next proactive handover, without end.
+//!
 //! # Events
 //!
 //! - `HandoverStarted` (Normal, Detach, Deployment): Belay detached a held pod from its ReplicaSet, which creates the
@@ -24,13 +28,14 @@ use super::plan::{Input, Plan};
 use super::situation::{self, Workload};
 use crate::action::{Action, Detachment};
 use crate::answer::Held;
+use crate::drain::is_unrequested;
 use crate::policy::{Mode, Settings, Unsupported};
 use crate::view::hold::{HoldStatus, HoldView, Outcome};
 use crate::view::{DeploymentView, HoldMark, PodView, Spread};
 
 /// The active pods that the ReplicaSet of a detached pod controls.
 struct Siblings<'a> {
-    /// The pods that are available. A pod that was created during the handover must also be on a node that stays.
+    /// The pods that are available.
     serving: Vec<&'a PodView>,
     others: Vec<&'a PodView>,
     /// How many pods the ReplicaSet lacks, or has that are not serving.
@@ -38,11 +43,17 @@ struct Siblings<'a> {
 }
 
 impl<'a> Siblings<'a> {
-    /// `since` is the start of the handover, in Unix seconds.
-    fn of(workload: &Workload<'a>, victim: &PodView, since: i64, ready_seconds: i32, now: Timestamp) -> Self {
+    /// A pod that was created at or after `stable_from`, in Unix seconds, serves only on a node that stays.
+    fn of(
+        workload: &Workload<'a>,
+        victim: &PodView,
+        stable_from: Option<i64>,
+        ready_seconds: i32,
+        now: Timestamp,
+    ) -> Self {
         let (serving, others): (Vec<_>, _) = attached_pods(workload, victim).partition(|pod| {
-            pod.is_available(ready_seconds, now)
-                && (!is_new(pod, since) || workload.is_stable_node(pod.node.as_deref()))
+            let needs_stable_node = stable_from.is_some_and(|since| is_new(pod, since));
+            pod.is_available(ready_seconds, now) && (!needs_stable_node || workload.is_stable_node(pod.node.as_deref()))
         });
         Self { vacancies: desired_pods(workload, victim).saturating_sub(serving.len()), serving, others }
     }
@@ -78,19 +89,25 @@ fn detached_since(pod: &PodView) -> Option<i64> {
 /// Returns whether a released pod is still replaced. Its replacement can fail while a budget denies its eviction.
 pub(super) fn is_still_replaced(workload: &Workload<'_>, victim: &PodView, now: Timestamp) -> bool {
     let since = detached_since(victim).unwrap_or_default();
-    let siblings = Siblings::of(workload, victim, since, workload.deployment.min_ready_seconds, now);
+    let siblings = Siblings::of(workload, victim, None, workload.deployment.min_ready_seconds, now);
     siblings.vacancies == 0
         || siblings.serving.iter().any(|pod| pod.ready_since.is_some_and(|at| at.as_second() >= since))
 }
 
 /// Returns what the pod's hold is waiting for.
-pub fn awaited<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) -> Awaited<'a> {
+pub(super) fn awaited<'a>(
+    workload: &Workload<'a>,
+    victim: &PodView,
+    is_requested: bool,
+    now: Timestamp,
+) -> Awaited<'a> {
     if !victim.is_detached() {
         return check_detachable(workload, victim, now).err().unwrap_or(Awaited::Detach);
     }
     let since = workload.active_pods().filter_map(detached_since).min().unwrap_or_default();
     let ready_seconds = min_ready::required_seconds(workload.deployment);
-    let Siblings { mut others, vacancies, .. } = Siblings::of(workload, victim, since, ready_seconds, now);
+    let stable_from = (!is_requested).then_some(since);
+    let Siblings { mut others, vacancies, .. } = Siblings::of(workload, victim, stable_from, ready_seconds, now);
     if vacancies == 0 {
         return Awaited::Turn;
     }
@@ -98,9 +115,9 @@ pub fn awaited<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) ->
     if others.len() < vacancies || others.iter().any(|pod| is_new(pod, since)) {
         others.retain(|pod| is_new(pod, since));
     }
-    let states = others
-        .into_iter()
-        .map(|pod| situation::replacement_state(pod, workload.is_stable_node(pod.node.as_deref()), ready_seconds));
+    let states = others.into_iter().map(|pod| {
+        situation::replacement_state(pod, is_requested || workload.is_stable_node(pod.node.as_deref()), ready_seconds)
+    });
     let nearest = situation::most_advanced_of(workload, workload.replica_set_of(victim), states);
     Awaited::Rolling(nearest.unless_quota_is_freed(workload))
 }
@@ -113,7 +130,7 @@ fn check_detachable<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestam
         return Err(Awaited::Unobserved);
     }
     // A rollout ignores a detached pod, so it could complete while that pod still serves.
-    if workload.deployment.paused || workload.has_stalled_rollout(now) {
+    if workload.deployment.paused || workload.has_stalled_rollout(victim, now) {
         return Ok(());
     }
     check_rolled_out(workload, victim, now)
@@ -160,7 +177,7 @@ pub(super) fn reconcile<'a>(
         handed_over.extend(is_replaced.then_some(victim));
         let sequence = step.end(hold, victim, is_replaced, plan).unwrap_or_else(|| {
             plan.wake(hold.spec.deadline);
-            if free_slots > 0 && awaited(workload, victim, input.now) == Awaited::Detach {
+            if free_slots > 0 && step.awaited(hold, victim) == Awaited::Detach {
                 free_slots -= 1;
                 step.detach(hold, victim)
             } else {
@@ -174,7 +191,11 @@ pub(super) fn reconcile<'a>(
     }
 }
 
-impl Step<'_> {
+impl<'a> Step<'a> {
+    fn awaited(&self, hold: &HoldView, victim: &PodView) -> Awaited<'a> {
+        awaited(self.workload, victim, !is_unrequested(hold), self.input.now)
+    }
+
     /// Returns how many detached pods of the victim's ReplicaSet can be released.
     fn releasable(&self, hold: &HoldView, victim: &PodView, plan: &mut Plan) -> usize {
         let holds = self.input.holds.iter().filter(|(other, _)| other.spec.victim_hash == hold.spec.victim_hash);
@@ -198,7 +219,7 @@ impl Step<'_> {
         } else {
             deployment.min_ready_seconds
         };
-        let siblings = Siblings::of(self.workload, victim, since, ready_seconds, now);
+        let siblings = Siblings::of(self.workload, victim, is_unrequested(hold).then_some(since), ready_seconds, now);
         let replacements = siblings.serving.iter().filter(|pod| is_new(pod, since)).count();
         detached.len().saturating_sub(siblings.vacancies).max(replacements.saturating_sub(removed))
     }
@@ -211,8 +232,7 @@ impl Step<'_> {
     /// Releases the hold if there is nothing left to wait for.
     fn end(&self, hold: &HoldView, victim: &PodView, is_replaced: bool, plan: &mut Plan) -> Option<Vec<Action>> {
         let now = self.input.now;
-        let is_progressing =
-            matches!(awaited(self.workload, victim, now), Awaited::Rolling(pod) if pod.obstacle().is_none());
+        let is_progressing = matches!(self.awaited(hold, victim), Awaited::Rolling(pod) if pod.obstacle().is_none());
         let (outcome, message) = match self.unsupported {
             Some(why) if why.ends_holds() || why == Unsupported::Recreate => (Outcome::NotNeeded, why.advice()),
             _ if is_replaced && self.has_available_pod() => {
@@ -254,8 +274,7 @@ impl Step<'_> {
 
     fn waiting_status(&self, hold: &HoldView, victim: &PodView, refusal: Option<&str>) -> HoldStatus {
         let now = self.input.now;
-        let denial =
-            Held::awaiting(self.workload, victim, &awaited(self.workload, victim, now), hold.spec.deadline, now);
+        let denial = Held::awaiting(self.workload, victim, &self.awaited(hold, victim), hold.spec.deadline, now);
         let denial = denial.with_blocker(victim, self.unsupported, refusal, now);
         hold.status.waiting(denial.reason, denial.awaited, denial.is_write_rejected, now)
     }

@@ -17,7 +17,6 @@ use super::detach::{desired_pods, is_still_replaced, lacks_pods};
 use super::method::SWITCHING;
 use super::plan::{Input, Plan};
 use crate::action::Action;
-use crate::evictors;
 use crate::view::PodView;
 use crate::view::hold::{HoldView, Mode, Outcome, Phase};
 
@@ -50,7 +49,7 @@ pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
 /// does not fight with a client that removes the label.
 fn needs_mark(input: &Input<'_>, hold: &HoldView, plan: &Plan) -> bool {
     let (Some(workload), Some(protection)) = (input.workload, input.protection) else { return false };
-    let would_add_node = evictors::recognize(&hold.spec.evictor).is_some_and(|known| known.provisions_for_held_pods);
+    let would_add_node = hold.spec.client().is_some_and(|known| known.provisions_for_held_pods);
     // Detach marks a pod when it is its turn, which never comes if a rollout replaces the pod.
     let is_outdated = workload
         .newest()
@@ -82,7 +81,7 @@ fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan)
     plan.wake(keep_until);
     // Without a replacement, only a client may evict the pod, because the drain may have been canceled. The exception
     // is a node that is about to terminate.
-    let is_node_terminating = workload.node_deadline(&hold.spec.victim_node).is_some_and(|until| until <= input.now);
+    let is_node_terminating = workload.final_deadline(&hold.spec).is_some_and(|until| until <= input.now);
     if !victim.is_detached() {
         return None;
     }

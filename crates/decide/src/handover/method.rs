@@ -11,13 +11,10 @@
 
 use std::borrow::Cow;
 
-use jiff::Timestamp;
-
 use super::plan::{Input, Plan};
-use super::proactive::has_begun;
 use super::situation::Workload;
 use crate::action::Action;
-use crate::policy::{AutoReason, Mode, Protection, Settings, Unsupported, default_mode};
+use crate::policy::{AutoReason, Mode, Protection, Settings, default_mode};
 use crate::view::PodView;
 use crate::view::hold::{HoldStatus, HoldView};
 
@@ -27,20 +24,14 @@ pub const SWITCHING: &str = "SwitchingMethod";
 /// The reasons that are stored in a hold, because nothing else shows them later.
 const FALLBACKS: [AutoReason; 2] = [AutoReason::WriteRejected, AutoReason::Reverted];
 
-/// Returns the protection with the method that applies to these open holds. `grace_period_seconds` is that of an eviction
-/// request that has no hold yet.
+/// Returns the protection with the method that applies to these open holds.
 pub fn current<'a, 'h>(
     workload: &Workload<'_>,
     protection: &'a Protection,
     open_holds: impl Iterator<Item = &'h HoldView> + Clone,
-    grace_period_seconds: Option<i64>,
-    now: Timestamp,
 ) -> Cow<'a, Protection> {
     let settings = &protection.settings;
-    let changed = settings
-        .is_auto
-        .then(|| change_during_hold(workload, settings, open_holds, grace_period_seconds, now))
-        .flatten();
+    let changed = settings.is_auto.then(|| change_during_hold(workload, settings, open_holds)).flatten();
     let (mut mode, auto_reason) = changed.unwrap_or((settings.mode, settings.auto_reason));
     // The other methods would count a detached pod as a pod of its ReplicaSet.
     if workload.active_pods().any(PodView::is_detached) {
@@ -57,31 +48,21 @@ fn change_during_hold<'h>(
     workload: &Workload<'_>,
     settings: &Settings,
     mut open_holds: impl Iterator<Item = &'h HoldView> + Clone,
-    grace_period_seconds: Option<i64>,
-    now: Timestamp,
 ) -> Option<(Mode, Option<AutoReason>)> {
     let deployment = workload.deployment;
     if let Some(fallback) = open_holds.clone().find_map(fallback_of) {
         return Some((fallback.0, Some(fallback.1)));
     }
-    if settings.mode == Mode::Detach {
-        // Belay's own restart can be the rollout that failed, and only Restart can roll it back.
-        let is_restarted = open_holds.any(|hold| deployment.record_for(hold).is_some());
-        return is_restarted.then_some((Mode::Restart, None));
-    }
-    let has_started = |hold: &HoldView| hold.status.method != Some(Mode::Detach) && has_begun(hold, Some(workload));
-    if open_holds.clone().any(has_started) {
+    if settings.mode != Mode::Detach {
         return None;
     }
-    let mut grace_periods = open_holds.map(|hold| hold.spec.grace_period_seconds).chain([grace_period_seconds]);
-    let reason = if grace_periods.any(|seconds| shortens_grace_period(workload, seconds)) {
-        AutoReason::GracePeriod
-    } else if workload.has_stalled_rollout(now) {
-        AutoReason::Unsupported(Unsupported::RolloutFailed)
-    } else {
-        return None;
-    };
-    supports(workload, settings, Mode::Detach).then_some((Mode::Detach, Some(reason)))
+    // A restart that has begun continues, also after an upgrade from a version that chose it first.
+    if open_holds.clone().any(|hold| deployment.record_for(hold).is_some()) {
+        return Some((Mode::Restart, None));
+    }
+    let shortens = open_holds.any(|hold| shortens_grace_period(workload, hold.spec.grace_period_seconds));
+    (shortens && settings.auto_reason == Some(AutoReason::Preferred))
+        .then_some((Mode::Detach, Some(AutoReason::GracePeriod)))
 }
 
 /// Returns whether an eviction with this grace period would stop the pod sooner than its template allows.

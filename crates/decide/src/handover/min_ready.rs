@@ -51,7 +51,7 @@ pub(super) fn wake_when_available(workload: &Workload<'_>, plan: &mut Plan, now:
 }
 
 /// Returns the original `minReadySeconds` if a restart must raise it.
-pub(super) fn to_raise(deployment: &DeploymentView) -> Option<i32> {
+pub(crate) fn to_raise(deployment: &DeploymentView) -> Option<i32> {
     // The API server would reject the whole restart if the new value were not below the progress deadline.
     let is_valid = deployment.progress_deadline_seconds.is_none_or(|seconds| seconds > PROPAGATION_SECONDS);
     Some(deployment.min_ready_seconds).filter(|current| is_valid && *current < required_seconds(deployment))

@@ -9,8 +9,8 @@ use super::live::LivePod;
 use crate::action::Action;
 use crate::drain;
 use crate::policy::Protection;
-use crate::view::PodView;
-use crate::view::hold::{HoldStatus, HoldView};
+use crate::view::hold::{HoldStatus, HoldView, Phase, Wait};
+use crate::view::{PodView, STALL_WAIT};
 
 /// The input of one reconcile.
 #[derive(Clone, Debug)]
@@ -23,7 +23,7 @@ pub struct Input<'a> {
     pub holds: Vec<(&'a HoldView, Option<&'a PodView>)>,
     /// The workload's pods from a live read, if the previous plan requested one.
     pub live: Option<&'a [LivePod]>,
-    /// What could still help an unschedulable replacement pod, if the previous plan requested it.
+    /// The facts outside the workload, if the previous plan requested them.
     pub outlook: Option<Outlook>,
     /// The API server's error, if it rejected the last attempt to start a replacement pod.
     pub refused: Option<&'a str>,
@@ -81,19 +81,38 @@ pub struct Plan {
 pub struct OutlookQuery {
     /// The name of the held pod.
     pub held_pod: String,
-    /// The UIDs of the unschedulable replacement pods.
-    pub replacements: BTreeSet<String>,
+    /// Whether the held pod is ready.
+    pub is_ready: bool,
+    /// The held pod's node.
+    pub node: String,
+    /// When the eviction was first requested.
+    pub requested_at: Timestamp,
+    /// The UIDs of the workload's unschedulable pods.
+    pub unschedulable: BTreeSet<String>,
+    /// The UIDs of the workload's pods that have a node, but are still Pending.
+    pub creating: BTreeSet<String>,
     /// The replicas that a Scale handover has added. They use up the budgets until the hold ends.
     pub surge_replicas: i32,
 }
 
-/// Facts about an unschedulable replacement pod that are not cached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Facts about a hold that are not part of the cached workload. The default is no evidence.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outlook {
-    /// An autoscaler is adding a node for a replacement pod.
+    /// An autoscaler is adding a node that a replacement pod could use.
     pub is_node_being_added: bool,
-    /// The held pod's PodDisruptionBudgets allow its eviction, or would without the surge replicas.
-    pub budgets_allow_eviction: bool,
+    /// A kubelet is pulling an image for a replacement pod.
+    pub is_pulling_image: bool,
+    /// A PodDisruptionBudget denies the held pod's eviction, and would without the surge replicas.
+    pub budget_denies: bool,
+    /// Since when another pod that was evicted from the held pod's node has been unschedulable.
+    pub stranded_since: Option<Timestamp>,
+}
+
+impl Outlook {
+    /// Returns whether the hold harms a pod that may need its node back.
+    pub(super) fn is_neighbor_stranded(self, now: Timestamp) -> bool {
+        self.stranded_since.is_some_and(|since| now.duration_since(since) >= STALL_WAIT)
+    }
 }
 
 impl Plan {
@@ -118,6 +137,22 @@ impl Plan {
     pub(super) fn replace(&mut self, hold: &HoldView, sequence: Vec<Action>) {
         self.sequences.retain(|other| other.iter().all(|action| status_update(action, hold).is_none()));
         self.add(sequence);
+    }
+
+    /// Records why an active hold continues, in the plan's update of the hold or in a new one.
+    pub(super) fn set_wait(&mut self, hold: &HoldView, wait: Wait) {
+        let mut is_updated = false;
+        for action in self.sequences.iter_mut().flatten() {
+            if let Action::UpdateHold { hold: target, status } = action
+                && target.uid == hold.uid
+            {
+                (status.wait, is_updated) = (Some(wait), true);
+            }
+        }
+        if !is_updated && hold.status.phase == Phase::Active && hold.status.wait != Some(wait) {
+            let status = HoldStatus { wait: Some(wait), ..hold.status.clone() };
+            self.add(vec![Action::UpdateHold { hold: hold.object(), status }]);
+        }
     }
 
     /// Adds a sequence unless it is empty.

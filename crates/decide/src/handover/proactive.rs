@@ -174,6 +174,7 @@ fn create_proactive_hold(
         reason: HoldReason::Handover,
         workload: WorkloadRef::from_view(deployment),
         evictor: String::new(),
+        tainted_by: removal.tainted_by,
         trigger: HoldTrigger::NodeRemoval,
         grace_period_seconds: None,
         requested_at: input.now,

@@ -5,7 +5,7 @@
 //! The next reconcile observes the result.
 
 use super::plan::{Input, Plan};
-use super::{blocked, deadlines, detach, marks, method, min_ready, proactive, restart, revisions, scale};
+use super::{deadlines, detach, marks, method, min_ready, proactive, restart, revisions, scale, wait};
 use crate::action::Action;
 use crate::policy::Mode;
 use crate::view::hold::HoldView;
@@ -13,8 +13,7 @@ use crate::view::hold::HoldView;
 /// Decides what to write for one workload.
 pub fn reconcile(input: &Input<'_>) -> Plan {
     let current = input.workload.zip(input.protection);
-    let current = current
-        .map(|(workload, protection)| method::current(workload, protection, input.open_holds(), None, input.now));
+    let current = current.map(|(workload, protection)| method::current(workload, protection, input.open_holds()));
     // Pods that are already detached are still handed over after a switch to another method.
     let may_detach = input.protection.is_some_and(|it| it.settings.is_auto || it.settings.mode == Mode::Detach);
     let input = &Input { protection: current.as_deref().or(input.protection), ..input.clone() };
@@ -47,7 +46,7 @@ pub fn reconcile(input: &Input<'_>) -> Plan {
         if let Some(switch) = method::fall_back(input, workload, &protection.settings, &plan) {
             return switch;
         }
-        blocked::release(input, workload, &protection.settings, &mut plan);
+        wait::reconcile(input, workload, &protection.settings, &mut plan);
     }
     marks::reconcile(input, &mut plan);
     if let Some(workload) = input.workload {

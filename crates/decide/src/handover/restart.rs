@@ -30,7 +30,7 @@ use super::hold_status::{
 use super::plan::{Input, Plan};
 use super::scale::workload_object_ref;
 use super::situation::Replacement;
-use super::{Situation, Workload, min_ready, proactive, revisions, situation};
+use super::{Situation, Workload, min_ready, outlook, proactive, revisions, situation};
 use crate::action::Action;
 use crate::answer::Held;
 use crate::policy::{self, OnFailure, Protection, Settings};
@@ -109,12 +109,16 @@ fn reconcile_open(
     // A revision older than the one in the hold means that the cached Deployment is stale.
     let is_due = (reverted || hold.status.restarted_at.is_none()) && deployment.revision >= hold.status.from_revision;
     if situation == Situation::Steady && is_due && unsupported.is_none() && !template_changed {
-        return restart(input, deployment, protection, hold, reverted);
+        // With Recreate, the restart stops the pod without an eviction, so no budget could deny it.
+        if deployment.strategy != Strategy::Recreate || input.outlook.is_some_and(|outlook| !outlook.budget_denies) {
+            return restart(input, deployment, protection, hold, reverted);
+        }
+        outlook::request(input, workload, hold, victim, plan);
     }
     // Pausing changes the spec. Until that change is observed, it is unknown whether a replacement exists.
     let unsupported = unsupported.filter(|_| deployment.is_observed());
-    let denial =
-        Held::new(deployment, victim, &situation, hold.spec.deadline, now).with_blocker(victim, unsupported, None, now);
+    let denial = Held::awaiting(workload, victim, &situation.into(), hold.spec.deadline, now);
+    let denial = denial.with_blocker(victim, unsupported, None, now);
     let status = HoldStatus {
         restarted_at: hold.status.restarted_at.or(record.map(|record| record.restarted_at)),
         ..hold.status.waiting(denial.reason, denial.awaited, denial.is_write_rejected, now)

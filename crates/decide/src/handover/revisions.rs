@@ -6,8 +6,8 @@
 //! # Events
 //!
 //! - `HandoverRolledBack` (Warning, RollBack, Deployment): Belay restored the pod template, because the replacement pod
-//!   cannot start, because a new pod of the previous template became available first, or because the handover timed out
-//!   and `onFailure` is `RollBack`. Fix the cause in the message before the next drain.
+//!   did not become ready, because a new pod of the previous template became available first, or because the handover
+//!   timed out and `onFailure` is `RollBack`. Fix the cause in the message before the next drain.
 
 use super::Workload;
 use super::hold_status::{event, is_drain_over, with_remark};
@@ -20,6 +20,7 @@ use crate::view::hold::{HoldStatus, HoldView, Mode, Outcome, Phase};
 use crate::view::{ObjectRef, PodView, ReplicaSetView, Strategy, WorkloadKind};
 
 const OVERTAKEN: &str = "a new pod of the previous template is available, and the replacement pod is still not ready";
+const GIVEN_UP: &str = "the hold has ended, and the replacement pod is still not ready";
 
 /// Returns the actions that roll back Belay's restart: a status update, a template patch and an Event. Returns `None`
 /// if the restart was already rolled back or a user has rolled out a newer revision.
@@ -85,19 +86,37 @@ pub(super) fn roll_back_if_stuck(
         return None;
     }
     // The old pod is about to terminate with its node, and a new node may be launching for the replacement.
-    if workload.node_deadline(&hold.spec.victim_node).is_some_and(|until| until <= hold.spec.deadline) {
+    if workload.final_deadline(&hold.spec).is_some_and(|until| until <= hold.spec.deadline) {
         return None;
     }
     let replacement = situation::most_advanced(
         workload,
         workload.newest_pods().map(|pod| situation::replacement_state(pod, true, 0)),
     );
-    let why = replacement.obstacle().or_else(|| is_overtaken(input, workload, victim, plan).then_some(OVERTAKEN))?;
+    let why = replacement
+        .obstacle()
+        .or_else(|| is_overtaken(input, workload, victim, plan).then_some(OVERTAKEN))
+        .or_else(|| is_given_up(input, workload, hold, victim, plan).then_some(GIVEN_UP))?;
     // The replacement is scheduled, and gets the volume as soon as the held pod is evicted.
     if matches!(replacement, Replacement::AwaitsVolume(..)) && victim.is_some() && !is_drain_over(input, hold, plan) {
         return None;
     }
     roll_back_with_reason(why)
+}
+
+/// Returns whether no pod of the restart is ready, and either it has stalled or the old pod has outlived its drain.
+fn is_given_up(
+    input: &Input<'_>,
+    workload: &Workload<'_>,
+    hold: &HoldView,
+    victim: Option<&PodView>,
+    plan: &mut Plan,
+) -> bool {
+    let is_restarted = workload.deployment.record_for(hold).is_some_and(|record| !record.rolled_back);
+    is_restarted
+        && workload.newest_pods().all(|pod| pod.ready_since.is_none())
+        && victim.is_some_and(PodView::is_active)
+        && (hold.status.outcome == Some(Outcome::Failed) || is_drain_over(input, hold, plan))
 }
 
 /// Returns whether the old ReplicaSet has replaced the evicted pod while the restart's pod is still not ready. The

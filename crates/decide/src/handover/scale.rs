@@ -26,7 +26,8 @@ mod step;
 mod tests;
 mod victim_costs;
 
-pub use capacity::{awaited, is_released_by_surge};
+pub(super) use capacity::awaited;
+pub use capacity::is_released_by_surge;
 pub(super) use ending::{end_leftover_surges, sync_surge_copy};
 pub use leftover::leftover;
 pub(super) use scale_target::{surge_replicas, workload_object_ref};

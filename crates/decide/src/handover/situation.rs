@@ -24,14 +24,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
-use crate::node_removal::NodeRemoval;
+use crate::node_removal::{self, NodeRemoval};
 use crate::policy::{self, Settings, Unsupported};
-use crate::view::{AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, Strategy, WorkloadKind};
-
-/// The reason of a hold whose replacement pod fits on no node.
-pub(super) const UNSCHEDULABLE: &str = "ReplacementUnschedulable";
+use crate::view::hold::HoldSpec;
+use crate::view::{
+    AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, STALL_WAIT, Startup, Strategy, WorkloadKind,
+};
 
 /// A Deployment and its related objects.
 #[derive(Clone, Debug)]
@@ -138,6 +138,13 @@ impl<'a> Workload<'a> {
         self.node_removals.get(node)?.until_for(self.deployment.template.grace_period_seconds)
     }
 
+    /// Like [`Self::node_deadline`] for a hold's node, but also limited by the client that started the hold.
+    pub fn final_deadline(&self, hold: &HoldSpec) -> Option<Timestamp> {
+        let grace_period = self.deployment.template.grace_period_seconds;
+        let of_client = node_removal::client_deadline(&hold.evictor, hold.tainted_by, hold.requested_at, grace_period);
+        self.node_deadline(&hold.victim_node).into_iter().chain(of_client).min()
+    }
+
     /// Returns whether `node` is set, and is not being removed.
     pub(super) fn is_stable_node(&self, node: Option<&str>) -> bool {
         node.is_some_and(|node| !self.leaving_nodes.contains(node))
@@ -148,15 +155,24 @@ impl<'a> Workload<'a> {
         self.replica_sets.iter().find(|set| pod.replica_set.as_ref() == Some(&set.uid)).copied()
     }
 
+    /// Returns how long a new pod can take to start, judging by the held pod, or `None` if that is unknown.
+    pub(super) fn startup_allowance(&self, victim: &PodView) -> Option<SignedDuration> {
+        let Startup::Took(seconds) = victim.startup else { return None };
+        let seconds = seconds.saturating_mul(2).max(self.deployment.template.declared_startup_seconds);
+        Some(SignedDuration::from_secs(seconds.into()).max(STALL_WAIT))
+    }
+
     /// Returns whether a rollout has started and does not progress.
     ///
     /// The Deployment's condition is not enough. It takes ten minutes to appear, and any pod that becomes ready resets
     /// it, even a pod of the old revision (`pkg/controller/deployment/util`, `DeploymentProgressing`).
-    pub(super) fn has_stalled_rollout(&self, now: Timestamp) -> bool {
+    pub(super) fn has_stalled_rollout(&self, victim: &PodView, now: Timestamp) -> bool {
         let deployment = self.deployment;
         let is_overdue = |pod: &PodView| {
             let age = now.duration_since(pod.created_at).as_secs();
+            let still_for = now.duration_since(pod.startup.underway().map_or(pod.created_at, |it| it.since));
             deployment.progress_deadline_seconds.is_some_and(|seconds| age > i64::from(seconds))
+                || self.startup_allowance(victim).is_some_and(|allowance| still_for >= allowance)
         };
         let is_stuck = |pod: &PodView| pod.ready_since.is_none() && (pod.problem.is_some() || is_overdue(pod));
         deployment.has_failed_rollout
@@ -276,18 +292,31 @@ impl<'a> Replacement<'a> {
         if matches!(self, Self::Refused(_)) && is_freed() { Self::NotCreated } else { self }
     }
 
+    /// Returns the pod, if it exists.
+    pub(super) fn pod(&self) -> Option<&'a PodView> {
+        match *self {
+            Self::AvailableAt(pod, _)
+            | Self::NotReady(pod)
+            | Self::Starting(pod)
+            | Self::Unschedulable(pod)
+            | Self::AwaitsVolume(pod, _)
+            | Self::OnLeavingNode(pod) => Some(pod),
+            Self::NotCreated | Self::Refused(_) | Self::AfterTermination => None,
+        }
+    }
+
     /// Orders candidates by how close they are to being available. Names break ties, so that every webhook replica
     /// reports the same pod.
     fn distance(&self) -> (u8, Option<&'a str>) {
-        let (rank, pod) = match *self {
-            Self::AvailableAt(pod, _) => (0, Some(pod)),
-            Self::NotReady(pod) => (1, Some(pod)),
-            Self::Starting(pod) => (2, Some(pod)),
-            Self::Unschedulable(pod) | Self::AwaitsVolume(pod, _) => (3, Some(pod)),
-            Self::OnLeavingNode(pod) => (4, Some(pod)),
-            Self::NotCreated | Self::Refused(_) | Self::AfterTermination => (5, None),
+        let rank = match self {
+            Self::AvailableAt(..) => 0,
+            Self::NotReady(_) => 1,
+            Self::Starting(_) => 2,
+            Self::Unschedulable(_) | Self::AwaitsVolume(..) => 3,
+            Self::OnLeavingNode(_) => 4,
+            Self::NotCreated | Self::Refused(_) | Self::AfterTermination => 5,
         };
-        (rank, pod.map(|pod| &*pod.name))
+        (rank, self.pod().map(|pod| &*pod.name))
     }
 
     /// Describes the replacement pod's state. The text follows `holding <pod>: ` in a denial.
@@ -303,7 +332,10 @@ impl<'a> Replacement<'a> {
                 pod.name
             ),
             Self::Starting(pod) if pod.problem.is_some() => describe_pod(pod, "cannot start"),
-            Self::Starting(pod) => describe_pod(pod, "is starting"),
+            Self::Starting(pod) => match pod.startup.underway().and_then(|it| it.init_container.as_ref()) {
+                Some(container) => describe_pod(pod, &format!("is running init container {container}")),
+                None => describe_pod(pod, "is starting"),
+            },
             Self::NotReady(pod) if pod.problem.is_some() => describe_pod(pod, "is not ready"),
             Self::NotReady(pod) | Self::AvailableAt(pod, _) => {
                 let wait = if min_ready_seconds > 0 {
@@ -327,7 +359,7 @@ impl<'a> Replacement<'a> {
             Self::NotCreated | Self::Refused(_) => "ReplacementNotCreated",
             Self::AwaitsVolume(..) => "ReplacementAwaitsVolume",
             Self::AfterTermination => "VictimTerminatesFirst",
-            Self::Unschedulable(_) => UNSCHEDULABLE,
+            Self::Unschedulable(_) => "ReplacementUnschedulable",
             Self::Starting(_) => "ReplacementStarting",
             Self::NotReady(_) => "ReplacementNotReady",
             Self::AvailableAt(..) => "ReplacementNotAvailable",

@@ -3,7 +3,8 @@
 //! # Method reasons
 //!
 //! - `Specified`: The policy or the annotation specifies the method.
-//! - `ReplicaCount`: `Auto` uses Restart for one replica, and Scale for more.
+//! - `Preferred`: `Auto` uses Detach, its first choice.
+//! - `ReplicaCount`: Detach is disabled or cannot work, so `Auto` uses Restart for one replica, and Scale for more.
 //! - `ManagedWorkload`: A GitOps tool or an operator manages the Deployment, and could revert changes to it.
 //! - `GracePeriod`: The eviction shortens the pod's grace period, which only Detach can apply.
 //! - `WriteRejected`: The API server rejected the write of the method that `Auto` chose first.
@@ -89,6 +90,8 @@ impl Settings {
 /// Why `Auto` uses another method than the one that suits the replica count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AutoReason {
+    /// Detach is the first choice.
+    Preferred,
     /// That method cannot hand the workload over.
     Unsupported(Unsupported),
     /// This tool manages the workload, and may revert changes to it.
@@ -105,6 +108,7 @@ impl AutoReason {
     /// Returns the value of `status.methodReason`.
     pub fn as_str(self) -> &'static str {
         match self {
+            Self::Preferred => "Preferred",
             Self::Unsupported(unsupported) => unsupported.reason(),
             Self::Managed(_) => "ManagedWorkload",
             Self::GracePeriod => "GracePeriod",
@@ -116,7 +120,10 @@ impl AutoReason {
     /// Returns a clause that follows "because".
     pub fn describe(self) -> String {
         match self {
-            Self::Unsupported(unsupported) => format!("its usual method cannot work: {}", unsupported.reason()),
+            Self::Preferred => "that method does not modify the Deployment".to_owned(),
+            Self::Unsupported(unsupported) => {
+                format!("the method for its replica count cannot work: {}", unsupported.reason())
+            }
             Self::Managed(manager) => format!("{manager} manages the Deployment"),
             Self::GracePeriod => "the eviction shortens the pod's grace period".to_owned(),
             Self::WriteRejected => "the API server rejected the first method's write".to_owned(),

@@ -158,10 +158,10 @@ fn auto_selects_the_mode_from_the_replica_count() {
         settings: Settings { is_auto: true, ..Settings::default() },
     };
     let table = [
-        (Some("auto"), &DefaultPolicy::default(), 1, WorkloadKind::Deployment, Mode::Restart),
-        (Some("Auto"), &DefaultPolicy::default(), 2, WorkloadKind::Deployment, Mode::Scale),
+        (Some("auto"), &DefaultPolicy::default(), 1, WorkloadKind::Deployment, Mode::Detach),
+        (Some("Auto"), &DefaultPolicy::default(), 2, WorkloadKind::Deployment, Mode::Detach),
         (Some("Auto"), &DefaultPolicy::default(), 1, WorkloadKind::Rollout, Mode::Scale),
-        (None, &auto, 2, WorkloadKind::Deployment, Mode::Scale),
+        (None, &auto, 2, WorkloadKind::Deployment, Mode::Detach),
         (Some("Restart"), &auto, 2, WorkloadKind::Deployment, Mode::Restart),
     ];
     for (annotation, default, replicas, kind, expected) in table {
@@ -185,7 +185,7 @@ fn workload_whose_replacement_cannot_start_is_unsupported_unless_it_uses_recreat
 }
 
 #[test]
-fn auto_uses_another_method_if_the_usual_one_cannot_work_or_would_be_reverted() {
+fn auto_detaches_unless_that_is_disabled_or_cannot_work() {
     use Mode::{Detach, Restart, Scale};
     type Change = fn(&mut DeploymentView);
     let lossy: Change = |workload| {
@@ -193,8 +193,9 @@ fn auto_uses_another_method_if_the_usual_one_cannot_work_or_would_be_reverted() 
             Strategy::RollingUpdate { max_surge: IntOrPercent::Int(0), max_unavailable: IntOrPercent::Int(1) };
     };
     let managed: Change = |workload| workload.manager = Some("Flux");
-    let table: [(Change, &[Mode], Mode, &str); 12] = [
-        (|_| {}, &[], Restart, "ReplicaCount"),
+    let table: [(Change, &[Mode], Mode, &str); 13] = [
+        (|_| {}, &[], Detach, "Preferred"),
+        (|_| {}, &[Detach], Restart, "ReplicaCount"),
         (|workload| workload.paused = true, &[], Detach, "Paused"),
         (|workload| workload.has_failed_rollout = true, &[], Detach, "RolloutFailed"),
         (lossy, &[], Detach, "LossyStrategy"),

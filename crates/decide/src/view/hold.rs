@@ -6,7 +6,7 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::ObjectRef;
-use crate::evictors;
+use crate::evictors::{self, Evictor};
 use crate::view::DeploymentView;
 
 /// One held eviction.
@@ -40,6 +40,8 @@ pub struct HoldSpec {
     pub workload: WorkloadRef,
     /// User name of the first eviction client. Empty if the request had none.
     pub evictor: String,
+    /// The known eviction client whose taint the pod's node had when the hold started.
+    pub tainted_by: Option<&'static Evictor>,
     pub trigger: HoldTrigger,
     /// `deleteOptions.gracePeriodSeconds` of the first eviction request.
     pub grace_period_seconds: Option<i64>,
@@ -47,6 +49,13 @@ pub struct HoldSpec {
     pub requested_at: Timestamp,
     /// The latest time at which the pod is released.
     pub deadline: Timestamp,
+}
+
+impl HoldSpec {
+    /// Returns the known eviction client that started the hold.
+    pub fn client(&self) -> Option<&'static Evictor> {
+        evictors::identify(&self.evictor, self.tainted_by)
+    }
 }
 
 // Listed in docs/reference/reasons.md as: Hold triggers
@@ -141,6 +150,54 @@ pub struct HoldStatus {
     pub write_rejected_at: Option<Timestamp>,
     /// When the node of a released hold was no longer being removed. Allows another proactive handover.
     pub node_removal_canceled_at: Option<Timestamp>,
+    /// Why an open handover's hold continues.
+    pub wait: Option<Wait>,
+}
+
+/// Why a handover's hold continues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Wait {
+    pub reason: WaitReason,
+    /// Since when the hold has waited for the step in [`HoldStatus::reason`].
+    pub since: Timestamp,
+}
+
+// Listed in docs/reference/reasons.md as: Reasons to wait
+/// The reason for which a handover's hold continues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitReason {
+    /// The replacement pod makes progress, or a handover ahead of this one does.
+    Progress,
+    /// The pod is the workload's last available pod, and its replacement has not started.
+    LastPod,
+    /// A PodDisruptionBudget would deny the eviction even without the handover.
+    Budget,
+    /// The policy has `onBlocked: Wait`.
+    Policy,
+}
+
+impl WaitReason {
+    pub const ALL: [Self; 4] = [Self::Progress, Self::LastPod, Self::Budget, Self::Policy];
+
+    /// Returns the reason of the condition `Waiting`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Progress => "Progress",
+            Self::LastPod => "LastPod",
+            Self::Budget => "Budget",
+            Self::Policy => "Policy",
+        }
+    }
+
+    /// Returns a clause that follows "because".
+    pub fn describe(self) -> &'static str {
+        match self {
+            Self::Progress => "the handover makes progress",
+            Self::LastPod => "this is the workload's last available pod",
+            Self::Budget => "a PodDisruptionBudget would deny the eviction",
+            Self::Policy => "the policy has onBlocked: Wait",
+        }
+    }
 }
 
 /// The method that a handover uses to start a replacement pod.
@@ -196,8 +253,8 @@ pub enum Outcome {
     VictimGone,
     /// The deadline passed before a replacement pod was available or the job finished.
     Expired,
-    /// Waiting could not help, so Belay released the pod before its deadline. The replacement pod was rejected or
-    /// unschedulable, or the rollout failed. `onBlocked: Wait` disables this.
+    /// The hold had no reason to continue, so Belay released the pod before its deadline. The message reports what
+    /// stalled. `onBlocked: Wait` disables this.
     Failed,
     /// Another client reverted the pod template, the replica count or the pod's owner twice.
     Reverted,
@@ -260,7 +317,7 @@ impl HoldView {
     pub fn abandon_after(&self, configured: SignedDuration) -> SignedDuration {
         /// A request is recorded up to a minute late, and the client's next attempt does not start exactly on time.
         const MARGIN: SignedDuration = SignedDuration::from_mins(3);
-        let pause = evictors::recognize(&self.spec.evictor).and_then(|evictor| evictor.pause?.try_into().ok());
+        let pause = self.spec.client().and_then(|evictor| evictor.pause?.try_into().ok());
         pause.map_or(configured, |pause| configured.max(MARGIN.saturating_add(pause)))
     }
 
@@ -327,6 +384,7 @@ impl HoldStatus {
             outcome: Some(outcome),
             released_at: Some(now),
             write_rejected_at: None,
+            wait: None,
             ..self.clone()
         }
     }

@@ -14,6 +14,8 @@ pub struct TemplateView {
     pub spread: Option<Spread>,
     /// `terminationGracePeriodSeconds`.
     pub grace_period_seconds: Option<i64>,
+    /// How long the probes allow the slowest container to start.
+    pub declared_startup_seconds: u32,
 }
 
 /// How strict a topology spread constraint is.

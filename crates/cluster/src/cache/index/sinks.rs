@@ -122,6 +122,7 @@ impl Indexed for PodView {
         let key = PodKey::new(&self.namespace, &self.name);
         state.set_has_hints(key.clone(), self.has_busy_hints, touched);
         state.set_marked(&key, self.hold_mark.is_some(), touched);
+        state.track_stranded(&key, &self, false);
         if get(&state.pods, &self.namespace, &self.name).and_then(|pod| uid_if_active(pod)) != uid_if_active(&self) {
             state.enqueue_if_held(&key, touched);
         }
@@ -192,8 +193,9 @@ fn take_pod(state: &mut State, namespace: &str, name: &str, touched: &mut Affect
     let key = PodKey::new(namespace, name);
     state.enqueue_if_held(&key, touched);
     state.set_marked(&key, false, touched);
-    state.set_has_hints(key, false, touched);
+    state.set_has_hints(key.clone(), false, touched);
     if let Some(pod) = remove(&mut state.pods, namespace, name) {
+        state.track_stranded(&key, &pod, true);
         state.remove_pod_from_node(&pod);
         unlink_pod_from_set(state, &pod, touched);
     }

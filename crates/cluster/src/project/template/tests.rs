@@ -24,6 +24,21 @@ fn detects_a_missing_hook_or_probe() {
 }
 
 #[test]
+fn probes_declare_the_startup_of_the_slowest_container() {
+    let table = [
+        (json!([{}]), 0),
+        (json!([{"readinessProbe": {}}]), 30),
+        (json!([{"readinessProbe": {}}, {"livenessProbe": {"initialDelaySeconds": 120}}]), 150),
+        (json!([{"startupProbe": {"periodSeconds": 5, "failureThreshold": 60}, "readinessProbe": {}}]), 330),
+        (json!([{"startupProbe": {"failureThreshold": i32::MAX}}]), i32::MAX.unsigned_abs()),
+    ];
+    for (containers, expected) in table {
+        let template = project(&json!({}), &json!({"spec": {"containers": containers}})).template;
+        assert_eq!(template.declared_startup_seconds, expected, "{containers}");
+    }
+}
+
+#[test]
 fn only_a_sleep_in_every_serving_container_delays_the_stop() {
     let server = |hook: &Value| json!({"ports": [{"containerPort": 80}], "lifecycle": {"preStop": hook}});
     let exec = |command: &[&str]| server(&json!({"exec": {"command": command}}));

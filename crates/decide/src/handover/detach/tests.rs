@@ -2,7 +2,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::testing::{NEW, START, Scene, after, cordoned_long_ago, describe_plan, pod, replica_set, runner};
-use crate::view::Strategy;
+use crate::view::hold::HoldTrigger;
+use crate::view::{Startup, Strategy};
 
 const STARTING: &str = "ReplacementNotReady detached";
 const DONE: &str = "HandedOver evicted";
@@ -54,11 +55,37 @@ fn each_available_replacement_releases_one_pod() {
 }
 
 #[test]
-fn replacement_must_be_available_on_a_node_that_stays() {
-    let mut on_same_node = detached(1).with(|scene| scene.named("x").node = Some("node-1".into()));
-    ready(&mut on_same_node, "x");
-    assert_eq!(on_same_node.summary(), ["ReplacementOnDoomedNode detached"]);
+fn replacement_on_a_leaving_node_releases_only_a_pod_whose_eviction_was_requested() {
+    for (trigger, expected) in
+        [(HoldTrigger::Eviction, DONE), (HoldTrigger::NodeRemoval, "ReplacementOnDoomedNode detached")]
+    {
+        let mut scene = detached(1).with(|scene| scene.leaving.push("node-2"));
+        scene.holds[0].spec.trigger = trigger;
+        ready(&mut scene, "x");
+        assert_eq!(scene.summary(), [expected]);
+    }
+}
 
+#[test]
+fn concurrent_drains_do_not_wait_for_each_other() {
+    let mut scene = Scene::crowded(Mode::Detach, 2).with(|scene| scene.settings().max_detached_pods = 1);
+    let mut second = scene.holds.remove(1);
+    // The second pod replaced another one in an earlier drain, whose hold ended after the first hold had started.
+    let earlier = HoldView { created_at: after(-20), ..crate::testing::hold("gone", crate::testing::OLD) };
+    let status = earlier.status.released(Outcome::HandedOver, String::new(), START);
+    scene.holds.push(HoldView { status, ..earlier });
+    (scene.named("b").created_at, scene.named("b").node) = (after(-10), Some("node-4".into()));
+    scene.leaving.push("node-4");
+    scene.settle();
+    second.spec.victim_node = "node-4".into();
+    scene.holds.push(second);
+    scene.add_pod("x");
+    ready(&mut scene, "x");
+    assert_eq!([&scene.summary()[0], &scene.summary()[2]], [DONE, "ReplacementNotCreated detached"]);
+}
+
+#[test]
+fn pod_without_a_pre_stop_hook_is_released_after_a_delay() {
     let mut without_hook = detached(1).with(|scene| scene.deployment.template.lacks_pre_stop_hook = true);
     ready(&mut without_hook, "x");
     assert_eq!(without_hook.plan().wake_at, Some(after(4)));
@@ -164,8 +191,10 @@ fn new_hold_of_a_pod_that_is_still_detached_waits_for_the_earlier_replacement() 
 #[test]
 fn pod_is_detached_during_a_rollout_only_if_the_rollout_is_stuck() {
     type Change = fn(&mut Scene);
-    let table: [(&str, Change, bool); 5] = [
+    let table: [(&str, Change, bool); 7] = [
         ("progressing", |_| {}, false),
+        ("as slow as the held pod", |scene| scene.named("a").startup = Startup::Took(46), false),
+        ("twice as slow as the held pod", |scene| scene.named("a").startup = Startup::Took(45), true),
         ("failed", |scene| scene.deployment.has_failed_rollout = true, true),
         ("paused", |scene| scene.deployment.paused = true, true),
         ("the image is missing", |scene| scene.named("new").problem = Some("ImagePullBackOff".into()), true),

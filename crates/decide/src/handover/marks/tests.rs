@@ -61,3 +61,13 @@ fn detached_pod_is_overdue_without_a_hold_or_a_minute_after_its_deadline() {
         [true, false, true]
     );
 }
+
+#[test]
+fn hold_of_an_unknown_user_follows_the_taint_of_cluster_autoscaler() {
+    for (tainted_by, is_marked, minutes) in [(None, false, 6), (Some(&crate::evictors::CLUSTER_AUTOSCALER), true, 13)] {
+        let mut scene = Scene::crowded(Mode::Restart, 1);
+        scene.holds[0].spec.tainted_by = tainted_by;
+        assert_eq!(describe_plan(&scene.plan())[0] == ["a: mark"], is_marked);
+        assert_eq!(scene.holds[0].abandon_after(SignedDuration::from_mins(6)), SignedDuration::from_mins(minutes));
+    }
+}

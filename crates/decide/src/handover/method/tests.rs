@@ -55,14 +55,15 @@ fn auto_detaches_instead_of_repeating_a_reverted_surge() {
 }
 
 #[test]
-fn auto_detaches_if_the_eviction_shortens_the_grace_period() {
+fn auto_reports_if_the_eviction_shortens_the_grace_period() {
     let table = [
-        (None, Mode::Restart, "ReplicaCount"),
-        (Some(30), Mode::Restart, "ReplicaCount"),
+        (None, Mode::Detach, "Preferred"),
+        (Some(30), Mode::Detach, "Preferred"),
         (Some(10), Mode::Detach, "GracePeriod"),
     ];
     for (requested, mode, reason) in table {
-        let mut scene = auto(Scene::crowded(Mode::Restart, 1));
+        let mut scene = auto(Scene::crowded(Mode::Detach, 1));
+        scene.settings().auto_reason = Some(AutoReason::Preferred);
         (scene.deployment.template.grace_period_seconds, scene.holds[0].spec.grace_period_seconds) =
             (Some(30), requested);
         scene.settle();

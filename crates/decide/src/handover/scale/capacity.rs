@@ -131,7 +131,7 @@ fn is_recorded_as_released(record: &SurgeRecord, victim_uid: &str) -> bool {
 }
 
 /// Returns what the pod's hold is waiting for, based on the cache.
-pub fn awaited<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) -> Awaited<'a> {
+pub(in crate::handover) fn awaited<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) -> Awaited<'a> {
     let record = ScaleTarget::for_workload(workload).record;
     if record.is_some_and(|record| is_recorded_as_released(record, &victim.uid)) {
         return Awaited::Turn;

@@ -18,9 +18,10 @@ use super::scale_target::ScaleTarget;
 use super::{victim_costs, workload_object_ref};
 use crate::action::Action;
 use crate::drain::is_unrequested;
-use crate::handover::awaited::check_rolled_out;
+use crate::handover::awaited::{Awaited, check_rolled_out};
 use crate::handover::hold_status::{abandon, held_event, release};
 use crate::handover::plan::{Input, Plan};
+use crate::handover::progress::REJECTED_WAIT;
 use crate::handover::{LivePod, Workload, min_ready, proactive};
 use crate::policy::{Settings, Unsupported};
 use crate::view::hold::{HoldStatus, HoldView, Outcome};
@@ -95,6 +96,11 @@ pub(in crate::handover) fn reconcile<'a>(
         min_ready::wake_when_available(workload, plan, now);
     }
     plan.add(surge_actions);
+}
+
+/// Returns whether an earlier reconcile found that the pod can be released to its eviction client.
+fn awaits_turn(hold: &HoldView) -> bool {
+    hold.status.reason == Awaited::Turn.reason() && !is_unrequested(hold)
 }
 
 impl Step<'_> {
@@ -207,9 +213,9 @@ impl Step<'_> {
             }
             plan.wake(at);
         }
-        // A surge pod that cannot start uses up `maxUnavailable`, so the budget would deny the released pods' evictions.
-        if self.have_all_holds_failed() {
-            return self.end("the surge pod cannot start");
+        // A surge pod that is not ready uses up a budget, which would then deny the released pods' evictions.
+        if self.is_surge_useless(record) {
+            return self.end("no hold is waiting for the surge pod");
         }
         let is_listed = |open: &OpenHold<'_>| record.awaited.contains(&open.hold.spec.victim_uid);
         let has_no_pods_to_track = self.victims.released_uids.is_empty() && self.victims.missing_holds.is_empty();
@@ -245,12 +251,17 @@ impl Step<'_> {
             plan.needs_live_pods |= has_releasable_pod || has_released_pods || lagging || self.victims.needs_live_pods;
             return Vec::new();
         };
-        if !are_marks_synced {
-            return Vec::new();
-        }
         // Use the live pods, because another controller may already have counted one of them for a different hold.
         let capacity = self.capacity.with_live_pods(live);
         let mut releasable = open.iter().filter(|open| can_release(&capacity, open));
+        if let Some(next) = releasable.clone().find(|open| self.is_release_rejected(open.hold)) {
+            return holds::handed_over(next.hold, self.now);
+        }
+        if !are_marks_synced {
+            // The deletion cost is optional. If an earlier reconcile could not write it, the client evicts the pod.
+            let next = releasable.find(|open| awaits_turn(open.hold));
+            return next.map(|next| self.release_pod(record, next, 0)).unwrap_or_default();
+        }
         if let Some((next, scale_down_by)) =
             releasable.find_map(|open| Some((open, self.replicas_to_remove(record, open, live)?)))
         {
@@ -280,16 +291,26 @@ impl Step<'_> {
         Vec::new()
     }
 
-    /// Returns whether pods remain, and all of them were released because the surge pod cannot start.
-    fn have_all_holds_failed(&self) -> bool {
+    /// Returns whether the write that precedes a release fails. The client must then evict the pod.
+    fn is_release_rejected(&self, hold: &HoldView) -> bool {
+        let has_lasted = hold.status.wait.is_some_and(|wait| self.now.duration_since(wait.since) >= REJECTED_WAIT);
+        self.input.refused.is_some() && !is_unrequested(hold) || awaits_turn(hold) && has_lasted
+    }
+
+    /// Returns whether only released pods remain, and the surge does not replace them: either their holds have failed, or
+    /// they were released for other pods, and a scale-down would remove only surge pods that are not ready.
+    fn is_surge_useless(&self, record: &SurgeRecord) -> bool {
         let HeldPods { open, released_uids, missing_holds, .. } = &self.victims;
-        let is_stuck = self.workload.active_pods().any(|pod| pod.node.is_none() && pod.unschedulable);
-        let is_failure = |outcome| outcome == Outcome::Failed || outcome == Outcome::Expired && is_stuck;
         let has_failed = |uid: &&str| {
             let mut holds = self.input.holds.iter().map(|(hold, _)| hold);
-            holds.any(|hold| hold.spec.victim_uid == *uid && hold.status.outcome.is_some_and(is_failure))
+            holds.any(|hold| hold.spec.victim_uid == *uid && hold.status.outcome.is_some_and(Outcome::is_failure))
         };
-        open.is_empty() && missing_holds.is_empty() && !released_uids.is_empty() && released_uids.iter().all(has_failed)
+        let is_unused =
+            |pod: &&PodView| pod.ready_since.is_none() && pod.created_at.as_second() >= record.since.as_second();
+        let unused = self.workload.active_pods().filter(is_unused).count();
+        let is_unneeded = record.is_raised() && i32::try_from(unused).is_ok_and(|unused| unused >= record.surge);
+        let is_waited_for = !open.is_empty() || !missing_holds.is_empty();
+        !is_waited_for && !released_uids.is_empty() && (is_unneeded || released_uids.iter().all(has_failed))
     }
 
     /// Returns which pods get the lowest deletion cost: the released pods, or the next pod if there are none. A

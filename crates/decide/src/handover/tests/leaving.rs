@@ -22,7 +22,15 @@ struct Case {
 }
 
 fn removal_since(since: Timestamp) -> NodeRemoval {
-    NodeRemoval { by: "cordoned".into(), since, soft: false, notice: None, deadline: None, only_cordoned: false }
+    NodeRemoval {
+        by: "cordoned".into(),
+        since,
+        soft: false,
+        notice: None,
+        deadline: None,
+        only_cordoned: false,
+        tainted_by: None,
+    }
 }
 
 /// Returns a case with `trigger: OnDoom`, in which the pod's node has been cordoned for a minute.
@@ -181,7 +189,10 @@ fn requested_hold_expires_with_notice_period() {
         Action::PatchTemplate { records, .. } => Some(records.clone()),
         _ => None,
     });
-    assert_eq!((records.unwrap()[0].deadline, plan.wake_at), (after(90), Some(after(90))));
+    assert_eq!(records.unwrap()[0].deadline, after(90));
+    case.scene.now = after(80);
+    case.scene.holds[0].spec.requested_at = after(50);
+    assert_eq!(case.plan().wake_at, Some(after(90)));
     case.scene.now = after(90);
     assert_eq!(describe_plan(&case.plan())[0], ["web-7d9f-x-web7d9fx: Released Expired", "warning: HandoverFailed"]);
 }
@@ -307,7 +318,7 @@ proptest! {
             let soft = if last == Some(Some(false)) && soft == Some(false) { None } else { soft };
             last = Some(soft);
             let now = case.scene.now;
-            let judged = soft.map(|soft| SignalSummary { by: "a signal".into(), soft, notice: None, deadline: None, only_cordoned: false,});
+            let judged = soft.map(|soft| SignalSummary { by: "a signal".into(), soft, ..SignalSummary::default() });
             case.node = judged.map(|judged| NodeRemoval::observe(case.node.as_ref(), judged, now));
             prop_assert_eq!(case.deadlines(), []);
             // Reconcile again just before the signal changes.
@@ -330,7 +341,7 @@ proptest! {
         let mut restarts = 0;
         for (soft, seconds) in pattern {
             let now = case.scene.now;
-            let judged = soft.map(|soft| SignalSummary { by: "a signal".into(), soft, notice: None, deadline: None, only_cordoned: false,});
+            let judged = soft.map(|soft| SignalSummary { by: "a signal".into(), soft, ..SignalSummary::default() });
             case.node = judged.map(|judged| NodeRemoval::observe(case.node.as_ref(), judged, now));
             case.scene.now = now + SignedDuration::from_secs(seconds);
             for _ in 0..2 {
@@ -387,6 +398,7 @@ fn deadline_shortened_by_notice_survives_leader_change() {
     // The hold's view now has the shorter deadline. The next leader observes the notice later.
     waiting.holds[0].status.deadline = Some(after(90));
     waiting.holds[0].spec.deadline = after(90);
+    waiting.now = after(80);
     let next = with_notice(waiting, after(60));
     assert_eq!((deadlines(&next), next.plan().wake_at), (vec![], Some(after(90))), "the stored deadline still applies");
 }

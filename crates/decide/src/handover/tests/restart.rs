@@ -99,7 +99,7 @@ fn restart_includes_preconditions_and_record() {
         field_manager: Some("flux-client-side-apply".into()),
     };
     assert_eq!(patch, &expected);
-    assert_eq!(plan.wake_at, Some(after(361)), "the hold is requeued for the end of its drain");
+    assert_eq!(plan.wake_at, Some(after(63)), "the hold is requeued for the end of its first step");
 }
 
 #[test]

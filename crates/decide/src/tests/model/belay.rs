@@ -197,7 +197,8 @@ impl World {
         }
         let rules = HandoverRules { history_ttl: HISTORY, ..HandoverRules::default() };
         let (workload, protection) = (Some(&workload), Some(&protection));
-        reconcile(&Input { workload, protection, holds, live: None, refused: None, rules: &rules, now, outlook: None })
+        let outlook = Some(crate::handover::plan::Outlook::default());
+        reconcile(&Input { workload, protection, holds, live: None, refused: None, rules: &rules, now, outlook })
     }
 
     /// Runs one reconcile and applies its actions. Returns the number of attempted writes.

@@ -64,6 +64,7 @@ impl World {
         let workload = HandoverState { holds: &holds, leaving_nodes: &self.api.cordoned };
         let avoid = node_affinity::nodes_to_avoid(&workload).into_iter().collect();
         let view = PodView {
+            unready_since: None,
             has_busy_hints: false,
             scale_down_mark: ScaleDownMark::Free,
             namespace: "shop".into(),
@@ -77,7 +78,8 @@ impl World {
             terminating: false,
             unschedulable: false,
             problem: None,
-            created_at: jiff::Timestamp::UNIX_EPOCH,
+            startup: crate::view::Startup::Unknown,
+            created_at: after(self.time),
             hold_mark: None,
         };
         self.api.pods.push(Pod { view, avoid, bound_at: 0, startup: self.startup, gone_at: None });

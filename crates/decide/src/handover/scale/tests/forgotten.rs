@@ -87,8 +87,11 @@ fn proactive_handover_scales_down_one_pod_at_a_time() {
             hold.status.last_requested_at = Some(after(3));
         }
     });
-    let released_for_eviction: Expected<'_> =
-        &[&["b: patch"], &["Deployment: record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
+    let released_for_eviction: Expected<'_> = &[
+        &["b: patch"],
+        &["Deployment: record", "a-auid: Released HandedOver", "event: EvictionReleased"],
+        &["b-buid: Active AwaitingTurn"],
+    ];
     let other_pod_cheaper = first.clone().with(|stage| stage.values.extend([("c", i32::MIN)]));
     check(vec![
         (

@@ -331,6 +331,7 @@ impl World {
             node: None,
             phase: PodPhase::Pending,
             ready_since: None,
+            created_at: self.now(),
             ..pod(&format!("web-{serial}"), SET, "")
         };
         let (created, version) = (self.now(), serial);

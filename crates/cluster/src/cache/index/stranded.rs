@@ -1,0 +1,73 @@
+//! Pods that were evicted from a node, and whose replacements are unschedulable.
+//!
+//! Nothing in the API links a replacement to the node of the pod before it. The cache therefore remembers which
+//! controllers lost a pod on each node that is being removed. It recognizes a controller's pods by their names, which
+//! differ only in the last part.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use belay_decide::handover::plan::OutlookQuery;
+use belay_decide::view::PodView;
+use jiff::{SignedDuration, Timestamp};
+
+use super::{Index, PodKey, State, get};
+
+/// How long before Belay observes a drain its first replacement pod can have been created.
+const OBSERVATION_LAG: SignedDuration = SignedDuration::from_secs(10);
+
+#[derive(Default)]
+pub(super) struct Stranded {
+    /// The name prefixes of the pods that have left each node.
+    departed: HashMap<Arc<str>, HashSet<PodKey>>,
+    unschedulable: HashSet<PodKey>,
+}
+
+impl Stranded {
+    #[cfg(test)]
+    pub(super) fn is_empty(&self) -> bool {
+        self.unschedulable.is_empty()
+    }
+}
+
+fn name_prefix(pod: &PodView) -> PodKey {
+    PodKey::new(&pod.namespace, pod.name.rsplit_once('-').map_or(&pod.name, |(prefix, _)| prefix))
+}
+
+impl State {
+    /// Records a pod's new state, or its last state if it was deleted.
+    pub(super) fn track_stranded(&mut self, key: &PodKey, pod: &PodView, is_deleted: bool) {
+        let Self { stranded, node_removals, .. } = self;
+        let is_leaving = is_deleted || pod.terminating;
+        if pod.unschedulable && !is_leaving {
+            stranded.unschedulable.insert(key.clone());
+        } else {
+            stranded.unschedulable.remove(key);
+        }
+        let Some(node) = pod.node.as_ref().filter(|node| is_leaving && node_removals.contains_key(*node)) else {
+            return;
+        };
+        if !stranded.departed.contains_key(node) {
+            stranded.departed.retain(|other, _| node_removals.contains_key(other));
+        }
+        stranded.departed.entry(Arc::clone(node)).or_default().insert(name_prefix(pod));
+    }
+}
+
+impl Index {
+    /// Returns since when a pod of another workload that was evicted from the held pod's node has been unschedulable.
+    ///
+    /// If the cache was started after the drain, it has missed evictions. Any pod that was created since then counts.
+    pub fn stranded_since(&self, query: &OutlookQuery, cache_started_at: Timestamp) -> Option<Timestamp> {
+        let state = self.state.read();
+        let drained_since = state.node_removals.get(&*query.node)?.since.min(query.requested_at);
+        let departed = state.stranded.departed.get(&*query.node);
+        let was_evicted = |pod: &&PodView| {
+            drained_since.duration_since(pod.created_at) <= OBSERVATION_LAG
+                && (cache_started_at > query.requested_at || departed.is_some_and(|it| it.contains(&name_prefix(pod))))
+        };
+        let pods = state.stranded.unschedulable.iter().filter_map(|key| get(&state.pods, &key.namespace, &key.name));
+        let others = pods.map(|pod| &**pod).filter(|pod| !query.unschedulable.contains(&*pod.uid));
+        others.filter(was_evicted).map(|pod| pod.created_at).min()
+    }
+}

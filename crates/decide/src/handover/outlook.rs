@@ -1,0 +1,33 @@
+//! Requests the facts about a hold that are not part of the cached workload.
+
+use jiff::SignedDuration;
+
+use super::plan::{Input, OutlookQuery, Plan};
+use super::progress::later;
+use super::scale;
+use super::situation::Workload;
+use crate::view::hold::HoldView;
+use crate::view::{PodPhase, PodView};
+
+/// How often an outlook is read again, because Events and budgets are not watched.
+const INTERVAL: SignedDuration = SignedDuration::from_secs(15);
+
+/// Requests [`Input::outlook`] for a hold unless it is known or requested, and schedules the next read.
+pub(super) fn request(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan) {
+    plan.wake(later(input.now, INTERVAL));
+    if input.outlook.is_some() || plan.needs_outlook.is_some() {
+        return;
+    }
+    let uids = |is_listed: fn(&PodView) -> bool| {
+        workload.active_pods().filter(|pod| is_listed(pod)).map(|pod| pod.uid.to_string()).collect()
+    };
+    plan.needs_outlook = Some(OutlookQuery {
+        held_pod: victim.name.to_string(),
+        is_ready: victim.ready_since.is_some(),
+        node: hold.spec.victim_node.clone(),
+        requested_at: hold.spec.requested_at,
+        unschedulable: uids(|pod| pod.node.is_none() && pod.unschedulable),
+        creating: uids(|pod| pod.node.is_some() && pod.phase == PodPhase::Pending),
+        surge_replicas: scale::surge_replicas(workload),
+    });
+}

@@ -1,0 +1,194 @@
+//! Decides why a handover's hold continues, and releases a hold that has no reason. This applies to every method.
+//!
+//! [`reason`] is the only rule. The controller, the webhook and the forecast collect the [`Evidence`] for it.
+
+#[cfg(test)]
+mod freeze_tests;
+#[cfg(test)]
+mod tests;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::awaited::Awaited;
+use super::plan::{Input, Outlook, Plan};
+pub use super::progress::REJECTED_WAIT;
+use super::progress::{Handover, later};
+use super::situation::Workload;
+use super::{deadlines, hold_status, outlook, step};
+use crate::drain::is_unrequested;
+use crate::policy::{OnBlocked, Settings, Unsupported};
+use crate::view::PodView;
+pub use crate::view::STALL_WAIT;
+pub use crate::view::hold::WaitReason;
+use crate::view::hold::{HoldStatus, HoldView, Outcome, Wait};
+
+/// How long the webhook leaves the release of a stalled hold to the controller, which also undoes the handover's
+/// writes. It covers a change of the leader.
+pub const CONTROLLER_GRACE: SignedDuration = SignedDuration::from_secs(30);
+
+/// What is known about a hold. The default is no evidence, which ends the hold.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
+pub struct Evidence {
+    /// The policy has `onBlocked: Wait`.
+    pub policy_waits: bool,
+    /// No replacement can be created: it has been rejected for [`REJECTED_WAIT`], or the rollout has failed.
+    pub is_rejected: bool,
+    /// The replacement, or a handover ahead of this one, makes progress.
+    pub makes_progress: bool,
+    /// A PodDisruptionBudget would deny the eviction even without the handover.
+    pub budget_denies: bool,
+    /// The workload has no other available pod that is not released.
+    pub is_last_pod: bool,
+    /// The replacement's containers have run. It may be waiting for the held pod, as a leader or a lock holder does.
+    pub has_replacement_started: bool,
+    /// Another pod that was evicted from the node has been unschedulable for [`STALL_WAIT`].
+    pub is_neighbor_stranded: bool,
+}
+
+/// Returns why a hold continues, or `None` if it must be released.
+pub fn reason(evidence: &Evidence) -> Option<WaitReason> {
+    // Even the last pod is released after a rejection, because its eviction can be what frees the quota.
+    let can_help = !evidence.is_rejected;
+    let protects_last_pod = evidence.is_last_pod && !evidence.has_replacement_started && !evidence.is_neighbor_stranded;
+    let reasons = [
+        (WaitReason::Progress, can_help && evidence.makes_progress),
+        (WaitReason::Policy, evidence.policy_waits),
+        (WaitReason::Budget, can_help && evidence.budget_denies),
+        (WaitReason::LastPod, can_help && protects_last_pod),
+    ];
+    reasons.into_iter().find_map(|(reason, applies)| applies.then_some(reason))
+}
+
+impl Handover<'_> {
+    fn evidence(&self, is_released: impl Fn(&PodView) -> bool, outlook: Outlook, now: Timestamp) -> Evidence {
+        let min_ready = self.workload.deployment.min_ready_seconds;
+        let mut others = self.workload.active_pods().filter(|pod| pod.uid != self.victim.uid && !is_released(pod));
+        let is_restart_denied = outlook.budget_denies && self.awaits_recreate();
+        Evidence {
+            policy_waits: self.settings.on_blocked == OnBlocked::Wait,
+            is_rejected: false,
+            makes_progress: now < self.progresses_until(outlook, now) && !is_restart_denied,
+            budget_denies: outlook.budget_denies,
+            is_last_pod: !others.any(|pod| pod.is_available(min_ready, now)),
+            has_replacement_started: self.has_replacement_started(),
+            is_neighbor_stranded: outlook.is_neighbor_stranded(now),
+        }
+    }
+
+    fn awaits_recreate(&self) -> bool {
+        self.awaited == Awaited::Restart && self.workload.deployment.strategy == crate::view::Strategy::Recreate
+    }
+}
+
+/// Returns whether the webhook must release a hold, because the controller should have done so and has not.
+///
+/// The webhook cannot read an [`Outlook`], so it keeps any reason that the controller derived from one.
+pub fn is_overdue(
+    workload: &Workload<'_>,
+    settings: &Settings,
+    victim: &PodView,
+    hold: Option<&HoldView>,
+    requested_at: Timestamp,
+    now: Timestamp,
+) -> bool {
+    let stored = hold.and_then(|hold| hold.status.wait);
+    if stored.is_some_and(|wait| wait.reason != WaitReason::Progress) {
+        return false;
+    }
+    let awaited = step::awaited(workload, victim, settings.mode, true, now);
+    let step_since = stored.map(|wait| wait.since).or(hold.map(|hold| hold.created_at)).unwrap_or(requested_at);
+    let handover = Handover { workload, settings, victim, awaited, requested_at, step_since };
+    let outlook = Outlook { is_node_being_added: true, is_pulling_image: true, ..Outlook::default() };
+    let makes_progress = now < later(handover.progresses_until(outlook, now), CONTROLLER_GRACE);
+    reason(&Evidence { makes_progress, ..handover.evidence(|_| false, outlook, now) }).is_none()
+}
+
+/// Records in the plan why each open hold continues, or replaces its update with its release.
+pub(super) fn reconcile(input: &Input<'_>, workload: &Workload<'_>, settings: &Settings, plan: &mut Plan) {
+    let (now, mut outlook) = (input.now, input.outlook);
+    for (hold, victim) in input.holds.iter().copied() {
+        let status = plan.status_of(hold).clone();
+        // A hold without an eviction request delays no drain.
+        let is_waiting = !status.phase.is_released() && !is_unrequested(hold) && now < hold.spec.deadline;
+        let Some(victim) = victim.filter(|victim| is_waiting && victim.is_active()) else { continue };
+        let since = hold.status.wait.filter(|_| status.reason == hold.status.reason).map_or(now, |wait| wait.since);
+        let handover = Handover {
+            workload,
+            settings,
+            victim,
+            awaited: step::awaited(workload, victim, settings.mode, true, now),
+            requested_at: hold.spec.requested_at,
+            step_since: deadlines::turn_started_at(input, hold).into_iter().fold(since, Timestamp::max),
+        };
+        let rejection = rejection(input, &handover, hold, &status, plan);
+        let evidence = |outlook: Outlook, plan: &Plan| Evidence {
+            is_rejected: rejection.is_some(),
+            ..handover.evidence(|pod| is_released(input, plan, pod), outlook, now)
+        };
+        // An outlook is expensive, so it is read only if the worst one would end the hold.
+        let worst = Outlook { stranded_since: Some(Timestamp::MIN), ..Outlook::default() };
+        let needs_outlook = rejection.is_none() && reason(&evidence(worst, plan)).is_none();
+        if needs_outlook {
+            outlook::request(input, workload, hold, victim, plan);
+        }
+        let known = outlook.or((!needs_outlook).then_some(worst));
+        let reason = match known {
+            Some(known) => reason(&evidence(known, plan)),
+            None => Some(hold.status.wait.map_or(WaitReason::Progress, |wait| wait.reason)),
+        };
+        let Some(reason) = reason else {
+            let evidence = evidence(known.unwrap_or_default(), plan);
+            let message = rejection.unwrap_or_else(|| status.ending_message(describe_stall(evidence)));
+            let hold = &HoldView { status, ..hold.clone() };
+            plan.replace(hold, hold_status::release(hold, Outcome::Failed, message, now));
+            // The budgets were read for one eviction, so the next hold needs another reconcile.
+            outlook = None;
+            continue;
+        };
+        let stranded_at = outlook.and_then(|outlook| outlook.stranded_since).map(|since| later(since, STALL_WAIT));
+        let progress_ends = [Some(worst), outlook].map(|known| Some(handover.progresses_until(known?, now)));
+        for at in progress_ends.into_iter().chain([stranded_at]).flatten().filter(|at| *at > now) {
+            plan.wake(at.min(hold.spec.deadline));
+        }
+        plan.set_wait(hold, Wait { reason, since });
+    }
+}
+
+/// Returns why no replacement can be created, if that has lasted long enough.
+fn rejection(
+    input: &Input<'_>,
+    handover: &Handover<'_>,
+    hold: &HoldView,
+    status: &HoldStatus,
+    plan: &mut Plan,
+) -> Option<String> {
+    let Handover { workload, settings, .. } = handover;
+    // Belay's own restart may only be slower than a short `progressDeadlineSeconds`.
+    if workload.supported(settings) == Err(Unsupported::RolloutFailed) && workload.deployment.record_for(hold).is_none()
+    {
+        return Some(Unsupported::RolloutFailed.advice());
+    }
+    let until = later(status.write_rejected_at?, REJECTED_WAIT);
+    if input.now < until {
+        plan.wake(until);
+    }
+    (input.now >= until).then(|| status.ending_message("no replacement pod can be created"))
+}
+
+fn is_released(input: &Input<'_>, plan: &Plan, pod: &PodView) -> bool {
+    let mut holds = input.holds.iter().filter(|(hold, _)| hold.spec.victim_uid == *pod.uid);
+    holds.any(|(hold, _)| hold.status.completed_at.is_none() && plan.status_of(hold).phase.is_released())
+}
+
+/// Explains why a hold has no reason. What the hold was waiting for follows this text.
+fn describe_stall(evidence: Evidence) -> &'static str {
+    if !evidence.is_last_pod {
+        "the handover made no progress, and other pods are available"
+    } else if evidence.has_replacement_started {
+        "the replacement pod did not become ready in time, and may be waiting for this pod; if it starts slowly, add a \
+         startup probe"
+    } else {
+        "the handover made no progress, and a pod that was evicted from the same node is unschedulable"
+    }
+}

@@ -1,0 +1,43 @@
+//! How long a pod took to start, or how far its start has advanced.
+
+use jiff::{SignedDuration, Timestamp};
+
+/// How long a handover can stand still. Karpenter and Cluster Autoscaler decide within 10 to 30 seconds, and a
+/// HorizontalPodAutoscaler syncs every 15 seconds.
+pub const STALL_WAIT: SignedDuration = SignedDuration::from_mins(1);
+
+/// The start of a pod.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Startup {
+    /// The pod's status has no usable times.
+    #[default]
+    Unknown,
+    /// The pod is ready, and needed this many seconds on its node.
+    Took(u32),
+    /// The pod is not ready. Few pods are, so the details are boxed.
+    Underway(Box<Starting>),
+}
+
+/// The state of a pod that is not ready.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Starting {
+    /// When the pod last advanced: it was created or scheduled, an init container completed, or a container started for
+    /// the first time.
+    pub since: Timestamp,
+    /// The scheduler is preempting other pods for this one (`status.nominatedNodeName`).
+    pub is_nominated: bool,
+    /// The kubelet cannot start a container, or a container keeps crashing.
+    pub is_failing: bool,
+    /// The init container that is running. A sidecar is not included.
+    pub init_container: Option<Box<str>>,
+}
+
+impl Startup {
+    /// Returns the state of a pod that is not ready.
+    pub fn underway(&self) -> Option<&Starting> {
+        match self {
+            Self::Underway(starting) => Some(starting),
+            Self::Unknown | Self::Took(_) => None,
+        }
+    }
+}
