@@ -8,6 +8,7 @@
 //! API server's. Service accounts are matched by name: the namespace varies, and Helm can add the release name as a
 //! prefix. Some clients run as an ordinary user (kubectl, Cluster API) or as an undocumented user (AKS and GKE
 //! upgrades). The table describes them, but they are never matched, because a guess would put wrong limits in messages.
+//! If the user is unknown, a client's taint on the node identifies it ([`identify`]).
 
 mod client;
 mod evictor;
@@ -17,11 +18,17 @@ mod table;
 
 pub use client::EvictionClient;
 pub use evictor::{Cordons, Evictor, Predictor, RetryLimit, Rollout, StuckPods, Upgrade, User, format_duration};
-pub use recognize::recognize;
+pub use recognize::{identify, recognize};
+pub(crate) use table::{AWS_NODE_TERMINATION_HANDLER, CLUSTER_AUTOSCALER, KARPENTER};
 
 /// Returns all known eviction clients, in a fixed order.
 pub fn known() -> &'static [Evictor] {
     table::KNOWN
+}
+
+/// Returns the known eviction client with this display name.
+pub fn named(name: &str) -> Option<&'static Evictor> {
+    known().iter().find(|evictor| evictor.name == name)
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use std::borrow::Cow;
 use belay_core::taints;
 use jiff::{SignedDuration, Timestamp};
 
+use crate::evictors::{self, Evictor};
 use crate::view::{NodeView, Preemption};
 
 /// The default `terminationGracePeriodSeconds`. Every deadline assumes that a pod stops within this time.
@@ -44,6 +45,8 @@ pub struct NodeRemoval {
     pub deadline: Option<Timestamp>,
     /// A cordon is the only hard signal, except for Belay's own taint.
     pub only_cordoned: bool,
+    /// The known eviction client that set a hard signal.
+    pub tainted_by: Option<&'static Evictor>,
 }
 
 impl NodeRemoval {
@@ -52,8 +55,8 @@ impl NodeRemoval {
     pub fn observe(previous: Option<&Self>, summary: SignalSummary, now: Timestamp) -> Self {
         let continued = previous.filter(|previous| previous.soft == summary.soft && previous.notice == summary.notice);
         let since = continued.map_or(now, |previous| previous.since);
-        let SignalSummary { by, soft, notice, deadline, only_cordoned } = summary;
-        Self { by: by.into(), since, soft, notice, deadline, only_cordoned }
+        let SignalSummary { by, soft, notice, deadline, only_cordoned, tainted_by } = summary;
+        Self { by: by.into(), since, soft, notice, deadline, only_cordoned, tainted_by }
     }
 
     /// Returns whether the only hard signal is the taint of Belay's own consolidation command.
@@ -68,9 +71,7 @@ impl NodeRemoval {
 
     /// Like [`Self::until`], but earlier for a pod that needs more than the default grace period to stop.
     pub fn until_for(&self, grace_period_seconds: Option<i64>) -> Option<Timestamp> {
-        let grace_period = grace_period_seconds.map_or(DEFAULT_GRACE_PERIOD, SignedDuration::from_secs);
-        let excess = grace_period.max(DEFAULT_GRACE_PERIOD) - DEFAULT_GRACE_PERIOD;
-        Some(self.until()?.saturating_sub(excess).unwrap_or(Timestamp::MIN).max(Timestamp::UNIX_EPOCH))
+        Some(leave_grace_period(self.until()?, grace_period_seconds))
     }
 
     /// Limits the removal by the times at which other objects announce that the node terminates.
@@ -81,6 +82,29 @@ impl NodeRemoval {
         let until = earliest.saturating_sub(DEFAULT_GRACE_PERIOD).unwrap_or(earliest);
         Self { deadline: Some(self.until().map_or(until, |other| other.min(until))), ..self }
     }
+}
+
+/// Moves a deadline forward by the part of a pod's grace period that exceeds the default.
+fn leave_grace_period(deadline: Timestamp, grace_period_seconds: Option<i64>) -> Timestamp {
+    let grace_period = grace_period_seconds.map_or(DEFAULT_GRACE_PERIOD, SignedDuration::from_secs);
+    let excess = grace_period.max(DEFAULT_GRACE_PERIOD) - DEFAULT_GRACE_PERIOD;
+    deadline.saturating_sub(excess).unwrap_or(Timestamp::MIN).max(Timestamp::UNIX_EPOCH)
+}
+
+/// Returns until when a pod can be held against a client whose node terminates without waiting for its pods.
+///
+/// `requested_at` is the start of the hold, even if this client joined the drain later. Every replica then computes the
+/// same time, which is never too late. Returns `None` if the client tainted the node, because the taint shows the kind
+/// of interruption, and its notice period applies instead.
+pub fn client_deadline(
+    username: &str,
+    tainted_by: Option<&Evictor>,
+    requested_at: Timestamp,
+    grace_period_seconds: Option<i64>,
+) -> Option<Timestamp> {
+    let client = evictors::recognize(username).filter(|client| tainted_by != Some(*client))?;
+    let terminates_at = requested_at.checked_add(client.node_terminates_after?).ok()?;
+    Some(leave_grace_period(terminates_at.checked_sub(DEFAULT_GRACE_PERIOD).ok()?, grace_period_seconds))
 }
 
 /// The way a signal appears on a node.
@@ -112,6 +136,10 @@ pub struct Signal {
 /// `terminationGracePeriodSeconds` to stop.
 const AWS_SPOT: SignedDuration = SignedDuration::from_secs(90);
 
+/// The handler's README configures a lifecycle hook of 300 s, after which the Auto Scaling group terminates the
+/// instance. For a longer hook, configure the taint with a longer notice period.
+const AWS_LIFECYCLE_HOOK: SignedDuration = SignedDuration::from_secs(270);
+
 /// A Google Spot VM has at most 30 s, of which the kubelet gives 15 s to non-critical pods. A VM with GPUs or TPUs can
 /// have an hour under the same taint. For those, configure the taint with a longer notice period.
 const GOOGLE_SPOT: SignedDuration = SignedDuration::from_secs(15);
@@ -139,33 +167,31 @@ const fn with_notice(notice: SignedDuration, signal: Signal) -> Signal {
 }
 
 const BELAY: &str = "Belay";
-const NTH: &str = "AWS Node Termination Handler";
+const KARPENTER: &str = evictors::KARPENTER.name;
+const CLUSTER_AUTOSCALER: &str = evictors::CLUSTER_AUTOSCALER.name;
+const NTH: &str = evictors::AWS_NODE_TERMINATION_HANDLER.name;
 const NTH_SOURCE: &str = "aws/aws-node-termination-handler pkg/node/node.go";
 const AKS_NTH: &str = "aks-node-termination-handler";
 const AKS_NTH_SOURCE: &str = "maksim-paskal/aks-node-termination-handler pkg/api/api.go (getTaintKey)";
 
 /// All known node removal signals, in a fixed order.
 pub const SIGNALS: &[Signal] = &[
-    taint(taints::DISRUPTED, "Karpenter", "kubernetes-sigs/karpenter pkg/apis/v1/taints.go"),
-    taint("karpenter.sh/rebooting", "Karpenter", "kubernetes-sigs/karpenter pkg/apis/v1/taints.go"),
+    taint(taints::DISRUPTED, KARPENTER, "kubernetes-sigs/karpenter pkg/apis/v1/taints.go"),
+    taint("karpenter.sh/rebooting", KARPENTER, "kubernetes-sigs/karpenter pkg/apis/v1/taints.go"),
     // Karpenter before v1.
-    taint(taints::DISRUPTION, "Karpenter", "kubernetes-sigs/karpenter pkg/apis/v1beta1/taints.go"),
-    taint(
-        taints::TO_BE_DELETED,
-        "Cluster Autoscaler",
-        "kubernetes/autoscaler cluster-autoscaler/utils/taints/taints.go",
-    ),
+    taint(taints::DISRUPTION, KARPENTER, "kubernetes-sigs/karpenter pkg/apis/v1beta1/taints.go"),
+    taint(taints::TO_BE_DELETED, CLUSTER_AUTOSCALER, "kubernetes/autoscaler cluster-autoscaler/utils/taints/taints.go"),
     Signal {
         soft: true,
         ..taint(
             "DeletionCandidateOfClusterAutoscaler",
-            "Cluster Autoscaler",
+            CLUSTER_AUTOSCALER,
             "kubernetes/autoscaler cluster-autoscaler/utils/taints/taints.go, core/scaledown/actuation/softtaint.go",
         )
     },
     with_notice(AWS_SPOT, taint("aws-node-termination-handler/spot-itn", NTH, NTH_SOURCE)),
     taint("aws-node-termination-handler/scheduled-maintenance", NTH, NTH_SOURCE),
-    taint("aws-node-termination-handler/asg-lifecycle-termination", NTH, NTH_SOURCE),
+    with_notice(AWS_LIFECYCLE_HOOK, taint("aws-node-termination-handler/asg-lifecycle-termination", NTH, NTH_SOURCE)),
     taint("aws-node-termination-handler/rebalance-recommendation", NTH, NTH_SOURCE),
     with_notice(
         GOOGLE_SPOT,
@@ -225,6 +251,8 @@ pub struct SignalSummary {
     pub deadline: Option<Timestamp>,
     /// See [`NodeRemoval::only_cordoned`].
     pub only_cordoned: bool,
+    /// See [`NodeRemoval::tainted_by`].
+    pub tainted_by: Option<&'static Evictor>,
 }
 
 impl Signal {
@@ -262,21 +290,20 @@ pub fn evaluate_signals(node: &NodeView, signals: &Signals) -> Option<SignalSumm
         SignalKind::Taint => signals.taints.iter().any(|(key, _)| key == signal.key),
         SignalKind::Condition => signals.conditions.iter().any(|kind| kind == signal.key),
     };
-    let built_in = SIGNALS
-        .iter()
-        .filter(|signal| match signal.kind {
-            SignalKind::Taint => has_taint(signal.key),
-            SignalKind::Condition => has_condition(signal.key),
-        })
-        .filter(|signal| !is_overridden(signal))
-        .map(|signal| signal.evaluate(node));
+    let present = SIGNALS.iter().filter(|signal| match signal.kind {
+        SignalKind::Taint => has_taint(signal.key),
+        SignalKind::Condition => has_condition(signal.key),
+    });
+    let tainted_by = present.clone().filter(|signal| !signal.soft).find_map(|signal| evictors::named(signal.by));
+    let built_in = present.filter(|signal| !is_overridden(signal)).map(|signal| signal.evaluate(node));
     let others = taints.chain(conditions).chain(built_in);
     let only_cordoned = others.clone().all(|summary| summary.soft || summary.by == BELAY);
     let cordon =
         node.unschedulable.then(|| SignalSummary { by: "cordoned".into(), only_cordoned, ..SignalSummary::default() });
     let all = cordon.into_iter().chain(others);
     // `min_by_key` returns the first of several equal elements.
-    all.min_by_key(|summary| (summary.soft, summary.notice.unwrap_or(SignedDuration::MAX)))
+    let strongest = all.min_by_key(|summary| (summary.soft, summary.notice.unwrap_or(SignedDuration::MAX)))?;
+    Some(SignalSummary { tainted_by, ..strongest })
 }
 
 /// Returns why a node is being removed, or `None` if it is not. Ignores configured signals and soft signals.

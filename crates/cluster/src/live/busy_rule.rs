@@ -46,11 +46,11 @@ impl BusyRuleCheck<'_> {
         }
         let key = PodKey::new(request.namespace, request.name);
         let (step, pod, rule_index) = self.index.busy(&key, |BusyFacts { governed, holds, .. }| {
-            let GovernedPod { rule_index, rule, inputs, node, .. } = governed?;
+            let GovernedPod { rule_index, rule, inputs, node, tainted_by, .. } = governed?;
             let pod = inputs.pod.clone();
             let readiness = self.health.inputs_ready(rule_index);
             let source = readiness.as_ref().err().map_or(ReadSource::Cached, |problem| ReadSource::Failed(problem));
-            let facts = Facts { node, ..facts(rule, inputs, &holds, source) };
+            let facts = Facts { node, tainted_by, ..facts(rule, inputs, &holds, source) };
             Some((decide(&facts), pod, rule_index))
         })?;
         let Step::ReadLive = step else { return Some(step) };
@@ -61,12 +61,13 @@ impl BusyRuleCheck<'_> {
         };
         self.index.busy(&key, |BusyFacts { governed, holds, .. }| {
             let node = governed.as_ref().map_or(NodeDrain::Unknown, |cached| cached.node);
+            let tainted_by = governed.as_ref().and_then(|cached| cached.tainted_by);
             let (state_inputs, source) = match (&live_result, governed) {
                 (Ok(live), _) => (live.state_inputs(rule), ReadSource::Live),
                 (Err(problem), Some(cached)) => (cached.inputs, ReadSource::Failed(problem)),
                 (Err(_), None) => return None,
             };
-            Some(decide(&Facts { node, ..facts(rule, state_inputs, &holds, source) }))
+            Some(decide(&Facts { node, tainted_by, ..facts(rule, state_inputs, &holds, source) }))
         })
     }
 }
@@ -87,6 +88,7 @@ pub fn facts<'a>(
         retire: hold_with(HoldReason::Retire),
         predecessor: of_earlier_pods.max_by_key(|hold| hold.spec.requested_at),
         node: NodeDrain::Unknown,
+        tainted_by: None,
         state_inputs: inputs,
         source: read_source,
     }

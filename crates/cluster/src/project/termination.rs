@@ -7,15 +7,18 @@ use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 
-/// Selects the Events with which Karpenter's AWS provider reports a spot interruption (aws/karpenter-provider-aws
+/// Selects the Events that can report an interruption. A field selector cannot list several reasons.
+pub const NODE_EVENT_SELECTOR: &str = "type=Warning,involvedObject.kind=Node";
+
+/// The reasons with which Karpenter's AWS provider reports an interruption (aws/karpenter-provider-aws
 /// `pkg/controllers/interruption/events`).
-pub const SPOT_EVENT_SELECTOR: &str = "reason=SpotInterrupted,involvedObject.kind=Node";
+const INTERRUPTIONS: [&str; 2] = ["SpotInterrupted", "CapacityReservationInstanceInterrupted"];
 
 /// The namespace of the Events about nodes.
 pub const NODE_EVENT_NAMESPACE: &str = "default";
 
-/// An AWS Spot instance terminates this long after its interruption notice.
-const SPOT_WARNING: SignedDuration = SignedDuration::from_mins(2);
+/// An instance terminates this long after either kind of interruption notice.
+const WARNING_TIME: SignedDuration = SignedDuration::from_mins(2);
 
 /// Karpenter sets this annotation when it deletes a NodeClaim with a `terminationGracePeriod`, or repairs its node
 /// (`pkg/controllers/nodeclaim/lifecycle/controller.go`).
@@ -30,19 +33,20 @@ pub struct Termination {
     pub at: Timestamp,
 }
 
-/// Projects an Event that [`SPOT_EVENT_SELECTOR`] selects.
-pub fn spot_event(event: &DynamicObject) -> Option<Termination> {
+/// Projects an Event that [`NODE_EVENT_SELECTOR`] selects. Returns `None` if it does not report an interruption.
+pub fn interruption(event: &DynamicObject) -> Option<Termination> {
+    event.data["reason"].as_str().filter(|reason| INTERRUPTIONS.contains(reason))?;
     let first_seen = event.data["firstTimestamp"].as_str().and_then(|time| time.parse().ok());
     let noticed_at: Timestamp = first_seen.or(event.creation_timestamp().map(|time| time.0))?;
     Some(Termination {
         name: event.name_any().into(),
         node: event.data["involvedObject"]["name"].as_str()?.into(),
-        at: noticed_at.checked_add(SPOT_WARNING).ok()?,
+        at: noticed_at.checked_add(WARNING_TIME).ok()?,
     })
 }
 
 /// Projects a NodeClaim. Returns `None` if it has no termination time.
-pub fn node_claim(claim: &DynamicObject) -> Option<Termination> {
+pub(super) fn node_claim(claim: &DynamicObject) -> Option<Termination> {
     Some(Termination {
         at: claim.annotations().get(TERMINATION_TIMESTAMP)?.parse().ok()?,
         name: claim.name_any().into(),

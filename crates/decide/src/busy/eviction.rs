@@ -27,7 +27,9 @@ use super::rule::{OnBusy, OnIdle, Rule, State};
 use super::state::{BusyPod, OwnerLookup, StateInputs, StateReason, Verdict, evaluate_state, saturating_add};
 use crate::answer::{Allowed, Answer, Held, format_time};
 use crate::drain::Moment;
+use crate::evictors::{self, Evictor};
 use crate::hold::{Request, Rules, UNRECORDED_GRACE};
+use crate::node_removal::client_deadline;
 use crate::policy::evictor_matches;
 use crate::view::PodPhase;
 use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Phase, WorkloadRef, deadline};
@@ -52,6 +54,8 @@ pub struct Facts<'a> {
     pub predecessor: Option<&'a HoldView>,
     /// The drain state of the pod's node.
     pub node: NodeDrain,
+    /// The known eviction client that tainted the pod's node.
+    pub tainted_by: Option<&'static Evictor>,
     /// The source of `state_inputs`.
     pub source: ReadSource<'a>,
 }
@@ -261,7 +265,9 @@ impl Context<'_> {
         let requested_at = recorded.map_or(from_memory.0, |hold| hold.spec.requested_at.min(from_memory.0));
         let job_deadline = job_started_at.map(|since| saturating_add(since, self.facts.rule.spec.max_busy));
         let recorded_deadline = recorded.map(|hold| hold.spec.deadline);
-        let other_deadlines = [recorded_deadline, job_deadline, self.facts.node.deadline()];
+        let grace_period = self.facts.state_inputs.pod.grace_period_seconds;
+        let of_client = client_deadline(self.request.evictor, self.facts.tainted_by, requested_at, grace_period);
+        let other_deadlines = [recorded_deadline, job_deadline, self.facts.node.deadline(), of_client];
         let until = other_deadlines.into_iter().flatten().fold(from_memory.1, Timestamp::min);
         let held_for = now.uptime.saturating_sub(memory.first_request.uptime);
         if now.wall >= until || held_for >= limit {
@@ -315,6 +321,7 @@ impl Context<'_> {
             reason,
             workload,
             evictor: self.request.evictor.to_owned(),
+            tainted_by: self.facts.tainted_by,
             trigger: HoldTrigger::Eviction,
             grace_period_seconds: None,
             requested_at,
@@ -340,7 +347,8 @@ impl Context<'_> {
             _ if verdict.state == State::Starting => ("PodStarting", state()),
             _ => ("PodBusy", state()),
         };
-        let impatient = evictor_timeout_warning(self.request.evictor, until.duration_since(now));
+        let client = evictors::identify(self.request.evictor, self.facts.tainted_by);
+        let impatient = evictor_timeout_warning(client, until.duration_since(now));
         let impatient = impatient.map(|warning| format!("; note: {warning}")).unwrap_or_default();
         let name = &self.facts.state_inputs.pod.name;
         let message = format!(

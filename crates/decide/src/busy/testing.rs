@@ -286,6 +286,7 @@ pub(crate) fn hold(reason: HoldReason, requested_at: Timestamp) -> HoldView {
                 uid: "runner-1".into(),
             },
             evictor: "drainer".into(),
+            tainted_by: None,
             trigger: HoldTrigger::Eviction,
             requested_at,
             deadline: requested_at + SignedDuration::from_hours(6),

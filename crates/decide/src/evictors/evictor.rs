@@ -21,6 +21,8 @@ pub struct Evictor {
     pub limit: RetryLimit,
     /// How long the client waits before it drains the node again, after it has given up.
     pub pause: Option<Duration>,
+    /// The client drains a node that terminates this long after the drain starts, even if the node still has pods.
+    pub node_terminates_after: Option<Duration>,
     /// The client adds nodes for the pods that it could not evict yet, as if they were pending.
     pub provisions_for_held_pods: bool,
     /// What the client does after a 429 response, as a clause without a subject or period.

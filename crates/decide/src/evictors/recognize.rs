@@ -1,4 +1,4 @@
-//! Identifies an eviction client by its user name.
+//! Identifies an eviction client by its user name or its taint.
 
 use super::evictor::{Evictor, User};
 use super::table::KNOWN;
@@ -13,6 +13,12 @@ pub fn recognize(username: &str) -> Option<&'static Evictor> {
             User::ServiceAccountIn { namespace, name } => account == Some((namespace, name)),
         })
     })
+}
+
+/// Returns the client with this user name, or otherwise the client that tainted the pod's node. The user of a managed
+/// autoscaler is often undocumented.
+pub fn identify(username: &str, tainted_by: Option<&'static Evictor>) -> Option<&'static Evictor> {
+    recognize(username).or(tainted_by)
 }
 
 /// Returns whether `account` is `name` or `<Helm release>-<name>`.

@@ -19,6 +19,7 @@ const DEFAULT: Evictor = Evictor {
     restarts: false,
     limit: RetryLimit::Unknown,
     pause: None,
+    node_terminates_after: None,
     provisions_for_held_pods: false,
     when_denied: "",
     source: "",
@@ -48,10 +49,15 @@ const fn replacing(flag: &'static str) -> Rollout {
 
 pub(super) const KUBECTL_ROLLOUT: Rollout = Rollout { cordons: Cordons::NamedFirst, ..in_place("kubectl") };
 
-/// Cluster Autoscaler. On GCE it runs alongside the API server as the user `cluster-autoscaler`.
-pub(super) const CLUSTER_AUTOSCALER: Evictor = Evictor {
+/// Cluster Autoscaler. On GCE and GKE it runs alongside the API server, without a service account.
+pub(crate) const CLUSTER_AUTOSCALER: Evictor = Evictor {
     name: "Cluster Autoscaler",
-    users: &[User::Exact("cluster-autoscaler"), User::ServiceAccount("cluster-autoscaler")],
+    users: &[
+        User::Exact("cluster-autoscaler"),
+        User::Exact("system:cluster-autoscaler"),
+        User::ServiceAccount("cluster-autoscaler"),
+        User::ServiceAccount("cluster-autoscaler-sa"),
+    ],
     limit: minutes(2, Some("--max-pod-eviction-time")),
     // After a failed drain, `--scale-down-unneeded-time` starts again.
     pause: Some(Duration::from_mins(10)),
@@ -60,14 +66,14 @@ pub(super) const CLUSTER_AUTOSCALER: Evictor = Evictor {
     when_denied: "retries every 10 s, then cancels the scale-down, uncordons the node and tries again after 10 min",
     source: "kubernetes-sigs/cluster-autoscaler pkg/config/flags/flags.go, pkg/core/scaledown/actuation/drain.go; \
              users: cloudprovider/*/examples, charts/cluster-autoscaler, kubernetes/kubernetes \
-             cluster/addons/rbac/cluster-autoscaler",
+             cluster/addons/rbac/cluster-autoscaler, aws-ia/terraform-aws-eks-blueprints-addons main.tf",
     rules: ClientRules { markers: &[Marker::SafeToEvict], ..ClientRules::DRAIN },
     explain: Some(Predictor::ClusterAutoscaler),
     ..DEFAULT
 };
 
 /// Self-hosted Karpenter. The user of managed Karpenter (EKS Auto Mode, AKS node auto-provisioning) is not documented.
-pub(super) const KARPENTER: Evictor = Evictor {
+pub(crate) const KARPENTER: Evictor = Evictor {
     name: "Karpenter",
     users: &[User::ServiceAccount("karpenter"), User::ServiceAccount("karpenter-sa")],
     limit: RetryLimit::Configurable("terminationGracePeriod of the NodeClaim, none by default"),
@@ -97,7 +103,8 @@ pub(super) const KUBECTL: Evictor = Evictor {
     ..DEFAULT
 };
 
-/// An update of an EKS managed node group.
+/// An update of an EKS managed node group. EKS also drains interrupted Spot nodes, but nothing distinguishes that drain
+/// from an update, so it has no `node_terminates_after`.
 pub(super) const EKS_NODE_GROUP: Evictor = Evictor {
     name: "EKS managed node group",
     users: &[User::Exact("eks:node-manager")],
@@ -133,14 +140,19 @@ pub(super) const GKE_UPGRADE: Evictor = Evictor {
     ..DEFAULT
 };
 
-pub(super) const AWS_NODE_TERMINATION_HANDLER: Evictor = Evictor {
+/// AWS Node Termination Handler. It sets no taint by default, so each of its drains can be a Spot interruption.
+pub(crate) const AWS_NODE_TERMINATION_HANDLER: Evictor = Evictor {
     name: "AWS Node Termination Handler",
-    users: &[User::ServiceAccount("aws-node-termination-handler")],
+    users: &[
+        User::ServiceAccount("aws-node-termination-handler"),
+        User::ServiceAccount("aws-node-termination-handler-sa"),
+    ],
     limit: minutes(2, Some("--node-termination-grace-period")),
+    node_terminates_after: Some(Duration::from_mins(2)),
     when_denied: "retries every 5 s, then gives up; a Spot instance always terminates 2 min after its interruption \
                    notice",
-    source: "aws/aws-node-termination-handler pkg/config/config.go, pkg/node/node.go; user: \
-             config/helm/aws-node-termination-handler",
+    source: "aws/aws-node-termination-handler pkg/config/config.go, pkg/node/node.go; users: \
+             config/helm/aws-node-termination-handler, aws-ia/terraform-aws-eks-blueprints-addons main.tf",
     explain: Some(Predictor::Drain),
     ..DEFAULT
 };

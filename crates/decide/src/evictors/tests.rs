@@ -11,6 +11,9 @@ fn known_user_names_are_recognized() {
     for (username, expected) in [
         ("cluster-autoscaler", "Cluster Autoscaler"),
         ("system:serviceaccount:kube-system:cluster-autoscaler", "Cluster Autoscaler"),
+        ("system:cluster-autoscaler", "Cluster Autoscaler"),
+        ("system:serviceaccount:kube-system:cluster-autoscaler-sa", "Cluster Autoscaler"),
+        ("system:serviceaccount:nth:aws-node-termination-handler-sa", "AWS Node Termination Handler"),
         ("system:serviceaccount:scaling:ca-aws-cluster-autoscaler", "Cluster Autoscaler"),
         ("system:serviceaccount:kube-system:karpenter", "Karpenter"),
         ("system:serviceaccount:karpenter:karpenter-sa", "Karpenter"),

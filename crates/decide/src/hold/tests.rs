@@ -135,7 +135,15 @@ fn unprotected_pods_are_allowed_without_storing_state() {
 fn deadline_is_capped_by_node_notice_period() {
     let on_spot = |since, notice: Option<i64>| {
         let notice = notice.map(SignedDuration::from_secs);
-        let node = NodeRemoval { by: "AWS".into(), since, soft: false, notice, deadline: None, only_cordoned: false };
+        let node = NodeRemoval {
+            by: "AWS".into(),
+            since,
+            soft: false,
+            notice,
+            deadline: None,
+            only_cordoned: false,
+            tainted_by: None,
+        };
         Case::new(Scene::quiet()).with(|case| case.node = Some(node)).decide()
     };
     let deadline = |decision: Decision| decision.record.map(|hold| hold.deadline);
@@ -144,6 +152,19 @@ fn deadline_is_capped_by_node_notice_period() {
     assert_eq!(deadline(on_spot(after(-3000), None)), Some(after(600)), "not shortened without a notice period");
     let late = on_spot(after(-90), Some(90));
     assert_eq!((late.answer, late.record), (Answer::Allow(Allowed::DeadlinePassed), None));
+}
+
+#[test]
+fn webhook_and_controller_agree_on_the_deadline_of_a_client_whose_node_terminates() {
+    let handler = "system:serviceaccount:kube-system:aws-node-termination-handler";
+    let own_taint = Some(&evictors::AWS_NODE_TERMINATION_HANDLER);
+    for (evictor, tainted_by, seconds) in [(handler, None, Some(90)), (handler, own_taint, None), ("alice", None, None)] {
+        let node = NodeRemoval { tainted_by, ..crate::testing::cordoned_long_ago() };
+        let case = Case::new(Scene::quiet()).with(|case| (case.evictor, case.node) = (evictor, Some(node)));
+        let recorded = case.decide().record.expect("the eviction is held");
+        assert_eq!(recorded.deadline, after(seconds.unwrap_or(600)), "{evictor} {tainted_by:?}");
+        assert_eq!(case.scene.workload().final_deadline(&recorded), seconds.map(after), "{evictor} {tainted_by:?}");
+    }
 }
 
 #[test]

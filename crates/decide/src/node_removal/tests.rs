@@ -169,3 +169,40 @@ fn deadline_leaves_each_pod_its_grace_period() {
         assert_eq!(removal.until_for(grace_period), expected.map(after), "{taint} {terminations:?} {grace_period:?}");
     }
 }
+
+#[test]
+fn hard_taint_identifies_its_client() {
+    let lifecycle_hook = "aws-node-termination-handler/asg-lifecycle-termination";
+    let longer_hook =
+        Signals { taints: vec![(lifecycle_hook.into(), Some(SignedDuration::from_hours(1)))], ..Signals::default() };
+    let table = [
+        (vec![taints::TO_BE_DELETED], Some("Cluster Autoscaler")),
+        (vec!["DeletionCandidateOfClusterAutoscaler"], None),
+        (vec![lifecycle_hook], Some(NTH)),
+        (vec!["medik8s.io/drain"], None),
+        (vec![], None),
+    ];
+    for (taints, expected) in table {
+        let summary = evaluate_signals(&node(true, &taints, &[]), &longer_hook).unwrap();
+        assert_eq!(summary.tainted_by.map(|client| client.name), expected, "{taints:?}");
+    }
+}
+
+#[test]
+fn only_a_client_with_a_final_deadline_and_no_taint_limits_a_hold() {
+    let handler = "system:serviceaccount:kube-system:aws-node-termination-handler";
+    // The user, the client that tainted the node, the pod's grace period and the deadline, in seconds.
+    let table = [
+        (handler, "", None, Some(90)),
+        (handler, "", Some(100), Some(20)),
+        (handler, KARPENTER, None, Some(90)),
+        (handler, NTH, None, None),
+        ("cluster-autoscaler", "", None, None),
+        ("eks:node-manager", "", None, None),
+        ("alice", "", None, None),
+    ];
+    for (user, tainted_by, grace_period, expected) in table {
+        let deadline = client_deadline(user, evictors::named(tainted_by), START, grace_period);
+        assert_eq!(deadline, expected.map(after), "{user} {tainted_by} {grace_period:?}");
+    }
+}

@@ -27,6 +27,7 @@ fn hold(trigger: HoldTrigger, last_requested: Option<u64>) -> HoldView {
         reason: HoldReason::Handover,
         workload: belay_decide::view::hold::WorkloadRef::deployment("web", "d"),
         evictor: "drainer".into(),
+        tainted_by: None,
         trigger,
         requested_at: start(),
         deadline: after(600).wall,

@@ -185,7 +185,7 @@ impl BusyIndex {
             .count()
     }
 
-    fn governed(&self, namespace: &str, name: &str) -> Option<(usize, &BusyPod)> {
+    pub(super) fn governed(&self, namespace: &str, name: &str) -> Option<(usize, &BusyPod)> {
         get(&self.pods, namespace, name)?.first_key_value().map(|(rule, pod)| (*rule, pod))
     }
 
@@ -223,6 +223,8 @@ pub struct GovernedPod<'a> {
     pub siblings: usize,
     /// The drain state of the pod's node.
     pub node: NodeDrain,
+    /// The known eviction client that tainted the pod's node.
+    pub tainted_by: Option<&'static belay_decide::evictors::Evictor>,
 }
 
 impl Index {
@@ -242,7 +244,8 @@ impl Index {
             let inputs =
                 StateInputs { pod, owner: state.busy.lookup_owner(rule, pod), linked: state.busy.linked(rule, pod) };
             let node = state.drain_state(pod);
-            Some(GovernedPod { rule_index, rule, inputs, siblings: state.busy.siblings(rule, pod), node })
+            let tainted_by = pod.node.as_deref().and_then(|node| state.node_removals.get(node)?.tainted_by);
+            Some(GovernedPod { rule_index, rule, inputs, siblings: state.busy.siblings(rule, pod), node, tainted_by })
         });
         let names = state.busy.holds_by_pod.get(key).into_iter().flatten();
         let holds = names.filter_map(|name| get(&state.holds, &key.namespace, name)).collect();

@@ -7,12 +7,18 @@ fn time_of(project: fn(&DynamicObject) -> Option<Termination>, object: Value) ->
 }
 
 #[test]
-fn spot_instance_terminates_two_minutes_after_the_first_event() {
-    let table = [(json!("2026-01-01T10:00:00Z"), "n 2026-01-01T10:02:00Z"), (Value::Null, "n 2026-01-01T10:02:05Z")];
-    for (first, expected) in table {
+fn interrupted_instance_terminates_two_minutes_after_the_first_event() {
+    let first_seen = Some("2026-01-01T10:00:00Z");
+    let table = [
+        ("SpotInterrupted", first_seen, Some("n 2026-01-01T10:02:00Z")),
+        ("SpotInterrupted", None, Some("n 2026-01-01T10:02:05Z")),
+        ("CapacityReservationInstanceInterrupted", first_seen, Some("n 2026-01-01T10:02:00Z")),
+        ("FailedDraining", first_seen, None),
+    ];
+    for (reason, first, expected) in table {
         let event = json!({"metadata": {"name": "e", "creationTimestamp": "2026-01-01T10:00:05Z"},
-            "firstTimestamp": first, "involvedObject": {"name": "n"}});
-        assert_eq!(time_of(spot_event, event).as_deref(), Some(expected));
+            "reason": reason, "firstTimestamp": first, "involvedObject": {"name": "n"}});
+        assert_eq!(time_of(interruption, event).as_deref(), expected, "{reason}");
     }
 }
 

@@ -36,6 +36,7 @@ use crate::busy::eviction::describe_state;
 use crate::busy::evictor_timeout::evictor_timeout_warning;
 use crate::busy::rule::{OnBusy, OnIdle, Rule, State};
 use crate::busy::state::{OwnerLookup, StateInputs, StateReason, Verdict, saturating_add};
+use crate::node_removal::client_deadline;
 use crate::view::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
 use crate::view::{GroupKind, ObjectRef};
 
@@ -134,6 +135,12 @@ fn reconcile_open_hold(input: &Input<'_>, hold: &HoldView, observed: Observed<'_
         let message = format!("busy rule {} no longer deletes the owners of idle pods", rule.spec.name);
         return release(hold, inputs, Outcome::NotNeeded, message, now);
     }
+    let spec = &hold.spec;
+    let of_client = client_deadline(&spec.evictor, spec.tainted_by, spec.requested_at, inputs.pod.grace_period_seconds);
+    let node_deadline = input.node.deadline().into_iter().chain(of_client).min();
+    if node_deadline.is_some_and(|deadline| now >= deadline) {
+        return release(hold, inputs, Outcome::Expired, "the pod's node is about to terminate".to_owned(), now);
+    }
     if now >= hold.spec.deadline {
         let message = match hold.spec.reason {
             HoldReason::Retire => "timed out waiting for the deletion of the pod's owner".to_owned(),
@@ -141,11 +148,8 @@ fn reconcile_open_hold(input: &Input<'_>, hold: &HoldView, observed: Observed<'_
         };
         return release(hold, inputs, Outcome::Expired, message, now);
     }
-    if input.node.is_due(now) {
-        return release(hold, inputs, Outcome::Expired, "the pod's node is about to terminate".to_owned(), now);
-    }
     plan.wake(Some(hold.spec.deadline));
-    plan.wake(input.node.deadline());
+    plan.wake(node_deadline);
     match hold.spec.reason {
         HoldReason::Retire => retire(input, rule, hold, inputs),
         _ => {
@@ -236,7 +240,7 @@ fn update_busy_status(rule: &Rule, hold: &HoldView, inputs: &StateInputs<'_>, ve
         if is_working
             && hold.spec.reason == HoldReason::Busy
             && let Some(timeout_warning) =
-                evictor_timeout_warning(&hold.spec.evictor, hold.spec.deadline.duration_since(hold.spec.requested_at))
+                evictor_timeout_warning(hold.spec.client(), hold.spec.deadline.duration_since(hold.spec.requested_at))
         {
             let note = format!("The drain may time out before the pod's job finishes: {timeout_warning}");
             sequence.push(event(inputs, true, "DrainMayNotWait", "Hold", note, None));

@@ -15,6 +15,7 @@ use crate::busy::hints::BUSY_SINCE;
 use crate::busy::testing::{Scene, hold, moment, rule_of};
 use crate::busy::{OnBusy, OnIdle, OnUnknown, State};
 use crate::drain::Moment;
+use crate::evictors::{self, Evictor};
 use crate::hold::{Request, Rules};
 use crate::ownership::Key;
 use crate::testing::after;
@@ -28,6 +29,7 @@ struct Case {
     read: ReadSource<'static>,
     uid: Option<&'static str>,
     evictor: &'static str,
+    tainted_by: Option<&'static Evictor>,
     memory: Option<Memory>,
     predecessor: Option<HoldView>,
     /// Seconds since the process started.
@@ -43,6 +45,7 @@ impl Case {
             read: ReadSource::Cached,
             uid: None,
             evictor: "drainer",
+            tainted_by: None,
             memory: None,
             predecessor: None,
             uptime: 10_000,
@@ -80,6 +83,7 @@ impl Case {
             retire: hold_for(HoldReason::Retire),
             predecessor: self.predecessor.as_ref(),
             node: self.scene.node,
+            tainted_by: self.tainted_by,
             source: self.read,
         };
         let request = Request {
@@ -461,4 +465,26 @@ fn dry_run_warns_about_hold() {
         allowed.warning().as_deref(),
         Some("belay: dry run: the eviction of w would be held: the pod is busy (busy rule worker, states[1])")
     );
+}
+
+#[test]
+fn client_with_a_final_deadline_ends_the_hold_even_if_it_joins_later() {
+    let handler = "system:serviceaccount:kube-system:aws-node-termination-handler";
+    let tainted = Some(&evictors::AWS_NODE_TERMINATION_HANDLER);
+    // The first client, the second client, the client that tainted the node, and whether the hold ends after 90 s.
+    let table = [
+        (handler, handler, None, true),
+        (handler, "alice", None, true),
+        ("alice", handler, None, true),
+        ("alice", "bob", None, false),
+        (handler, handler, tainted, false),
+    ];
+    for (first, second, tainted_by, ends) in table {
+        let mut case =
+            Case::cached(Scene::settled("Busy")).with(|case| (case.evictor, case.tainted_by) = (first, tainted_by));
+        case.request_eviction(true);
+        let other_replica = case.with(|case| (case.evictor, case.memory) = (second, None));
+        let is_released = |seconds| other_replica.clone().after(seconds).decision().release().is_some();
+        assert_eq!([89, 90].map(is_released), [false, ends], "{first} {second} {tainted_by:?}");
+    }
 }

@@ -7,6 +7,7 @@ use belay_decide::view::hold::{HoldReason, HoldTrigger, WorkloadRef};
 use jiff::{SignedDuration, Timestamp};
 
 use super::*;
+use crate::project::node_claim::NodeClaim;
 use crate::project::termination::Termination;
 
 const START: Timestamp = Timestamp::UNIX_EPOCH;
@@ -178,4 +179,22 @@ fn termination_sets_the_deadline_of_a_node_with_a_signal_until_it_is_deleted() {
     assert_eq!(deadline(), Some(later(270)));
     claims.delete(termination(300));
     assert_eq!(deadline(), None);
+}
+
+#[test]
+fn launch_counts_until_it_ends_or_its_node_claim_is_deleted() {
+    let index = Index::default();
+    let claim =
+        |until: Option<i64>| NodeClaim { name: "c".into(), launching_until: until.map(later), termination: None };
+    let launching = || [59, 60].map(|seconds| index.is_node_launching(later(seconds)));
+    let mut sink = NodeClaimSink(index.clone());
+    sink.replace(vec![claim(Some(900))]);
+    assert_eq!(launching(), [true, true]);
+    sink.apply(claim(Some(60)));
+    assert_eq!(launching(), [true, false]);
+    sink.apply(claim(None));
+    assert_eq!(launching(), [false, false]);
+    sink.apply(claim(Some(900)));
+    sink.delete(claim(Some(900)));
+    assert!(index.is_empty());
 }

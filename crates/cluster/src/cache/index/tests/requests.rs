@@ -39,6 +39,7 @@ pub(super) fn hold(victim: &str, generation: u8, reason: HoldReason, trigger: Ho
             reason,
             workload: WorkloadRef::deployment("d", "u"),
             evictor: String::new(),
+            tainted_by: None,
             trigger,
             requested_at: Timestamp::UNIX_EPOCH,
             deadline: Timestamp::UNIX_EPOCH,

@@ -54,6 +54,7 @@ impl World {
             retire: hold_for(HoldReason::Retire),
             predecessor: None,
             node: crate::busy::reconcile::NodeDrain::Unknown,
+            tainted_by: None,
             source: ReadSource::Cached,
         };
         let mut step = decide(&request, &Rules::default(), &facts, memory.as_ref(), now);
