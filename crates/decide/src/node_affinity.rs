@@ -8,6 +8,10 @@
 //! revision would keep a rollback to that revision off the replacement's node. Karpenter also does not provision nodes
 //! for a pod whose required node affinity uses `matchFields` or `kubernetes.io/hostname`
 //! (`provisioning/provisioner.go`, `validateNodeSelectorTerm`; `apis/v1/labels.go`, `RestrictedLabels`).
+//!
+//! kube-scheduler adds up the weights of all matching terms, but Karpenter uses only the heaviest term that it can
+//! satisfy (`pkg/scheduling/requirements.go`). Belay's term is therefore the lightest, so that it hides none of the pod's
+//! own. Those terms also get Belay's expression, so that none of them favors the held pod's node.
 
 use std::collections::BTreeSet;
 
@@ -38,17 +42,15 @@ const TERMS: InsertionPoint = ["/spec/affinity/nodeAffinity/preferredDuringSched
 const NEXT_TERM: InsertionPoint =
     ["/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution/-", "", ""];
 
-/// The term's JSON before and after the node list. Writing it as text is five times faster than serializing it.
-const TERM: [&str; 2] = [
-    r#"{"weight":100,"preference":{"matchExpressions":[{"key":"kubernetes.io/hostname","operator":"NotIn","values":"#,
-    "}]}}",
-];
+/// The term's JSON before and after its expression. Writing it as text is five times faster than serializing it.
+/// kube-scheduler scales the best node's sum of weights to the maximum score, so the lowest weight is enough.
+const TERM: [&str; 2] = [r#"{"weight":1,"preference":{"matchExpressions":["#, "]}}"];
 
-/// The maximum weight that the API allows for one term.
-const WEIGHT: u64 = 100;
+/// The expression's JSON before and after the node list.
+const EXPRESSION: [&str; 2] = [r#"{"key":"kubernetes.io/hostname","operator":"NotIn","values":"#, "}"];
 
-/// Maximum number of copies of the term. Each copy repeats the node list.
-const MAX_TERMS: usize = 5;
+/// Maximum number of the pod's own terms that get the expression. Each copy repeats the node list.
+const MAX_OWN_TERMS: usize = 10;
 
 /// The handover state of a new pod's workload.
 #[derive(Clone, Copy, Debug)]
@@ -79,34 +81,48 @@ pub fn nodes_to_avoid(workload: &HandoverState<'_>) -> Vec<String> {
     nodes
 }
 
-/// A JSON Patch that makes a pod avoid nodes: one `add` operation, repeated `times` times.
+/// A JSON Patch that makes a pod avoid nodes. It has only `add` operations.
 #[derive(Clone, Copy, Debug)]
 pub struct AffinityPatch<'a> {
     insertion_point: InsertionPoint,
     nodes: &'a [String],
-    times: usize,
+    /// The pod's own preferred terms.
+    own_terms: &'a [Value],
 }
 
 impl AffinityPatch<'_> {
     /// Writes the operations as JSON array elements, without the brackets.
     pub fn write(&self, json: &mut Vec<u8>) {
         let [path, prefix, suffix] = self.insertion_point;
-        for repetition in 0..self.times {
-            extend(
-                json,
-                [if repetition == 0 { "" } else { "," }, r#"{"op":"add","path":""#, path, r#"","value":"#, prefix],
-            );
-            write_term(json, self.nodes);
-            extend(json, [suffix, "}"]);
+        self.write_operation(json, path, [prefix, TERM[0]], [TERM[1], suffix]);
+        for (index, term) in self.own_terms.iter().enumerate().take(MAX_OWN_TERMS) {
+            let preference = &term["preference"];
+            let has = |field| preference[field].as_array().is_some_and(|requirements| !requirements.is_empty());
+            let (end, prefix, suffix) = match (has("matchExpressions"), has("matchFields")) {
+                (true, _) => ("/-", "", ""),
+                (false, true) if preference["matchExpressions"].is_null() => ("", "[", "]"),
+                // An empty term matches no node, and must continue to.
+                _ => continue,
+            };
+            json.push(b',');
+            let path = format!("{}/{index}/preference/matchExpressions{end}", TERMS[0]);
+            self.write_operation(json, &path, [prefix, ""], [suffix, ""]);
         }
+    }
+
+    /// Writes an operation whose value is the expression between `before` and `after`.
+    fn write_operation(&self, json: &mut Vec<u8>, path: &str, before: [&str; 2], after: [&str; 2]) {
+        extend(json, [r#"{"op":"add","path":""#, path, r#"","value":"#, before[0], before[1]]);
+        write_expression(json, self.nodes);
+        extend(json, [after[0], after[1], "}"]);
     }
 }
 
-fn write_term(json: &mut Vec<u8>, nodes: &[String]) {
-    extend(json, [TERM[0]]);
+fn write_expression(json: &mut Vec<u8>, nodes: &[String]) {
+    extend(json, [EXPRESSION[0]]);
     // Serializing strings cannot fail.
     let _ = serde_json::to_writer(&mut *json, nodes);
-    extend(json, [TERM[1]]);
+    extend(json, [EXPRESSION[1]]);
 }
 
 fn extend<const N: usize>(json: &mut Vec<u8>, texts: [&str; N]) {
@@ -120,11 +136,10 @@ fn extend<const N: usize>(json: &mut Vec<u8>, texts: [&str; N]) {
 /// The patch only adds missing fields or appends to an existing list, so it always applies. This matters because a
 /// failed patch blocks pod creation even with `failurePolicy: Ignore`. Returns `None` if the affinity is malformed,
 /// because the API server rejects such a pod anyway.
-pub fn patch<'a>(nodes: &'a [String], affinity: Option<&Value>) -> Option<AffinityPatch<'a>> {
+pub fn patch<'a>(nodes: &'a [String], affinity: &'a Value) -> Option<AffinityPatch<'a>> {
     if nodes.is_empty() {
         return None;
     }
-    let affinity = affinity.unwrap_or(&Value::Null);
     let preferred_terms = &affinity["nodeAffinity"][PREFERRED];
     let insertion_point = match (affinity, &affinity["nodeAffinity"], preferred_terms) {
         (Value::Null, ..) => AFFINITY,
@@ -134,20 +149,14 @@ pub fn patch<'a>(nodes: &'a [String], affinity: Option<&Value>) -> Option<Affini
         (.., Value::Array(terms)) if !terms.contains(&term(nodes)?) => NEXT_TERM,
         _ => return None,
     };
-    // The pod's own preferences could all favor the held pod's node, so repeat the term until it outweighs them.
-    let weights =
-        preferred_terms.as_array().into_iter().flatten().filter_map(|preference| preference["weight"].as_u64());
-    let total: u64 = weights.map(|weight| weight.min(WEIGHT)).sum();
-    Some(AffinityPatch {
-        insertion_point,
-        nodes,
-        times: usize::try_from(total / WEIGHT + 1).unwrap_or(1).min(MAX_TERMS),
-    })
+    Some(AffinityPatch { insertion_point, nodes, own_terms: preferred_terms.as_array().map_or(&[], Vec::as_slice) })
 }
 
 fn term(nodes: &[String]) -> Option<Value> {
     let mut json = Vec::new();
-    write_term(&mut json, nodes);
+    extend(&mut json, [TERM[0]]);
+    write_expression(&mut json, nodes);
+    extend(&mut json, [TERM[1]]);
     serde_json::from_slice(&json).ok()
 }
 

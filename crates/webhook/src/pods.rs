@@ -118,7 +118,8 @@ pub fn answer(handlers: &Handlers, request: &Request<'_, Pod<'_>>) -> AdmissionR
     let spread = ignores_held_pods.then(|| spread_without_held_pods(pod)).flatten().unwrap_or_default();
     let others: Vec<_> = spread.into_iter().map(PatchOperation::Add).chain(responder).collect();
     let nodes = nodes.unwrap_or_default();
-    let affinity = affinity_against(&nodes, pod);
+    let own_affinity = (!nodes.is_empty()).then(|| own_affinity(pod)).flatten();
+    let affinity = own_affinity.as_ref().and_then(|own| node_affinity::patch(&nodes, own));
     if affinity.is_some() {
         handlers.metrics.affinity_added();
     }
@@ -159,10 +160,9 @@ fn nodes_to_avoid(handlers: &Handlers, request: &Request<'_, Pod<'_>>, pod: &Pod
     handlers.index.with_new_pod_holds(request.namespace.as_deref()?, &pod.workload()?, node_affinity::nodes_to_avoid)
 }
 
-/// Returns the node affinity that keeps the pod off `nodes`, or `None` if its existing affinity cannot be parsed.
-fn affinity_against<'a>(nodes: &'a [String], pod: &Pod<'_>) -> Option<node_affinity::AffinityPatch<'a>> {
-    let affinity = pod.spec.as_ref()?.affinity.filter(|_| !nodes.is_empty()).map(|raw| serde_json::from_str(raw.get()));
-    node_affinity::patch(nodes, affinity.transpose().ok()?.as_ref())
+/// Returns the pod's `spec.affinity`, which is null if it is unset, or `None` if it cannot be parsed.
+fn own_affinity(pod: &Pod<'_>) -> Option<Value> {
+    pod.spec.as_ref()?.affinity.map_or(Some(Value::Null), |raw| serde_json::from_str(raw.get()).ok())
 }
 
 /// Returns the operations that exclude held pods from the pod's topology spread, or `None` if it has no constraints.

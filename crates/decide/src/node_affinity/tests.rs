@@ -14,7 +14,7 @@ fn avoided(phase: Phase, being_removed: &[&str]) -> Vec<String> {
 /// Returns the patch as the API server would parse it.
 fn patch(nodes: &[String], affinity: Option<&Value>) -> Vec<AddOperation> {
     let mut json = b"[".to_vec();
-    if let Some(affinity_patch) = super::patch(nodes, affinity) {
+    if let Some(affinity_patch) = super::patch(nodes, affinity.unwrap_or(&Value::Null)) {
         affinity_patch.write(&mut json);
     }
     json.push(b']');
@@ -29,7 +29,7 @@ fn patch(nodes: &[String], affinity: Option<&Value>) -> Vec<AddOperation> {
 #[test]
 fn new_pod_gets_only_a_preferred_node_affinity() {
     let expected = json!({"nodeAffinity": {PREFERRED: [{
-        "weight": WEIGHT,
+        "weight": 1,
         "preference": {"matchExpressions": [{"key": HOSTNAME, "operator": "NotIn", "values": ["node-1", "node-7"]}]},
     }]}});
     for phase in [Phase::Pending, Phase::Active, Phase::Released] {
@@ -51,11 +51,26 @@ fn node_names_are_escaped_in_json() {
 }
 
 #[test]
-fn term_is_repeated_to_outweigh_existing_preferences() {
-    for (weights, times) in [(&[99][..], 1), (&[50, 50], 2), (&[1000], 2), (&[100; 9], MAX_TERMS)] {
-        let preferences: Vec<_> = weights.iter().map(|weight| json!({"weight": weight})).collect();
-        let affinity = json!({"nodeAffinity": {PREFERRED: preferences}});
-        assert_eq!(patch(&avoided(Phase::Active, &[]), Some(&affinity)).len(), times, "{weights:?}");
+fn own_preferences_keep_their_rank_but_do_not_favor_the_held_pods_node() {
+    let nodes = avoided(Phase::Active, &[]);
+    let away = json!({"key": HOSTNAME, "operator": "NotIn", "values": ["node-1"]});
+    let own = json!({"key": "karpenter.sh/capacity-type", "operator": "In", "values": ["on-demand"]});
+    let table = [
+        (json!({"matchExpressions": [own]}), json!({"matchExpressions": [own, away]})),
+        (json!({"matchFields": [own]}), json!({"matchFields": [own], "matchExpressions": [away]})),
+        (json!({"matchExpressions": []}), json!({"matchExpressions": []})),
+        (json!("malformed"), json!("malformed")),
+    ];
+    for (preference, expected) in table {
+        let terms = json!([{"weight": 50, "preference": preference}]);
+        let mut pod = json!({"spec": {"affinity": {"nodeAffinity": {PREFERRED: terms}}}});
+        let operations = patch(&nodes, Some(&pod["spec"]["affinity"]));
+        json_patch::patch(&mut pod, &operations.into_iter().map(PatchOperation::Add).collect::<Vec<_>>()).unwrap();
+        assert_eq!(
+            pod["spec"]["affinity"]["nodeAffinity"][PREFERRED],
+            json!([{"weight": 50, "preference": expected}, {"weight": 1, "preference": {"matchExpressions": [away]}}])
+        );
+        assert_eq!(patch(&nodes, Some(&pod["spec"]["affinity"])), [], "reinvocation adds nothing");
     }
 }
 
