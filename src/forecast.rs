@@ -10,6 +10,7 @@ mod handovers;
 pub(crate) mod installation;
 pub(crate) mod manifests;
 mod parse;
+mod pinned;
 mod security;
 mod services;
 mod terminations;
@@ -39,6 +40,7 @@ use self::defects::Defects;
 use self::handovers::Handovers;
 use self::installation::Installation;
 use self::parse::Parser;
+use self::pinned::PinnedPods;
 use self::security::PodSecurity;
 use self::services::Services;
 use self::terminations::Terminations;
@@ -96,6 +98,7 @@ struct FactsBuilder {
     updates: Updates,
     webhooks: Webhooks,
     handovers: Handovers,
+    pinned: PinnedPods,
     busy_pods: Vec<BusyVerdict>,
     /// Whether a pod without a `preStop` hook in the input really has none.
     shows_hooks: bool,
@@ -143,6 +146,7 @@ impl FactsBuilder {
             updates,
             webhooks,
             handovers,
+            pinned: PinnedPods::default(),
             busy_pods,
             shows_hooks,
             pods: Vec::new(),
@@ -174,6 +178,7 @@ impl FactsBuilder {
                 self.control_planes.add_node(node);
                 self.terminations.add_node(node);
             }
+            Object::PersistentVolume(volume) => self.pinned.add_volume(volume),
             Object::DaemonSet(set) => self.workloads.add_daemon_set(&set.metadata),
             Object::PodDisruptionBudget(budget) => self.workloads.add_budget(budget),
             _ => {}
@@ -210,6 +215,7 @@ impl FactsBuilder {
             lacks_pre_stop: self.shows_hooks && tracked.workload.has_service() && !has_hook && !is_belay,
             busy: None,
             handover: None,
+            pinned: None,
         };
         if facts.is_pending
             && let Some(since) = pod.status.start_time.or(pod.metadata.creation_timestamp)
@@ -223,6 +229,9 @@ impl FactsBuilder {
         self.terminations.add_pod(pod, index);
         self.webhooks.add_pod(&pod.metadata, position, &tracked.services);
         self.handovers.add_pod(pod, index, &facts, &tracked.workload);
+        if self.installation.state != BelayState::NotInstalled {
+            self.pinned.add_pod(pod, index);
+        }
         self.pods.push(facts);
     }
 
@@ -238,6 +247,7 @@ impl FactsBuilder {
             updates,
             webhooks,
             handovers,
+            pinned,
             busy_pods,
             mut pods,
             pending_since,
@@ -267,6 +277,7 @@ impl FactsBuilder {
         if installation.state != BelayState::NotInstalled && !is_ignored {
             add_busy_holds(&busy_pods, &installation, &mut facts);
         }
+        pinned.apply(&installation, &claims, &handovers, now, &mut facts);
         facts
     }
 }

@@ -63,6 +63,11 @@ impl Claims {
         self.by_name.get(&(namespace.to_owned(), name.to_owned())).map(|(claim, _)| claim)
     }
 
+    /// Returns the name of the PersistentVolume that a claim is bound to.
+    pub(super) fn volume_name(&self, namespace: &str, name: &str) -> Option<&str> {
+        self.by_name.get(&(namespace.to_owned(), name.to_owned())).map(|(_, volume)| volume.as_str())
+    }
+
     /// Sets [`Workload::exclusive_claim`] and [`belay_forecast::PodFacts::storage`].
     pub(super) fn apply(&self, facts: &mut Facts) {
         for (position, names) in &self.shared {

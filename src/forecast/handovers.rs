@@ -10,7 +10,7 @@ use belay_cluster::watch::Sink as _;
 use belay_cluster::watch::subset::{AutoscalerSubset, PodSubset, ReplicaSetSubset};
 use belay_cluster::{populate, project};
 use belay_decide::handover::{detach, method};
-use belay_decide::policy::{Mode, OnBlocked};
+use belay_decide::policy::{self, Mode, OnBlocked};
 use belay_decide::view::{self, DeploymentView, PodView, ReplicaSetView, Strategy};
 use belay_forecast::{BelayState, Facts, Handover, OPT_IN, PodFacts, Workload, WorkloadKind};
 use belay_objects::Pod;
@@ -104,6 +104,12 @@ impl Handovers {
     /// Returns the `ignoreEvictors` entries of all policies, in any order.
     pub(super) fn ignored_evictors(&self) -> impl Iterator<Item = &String> {
         self.policies.values().flatten().flat_map(|policy| &policy.view.settings.ignore_evictors)
+    }
+
+    /// Returns whether the workload has `belay.dev/handover: "Off"`. The input has it only for Deployments and Rollouts.
+    pub(super) fn is_opted_out(&self, workload: &Workload) -> bool {
+        let deployment = key_of(workload).and_then(|key| self.workloads.get(&key));
+        deployment.is_some_and(|deployment| policy::is_opted_out(deployment.handover.as_deref()))
     }
 
     /// Adds the pod to its group. `position` is the pod's index in [`Facts::pods`].
@@ -203,7 +209,7 @@ fn handover(index: &Index, installation: &Installation, pod: &PodView, now: Time
     outcome.answer.held()?;
     index.with_eviction_facts(&pod.namespace, &pod.name, &settings.default_policy, true, |facts| {
         let workload = facts.workload?;
-        let protection = method::current(workload, facts.protection?, std::iter::empty(), None, now);
+        let protection = method::current(workload, facts.protection?, std::iter::empty());
         let policy = &protection.settings;
         let concurrent = match policy.mode {
             Mode::Detach => detach::concurrency(workload.deployment, policy),

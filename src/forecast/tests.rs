@@ -128,8 +128,8 @@ fn handover_needs_belay_and_an_opt_in() {
     // The workload, other objects, `--config`, the handover's mode, and whether the opt-in is suggested.
     let table = [
         ("not installed", web(&one, Some("Auto")), vec![], None, None, true),
-        ("installed", web(&one, Some("Auto")), vec![belay()], None, Some(Mode::Restart), false),
-        ("assumed", web(&two, Some("Auto")), vec![], enabled, Some(Mode::Scale), false),
+        ("installed", web(&one, Some("Auto")), vec![belay()], None, Some(Mode::Detach), false),
+        ("assumed", web(&two, Some("Auto")), vec![], enabled, Some(Mode::Detach), false),
         ("disabled", web(&one, Some("Auto")), vec![], disabled, None, false),
         ("not opted in", web(&one, None), vec![belay()], None, None, true),
         ("policy", web(&one, None), vec![belay(), policy], None, Some(Mode::Restart), false),
@@ -148,6 +148,41 @@ fn handover_needs_belay_and_an_opt_in() {
         let facts = facts_of(cluster(&[workload, others].concat()), config);
         assert_eq!(facts.pods[0].handover.map(|handover| handover.mode), mode, "{case}");
         assert_eq!(facts.workloads[0].can_opt_in, is_suggested, "{case}");
+    }
+}
+
+#[test]
+fn pod_that_can_run_only_on_its_node_is_evicted_last() {
+    let member = |spec: &Value| {
+        let mut member = owned(pod("db-0"), "apps/v1", "StatefulSet", "db");
+        member["spec"].as_object_mut().unwrap().extend(spec.as_object().unwrap().clone());
+        member
+    };
+    let with_volume = |key: &str| {
+        let terms = json!([{"matchExpressions": [{"key": key, "operator": "In", "values": ["a"]}]}]);
+        let spec = json!({"nodeAffinity": {"required": {"nodeSelectorTerms": terms}}});
+        vec![
+            member(&json!({"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]})),
+            object("v1", "PersistentVolumeClaim", "data", &json!({"volumeName": "disk"})),
+            json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "disk"}, "spec": spec}),
+        ]
+    };
+    let by_name = json!({"kubernetes.io/hostname": "node-1"});
+    let selecting = vec![member(&json!({"nodeSelector": by_name}))];
+    let mut opted_out = web(&json!({}), Some("Off"));
+    opted_out[0]["spec"]["nodeSelector"] = by_name;
+    let table = [
+        ("node selector", selecting.clone(), Some("{enabled: true}"), true),
+        ("local volume", with_volume("kubernetes.io/hostname"), Some("{enabled: true}"), true),
+        ("zonal volume", with_volume("topology.kubernetes.io/zone"), Some("{enabled: true}"), false),
+        ("opted out", opted_out, Some("{enabled: true}"), false),
+        ("disabled", selecting.clone(), Some("{enabled: true, pinnedPodsLast: false}"), false),
+        ("ignored client", selecting.clone(), Some("{enabled: true, ignoreEvictors: ['*']}"), false),
+        ("not installed", selecting, None, false),
+    ];
+    for (case, objects, config, is_last) in table {
+        let config = config.map(|config| format!("evictionHold: {config}"));
+        assert_eq!(facts_of(cluster(&objects), config.as_deref()).pods[0].pinned.is_some(), is_last, "{case}");
     }
 }
 

@@ -1,6 +1,7 @@
 //! The input that scheduling does not need: workloads, readiness, Services and the webhook's decisions.
 
 use belay_core::managers::Manager;
+use belay_decide::pinned::Candidate;
 use belay_decide::policy::Mode;
 use belay_plan_types::Warning;
 use belay_simulate::fit::Setback;
@@ -163,6 +164,8 @@ pub struct PodFacts {
     pub busy: Option<BusyHold>,
     /// Set if a policy holds the pod's eviction once no busy rule does.
     pub handover: Option<Handover>,
+    /// Set if the pod can run only on its node, and the webhook evicts it last.
+    pub pinned: Option<Candidate>,
 }
 
 /// The persistent data of a pod. If it has several volumes, the last variant that applies counts.
@@ -227,7 +230,7 @@ pub struct Handover {
     pub mode: Mode,
     /// The maximum number of pods that are replaced concurrently. Does not apply to [`Mode::Restart`].
     pub surge_replicas: u32,
-    /// The hold ends early if waiting cannot help (`onBlocked: Release`).
+    /// The hold ends early if it has no reason to continue (`onBlocked: Release`).
     pub ends_if_blocked: bool,
     /// The replacement's topology spread does not count the held pod.
     pub is_excluded_from_spread: bool,

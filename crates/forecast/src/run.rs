@@ -7,6 +7,7 @@ mod drain;
 mod eviction;
 mod handover;
 mod health;
+mod holds;
 mod markers;
 mod operators;
 mod outage;
@@ -55,6 +56,8 @@ pub(crate) struct Run<'a> {
     /// The current outage scenario leaves nothing that could create a pod.
     is_control_plane_lost: bool,
     denied: Denials,
+    /// For each workload, the second until which its handovers make progress.
+    progress: Vec<u64>,
     /// The pods that are terminating, with their nodes. A pod and its replacement can terminate concurrently.
     terminating: HashSet<(PodIndex, NodeIndex)>,
     operators: Operators,
@@ -95,6 +98,7 @@ impl<'a> Run<'a> {
             has_assumed_deletion: false,
             is_control_plane_lost: false,
             denied: Denials::default(),
+            progress: vec![0; inventory.workloads.len()],
             terminating: HashSet::new(),
             operators: Operators::default(),
             failed_webhooks: BTreeMap::new(),
@@ -172,7 +176,7 @@ impl<'a> Run<'a> {
             EventKind::SurgeAvailable => self.complete_handover(pod),
             EventKind::HandoverExpires => self.expire_handover(pod),
             EventKind::RejectionLasts => self.release_if_rejected(pod),
-            EventKind::UnschedulableLasts => self.release_if_unschedulable(pod),
+            EventKind::HoldCheck => self.check_hold(pod),
         }
     }
 

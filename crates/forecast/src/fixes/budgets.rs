@@ -117,7 +117,8 @@ pub(crate) fn allows_none(
     let Some(counts) = inventory.counts(budget) else {
         return comment("Narrow the budget's selector to the pods of one workload, or use an integer minAvailable.");
     };
-    if let Some(fix) = opt_in(inventory, index).filter(|_| fits) {
+    // A detached pod is evicted, so the budget must allow that once the replacement is ready.
+    if let Some(fix) = opt_in(inventory, index).filter(|_| fits && inventory.allows(budget, pod_count + 1, true)) {
         return fix;
     }
     let is_healthy = inventory.budget_pods(budget).all(|pod| inventory.becomes_ready(pod));

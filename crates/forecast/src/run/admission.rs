@@ -144,7 +144,9 @@ impl<'a> Run<'a> {
     }
 
     fn enqueue(&mut self, pod: PodIndex) {
-        self.replica_mut(pod).stage = Stage::Unplaced;
+        let now = self.now;
+        let replica = self.replica_mut(pod);
+        (replica.stage, replica.created) = (Stage::Unplaced, now);
         self.unplaced.push(pod);
     }
 

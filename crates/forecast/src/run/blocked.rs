@@ -37,7 +37,7 @@ impl Run<'_> {
                 Denial::Protected(protection) => self.report_protection(pod, node, protection),
                 Denial::Budget { .. } => by_budget.push(pod),
                 Denial::Operator { gate, .. } => self.report_stalled_operator(pod, node, gate),
-                Denial::Busy | Denial::Handover { .. } => {}
+                Denial::Busy | Denial::Pinned | Denial::Handover { .. } => {}
             }
         }
         self.report_budgets(by_budget, node);

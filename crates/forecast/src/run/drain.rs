@@ -167,6 +167,8 @@ impl Run<'_> {
         for (pod, node) in &evicted {
             self.check_eviction_webhooks(*pod, *node);
         }
+        // A pinned pod also waits for the holds that concurrent requests are about to start.
+        evicted.sort_by_key(|(pod, _)| self.inventory.pod(*pod).pinned.is_some());
         for (pod, node) in evicted {
             if self.terminating.contains(&(pod, node)) {
                 self.await_terminating(pod, node);

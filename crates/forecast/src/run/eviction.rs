@@ -28,6 +28,8 @@ pub(super) enum Denial {
     /// The client does not request the eviction.
     Protected(Protection),
     Busy,
+    /// The pod can run only on its node, and waits for the other holds on that node.
+    Pinned,
     /// `surge` is the node of the replacement pod, once it has one.
     Handover {
         deadline: u64,
@@ -46,7 +48,7 @@ pub(super) enum Denial {
 impl Denial {
     /// Returns whether the eviction is denied only for a limited time.
     pub(super) fn is_temporary(self) -> bool {
-        matches!(self, Self::Busy | Self::Handover { .. } | Self::Operator { is_stalled: false, .. })
+        matches!(self, Self::Busy | Self::Pinned | Self::Handover { .. } | Self::Operator { is_stalled: false, .. })
     }
 }
 
@@ -103,6 +105,9 @@ impl Run<'_> {
 
     /// Continues a request that no busy rule holds.
     pub(super) fn check_policy(&mut self, pod: PodIndex) {
+        if self.is_evicted_later(pod) {
+            return self.wait(pod, Denial::Pinned);
+        }
         let replica = self.replica(pod);
         // The verdict for the original pod does not apply to a replacement that is still starting.
         match self.inventory.pod(pod).handover.filter(|_| replica.generation == 0 || replica.is_ready) {
@@ -111,7 +116,11 @@ impl Run<'_> {
                 self.replica_mut(pod).is_certain = false;
                 self.check_budgets(pod);
             }
-            Some(handover) if handover.stops_first => self.remove(pod, Cause::Recreated),
+            // The restart waits until the budgets would allow an eviction.
+            Some(handover) if handover.stops_first => {
+                self.replica_mut(pod).held_since = Some(self.now);
+                self.check_budgets(pod);
+            }
             Some(handover) => self.start_handover(pod, u64::from(handover.limit_seconds)),
             None => self.check_budgets(pod),
         }
@@ -168,8 +177,13 @@ impl Run<'_> {
         self.drain_of(pod).map(|drain| drain.rules).unwrap_or_default()
     }
 
+    /// Removes a pod that its budgets no longer protect. Belay restarts a `Recreate` Deployment instead while it holds it.
     pub(super) fn evict(&mut self, pod: PodIndex) {
-        self.remove(pod, Cause::Evicted);
+        let hold = self.inventory.pod(pod).handover.zip(self.replica(pod).held_since);
+        let is_restarted = hold.is_some_and(|(handover, since)| {
+            handover.stops_first && self.now < since + u64::from(handover.limit_seconds)
+        });
+        self.remove(pod, if is_restarted { Cause::Recreated } else { Cause::Evicted });
     }
 
     /// Schedules a retry of the denied evictions that share a budget with a pod that became ready.

@@ -1,12 +1,13 @@
 //! Handovers, in which the replacement pod starts before the old pod is removed (`docs/concepts/handovers.md`).
 
-use belay_decide::handover::blocked::{REJECTED_WAIT, UNSCHEDULABLE_WAIT};
+use belay_decide::handover::wait::{self, Evidence};
 use belay_decide::policy::Mode;
 use belay_simulate::drain::{NodeIndex, PodIndex};
 
 use super::Run;
 use super::eviction::Denial;
 use super::health::{Cause, Stage};
+use super::holds::REJECTED_SECONDS;
 use super::queue::EventKind;
 use crate::report::PodOutcome;
 
@@ -16,34 +17,21 @@ const NO_PRE_STOP_SECONDS: u32 = 3;
 /// Added to the restarted timeout of a pod that waits for its turn.
 const TURN_SECONDS: u64 = 5;
 
-const REJECTED_SECONDS: u64 = REJECTED_WAIT.as_secs().unsigned_abs();
-const UNSCHEDULABLE_SECONDS: u64 = UNSCHEDULABLE_WAIT.as_secs().unsigned_abs();
-
 impl Run<'_> {
     /// Holds a pod for at most `limit` seconds. [`Self::place_surge_pods`] creates its replacement.
     pub(super) fn start_handover(&mut self, pod: PodIndex, limit: u64) {
         let deadline = self.now + limit;
         self.denied.set(pod, Denial::Handover { deadline, surge: None });
+        self.replica_mut(pod).held_since = Some(self.now);
         self.schedule(deadline, pod, EventKind::HandoverExpires);
-        self.schedule_blocked_checks(pod);
+        self.schedule(self.now + REJECTED_SECONDS, pod, EventKind::RejectionLasts);
         self.check_hold_limit(pod, None, limit);
     }
 
-    /// Schedules the times at which Belay releases a held pod whose replacement cannot be placed.
-    fn schedule_blocked_checks(&mut self, pod: PodIndex) {
-        if self.inventory.pod(pod).handover.is_some_and(|handover| handover.ends_if_blocked) {
-            self.schedule(self.now + REJECTED_SECONDS, pod, EventKind::RejectionLasts);
-            self.schedule(self.now + UNSCHEDULABLE_SECONDS, pod, EventKind::UnschedulableLasts);
-        }
-    }
-
-    /// Returns whether it is the held pod's turn, and its replacement has no node.
-    fn lacks_replacement(&self, pod: PodIndex) -> bool {
-        matches!(self.denied.get(pod), Some(Denial::Handover { surge: None, .. })) && self.has_surge_slot(pod)
-    }
-
     pub(super) fn release_if_rejected(&mut self, pod: PodIndex) {
-        if !self.lacks_replacement(pod) {
+        let lacks_replacement = matches!(self.denied.get(pod), Some(Denial::Handover { surge: None, .. }));
+        let would_continue = || wait::reason(&Evidence { is_rejected: true, ..self.evidence(pod) }).is_some();
+        if !lacks_replacement || !self.has_surge_slot(pod) || would_continue() {
             return;
         }
         if self.create_pod(pod).is_ok() {
@@ -53,15 +41,9 @@ impl Run<'_> {
         // Belay waits for the quota that the workload's terminating pods use.
         let members = self.inventory.members(self.inventory.pod(pod).workload);
         if members.iter().any(|member| self.replica(*member).terminating_on.is_some()) {
+            self.note_progress(pod, REJECTED_SECONDS + 1);
             self.schedule(self.now + REJECTED_SECONDS, pod, EventKind::RejectionLasts);
         } else {
-            self.release_handover(pod);
-        }
-    }
-
-    pub(super) fn release_if_unschedulable(&mut self, pod: PodIndex) {
-        let has_other_pods = self.health.ready_pods(self.inventory.pod(pod).workload) > 1;
-        if self.lacks_replacement(pod) && has_other_pods && !self.is_denied_by_budgets(pod) {
             self.release_handover(pod);
         }
     }
@@ -88,9 +70,11 @@ impl Run<'_> {
             };
             self.denied.set(pod, Denial::Handover { deadline, surge: Some(placed.node) });
             self.replica_mut(pod).is_certain &= placed.is_only_choice;
-            // Belay ignores a replacement on the node that is being drained.
-            if inventory.becomes_ready(pod) && placed.node != origin {
-                let seconds = victims_gone + self.startup_seconds(pod, placed) + self.availability_delay(pod);
+            let seconds = victims_gone + self.startup_seconds(pod, placed) + self.availability_delay(pod);
+            self.note_startup(pod, seconds);
+            // Only Detach counts a replacement on the node that is being drained.
+            let is_detached = inventory.pod(pod).handover.is_some_and(|handover| handover.mode == Mode::Detach);
+            if inventory.becomes_ready(pod) && (is_detached || placed.node != origin) {
                 self.schedule(self.now + seconds, pod, EventKind::SurgeAvailable);
             }
         }
@@ -139,7 +123,7 @@ impl Run<'_> {
         self.release_handover(pod);
     }
 
-    fn release_handover(&mut self, pod: PodIndex) {
+    pub(super) fn release_handover(&mut self, pod: PodIndex) {
         self.cancel_handover(pod);
         self.set_outcome(pod, PodOutcome::Waits);
         self.check_budgets(pod);
@@ -195,7 +179,7 @@ impl Run<'_> {
         for (pod, denial) in self.denials_of(facts.workload) {
             if let Denial::Handover { surge: None, .. } = denial {
                 self.denied.set(pod, Denial::Handover { deadline: self.now + limit, surge: None });
-                self.schedule_blocked_checks(pod);
+                self.schedule(self.now + REJECTED_SECONDS, pod, EventKind::RejectionLasts);
                 self.check_hold_limit(pod, None, limit);
             }
         }

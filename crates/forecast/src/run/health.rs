@@ -69,6 +69,12 @@ pub(super) struct Replica {
     pub(super) generation: u32,
     /// When the pod is ready according to the fast clock.
     pub(super) fast_ready: u64,
+    /// When the replacement was created.
+    pub(super) created: u64,
+    /// When the pod's handover started.
+    pub(super) held_since: Option<u64>,
+    /// When the pod's hold is checked next.
+    pub(super) hold_check: Option<u64>,
     /// The removal of the previous pod.
     pub(super) removal: Option<Removal>,
     /// The row in the latest drain or scenario that involves the pod.

@@ -32,8 +32,8 @@ pub(super) enum EventKind {
     HandoverExpires,
     /// Belay releases a held pod now if the API server still rejects its replacement.
     RejectionLasts,
-    /// Belay releases a held pod now if its replacement is still unschedulable, and other pods are ready.
-    UnschedulableLasts,
+    /// Belay releases a held pod now if its hold has no reason to continue.
+    HoldCheck,
 }
 
 /// Events, ordered by their second and then by insertion.

@@ -79,6 +79,7 @@ impl Run<'_> {
         }
         let replica = self.replica_mut(pod);
         replica.generation += 1;
+        (replica.held_since, replica.hold_check) = (None, None);
         replica.removal = Some(Removal { node, second, cause, is_certain, row });
     }
 
@@ -125,7 +126,7 @@ impl Run<'_> {
             let victims = self.victims.len();
             self.place_surge_pods();
             if self.victims.len() == victims {
-                return;
+                return self.schedule_hold_checks();
             }
         }
     }
@@ -205,6 +206,7 @@ impl Run<'_> {
         let is_lost = self.replica(pod).removal.is_some_and(|removal| removal.cause == Cause::NodeDeleted);
         let detach = if is_lost && self.inventory.pod(pod).storage == Storage::Attached { DETACH_SECONDS } else { 0 };
         let startup = victims_gone.max(detach) + self.startup_seconds(pod, placed);
+        self.note_startup(pod, startup);
         let (fast_ready, is_racing) = (self.fast_clock.now() + startup, self.is_racing);
         let replica = self.replica_mut(pod);
         replica.stage = Stage::Bound(placed.node);

@@ -132,3 +132,12 @@ fn fix_is_the_opt_in_if_there_is_one() {
         assert_eq!(cluster.drain(&["n1"]).findings[0].fix, expected);
     }
 }
+
+#[test]
+fn opt_in_is_not_suggested_if_the_budget_needs_more_than_the_replacement() {
+    for (min_available, is_suggested) in [(2, true), (3, false)] {
+        let cluster = Cluster::new(2).web(&[1, 2]).budget("web", json!({"minAvailable": min_available}));
+        let forecast = cluster.with(|facts| facts.workloads[0].can_opt_in = true).drain(&["n1"]);
+        assert_eq!(forecast.findings[0].fix.contains("belay.dev/handover"), is_suggested, "{min_available}");
+    }
+}

@@ -1,6 +1,8 @@
+use belay_decide::pinned::Candidate;
 use belay_decide::policy::Mode;
+use serde_json::json;
 
-use super::{Cluster, SCALE, reasons, rows};
+use super::{Cluster, PARALLEL, SCALE, reasons, rows};
 use crate::FindingReason::{
     BudgetAllowsNone, HoldOutlastsEvictor, JobInterrupted, MultipleBudgets, NoNodeForReplacement, NoReplicaLeft,
 };
@@ -17,7 +19,7 @@ fn protect(cluster: Cluster, handover: Handover) -> Cluster {
 
 #[test]
 fn handover_does_not_reliably_bypass_overlapping_budgets() {
-    let other = serde_json::json!({"maxUnavailable": 1});
+    let other = json!({"maxUnavailable": 1});
     let cluster = Cluster::new(2).web(&[1, 2]).max_unavailable(1).budget("other", other);
     let forecast = protect(cluster, SCALE).drain(&["n1"]);
     assert_eq!(reasons(&forecast), [(MultipleBudgets, false)]);
@@ -51,10 +53,64 @@ fn handover_without_a_node_ends_after_a_minute_except_for_the_last_pod() {
 }
 
 #[test]
+fn last_pod_is_released_a_minute_after_a_neighbor_became_unschedulable() {
+    // A StatefulSet creates its replacement only after the old pod's 30 s of termination.
+    let table = [(WorkloadKind::Deployment, true, 60), (PARALLEL, true, 90), (PARALLEL, false, 600)];
+    for (kind, ends_if_blocked, released) in table {
+        let cluster = protect(Cluster::new(1).web(&[1]), Handover { ends_if_blocked, ..SCALE });
+        let forecast = cluster.workload(kind, "db", &[1]).drain(&["n1"]);
+        assert_eq!(rows(&forecast)[1], (Pending, Some(released), None));
+    }
+}
+
+#[test]
+fn slow_replacement_keeps_its_own_hold_and_the_next_one() {
+    let cluster = Cluster::new(2).web(&[1, 1, 2]).with(|facts| facts.pods[0].startup_seconds = Some(200));
+    let forecast = protect(cluster, SCALE).drain(&["n1"]);
+    assert_eq!(rows(&forecast), [(HandedOver, Some(200), Some(200)), (HandedOver, Some(400), Some(400))]);
+}
+
+#[test]
+fn only_detach_counts_a_replacement_on_the_drained_node() {
+    for (mode, is_handed_over, evicted) in [(Mode::Detach, true, 10), (Mode::Scale, false, 70)] {
+        let tolerant = json!({"tolerations": [{"operator": "Exists"}]});
+        let cluster = Cluster::new(1).with_spec(WorkloadKind::Deployment, "web", &[1], &tolerant);
+        let (outcome, seconds, _) = rows(&protect(cluster, Handover { mode, ..SCALE }).drain(&["n1"]))[0];
+        assert_eq!((outcome == HandedOver, seconds), (is_handed_over, Some(evicted)), "{mode:?}");
+    }
+}
+
+#[test]
+fn pinned_pod_is_evicted_after_the_other_holds_of_its_node() {
+    let busy = BusyHold { rule: "jobs".to_owned(), limit_seconds: 300 };
+    let pinned = Some(Candidate::default());
+    // The holds of the pinned pod and its neighbor, and when the pinned pod is evicted.
+    let table = [
+        (pinned, None, None, 0),
+        (pinned, None, Some(SCALE), 10),
+        (pinned, Some(busy), Some(SCALE), 310),
+        (None, None, Some(SCALE), 0),
+    ];
+    for (pinned, busy, handover, evicted) in table {
+        let cluster = Cluster::new(2).pinned(PARALLEL, "db", 1).web(&[1]).with(|facts| {
+            (facts.pods[0].pinned, facts.pods[1].busy, facts.pods[1].handover) = (pinned, busy, handover);
+        });
+        assert_eq!(rows(&cluster.drain(&["n1"]))[0].1, Some(evicted));
+    }
+}
+
+#[test]
+fn recreate_is_not_restarted_while_a_budget_denies_the_eviction() {
+    let handover = Handover { mode: Mode::Restart, stops_first: true, ..SCALE };
+    let forecast = protect(Cluster::new(2).web(&[1]).max_unavailable(0), handover).drain(&["n1"]);
+    assert_eq!((rows(&forecast), reasons(&forecast)), (vec![(Blocked, None, None)], vec![(BudgetAllowsNone, true)]));
+}
+
+#[test]
 fn detached_pod_needs_a_budget_that_counts_its_replacement() {
     let detach = Handover { mode: Mode::Detach, ..SCALE };
     for (min_available, expected) in [(1, HandedOver), (2, Blocked)] {
-        let cluster = Cluster::new(2).web(&[1]).budget("web", serde_json::json!({"minAvailable": min_available}));
+        let cluster = Cluster::new(2).web(&[1]).budget("web", json!({"minAvailable": min_available}));
         assert_eq!(rows(&protect(cluster, detach).drain(&["n1"]))[0].0, expected);
     }
 }

@@ -1,0 +1,109 @@
+//! Decides when a hold ends before its deadline. The rules are those of the controller and the webhook, and this module
+//! only collects their input.
+
+use belay_decide::handover::wait::{self, Evidence, REJECTED_WAIT, STALL_WAIT, WaitReason};
+use belay_decide::pinned::Cause;
+use belay_simulate::drain::PodIndex;
+
+use super::Run;
+use super::eviction::Denial;
+use super::health::Stage;
+use super::queue::EventKind;
+
+pub(super) const REJECTED_SECONDS: u64 = REJECTED_WAIT.as_secs().unsigned_abs();
+pub(super) const STALL_SECONDS: u64 = STALL_WAIT.as_secs().unsigned_abs();
+
+impl Run<'_> {
+    /// Records that the handovers of the pod's workload make progress for this long.
+    pub(super) fn note_progress(&mut self, pod: PodIndex, seconds: u64) {
+        let until = &mut self.progress[self.inventory.pod(pod).workload];
+        *until = (*until).max(self.now + seconds);
+    }
+
+    /// Records a new pod that needs `startup` seconds. A pod that becomes available is followed by the next pod's turn.
+    pub(super) fn note_startup(&mut self, pod: PodIndex, startup: u64) {
+        let seconds = if self.inventory.becomes_ready(pod) { startup + STALL_SECONDS } else { 2 * startup };
+        self.note_progress(pod, seconds.max(STALL_SECONDS));
+    }
+
+    /// Schedules a check of each hold for the first second in which it can lose its reason.
+    pub(super) fn schedule_hold_checks(&mut self) {
+        let checks = self.denied.iter().filter_map(|(pod, denial)| Some((pod, self.next_check(pod, denial)?)));
+        for (pod, second) in checks.collect::<Vec<_>>() {
+            if self.replica_mut(pod).hold_check.replace(second) != Some(second) {
+                self.schedule(second, pod, EventKind::HoldCheck);
+            }
+        }
+    }
+
+    /// Ends the pod's hold if it has no reason.
+    pub(super) fn check_hold(&mut self, pod: PodIndex) {
+        let now = self.now;
+        self.replica_mut(pod).hold_check.take_if(|second| *second <= now);
+        match self.denied.get(pod) {
+            Some(Denial::Handover { .. }) if wait::reason(&self.evidence(pod)).is_none() => self.release_handover(pod),
+            Some(Denial::Pinned) if !self.is_evicted_later(pod) => self.check_policy(pod),
+            _ => {}
+        }
+    }
+
+    /// Returns `None` if only another event can end the hold.
+    fn next_check(&self, pod: PodIndex, denial: Denial) -> Option<u64> {
+        match denial {
+            Denial::Handover { deadline, .. } => {
+                let second = match wait::reason(&self.evidence(pod)) {
+                    None => self.now,
+                    Some(WaitReason::Progress) => self.progresses_until(pod),
+                    Some(WaitReason::LastPod) => self.neighbor_stranded_at(pod)?,
+                    Some(WaitReason::Budget | WaitReason::Policy) => return None,
+                };
+                (second < deadline).then_some(second)
+            }
+            Denial::Pinned => (!self.is_evicted_later(pod)).then_some(self.now),
+            _ => None,
+        }
+    }
+
+    /// Returns what the controller would know about a pod that is held for a handover.
+    pub(super) fn evidence(&self, pod: PodIndex) -> Evidence {
+        let facts = self.inventory.pod(pod);
+        let makes_progress = self.now < self.progresses_until(pod);
+        Evidence {
+            policy_waits: facts.handover.is_some_and(|handover| !handover.ends_if_blocked),
+            makes_progress,
+            budget_denies: self.is_denied_by_budgets(pod),
+            is_last_pod: self.health.ready_pods(facts.workload) <= 1,
+            has_replacement_started: matches!(self.denied.get(pod), Some(Denial::Handover { surge: Some(_), .. })),
+            is_neighbor_stranded: !makes_progress && self.neighbor_stranded_at(pod).is_some_and(|at| at <= self.now),
+            ..Evidence::default()
+        }
+    }
+
+    fn progresses_until(&self, pod: PodIndex) -> u64 {
+        let requested = self.replica(pod).held_since.map_or(0, |since| since + STALL_SECONDS);
+        requested.max(self.progress[self.inventory.pod(pod).workload])
+    }
+
+    /// Returns when a pod of another workload from the same node has been unschedulable for too long.
+    fn neighbor_stranded_at(&self, pod: PodIndex) -> Option<u64> {
+        let Stage::Bound(node) = self.replica(pod).stage else { return None };
+        let workload = self.inventory.pod(pod).workload;
+        let others = self.unplaced.iter().filter(|other| self.inventory.pod(**other).workload != workload);
+        let neighbors =
+            others.map(|other| self.replica(*other)).filter(|it| it.removal.is_some_and(|it| it.node == node));
+        neighbors.map(|neighbor| neighbor.created + STALL_SECONDS).min()
+    }
+
+    /// Returns whether the pod is pinned to its node, and must wait for another hold on that node.
+    pub(super) fn is_evicted_later(&self, pod: PodIndex) -> bool {
+        let replica = self.replica(pod);
+        let candidate = self.inventory.pod(pod).pinned.filter(|_| replica.is_ready);
+        let Some((candidate, drain)) = candidate.zip(self.drain_of(pod)) else { return false };
+        let mut neighbors = drain.remaining.iter().filter(|other| self.replica(**other).stage == replica.stage);
+        neighbors.any(|other| match self.denied.get(*other) {
+            Some(Denial::Handover { .. }) => candidate.waits_for(Cause::Handover, true),
+            Some(Denial::Busy) => candidate.waits_for(Cause::Busy, true),
+            _ => false,
+        })
+    }
+}
