@@ -88,6 +88,9 @@ evictionHold:
   # Allow evictions of protected pods by the Vertical Pod Autoscaler updater and by Argo Rollouts (`restartAt`), which
   # restart pods and do not drain nodes. Evictions of busy pods are still held.
   ignoreRestarters: true
+  # Hold a pod that can run only on its node, such as one with a local volume, until the node's other holds have ended.
+  # Otherwise each hold lengthens that pod's outage.
+  pinnedPodsLast: true
   doom:
     # How long a node removal signal must be continuously present before a handover starts automatically
     # (`trigger: OnDoom`), from `1s` to `10m`. Belay does not wait if the signal has a notice period.
@@ -138,8 +141,8 @@ evictionHold:
     # Action if the replacement pod is not available in time. `Release` allows the eviction. `RollBack` also restores
     # the previous pod template.
     onFailure: Release
-    # Action if the replacement pod is rejected, or is unschedulable while other pods are available. `Release` allows
-    # the eviction within about a minute. `Wait` holds the pod until the deadline.
+    # Action if a handover makes no progress. `Release` allows the eviction after about a minute, unless waiting protects
+    # the last pod or a budget denies the eviction. `Wait` holds the pod until the deadline.
     onBlocked: Release
 
 # A busy rule with every key. name, podSelector and states are required. namespaces, owner and linkedPods are unset by

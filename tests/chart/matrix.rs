@@ -257,6 +257,7 @@ fn everything_but_monitoring() -> Value {
             "excludedNamespaces": ["istio-system", "123"],
             "ignoreEvictors": ["system:serviceaccount:argo-rollouts:*", "yes"],
             "ignoreRestarters": false,
+            "pinnedPodsLast": false,
             "doom": {
                 "signalStability": "1m",
                 "softSignals": true,

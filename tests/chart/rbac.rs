@@ -91,6 +91,7 @@ const HOLD_READS: &[&str] = &[
     "argoproj.io/rollouts, apps/statefulsets, persistentvolumeclaims: list watch",
     TERMINATION_READS,
 ];
+const PINNED_POD_READS: &[&str] = &["persistentvolumeclaims, persistentvolumes: get"];
 const HOLD_WEBHOOK_WRITES: &[&str] =
     &["belay.dev/evictionholds: create delete", "belay.dev/evictionholds/status: patch"];
 const HOLD_CONTROLLER_WRITES: &[&str] = &[
@@ -158,11 +159,18 @@ pub(crate) fn components(objects: &Objects) -> [Permissions; 2] {
 
 #[test]
 fn eviction_hold_grants_exact_permissions() {
-    let mut expected = expected(&[HOLD_READS], &[HOLD_WEBHOOK_WRITES], &[HOLD_CONTROLLER_WRITES]);
+    let mut expected = expected(&[HOLD_READS], &[HOLD_WEBHOOK_WRITES, PINNED_POD_READS], &[HOLD_CONTROLLER_WRITES]);
     let without_probe = Objects::render(&json!({ "probe": { "enabled": false, "helmTest": false } }));
     assert_eq!(components(&without_probe), expected);
     expected[1].extend(grant(NAMESPACE, PROBE));
     assert_eq!(components(&Objects::render(&json!({}))), expected);
+}
+
+#[test]
+fn disabling_pinned_pods_last_removes_volume_reads() {
+    let [default, _] = components(&Objects::render(&json!({})));
+    let [disabled, _] = components(&Objects::render(&json!({ "evictionHold": { "pinnedPodsLast": false } })));
+    assert_eq!(&default - &disabled, grant("cluster", PINNED_POD_READS));
 }
 
 #[test]

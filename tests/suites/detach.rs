@@ -7,4 +7,5 @@ mod blocked;
 mod drains;
 mod ends;
 pub(crate) mod gitops;
+mod pinned;
 pub(crate) mod stage;

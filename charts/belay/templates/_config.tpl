@@ -8,6 +8,10 @@ evictionHold:
   excludedNamespaces: {{ toJson $hold.excludedNamespaces }}
   ignoreEvictors: {{ toJson $hold.ignoreEvictors }}
   ignoreRestarters: {{ $hold.ignoreRestarters }}
+  {{- /* Omitted by default, so that version 0.3.0 can read the file during an upgrade. */}}
+  {{- if not $hold.pinnedPodsLast }}
+  pinnedPodsLast: false
+  {{- end }}
   doom:
     signalStability: {{ $hold.doom.signalStability }}
     softSignals: {{ $hold.doom.softSignals }}

@@ -116,6 +116,8 @@ pub struct EvictionHold {
     pub ignore_evictors: Vec<String>,
     /// Allows evictions without a handover if they come from a tool that restarts or resizes pods.
     pub ignore_restarters: bool,
+    /// Holds a pod that can run only on its node while the node has other holds.
+    pub pinned_pods_last: bool,
     /// Node removal signals.
     pub doom: NodeRemovalConfig,
     /// Settings for Restart handovers, which are enabled by default.
@@ -136,6 +138,7 @@ impl Default for EvictionHold {
             excluded_namespaces: Vec::new(),
             ignore_evictors: Vec::new(),
             ignore_restarters: true,
+            pinned_pods_last: true,
             doom: NodeRemovalConfig::default(),
             restart: MethodConfig::default(),
             scale: ScaleConfig::default(),

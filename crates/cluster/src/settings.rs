@@ -24,6 +24,9 @@ const POLL: Duration = Duration::from_secs(5);
 pub struct Settings {
     /// Whether the eviction hold is enabled.
     pub hold_enabled: bool,
+    /// Whether a pod that can run only on its node waits for the node's other holds. This requires the eviction hold,
+    /// whose watches show which workloads have opted out.
+    pub pinned_pods_last: bool,
     /// The settings for eviction decisions.
     pub rules: Rules,
     /// The cluster-wide default policy.
@@ -44,6 +47,7 @@ impl Settings {
         let node_removal = &config.eviction_hold.doom;
         Self {
             hold_enabled: config.eviction_hold.enabled,
+            pinned_pods_last: config.eviction_hold.enabled && config.eviction_hold.pinned_pods_last,
             rules: config.rules(own_namespace),
             default_policy: config.default_policy(),
             handovers: HandoverRules {

@@ -3,7 +3,8 @@
 //! The checks run in this order (see `docs/concepts/holds.md`):
 //!
 //! 1. The pod's busy rule ([`crate::busy::eviction::decide`]), which can decide the eviction alone.
-//! 2. The policy that protects the pod's workload ([`crate::hold::decide`]).
+//! 2. The policy that protects the pod's workload ([`crate::hold::decide`]). If the policy would let a pinned pod stop
+//!    now, the webhook uses the pod's hold ([`crate::pinned`]) in place of the policy's decision.
 //! 3. Whether the cache is stale ([`crate::hold::unseen`]). Only the webhook checks this.
 //! 4. A dry run is allowed, and reports the result of the other checks. None of them stores state for a dry run.
 

@@ -23,6 +23,7 @@ pub mod lifecycle;
 pub mod node_affinity;
 pub mod node_removal;
 pub mod ownership;
+pub mod pinned;
 pub mod policy;
 pub mod policy_status;
 pub mod probe;

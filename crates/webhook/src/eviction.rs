@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::memory::PodMemoryGuard;
 use super::review::{AdmissionResponse, Denial, Eviction, Request};
-use super::{Handlers, stale_cache};
+use super::{Handlers, pinned, stale_cache, unseen_policy};
 use belay_cluster::live::busy_rule::BusyRuleCheck;
 use belay_cluster::live::pods::{LiveReader, READ_TIMEOUT};
 use belay_cluster::settings::Settings;
@@ -56,8 +56,14 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) ->
     }
     let settings = handlers.settings.load_full();
     let live = || handlers.live.as_ref().map(|live| live.with_elapsed(started.elapsed()));
+    let is_policy_unseen = unseen_policy::is_cache_behind(handlers, &settings, &hold_request, live().as_ref()).await;
     let by_rule = check_busy_rule(handlers, entry, &settings, &hold_request, live().as_ref()).await;
-    let verdict = eviction::decide(by_rule, || check_policy(handlers, entry, &settings, &hold_request));
+    let pinned_check = pinned::hold_if_pinned(handlers, &settings, &hold_request, &by_rule, live().as_ref()).await;
+    let pinned_warning = pinned_check.as_ref().err().cloned();
+    let verdict = eviction::decide(by_rule, || match pinned_check {
+        Ok(Some(held)) => Some(hold::Decision { answer: Decided::Hold(held), memory: None, record: None }),
+        Ok(None) | Err(_) => check_policy(handlers, entry, &settings, &hold_request),
+    });
     if verdict.is_decided_by_rule {
         handlers.index.with_eviction_facts(namespace, name, &settings.default_policy, true, |facts| {
             extend_drain(handlers, &settings, &hold_request, facts, &mut handlers.victims.lock(), handlers.clock.now());
@@ -68,6 +74,7 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) ->
         &settings,
         &hold_request,
         verdict.is_allowed_by_rule,
+        is_policy_unseen,
         &verdict.answer,
         live().as_ref(),
     )
@@ -81,7 +88,7 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) ->
         if let Some(warning) = unseen_hold_warning {
             response.warnings = vec![warning];
         }
-        response.warnings.extend(read_warning);
+        response.warnings.extend(read_warning.into_iter().chain(pinned_warning));
     }
     response
 }

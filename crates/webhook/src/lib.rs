@@ -10,6 +10,7 @@ pub mod canary;
 pub mod eviction;
 pub mod leaf;
 pub mod memory;
+mod pinned;
 pub mod pods;
 pub mod recorder;
 pub mod review;
@@ -18,6 +19,7 @@ mod stale_cache;
 pub mod steering;
 #[cfg(test)]
 mod tests;
+mod unseen_policy;
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -92,6 +94,8 @@ pub struct Handlers {
     pub busy_victims: PodMemory<belay_decide::busy::eviction::Memory>,
     /// In-memory state of pods held because the cache was stale.
     pub stale_pods: PodMemory<memory::StaleSince>,
+    /// In-memory state of pods that were checked for being pinned to their node.
+    pub pinned_pods: PodMemory<memory::PinnedState>,
     /// The retry rate of each eviction client for each held pod.
     pub paces: PodMemory<belay_decide::evictors::pace::Pace>,
     /// The selectors of each busy rule.
@@ -123,6 +127,7 @@ impl Handlers {
             victims: PodMemory::default(),
             busy_victims: PodMemory::default(),
             stale_pods: PodMemory::default(),
+            pinned_pods: PodMemory::default(),
             paces: PodMemory::default(),
             selects: Arc::default(),
             bindings: None,

@@ -6,8 +6,9 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use belay_cluster::live::pinned::Placement;
 use belay_decide::evictors::pace::Pace;
-use belay_decide::{busy, drain};
+use belay_decide::{busy, drain, pinned};
 use parking_lot::{Mutex, MutexGuard};
 
 /// Maximum number of entries. A full drain of the largest clusters that Kubernetes supports evicts 150,000 pods over
@@ -17,7 +18,7 @@ const CAPACITY: usize = 20_000;
 /// An entry with an age, which determines the entries to drop when the map is full.
 pub trait Aged: Copy {
     /// Returns the process uptime that the entry's age is measured from: the first eviction request, or for a `Pace`
-    /// the last one.
+    /// and a `PinnedState` the last one.
     fn first(&self) -> Duration;
 }
 
@@ -46,6 +47,21 @@ pub struct StaleSince(pub drain::Moment);
 impl Aged for StaleSince {
     fn first(&self) -> Duration {
         self.0.uptime
+    }
+}
+
+/// The placement of a pod whose node had other holds, and the state of its own hold if it is pinned.
+#[derive(Clone, Copy, Debug)]
+pub struct PinnedState {
+    pub placement: Placement,
+    pub memory: Option<pinned::Memory>,
+    /// Uptime at the last update.
+    pub last: Duration,
+}
+
+impl Aged for PinnedState {
+    fn first(&self) -> Duration {
+        self.last
     }
 }
 

@@ -5,6 +5,7 @@ mod busy_evictions;
 mod canary;
 mod handovers;
 mod hints;
+mod pinned;
 mod responders;
 mod server;
 mod steering;

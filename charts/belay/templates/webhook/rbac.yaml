@@ -64,6 +64,12 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [list, watch]
+  {{- if .Values.evictionHold.pinnedPodsLast }}
+  # Finds pods with a local volume, which are evicted last.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims, persistentvolumes]
+    verbs: [get]
+  {{- end }}
   {{- end }}
   {{- if .Values.busyHints.enabled }}
   {{- if not (or .Values.evictionHold.enabled .Values.deletionCost.enabled) }}

@@ -8,11 +8,14 @@ mod autoscalers;
 mod busy;
 mod dirty;
 mod eviction_requests;
+mod launches;
 mod marked_pods;
 mod namespaces;
+mod neighbors;
 mod nodes;
 mod obstacles;
 mod sinks;
+mod stranded;
 mod terminations;
 #[cfg(test)]
 mod tests;
@@ -35,7 +38,9 @@ pub use self::autoscalers::AutoscalerSink;
 pub use self::busy::{BusyFacts, BusyPodSink, GovernedPod, LinkedSink, OwnerSink, find_hold};
 pub use self::dirty::{Dirty, PodKey, WorkloadKey};
 pub use self::eviction_requests::PodEvictions;
+pub use self::launches::NodeClaimSink;
 pub use self::namespaces::{IGNORE_SELECTOR, IgnoredNamespace, is_ignored};
+pub use self::neighbors::LeavingPod;
 pub use self::nodes::ObservedNode;
 pub use self::sinks::IndexSink;
 pub use self::terminations::{TerminationSink, TerminationSource};
@@ -91,9 +96,11 @@ struct State {
     /// Nodes that are being removed, or may be removed soon.
     node_removals: HashMap<Arc<str>, NodeRemoval>,
     terminations: terminations::Terminations,
+    stranded: stranded::Stranded,
+    launches: launches::Launches,
     /// The PersistentVolumeClaims that only one node can mount.
     exclusive_claims: NamespacedMap<()>,
-    /// The StatefulSets whose opt-in annotation has no effect.
+    /// The StatefulSets that have the handover annotation.
     stateful_sets: NamespacedMap<StatefulSet>,
     /// Namespaces that opted out.
     ignored_namespaces: HashSet<Box<str>>,
@@ -156,6 +163,8 @@ impl Index {
             nodes,
             node_removals,
             terminations,
+            stranded,
+            launches,
             exclusive_claims,
             stateful_sets,
             ignored_namespaces: ignored,
@@ -179,6 +188,8 @@ impl Index {
             && nodes.is_empty()
             && node_removals.is_empty()
             && terminations.is_empty()
+            && stranded.is_empty()
+            && launches.is_empty()
             && exclusive_claims.is_empty()
             && stateful_sets.is_empty()
             && ignored.is_empty()

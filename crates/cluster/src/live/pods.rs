@@ -42,7 +42,7 @@ const UNFINISHED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 /// A reader that bypasses the cache.
 #[derive(Clone)]
 pub struct LiveReader {
-    client: Client,
+    pub(super) client: Client,
     /// A client that opens a new connection for every request.
     unpooled: Option<Client>,
     resources: Resources,
@@ -109,7 +109,7 @@ impl LiveReader {
     }
 
     /// Returns the API server's first response to `read`, on either the pooled connection or a new one.
-    async fn read_in_time<T, F>(&self, read: impl Fn(Self) -> F) -> Result<T, String>
+    pub(super) async fn read_in_time<T, F>(&self, read: impl Fn(Self) -> F) -> Result<T, String>
     where
         F: Future<Output = kube::Result<T>>,
     {

@@ -43,11 +43,11 @@ const RULES: &str = "
 ";
 const RUNNER: usize = 0;
 const MEMBER: usize = 1;
-const PLAIN: usize = 2;
+pub(super) const PLAIN: usize = 2;
 const EASY: usize = 3;
 
 /// The pod of the recorded eviction.
-const NAME: &str = "web-d7f965486-ppzlz";
+pub(super) const NAME: &str = "web-d7f965486-ppzlz";
 const POD: &str = "GET /api/v1/namespaces/default/pods/web-d7f965486-ppzlz";
 const LINKED: &str = "GET /api/v1/namespaces/default/pods";
 const OWNER: &str = "GET /apis/ci.example/v2/namespaces/default/runners/r";
@@ -55,7 +55,7 @@ const SET: &str = "GET /apis/apps/v1/namespaces/default/sets/s";
 const POOL: &str = "GET /apis/ci.example/v1/pools/p";
 
 /// Returns the time `minutes` ago.
-fn ago(minutes: i64) -> Timestamp {
+pub(super) fn ago(minutes: i64) -> Timestamp {
     Timestamp::from_second(Clock::wall().as_second() - minutes * 60).unwrap()
 }
 
@@ -71,7 +71,7 @@ fn pod(uid: &str, controller: &Value, annotations: &Value) -> Value {
     })
 }
 
-fn controller(group_version: &str, kind: &str, name: &str, uid: &str) -> Value {
+pub(super) fn controller(group_version: &str, kind: &str, name: &str, uid: &str) -> Value {
     json!({"apiVersion": group_version, "kind": kind, "name": name, "uid": uid, "controller": true})
 }
 
@@ -118,7 +118,7 @@ async fn webhook_with_rules(api: Option<&ApiServer>) -> Webhook {
     webhook_with_rules_and("", api, |_| {}).await
 }
 
-async fn webhook_with_rules_and(
+pub(super) async fn webhook_with_rules_and(
     extra_config: &str,
     api: Option<&ApiServer>,
     set_up: impl FnOnce(&mut Handlers),
@@ -140,7 +140,7 @@ async fn webhook_with_rules_and(
 
 impl Webhook {
     /// Adds the pod to both its rule's cache and the cache of all pods.
-    fn cache_pod(&self, rule: usize, pod: Value) {
+    pub(super) fn cache_pod(&self, rule: usize, pod: Value) {
         let index = self.handlers.index.clone();
         let view = project::pod(&serde_json::from_value::<PodSubset>(pod.clone()).unwrap(), false);
         IndexSink(index.clone()).apply(view);
@@ -180,7 +180,7 @@ impl Webhook {
     }
 
     /// Posts an eviction review. Returns the decision and reason from the metrics, and the response.
-    async fn evict(&self, review: &str) -> (String, Value) {
+    pub(super) async fn evict(&self, review: &str) -> (String, Value) {
         let before = self.review_counters();
         let response = self.review(EVICTION_PATH, review).await;
         let after = self.review_counters();
@@ -218,6 +218,6 @@ impl Webhook {
     }
 }
 
-fn message(response: &Value) -> &str {
+pub(super) fn message(response: &Value) -> &str {
     response["status"]["message"].as_str().unwrap_or_default()
 }

@@ -15,14 +15,18 @@ impl State {
         claims.find(|claim| get(&self.exclusive_claims, &deployment.namespace, claim).is_some())
     }
 
-    /// Returns why the annotation on a pod's workload does not protect it. A StatefulSet is found through the pod's
-    /// name, which is `<set>-<ordinal>`.
+    /// Returns why the annotation on a pod's workload does not protect it.
     pub(super) fn annotation_error_for(&self, pod: &PodView) -> Option<String> {
         if pod.replica_set.is_some() {
             return policy::annotation_error(self.deployment_of(pod)?);
         }
+        self.stateful_set_of(pod)?.annotation_error.clone()
+    }
+
+    /// Returns a pod's StatefulSet if it has the handover annotation. The pod's name is `<set>-<ordinal>`.
+    pub(super) fn stateful_set_of(&self, pod: &PodView) -> Option<&StatefulSet> {
         let (set, _) = pod.name.rsplit_once('-').filter(|(_, ordinal)| ordinal.parse::<u32>().is_ok())?;
-        get(&self.stateful_sets, &pod.namespace, set)?.annotation_error.clone()
+        get(&self.stateful_sets, &pod.namespace, set)
     }
 }
 
@@ -75,7 +79,7 @@ impl Indexed for StatefulSet {
     }
 
     fn put(self, state: &mut State, touched: &mut Affected) {
-        if self.annotation_error.is_none() {
+        if self.annotation_error.is_none() && !self.is_opted_out {
             return self.take(state, touched);
         }
         let ObjectRef { namespace, name, .. } = self.object.clone();

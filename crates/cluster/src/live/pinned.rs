@@ -1,0 +1,101 @@
+//! Live reads that show whether a pod can run only on its node. The cache has neither volumes nor node affinities.
+
+use belay_core::labels::HOSTNAME;
+use belay_decide::pinned::is_recreated_after_drain;
+use belay_decide::policy::{HANDOVER_ANNOTATION, is_opted_out};
+use belay_decide::view::PodView;
+use futures::future::try_join_all;
+use k8s_openapi::api::core::v1::{NodeSelectorRequirement, PersistentVolume, PersistentVolumeClaim, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::{Api, Client, Resource};
+use serde::Deserialize;
+
+use super::pods::LiveReader;
+use crate::project::template::is_pinned_to_node;
+use crate::watch::subset::TemplateSpec;
+
+/// A Pod, with the fields that constrain its node.
+#[derive(Resource, Deserialize, Clone, Debug)]
+#[resource(inherit = Pod)]
+struct PodPlacement {
+    metadata: ObjectMeta,
+    #[serde(default)]
+    spec: TemplateSpec,
+}
+
+/// Where a pod's replacement can run. It does not change while the pod exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Placement {
+    /// On another node, or the pod has no replacement that would wait for the node.
+    Free,
+    /// Only on the pod's node.
+    Pinned {
+        /// `spec.terminationGracePeriodSeconds`.
+        grace_period_seconds: Option<i64>,
+    },
+}
+
+impl LiveReader {
+    /// Reads a pod, and its claims and volumes unless its placement is `known`. Returns `None` if the pod has opted out
+    /// or no longer exists. The error is a message for users.
+    pub async fn read_placement(&self, pod: &PodView, known: Option<Placement>) -> Result<Option<Placement>, String> {
+        self.read_in_time(|reader| async move {
+            let live =
+                Api::<PodPlacement>::namespaced(reader.client.clone(), &pod.namespace).get_opt(&pod.name).await?;
+            let is_subject = |PodPlacement { metadata, .. }: &PodPlacement| {
+                let annotation = metadata.annotations.as_ref().and_then(|all| all.get(HANDOVER_ANNOTATION));
+                metadata.uid.as_deref() == Some(&*pod.uid) && !is_opted_out(annotation.map(String::as_str))
+            };
+            match live.filter(is_subject) {
+                Some(live) if known.is_none() => placement(&reader.client, &pod.namespace, live).await.map(Some),
+                live => Ok(live.and(known)),
+            }
+        })
+        .await
+    }
+}
+
+async fn placement(client: &Client, namespace: &str, pod: PodPlacement) -> kube::Result<Placement> {
+    let PodPlacement { metadata, mut spec } = pod;
+    let controller = metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
+    if !is_recreated_after_drain(controller.map(|owner| &*owner.kind)) {
+        return Ok(Placement::Free);
+    }
+    // Every scheduled pod has a `nodeName`. If its template has one too, the replacement starts despite the cordon.
+    let node = spec.node_name.take().unwrap_or_default();
+    // A generic ephemeral volume is deleted with its pod, so it does not constrain the replacement.
+    let claims = spec.volumes.iter().filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str());
+    let is_pinned = is_pinned_to_node(&spec) || {
+        let volumes = try_join_all(claims.map(|claim| bound_volume(client, namespace, claim))).await?;
+        volumes.iter().flatten().any(|volume| is_local(volume, &node))
+    };
+    let grace_period_seconds = spec.termination_grace_period_seconds;
+    Ok(if is_pinned { Placement::Pinned { grace_period_seconds } } else { Placement::Free })
+}
+
+async fn bound_volume(client: &Client, namespace: &str, claim: &str) -> kube::Result<Option<PersistentVolume>> {
+    let claim = Api::<PersistentVolumeClaim>::namespaced(client.clone(), namespace).get_opt(claim).await?;
+    match claim.and_then(|claim| claim.spec?.volume_name).filter(|name| !name.is_empty()) {
+        Some(name) => Api::all(client.clone()).get_opt(&name).await,
+        None => Ok(None),
+    }
+}
+
+/// Returns whether the volume's node affinity specifies only this node. CSI drivers for local disks use dedicated
+/// topology keys, such as `topology.topolvm.io/node`, whose value is the node's name.
+fn is_local(volume: &PersistentVolume, node: &str) -> bool {
+    let required = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
+    let terms = required.map(|selector| &*selector.node_selector_terms).unwrap_or_default();
+    // A hostname label can differ from the node's name.
+    let specifies_node = |requirement: &NodeSelectorRequirement| match requirement.values.as_deref() {
+        Some([value]) => {
+            requirement.operator == "In" && (value == node || requirement.key == HOSTNAME && terms.len() == 1)
+        }
+        _ => false,
+    };
+    // A node must match any one of the terms.
+    !terms.is_empty()
+        && terms
+            .iter()
+            .all(|term| term.match_expressions.iter().chain(&term.match_fields).flatten().any(specifies_node))
+}

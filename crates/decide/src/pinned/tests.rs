@@ -1,0 +1,173 @@
+use jiff::SignedDuration;
+
+use super::*;
+use crate::busy::eviction::{Decision as BusyDecision, PassReason};
+use crate::testing::{OLD, START, Scene, VICTIM, after, cordoned_long_ago, pod};
+use crate::view::hold::Phase;
+
+const REQUEST: Request<'static> = Request {
+    namespace: "shop",
+    name: VICTIM,
+    uid: None,
+    dry_run: false,
+    evictor: "admin",
+    grace_period_seconds: None,
+};
+
+fn at(seconds: u32) -> Moment {
+    Moment { wall: after(seconds.into()), uptime: Duration::from_secs(seconds.into()) }
+}
+
+fn candidate(scene: &Scene, request: &Request<'_>, by_rule: &BusyRuleResult) -> Option<Candidate> {
+    let rules = Rules {
+        excluded_namespaces: vec!["kube-system".into()],
+        ignore_evictors: vec!["descheduler".into()],
+        ignore_restarters: true,
+        ..Rules::default()
+    };
+    let workload = scene.workload();
+    let facts = Facts {
+        synced: true,
+        victim: scene.pods.first(),
+        workload: Some(&workload),
+        protection: scene.protection.as_ref(),
+        hold: scene.holds.first(),
+        ..Facts::default()
+    };
+    Candidate::new(request, &rules, by_rule, &facts, at(0))
+}
+
+fn unprotected() -> Scene {
+    Scene::quiet().with(|scene| scene.protection = None)
+}
+
+#[test]
+fn only_a_ready_pod_that_would_stop_now_is_a_candidate() {
+    let recreate = |scene: Scene| scene.with(|scene| scene.deployment.strategy = Strategy::Recreate);
+    let table = [
+        ("unprotected", unprotected(), true),
+        ("unsupported", Scene::quiet().with(|scene| scene.deployment.template.is_pinned_to_node = true), true),
+        ("before a Recreate restart", recreate(Scene::quiet()), true),
+        ("during a Recreate restart", recreate(Scene::requested()), false),
+        ("unready, with Recreate", recreate(Scene::quiet()).with(|scene| scene.victim().ready_since = None), false),
+        ("before a handover", Scene::quiet(), false),
+        ("released", Scene::requested().with(|scene| scene.holds[0].status.phase = Phase::Released), false),
+        ("scaled to zero", Scene::quiet().with(|scene| scene.deployment.replicas = 0), false),
+        ("unready", unprotected().with(|scene| scene.victim().ready_since = None), false),
+        ("terminating", unprotected().with(|scene| scene.victim().terminating = true), false),
+    ];
+    for (name, scene, expected) in table {
+        for dry_run in [false, true] {
+            let found = candidate(&scene, &Request { dry_run, ..REQUEST }, &BusyRuleResult::NoRule);
+            assert_eq!(found.is_some(), expected, "{name}, dry run: {dry_run}");
+        }
+    }
+}
+
+#[test]
+fn exempt_request_has_no_candidate() {
+    let table = [
+        Request { namespace: "kube-system", ..REQUEST },
+        Request { evictor: "descheduler", ..REQUEST },
+        Request { evictor: "system:serviceaccount:kube-system:vpa-updater", ..REQUEST },
+        Request { uid: Some("another"), ..REQUEST },
+    ];
+    for request in table {
+        assert_eq!(candidate(&unprotected(), &request, &BusyRuleResult::NoRule), None, "{request:?}");
+    }
+}
+
+#[test]
+fn pod_with_a_busy_rule_is_a_candidate_only_while_idle() {
+    let with_step = |step| candidate(&unprotected(), &REQUEST, &BusyRuleResult::Evaluated(step));
+    assert_eq!(with_step(Step::Pass(PassReason::Idle)), Some(Candidate { can_become_busy: true }));
+    let timed_out = BusyDecision { answer: Answer::Allow(Allowed::DeadlinePassed), memory: None, record: None };
+    assert_eq!(with_step(Step::Decided(Box::new(timed_out))), None);
+}
+
+#[test]
+fn pod_never_waits_for_a_pod_that_could_wait_for_it() {
+    let table = [
+        (false, Cause::Handover, false, true),
+        (true, Cause::Handover, false, true),
+        (false, Cause::Busy, false, true),
+        (true, Cause::Busy, true, false),
+        (false, Cause::Recreate, false, false),
+        (false, Cause::Recreate, true, true),
+    ];
+    for row @ (can_become_busy, cause, is_recorded, expected) in table {
+        assert_eq!(Candidate { can_become_busy }.waits_for(cause, is_recorded), expected, "{row:?}");
+    }
+}
+
+fn neighbor(name: &str, is_recorded: bool, deadline: i64) -> Neighbor {
+    Neighbor { name: format!("shop/{name}"), cause: Cause::Handover, is_recorded, deadline: after(deadline) }
+}
+
+/// Sends requests at these seconds, each with these neighbors, and returns the responses.
+fn drain(
+    request: &Request<'_>,
+    removal: &NodeRemoval,
+    grace_period_seconds: Option<i64>,
+    requests: &[(u32, &[Neighbor])],
+) -> Vec<Option<Held>> {
+    let pinned = PinnedPod { pod: &pod("db-0", OLD, "node-1"), removal, grace_period_seconds };
+    let mut memory = None;
+    let respond = |(second, neighbors): &(u32, &[Neighbor])| {
+        let decision = decide(request, &Rules::default(), &pinned, neighbors, memory, at(*second));
+        memory = Some(decision.memory);
+        decision.held
+    };
+    requests.iter().map(respond).collect()
+}
+
+#[test]
+fn hold_ends_with_the_other_holds() {
+    let (open, unrequested) = (&[neighbor("web", true, 600)][..], &[neighbor("web", false, 900)][..]);
+    let table = [
+        ("the other hold ends", vec![(0, unrequested), (5, open), (300, open), (305, &[])], "held held held allowed"),
+        ("its deadline passes", vec![(0, open), (599, open), (600, open)], "held held allowed"),
+        (
+            "the other pod is never requested",
+            vec![(0, unrequested), (29, unrequested), (30, unrequested), (380, unrequested)],
+            "held held allowed allowed",
+        ),
+        (
+            "a handover follows a job",
+            vec![(0, open), (200, open), (205, unrequested), (230, unrequested)],
+            "held held held allowed",
+        ),
+        ("a later drain", vec![(0, unrequested), (30, unrequested), (390, unrequested)], "held allowed held"),
+    ];
+    for (name, requests, expected) in table {
+        let responses = drain(&REQUEST, &cordoned_long_ago(), None, &requests);
+        let words: Vec<_> = responses.iter().map(|held| if held.is_some() { "held" } else { "allowed" }).collect();
+        assert_eq!(words.join(" "), expected, "{name}");
+    }
+}
+
+#[test]
+fn terminating_node_leaves_the_pod_its_grace_period() {
+    let open = &[neighbor("web", true, 600)][..];
+    let spot = NodeRemoval { since: START, notice: Some(SignedDuration::from_secs(90)), ..cordoned_long_ago() };
+    let handler = Request { evictor: "system:serviceaccount:kube-system:aws-node-termination-handler", ..REQUEST };
+    let cordon = cordoned_long_ago();
+    let of_client = client_deadline(handler.evictor, None, START, Some(60)).unwrap();
+    for (request, removal, deadline) in [(REQUEST, &spot, after(60)), (handler, &cordon, of_client)] {
+        let second = u32::try_from(deadline.duration_since(START).as_secs()).unwrap();
+        let responses = drain(&request, removal, Some(60), &[(0, open), (second - 1, open), (second, open)]);
+        let deadlines: Vec<_> = responses.into_iter().map(|held| held.map(|held| held.deadline)).collect();
+        assert_eq!(deadlines, [Some(deadline), Some(deadline), None], "{}", request.evictor);
+    }
+}
+
+#[test]
+fn denial_names_the_open_hold_that_can_last_longest() {
+    let neighbors = [neighbor("api", true, 60), neighbor("web", true, 120), neighbor("cart", false, 600)];
+    let held = drain(&REQUEST, &cordoned_long_ago(), None, &[(0, &neighbors)]).remove(0).unwrap();
+    assert_eq!(
+        held.message,
+        "belay: holding db-0: the pod can run only on this node, so it is evicted last; waiting for the handover of pod \
+         shop/web and 2 more; released by 14:10:00Z at the latest"
+    );
+}

@@ -1,0 +1,44 @@
+//! Drains of a node that has a protected pod and a pod that can run only on that node.
+
+use anyhow::{Context as _, ensure};
+use belay_e2e::world::Namespace;
+use serde_json::json;
+
+use crate::detach::stage::detach;
+use crate::support::{SOON, evict, holds, protected_web};
+
+#[test]
+fn pod_with_a_local_volume_is_evicted_after_the_handover() {
+    detach("pinned", async |ns: &Namespace| {
+        let (name, node) = (ns.name(), ns.nodes(1).await?.remove(0));
+        let (modes, size) = (json!(["ReadWriteOnce"]), json!({"storage": "1Gi"}));
+        let term = json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]});
+        let volume = json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name},
+            "spec": {"accessModes": modes, "capacity": size, "local": {"path": "/data"},
+                "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}});
+        let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"},
+            "spec": {"accessModes": modes, "volumeName": name, "resources": {"requests": size}}});
+        ns.apply(&json!({"apiVersion": "v1", "kind": "List", "items": [volume, claim]}).to_string()).await?;
+        // A protected Recreate Deployment also shows that its restart waits.
+        let database = ns.web("db").recreate().edit(|deployment| {
+            let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
+            deployment.spec.template.spec.get_or_insert_default().volumes = serde_json::from_value(volumes).ok();
+        });
+        let (_, pinned) = protected_web(database, "handover: Restart").await?;
+        let (web, victim) = protected_web(ns.web("web"), "handover: Detach").await?;
+        ns.nodes(1).await?;
+
+        let gate = web.block_readiness();
+        let drain = ns.drain(&node, &["--timeout=120s"]).await?;
+        web.unready_pod(SOON).await?;
+        let denial = evict(ns, &pinned.name).await?.context("the pinned pod's eviction was allowed")?;
+        ensure!(denial.contains(&format!("waiting for the handover of pod {name}/{}", victim.name)), "{denial}");
+        let holds = holds(ns).await?;
+        ensure!(holds.iter().all(|hold| hold["spec"]["victim"]["name"] == victim.name), "{holds:?}");
+
+        drop(gate);
+        let exit = drain.exit(SOON).await?;
+        ensure!(exit.success() && exit.text().contains("so it is evicted last"), "{exit}");
+        Ok(())
+    });
+}
