@@ -4,7 +4,7 @@ use belay_decide::drain::Moment;
 use belay_decide::handover::Workload;
 use belay_decide::hold;
 use belay_decide::policy::{PolicyView, Protection, Source, annotation_error, template_warnings};
-use belay_decide::policy_status::conditions;
+use belay_decide::policy_status::{Condition, conditions, evidence};
 use belay_decide::removers::{PodFacts, budget_denial};
 use belay_decide::view::Strategy;
 use belay_decide::view::hold::HoldView;
@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::fetch::{FetchedWorkloads, misplaced_ignore_label};
 use super::pod::{EvictionReport, HoldReport, write_warnings};
 use super::unread::write_unread;
-use belay_cluster::cache::index::{SelectedWorkload, WorkloadKey};
+use belay_cluster::cache::index::{Policy, SelectedWorkload, WorkloadKey};
 use belay_cluster::project;
 use belay_cluster::watch::subset::PodSubset;
 use belay_report::page::{HumanReadable, Page, Row};
@@ -97,8 +97,12 @@ struct PodReport {
 pub(super) fn explain(fetched: &FetchedWorkloads, namespace: &str, name: &str, now: Timestamp) -> Option<Report> {
     let key = WorkloadKey::new(namespace, name);
     let default = &fetched.settings.default_policy;
+    let source = fetched.index.with_deployment(&key, default, |selected, _, _| selected.protection.clone())?;
+    let policies = fetched.index.map_policies(namespace, default, |state| state.policy.clone());
+    let source = source.map(|protection| protection.source);
+    let stored = policies.into_iter().find(|policy| source == Some(Source::Policy(policy.view.name.clone())));
     let (mut report, placements) = fetched.index.with_deployment(&key, default, |selected, workload, holds| {
-        (report(fetched, selected, &holds, now), pod_placements(workload))
+        (report(fetched, selected, stored.as_ref(), &holds, now), pod_placements(workload))
     })?;
     let pods = placements.into_iter().map(|PodPlacement { name, node, doomed }| {
         let eviction = eviction(fetched, namespace, &name, now);
@@ -110,7 +114,28 @@ pub(super) fn explain(fetched: &FetchedWorkloads, namespace: &str, name: &str, n
     Some(report)
 }
 
-fn report(fetched: &FetchedWorkloads, selected: &SelectedWorkload<'_>, holds: &[&HoldView], now: Timestamp) -> Report {
+/// Applies the controller's dry runs, which this command cannot repeat, as the governing policy's status reports them.
+fn apply_evidence(
+    conditions: &mut [Condition; 3],
+    selected: &SelectedWorkload<'_>,
+    policy: Option<&Policy>,
+    now: Timestamp,
+) {
+    let no_result = if policy.is_some() {
+        "the policy's status does not confirm that the API server accepts Belay's writes"
+    } else {
+        "without a HandoverPolicy, only a NotProtected Event shows if the API server rejects Belay's writes"
+    };
+    evidence::apply(conditions, &[selected.evidence(None, now)], policy.and_then(Policy::stored_protected), no_result);
+}
+
+fn report(
+    fetched: &FetchedWorkloads,
+    selected: &SelectedWorkload<'_>,
+    policy: Option<&Policy>,
+    holds: &[&HoldView],
+    now: Timestamp,
+) -> Report {
     let deployment = selected.deployment;
     let excluded = !fetched.settings.hold_enabled || fetched.settings.rules.excludes(&deployment.namespace);
     let conditions = selected.protection.as_ref().map(|protection| {
@@ -123,6 +148,7 @@ fn report(fetched: &FetchedWorkloads, selected: &SelectedWorkload<'_>, holds: &[
         for outage in fetched.installation.outages() {
             outage.apply(&mut conditions);
         }
+        apply_evidence(&mut conditions, selected, policy, now);
         conditions
     });
     let outages = fetched.installation.outages().map(|outage| outage.message.clone());
@@ -247,8 +273,11 @@ impl HumanReadable for Report {
             }
             Some(ProtectionReport { by, handover, auto, readiness_deadline_seconds: seconds }) => {
                 let auto = if *auto { " (Auto)" } else { "" };
-                let is_protected = self.conditions.last().is_some_and(|protected| protected.status == "True");
-                let state = if is_protected { "Protected" } else { "Not protected, although opted in" };
+                let state = match self.conditions.last().map(|protected| protected.status) {
+                    Some("True") => "Protected",
+                    Some("Unknown") => "Opted in",
+                    _ => "Not protected, although opted in",
+                };
                 page.line(0, &format!("{state} by {by}: handover {handover}{auto}, readiness deadline {seconds}s"));
             }
         }

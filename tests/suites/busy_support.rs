@@ -206,7 +206,7 @@ pub(crate) async fn wait_for_hints(
 
 /// Returns the pod name of each successful write by Belay, in order. Fails if any write had an unexpected error.
 pub(crate) fn written_pods(ns: &Namespace) -> anyhow::Result<Vec<String>> {
-    for write in ns.pod_writes()?.iter().filter(|write| write.code >= 300) {
+    for write in ns.pod_writes()?.iter().filter(|write| write.code >= 300 && !write.dry_run) {
         // Another client, such as a kubelet, wrote first. Belay then reconciles the pod again.
         ensure!(matches!(write.code, 404 | 409), "{write:?}");
     }

@@ -6,6 +6,7 @@
 
 mod call;
 pub mod commands;
+mod dry_run;
 mod error;
 mod events;
 pub mod holds;
@@ -111,13 +112,13 @@ impl Applier {
         } else {
             Err(ApplyError::NotLeading { object })
         };
-        let result = if self.started.elapsed() < POLICY_UPDATE_WINDOW {
-            result.map_err(ApplyError::during_upgrade)
-        } else {
-            result
-        };
+        let result = result.map_err(|error| self.allow_for_upgrade(error));
         self.metrics.count_write(kind, result.as_ref().err().map_or("Ok", ApplyError::label));
         result
+    }
+
+    fn allow_for_upgrade(&self, error: ApplyError) -> ApplyError {
+        if self.started.elapsed() < POLICY_UPDATE_WINDOW { error.during_upgrade() } else { error }
     }
 
     /// Performs actions in order and stops at the first failed write. Events are queued and never block.
@@ -284,13 +285,16 @@ impl Applier {
         manager: Option<&str>,
     ) -> Result<Option<Superseded>, ApplyError> {
         let display_name = scaler_display_name(scaler_kind, object);
-        let Some(kind) = scaler_resource(scaler_kind, &self.resources).filter(ServedKind::is_namespaced) else {
-            let message = "the API server no longer serves this kind".to_owned();
-            return Err(ApplyError::Refused { object: display_name, message });
-        };
-        let api = kind.api(&self.client, &object.namespace);
+        let api = self.served_scaler(scaler_kind, &display_name)?.api(&self.client, &object.namespace);
         let written = self.write(scaler_kind.kind(), display_name, surges::patch(&api, object, patch, manager)).await?;
         Ok(Superseded::from_write(object, &written))
+    }
+
+    fn served_scaler(&self, scaler_kind: ScalerKind, display_name: &str) -> Result<ServedKind, ApplyError> {
+        scaler_resource(scaler_kind, &self.resources).filter(ServedKind::is_namespaced).ok_or_else(|| {
+            let message = "the API server no longer serves this kind".to_owned();
+            ApplyError::Refused { object: display_name.to_owned(), message }
+        })
     }
 
     async fn respond(&self, eviction: &ObjectRef, report: &Report) -> kube::Result<Option<Superseded>> {

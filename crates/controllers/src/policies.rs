@@ -8,14 +8,21 @@
 //!   no effect, because its value is invalid, its key is misspelled, or it is set as a label, on the pod template or on
 //!   a StatefulSet. Use `Auto`, `Restart`, `Scale`, `Detach` or `Off`. Protect a StatefulSet with a
 //!   PodDisruptionBudget.
+//! - `NotProtected` (Warning, Protect, workload): A workload without a HandoverPolicy has opted in, but the API server
+//!   rejects a dry run of its handover, or its standby replicas are not ready. The note starts with the reason that a
+//!   policy would report.
 
+mod dry_runs;
 pub mod quotas;
+mod schedule;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use belay_decide::action::{Event, Reference};
+use belay_decide::policy::Source;
+use belay_decide::policy_status::evidence::{self, Evidence, Standby, Writes};
 use belay_decide::policy_status::{self, Condition, Outage, Reachability};
 use belay_objects::PodSpec;
 use belay_simulate::builder::rejects_another_pod;
@@ -30,6 +37,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use self::dry_runs::DryRuns;
 use self::quotas::Quotas;
 use super::{Shared, probe};
 use belay_api as api;
@@ -50,6 +58,9 @@ const NEVER: Duration = Duration::from_hours(24 * 365);
 /// How long the last read, and then the last status updates, can each delay shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Why a workload has no result of a dry run.
+const NO_RESULT: &str = "the API server has not accepted a dry run of the handover's write yet";
+
 /// The controller for HandoverPolicy status.
 pub struct Controller {
     shared: Shared,
@@ -57,12 +68,16 @@ pub struct Controller {
     own_deployment: WorkloadKey,
     reachability: watch::Receiver<Reachability>,
     quotas: Quotas,
+    dry_runs: DryRuns,
     /// The specs of the sample pods in each namespace with a quota, so that each pod is read once.
     samples: Mutex<HashMap<Box<str>, PodSpecs>>,
 }
 
 /// Pod specs by the pod's name.
 type PodSpecs = HashMap<Arc<str>, PodSpec>;
+
+/// The results of a namespace's dry runs, by the workload's qualified name.
+type Results = BTreeMap<Box<str>, Writes>;
 
 /// A pending status update.
 struct Update {
@@ -77,7 +92,7 @@ impl Controller {
     pub fn new(shared: Shared, own_deployment: WorkloadKey, quotas: Quotas, probe: Option<&probe::Controller>) -> Self {
         let reachability =
             probe.map_or_else(|| watch::channel(Reachability::NoKnownOutage).1, |probe| probe.reachability.subscribe());
-        Self { shared, own_deployment, reachability, quotas, samples: Mutex::default() }
+        Self { shared, own_deployment, reachability, quotas, dry_runs: DryRuns::default(), samples: Mutex::default() }
     }
 
     /// Runs until `stop` is cancelled.
@@ -86,7 +101,10 @@ impl Controller {
             if !synced(&self.shared.health, &stop).await {
                 return;
             }
-            self.reconcile_changes(&stop).await;
+            tokio::select! {
+                () = self.reconcile_changes(&stop) => {}
+                () = self.dry_runs.run(&self.shared) => {}
+            }
             // After any other shutdown a new leader takes over, and an update would make the status flap.
             if self.shared.leadership.is_leader()
                 && (self.is_scaled_to_zero() || self.read_replicas().await == Some(0))
@@ -102,7 +120,7 @@ impl Controller {
         self.shared.index.enqueue_policies();
         let mut succeeded = true;
         for namespace in self.shared.dirty.take_policies() {
-            succeeded &= self.reconcile_namespace(&namespace, true).await;
+            succeeded &= self.reconcile_namespace(&namespace, &Results::new(), true).await;
         }
         succeeded
     }
@@ -160,8 +178,9 @@ impl Controller {
                 if stop.is_cancelled() {
                     return;
                 }
-                self.report_ignored_annotations(&namespace, &mut reported);
-                if !self.reconcile_namespace(&namespace, self.is_scaled_to_zero()).await {
+                let results = self.dry_runs.sync(&self.shared, &namespace);
+                self.publish_warnings(&namespace, &results, &mut reported);
+                if !self.reconcile_namespace(&namespace, &results, self.is_scaled_to_zero()).await {
                     retry_namespaces.insert(namespace);
                     retry_at = Instant::now() + RETRY;
                 }
@@ -169,23 +188,38 @@ impl Controller {
         }
     }
 
-    /// Publishes one Event for each handover annotation that has no effect.
-    fn report_ignored_annotations(&self, namespace: &str, reported: &mut BTreeMap<Box<str>, Vec<(Reference, String)>>) {
-        let (previous, mistakes) =
-            (reported.remove(namespace).unwrap_or_default(), self.shared.index.annotation_errors(namespace));
-        for (regarding, note) in mistakes.iter().filter(|mistake| !previous.contains(mistake)).cloned() {
-            self.shared.applier.publish_distinct_event(&Event {
-                namespace: namespace.to_owned(),
-                regarding,
-                related: None,
-                warning: true,
-                reason: "HandoverAnnotationIgnored",
-                action: "Protect",
-                note,
+    /// Publishes one Event for each handover annotation that has no effect, and for each finding that no status shows.
+    fn publish_warnings(&self, namespace: &str, results: &Results, reported: &mut BTreeMap<Box<str>, Vec<Event>>) {
+        let warning = |regarding, reason, note| Event {
+            namespace: namespace.to_owned(),
+            regarding,
+            related: None,
+            warning: true,
+            reason,
+            action: "Protect",
+            note,
+        };
+        let (index, now) = (&self.shared.index, Clock::wall());
+        let mistakes = index.annotation_errors(namespace).into_iter();
+        let mut events: Vec<_> =
+            mistakes.map(|(about, note)| warning(about, "HandoverAnnotationIgnored", note)).collect();
+        let findings =
+            index.map_protected(namespace, &self.shared.settings.load().default_policy, |workload, protection| {
+                let deployment = workload.deployment;
+                let has_policy = matches!(protection.source, Source::Policy(_));
+                let writes = results.get(&*deployment.kind.qualified(&deployment.name)).filter(|_| !has_policy)?;
+                let standby = Standby::observe(deployment, &workload.pods, &protection.settings, now);
+                let (reason, message) =
+                    Evidence { name: &deployment.name, writes: Some(writes), standby }.finding(None)?;
+                Some(warning(Reference::workload(deployment), "NotProtected", format!("{reason}: {message}")))
             });
+        events.extend(findings.into_iter().flatten());
+        let previous = reported.remove(namespace).unwrap_or_default();
+        for event in events.iter().filter(|event| !previous.contains(event)) {
+            self.shared.applier.publish_distinct_event(event);
         }
-        if !mistakes.is_empty() {
-            reported.insert(namespace.into(), mistakes);
+        if !events.is_empty() {
+            reported.insert(namespace.into(), events);
         }
     }
 
@@ -214,7 +248,7 @@ impl Controller {
     }
 
     /// Updates the status of the policies in a namespace. Returns `false` if a write must be retried.
-    async fn reconcile_namespace(&self, namespace: &str, is_scaled_to_zero: bool) -> bool {
+    async fn reconcile_namespace(&self, namespace: &str, results: &Results, is_scaled_to_zero: bool) -> bool {
         let rejections = self.quota_rejections(namespace).await;
         let mut succeeded = rejections.is_ok();
         let rejections = rejections.unwrap_or_else(|error| {
@@ -232,7 +266,7 @@ impl Controller {
             let mut conditions = state.policy.status.iter().flat_map(|status| &status.conditions);
             let stored = conditions.find_map(|condition| Outage::from_stored(&condition.reason, &condition.message));
             let outage = stopped.clone().or_else(|| reachability.outage(stored));
-            status_update(state, &rejections, excluded, outage.as_ref(), settings.rules.abandon_after, now)
+            status_update(state, &rejections, results, excluded, outage.as_ref(), settings.rules.abandon_after, now)
         });
         for update in updates.into_iter().flatten() {
             if let Err(error) = self.write(namespace, &update).await {
@@ -271,6 +305,7 @@ impl Controller {
 fn status_update(
     state: &PolicyState<'_>,
     quota_rejections: &BTreeMap<WorkloadKey, String>,
+    results: &Results,
     excluded: bool,
     outage: Option<&Outage>,
     abandon_after: SignedDuration,
@@ -291,6 +326,10 @@ fn status_update(
     if let Some(outage) = outage {
         outage.apply(&mut conditions);
     }
+    let evidence = state.deployments.iter().map(|selected| {
+        selected.evidence(results.get(&*selected.deployment.kind.qualified(&selected.deployment.name)), now)
+    });
+    evidence::apply(&mut conditions, &evidence.collect::<Vec<_>>(), policy.stored_protected(), NO_RESULT);
     let conditions = conditions
         .into_iter()
         .map(|condition| to_api_condition(condition, &current_status.conditions, policy.generation, now))

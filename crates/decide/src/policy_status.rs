@@ -14,7 +14,7 @@
 //! - `Supported`: The reason of `TargetSupported`.
 //! - `SurgingStrategy`: The reason of `ZeroDowntimeUpdateStrategy`.
 //! - `Protected`: The reason of `Protected`. The message also reports a blocked handover, pods that Karpenter removes
-//!   without an eviction, and a missing preStop hook or readiness probe.
+//!   without an eviction, a busy rule that the method can bypass, and a missing preStop hook or readiness probe.
 //!
 //! # Reasons of false policy conditions
 //!
@@ -32,14 +32,16 @@
 //! - `Released` (`Protected`): A handover failed, so the pod can be evicted for the rest of this drain. The message
 //!   reports why.
 
+pub mod evidence;
 mod outage;
+pub mod trial;
 
 use belay_core::wording::list_at_most;
 use jiff::SignedDuration;
 
 pub use self::outage::{Outage, Reachability};
 use crate::handover::Workload;
-use crate::policy::{self, Mode, PolicyView, Protection, Settings, Source, Trigger, Unsupported};
+use crate::policy::{self, AutoReason, Mode, PolicyView, Protection, Settings, Source, Trigger, Unsupported};
 use crate::view::hold::{HoldView, Outcome};
 use crate::view::{AutoscalerView, DeploymentView, PodView, Strategy};
 
@@ -69,6 +71,8 @@ pub struct Target<'a> {
     pub exclusive_claim: Option<&'a str>,
     /// Why a ResourceQuota would reject another pod like the [`quota_sample`].
     pub quota_rejection: Option<&'a str>,
+    /// The name of a busy rule that selects one of the Deployment's pods.
+    pub busy_rule: Option<&'a str>,
     /// Holds whose pod still exists and whose drain has not ended.
     pub draining: Vec<&'a HoldView>,
     /// A drain ends after this long without an eviction request.
@@ -90,10 +94,22 @@ impl Target<'_> {
             )
         });
         let choice = self.protection.and_then(|Protection { settings, .. }| {
-            let (name, reason) = (&self.deployment.name, settings.auto_reason?.describe());
+            let (name, reason) = (
+                &self.deployment.name,
+                settings.auto_reason.filter(|reason| *reason != AutoReason::Preferred)?.describe(),
+            );
             Some(format!("Auto uses {} for {name}, because {reason}", settings.mode.as_str()))
         });
-        [blocked, choice, tolerates, policy::annotation_error(self.deployment)].into_iter().flatten()
+        let mode = self.protection.map(|protection| protection.settings.mode).filter(|mode| *mode != Mode::Detach);
+        let busy = self.busy_rule.zip(mode).map(|(rule, mode)| {
+            format!(
+                "busy rule {rule} selects the pods of {}, but a {} handover deletes a pod that becomes busy after the \
+                 handover has started; only Detach checks the rule again",
+                self.deployment.name,
+                mode.as_str()
+            )
+        });
+        [blocked, busy, choice, tolerates, policy::annotation_error(self.deployment)].into_iter().flatten()
     }
 
     /// Checks whether the Deployment can be handed over. If it cannot, its evictions are allowed without a hold.

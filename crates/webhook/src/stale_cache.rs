@@ -21,6 +21,7 @@ use belay_cluster::watch::subset::PodSubset;
 
 /// Returns a hold if the cache would allow the eviction, but a live read shows that the pod is protected.
 /// `is_allowed_by_rule` means that the pod's busy rule allowed the eviction, after its own live read if one was needed.
+/// `is_policy_unseen` means that a policy reports the workload as protected, although the cache does not.
 ///
 /// If the read fails, the cached decision applies, and the error is a warning for the eviction client.
 pub(super) async fn hold_if_stale(
@@ -28,6 +29,7 @@ pub(super) async fn hold_if_stale(
     settings: &Settings,
     request: &hold::Request<'_>,
     is_allowed_by_rule: bool,
+    is_policy_unseen: bool,
     cached_answer: &Decided,
     live: Option<&LiveReader>,
 ) -> Result<Option<Held>, String> {
@@ -38,7 +40,7 @@ pub(super) async fn hold_if_stale(
     let now = handlers.clock.now();
     let (namespace, name) = (request.namespace, request.name);
     let is_check_enabled = !settings.rules.excludes(namespace) && handlers.is_synced();
-    if !is_check_enabled || !may_be_stale(handlers, settings, request, cached_answer, now.wall) {
+    if !is_check_enabled || !(is_policy_unseen || may_be_stale(handlers, settings, request, cached_answer, now.wall)) {
         return Ok(None);
     }
     let Some(reader) = live else { return Ok(None) };
@@ -63,6 +65,7 @@ pub(super) async fn hold_if_stale(
     let mut memory = handlers.stale_pods.lock();
     let first_request = memory.get(&view.uid).map_or(now, |StaleSince(first)| first);
     let mut protection = pod_protection(handlers, settings, request, is_allowed_by_rule, &live);
+    protection.policy |= is_policy_unseen;
     // The cache already shows the pod as running but not ready, and the decision accounted for that.
     protection.unready &= *cached_answer != Decided::Allow(Allowed::NotReady);
     let held = stale_cache::hold(request, &settings.rules, &view, protection, first_request, now);

@@ -70,3 +70,22 @@ async fn renewed_lease_is_held_even_if_the_local_clock_is_fast() {
     let installation = Installation::read(&api.client, &config(), "belay-system", (&index, "ci"), &mut unread).await;
     assert_eq!((installation.outages().next(), unread), (None, Vec::new()));
 }
+
+#[tokio::test]
+async fn protected_is_true_only_if_the_policy_confirms_the_dry_runs() {
+    let table = [
+        ("False", "DryRunRejected", 1, "False", "Not protected, although"),
+        ("Unknown", "NotChecked", 1, "Unknown", "Opted in by"),
+        ("True", "Protected", 0, "Unknown", "does not confirm"),
+    ];
+    for (status, reason, generation, expected_status, expected) in table {
+        let (_, Reply::Json(mut policies)) = policy("Scale") else { panic!("the response is not JSON") };
+        policies["items"][0]["status"] = json!({"conditions": [{"type": "Protected", "status": status, "reason": reason,
+            "message": "web: denied", "observedGeneration": generation, "lastTransitionTime": ago(1)}]});
+        let api = cluster(&[three_pods(), vec![(POLICIES, Reply::Json(policies))]].concat()).await;
+        let fetched = fetch::workload(&api.client, &config(), "belay-system", "ci", "web").await;
+        let (json, text) = render(&workload::explain(&fetched, "ci", "web", Clock::wall()).unwrap());
+        assert_eq!(json["conditions"][2]["status"], expected_status, "{text}");
+        assert!(text.contains(expected), "{expected}: {text}");
+    }
+}

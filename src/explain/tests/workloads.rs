@@ -30,8 +30,10 @@ fn pod_on(name: &str, node: &str) -> Value {
 
 pub(super) fn policy(handover: &str) -> (&'static str, Reply) {
     let policy = json!({"apiVersion": "belay.dev/v1alpha1", "kind": "HandoverPolicy",
-        "metadata": {"namespace": "ci", "name": "web", "uid": "h", "resourceVersion": "1", "creationTimestamp": ago(60)},
-        "spec": {"targetRef": {"name": "web"}, "handover": handover}});
+        "metadata": {"namespace": "ci", "name": "web", "uid": "h", "generation": 1, "creationTimestamp": ago(60)},
+        "spec": {"targetRef": {"name": "web"}, "handover": handover},
+        "status": {"conditions": [{"type": "Protected", "status": "True", "reason": "Protected", "message": "",
+            "observedGeneration": 1, "lastTransitionTime": ago(1)}]}});
     (POLICIES, list(&[policy]))
 }
 
@@ -112,5 +114,5 @@ async fn missing_hook_and_probe_are_caveats_of_a_protected_workload() {
 #[tokio::test]
 async fn auto_shows_the_selected_mode() {
     let (_, text) = explained(&[three_pods(), vec![policy("Auto")]].concat()).await.unwrap();
-    assert!(text.contains("handover Scale (Auto)"), "{text}");
+    assert!(text.contains("handover Detach (Auto)"), "{text}");
 }

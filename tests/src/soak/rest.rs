@@ -59,9 +59,9 @@ pub(super) async fn writes(cluster: &Cluster) -> anyhow::Result<Vec<Finding>> {
         .collect())
 }
 
-/// Returns Belay's writes after this log offset. Ignores Leases, which the leader renews every few seconds.
+/// Returns Belay's writes after this log offset. Ignores dry runs, and Leases, which the leader renews every few seconds.
 fn belay_writes(log: &std::path::Path, offset: u64) -> anyhow::Result<(Vec<Write>, u64)> {
     let (mut writes, end) = audit::writes_since(log, offset, BELAY_USER_PREFIX)?;
-    writes.retain(|write| write.resource != "leases");
+    writes.retain(|write| write.resource != "leases" && !write.dry_run);
     Ok((writes, end))
 }

@@ -40,6 +40,7 @@ policy:
         ownerReferences: [{apiVersion: apps/v1, kind: Deployment, name: gone, uid: gone, controller: true}]
   PATCH /api/v1/namespaces/kube-system/pods/target:
     - metadata: {labels: {belay.dev/held: "true"}}
+    - metadata: {generateName: other-}
   POST /api/v1/~/pods/target/eviction:
     - {apiVersion: policy/v1, kind: Eviction, metadata: {name: target}}
   DELETE /apis/apps/v1/~/replicasets/target: [null]

@@ -59,6 +59,7 @@ fn harmful_writes_are_denied_to_every_service_account() {
         {
             check(ns, section, cause).await?;
         }
+        ca_secret_can_be_renewed_but_not_frozen(ns).await?;
 
         let consolidation = json!({"mode": "Execute", "executeNodePools": ["general"]});
         belay
@@ -81,6 +82,21 @@ fn harmful_writes_are_denied_to_every_service_account() {
         ensure!(policies.is_empty(), "{policies:?}");
         Ok(())
     });
+}
+
+async fn ca_secret_can_be_renewed_but_not_frozen(ns: &Namespace) -> anyhow::Result<()> {
+    let path = "/api/v1/namespaces/belay-system/secrets/belay-ca";
+    let mut secret = send(ns, None, &format!("GET {path}"), &Value::Null).await?;
+    secret["metadata"]["resourceVersion"] = Value::Null;
+    secret["data"]["tls.crt"] = json!("AAAA");
+    send(ns, Some("controller"), &format!("PUT {path}?dryRun=All"), &secret).await?;
+    let (mut immutable, mut finalized) = (secret.clone(), secret);
+    immutable["immutable"] = json!(true);
+    finalized["metadata"]["finalizers"] = json!(["example.com/forever"]);
+    for body in [immutable, finalized] {
+        ensure_denied(ns, "controller", &format!("PUT {path}"), &body, &[POLICY]).await?;
+    }
+    Ok(())
 }
 
 async fn recorded_changes_can_be_undone_in_an_excluded_namespace(ns: &Namespace) -> anyhow::Result<()> {

@@ -39,6 +39,7 @@ spec:
     resourceRules:
       - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [UPDATE]}
       - {apiGroups: [""], apiVersions: [v1], resources: [pods/eviction, secrets], operations: [CREATE]}
+      - {apiGroups: [""], apiVersions: [v1], resources: [secrets], operations: [UPDATE]}
       - {apiGroups: [apps], apiVersions: [v1], resources: [deployments, deployments/scale], operations: [UPDATE]}
       - {apiGroups: [apps], apiVersions: [v1], resources: [replicasets], operations: [DELETE]}
       - {apiGroups: [autoscaling], apiVersions: [v2], resources: [horizontalpodautoscalers], operations: [UPDATE]}
@@ -153,7 +154,10 @@ spec:
         && variables.controllerAfter.all(set, set.apiVersion == "apps/v1" && set.kind == "ReplicaSet"
         && set.name.startsWith(owner.name + "-")))
   validations:
-    - expression: request.operation != "UPDATE" || variables.deniedKeys.all(key, key in variables.exceptions)
+    # The keys of the CA's Secret are exempt, so that another tool's webhook cannot block the renewal of the CA.
+    - expression: >-
+        request.operation != "UPDATE" || variables.resource == "secrets"
+        || variables.deniedKeys.all(key, key in variables.exceptions)
       messageExpression: >-
         "Belay may not change the " + variables.deniedKeys.join(", ") +
         "; if a mutating webhook sets the key, add it to the Helm value admissionPolicy.extraKeys"
@@ -180,6 +184,10 @@ spec:
         && variables.ownersAfter.filter(owner, !owner.?controller.orValue(false))
         == variables.ownersBefore.filter(owner, !owner.?controller.orValue(false)))
       message: "Belay may not change owners or finalizers, except to detach a pod from its ReplicaSet and to return it"
+      reason: Forbidden
+    - expression: >-
+        request.operation != "UPDATE" || variables.new.metadata.?generateName == variables.old.metadata.?generateName
+      message: "Belay may not change generateName"
       reason: Forbidden
     # The record of a workload with an autoscaler is on the autoscaler, so the controller needs none to lower `replicas`.
     - expression: >-
@@ -230,6 +238,11 @@ spec:
         variables.write != "CREATE secrets"
         || variables.new.metadata.name == {{ include "belay.caSecretName" . | quote }} && variables.new.type == "kubernetes.io/tls"
       message: "Belay may create only the Secret of its CA"
+      reason: Forbidden
+    - expression: >-
+        variables.resource != "secrets" || !variables.new.?immutable.orValue(false)
+        && (request.operation == "UPDATE" || size(variables.new.metadata.?finalizers.orValue([])) == 0)
+      message: "Belay may not make the Secret of its CA immutable, or create it with finalizers"
       reason: Forbidden
     - expression: variables.write != "CREATE leases" || variables.new.metadata.name == {{ include "belay.leaseName" . | quote }}
       message: "Belay may create only the Lease of its controller"

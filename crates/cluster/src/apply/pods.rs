@@ -28,12 +28,17 @@ pub async fn patch_pod(
 
 /// Like [`patch_pod`], but can also change the pod's owners.
 pub async fn patch_held_pod(client: &Client, pod: &ObjectRef, changes: &Changes) -> kube::Result<()> {
+    let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
+    api.patch_metadata(&pod.name, &belay_patch_params(), &Patch::Merge(held_pod_patch(pod, changes))).await.map(drop)
+}
+
+/// Builds a merge patch for labels, annotations and owners, with UID and resourceVersion preconditions.
+pub(super) fn held_pod_patch(pod: &ObjectRef, changes: &Changes) -> serde_json::Value {
     let mut patch = pod_patch(pod, &changes.keys);
     if let Some(owners) = &changes.owners {
         patch["metadata"]["ownerReferences"] = json!(owners);
     }
-    let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
-    api.patch_metadata(&pod.name, &belay_patch_params(), &Patch::Merge(patch)).await.map(drop)
+    patch
 }
 
 /// Reads a pod, and writes the changes that `decide` returns for its metadata. The cache has too few of its fields. Does

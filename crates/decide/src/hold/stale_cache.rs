@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Request, Rules, needs_no_protection};
+use super::{Facts, Request, Rules, needs_no_protection};
 use crate::answer::{Allowed, Answer, Held};
 use crate::drain::Moment;
-use crate::policy;
+use crate::handover::Workload;
+use crate::policy::{self, Protection};
 use crate::view::{PodPhase, PodView};
 
 /// How long a webhook replica holds a pod whose cached state is stale. A watch reconnects within seconds of an outage.
@@ -53,6 +54,15 @@ pub fn may_be_stale(answer: &Answer, victim: Option<&PodView>, now: Timestamp) -
         }
         _ => false,
     }
+}
+
+/// Returns whether the cache shows a running pod that no handover protects, which a newer policy or spec could change.
+pub fn needs_policy(request: &Request<'_>, facts: &Facts<'_>) -> bool {
+    let is_supported =
+        |(workload, protection): (&Workload<'_>, &Protection)| workload.supported(&protection.settings).is_ok();
+    facts.hold.is_none()
+        && facts.victim.is_some_and(|pod| matches!(needs_no_protection(request, pod), None | Some(Allowed::NotReady)))
+        && !facts.workload.zip(facts.protection).is_some_and(is_supported)
 }
 
 /// Returns a hold if the live pod needs protection that the cache does not show yet. `first` is the time of the first

@@ -13,6 +13,7 @@ fn target<'a>(deployment: &'a DeploymentView, protection: Option<&'a Protection>
         autoscaler: None,
         exclusive_claim: None,
         quota_rejection: None,
+        busy_rule: None,
         draining: Vec::new(),
         abandon_after: SignedDuration::from_mins(6),
     }
@@ -155,6 +156,7 @@ fn scale_policy_status_describes_the_surge() {
         autoscaler,
         exclusive_claim: None,
         quota_rejection: None,
+        busy_rule: None,
         draining: Vec::new(),
         abandon_after: SignedDuration::from_mins(6),
     };
@@ -211,6 +213,7 @@ fn status_is_stable_while_autoscaler_changes_replicas() {
                 autoscaler: Some(&autoscaler),
                 exclusive_claim: None,
                 quota_rejection: None,
+                busy_rule: None,
                 draining: Vec::new(),
                 abandon_after: SignedDuration::from_mins(6),
             }],
@@ -284,5 +287,22 @@ fn workload_whose_replacement_cannot_start_is_not_protected() {
     {
         let [_, _, protected] = conditions(&policy(), None, false, &[target]);
         assert_eq!((protected.status, protected.reason), (Some(false), reason));
+    }
+}
+
+#[test]
+fn busy_rule_causes_a_warning_unless_the_method_is_detach() {
+    let web = deployment("shop", "web");
+    let table = [
+        (Mode::Restart, Some("worker"), true),
+        (Mode::Scale, Some("worker"), true),
+        (Mode::Detach, Some("worker"), false),
+        (Mode::Restart, None, false),
+    ];
+    for (mode, busy_rule, warns) in table {
+        let protection = Protection { settings: Settings { mode, ..Settings::default() }, ..protection() };
+        let target = Target { busy_rule, ..target(&web, Some(&protection)) };
+        let [_, _, protected] = conditions(&policy(), None, false, &[target]);
+        assert_eq!((protected.status, protected.message.contains("busy rule worker")), (Some(true), warns), "{mode:?}");
     }
 }

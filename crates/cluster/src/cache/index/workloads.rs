@@ -4,12 +4,14 @@ use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use belay_decide::busy::Rule;
 use belay_decide::handover::Workload;
 use belay_decide::hold::Facts;
 use belay_decide::node_affinity::{HandoverState, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_decide::policy::{Trigger, evictor_matches, supported};
+use belay_decide::policy_status::evidence::{Evidence, Standby, Stored, Writes};
 use belay_decide::view::hold::{HoldReason, HoldView, Phase, hold_name};
-use belay_decide::view::{AutoscalerView, PodView, Strategy, WorkloadKind};
+use belay_decide::view::{AutoscalerView, PodView, ReplicaSetView, Strategy, WorkloadKind};
 use belay_decide::{drain, policy_status};
 use jiff::{SignedDuration, Timestamp};
 use kube::core::{Selector, SelectorExt};
@@ -47,7 +49,7 @@ impl Target {
         }
     }
 
-    fn selects(&self, deployment: &DeploymentView) -> bool {
+    pub(crate) fn selects(&self, deployment: &DeploymentView) -> bool {
         match self {
             Self::Name(name) => *name == deployment.kind.qualified(&deployment.name),
             Self::Labels(selector) => {
@@ -55,6 +57,16 @@ impl Target {
             }
             Self::Invalid(_) => false,
         }
+    }
+}
+
+impl Policy {
+    /// Returns the stored `Protected` condition, unless the spec has changed since.
+    pub fn stored_protected(&self) -> Option<Stored<'_>> {
+        let mut conditions = self.status.iter().flat_map(|status| &status.conditions);
+        let stored =
+            conditions.find(|it| it.type_ == "Protected" && it.observed_generation == Some(self.generation))?;
+        Some(Stored { is_true: stored.status == "True", reason: &stored.reason, message: &stored.message })
     }
 }
 
@@ -67,11 +79,24 @@ pub struct SelectedWorkload<'a> {
     /// The autoscaler that controls its replica count, if any.
     pub autoscaler: Option<&'a AutoscalerView>,
     exclusive_claim: Option<&'a str>,
+    pods: Vec<&'a PodView>,
+    /// A busy rule that selects one of its pods.
+    busy_rule: Option<&'a str>,
     /// The holds whose pods exist and are not terminating.
     live_holds: Vec<&'a HoldView>,
 }
 
 impl SelectedWorkload<'_> {
+    /// Combines the result of the workload's dry runs with what its pods show.
+    pub fn evidence<'a>(&'a self, writes: Option<&'a Writes>, now: Timestamp) -> Evidence<'a> {
+        let observe = |it: &Protection| Standby::observe(self.deployment, &self.pods, &it.settings, now);
+        Evidence {
+            name: &self.deployment.name,
+            writes,
+            standby: self.protection.as_ref().map_or(Standby::Absent, observe),
+        }
+    }
+
     /// Returns the input from which a policy's status is computed.
     pub fn target<'a>(
         &'a self,
@@ -82,6 +107,7 @@ impl SelectedWorkload<'_> {
         policy_status::Target {
             quota_rejection,
             abandon_after,
+            busy_rule: self.busy_rule,
             exclusive_claim: self.exclusive_claim,
             draining: self
                 .live_holds
@@ -116,7 +142,7 @@ pub fn derive_workload_name<'a>(replica_set: &'a str, label: impl Fn(&str) -> Op
 }
 
 impl State {
-    fn protection(&self, deployment: &DeploymentView, default: &DefaultPolicy) -> Option<Protection> {
+    pub(super) fn protection(&self, deployment: &DeploymentView, default: &DefaultPolicy) -> Option<Protection> {
         if self.ignored_namespaces.contains(deployment.namespace.as_str()) {
             return None;
         }
@@ -132,13 +158,22 @@ impl State {
         protection(deployment, &policies, default, autoscaler)
     }
 
-    fn selected<'a>(&'a self, deployment: &'a DeploymentView, default: &DefaultPolicy) -> SelectedWorkload<'a> {
+    fn selected<'a>(
+        &'a self,
+        deployment: &'a DeploymentView,
+        default: &DefaultPolicy,
+        rules: &'a [Rule],
+    ) -> SelectedWorkload<'a> {
         let key = WorkloadKey::for_workload(deployment);
         let has_live_pod = |hold: &&HoldView| {
             self.pod_of_uid(&hold.namespace, &hold.spec.victim_name, &hold.spec.victim_uid)
                 .is_some_and(|pod| !pod.terminating)
         };
+        let pods = self.pods_of(&self.replica_sets_of(deployment));
+        let rule_index = pods.iter().filter_map(|pod| Some(self.busy.governed(&pod.namespace, &pod.name)?.0)).min();
         SelectedWorkload {
+            busy_rule: rule_index.and_then(|index| rules.get(index)).map(|rule| rule.spec.name.as_str()),
+            pods,
             exclusive_claim: self.exclusive_claim(deployment),
             live_holds: self.holds_of(&key).filter(has_live_pod).collect(),
             deployment,
@@ -159,23 +194,23 @@ impl State {
         self.holds_by_workload.keys().chain(&self.surged)
     }
 
+    fn replica_sets_of(&self, deployment: &DeploymentView) -> Vec<&ReplicaSetView> {
+        let names = self.sets_by_deployment.get(deployment.uid.as_str()).into_iter().flatten();
+        names.filter_map(|name| get(&self.replica_sets, &deployment.namespace, name)).collect()
+    }
+
+    fn pods_of(&self, replica_sets: &[&ReplicaSetView]) -> Vec<&PodView> {
+        let pods = replica_sets.iter().flat_map(|set| {
+            let names = self.pods_by_set.get(&*set.uid).into_iter().flatten();
+            names.filter_map(|name| get(&self.pods, &set.namespace, name))
+        });
+        pods.map(|pod| &**pod).collect()
+    }
+
     /// Returns the Deployment with its ReplicaSets and pods, sorted by name.
     pub(super) fn workload<'a>(&'a self, deployment: &'a DeploymentView) -> Workload<'a> {
-        let namespace = deployment.namespace.as_str();
-        let replica_sets: Vec<_> = self
-            .sets_by_deployment
-            .get(deployment.uid.as_str())
-            .into_iter()
-            .flatten()
-            .filter_map(|name| get(&self.replica_sets, namespace, name))
-            .collect();
-        let pods: Vec<_> = replica_sets
-            .iter()
-            .filter_map(|set| self.pods_by_set.get(&*set.uid))
-            .flatten()
-            .filter_map(|name| get(&self.pods, namespace, name))
-            .map(|pod| &**pod)
-            .collect();
+        let replica_sets = self.replica_sets_of(deployment);
+        let pods = self.pods_of(&replica_sets);
         let key = WorkloadKey::for_workload(deployment);
         // After a hold is released, its node can receive pods again, unless the node also has a removal signal.
         let held_pod_nodes = self
@@ -291,7 +326,26 @@ impl Index {
         let state = self.state.read();
         let deployment = get(&state.deployments, &key.namespace, &key.name)?;
         let holds = state.holds_of(key).collect();
-        Some(query(&state.selected(deployment, default), &state.workload(deployment), holds))
+        Some(query(&state.selected(deployment, default, &self.rules), &state.workload(deployment), holds))
+    }
+
+    /// Calls `query` for each protected workload in a namespace.
+    pub fn map_protected<R>(
+        &self,
+        namespace: &str,
+        default: &DefaultPolicy,
+        mut query: impl FnMut(&Workload<'_>, Protection) -> R,
+    ) -> Vec<R> {
+        let state = self.state.read();
+        let deployments = state.deployments.get(namespace).into_iter().flat_map(HashMap::values);
+        let protected = deployments.filter_map(|deployment| Some((deployment, state.protection(deployment, default)?)));
+        protected.map(|(deployment, protection)| query(&state.workload(deployment), protection)).collect()
+    }
+
+    /// Returns a copy of the pod's Deployment or Rollout, whether or not it is protected.
+    pub fn workload_of_pod(&self, namespace: &str, name: &str) -> Option<DeploymentView> {
+        let state = self.state.read();
+        state.deployment_of(get(&state.pods, namespace, name)?).cloned()
     }
 
     /// Returns the name of the pod that stands for the workload's replacement pod in a quota check.
@@ -332,7 +386,7 @@ impl Index {
     ) -> Option<Strategy> {
         let state = self.state.read();
         let deployment = get(&state.deployments, namespace, workload)?;
-        let selected = state.selected(deployment, default);
+        let selected = state.selected(deployment, default, &self.rules);
         let settings = selected.protection?.settings;
         supported(deployment, &settings, selected.autoscaler, selected.exclusive_claim).ok()?;
         (!evictor_matches(&settings.ignore_evictors, evictor)).then_some(deployment.strategy)
@@ -356,7 +410,7 @@ impl Index {
                 .into_iter()
                 .flat_map(|deployments| deployments.values())
                 .filter(|deployment| policy.target.selects(deployment))
-                .map(|deployment| state.selected(deployment, default))
+                .map(|deployment| state.selected(deployment, default, &self.rules))
                 .collect();
             deployments.sort_by(|one, other| one.deployment.name.cmp(&other.deployment.name));
             let last_released = deployments

@@ -227,3 +227,56 @@ async fn failing_watch_of_holds_is_not_reported_as_a_failed_write() {
         assert_eq!(warning.is_some(), is_replaced, "{watch}: {warning:?}");
     }
 }
+
+const POLICIES: &str = "GET /apis/belay.dev/v1alpha1/namespaces/default/handoverpolicies";
+
+/// Returns a webhook that has cached the workload, but not the policy that the API server has.
+async fn webhook_without_policy(spec: &Value, status: &str) -> (ApiServer, Webhook) {
+    let condition = json!({"type": "Protected", "status": status, "reason": "Any", "message": "",
+        "observedGeneration": 1, "lastTransitionTime": ago(0)});
+    let policy = json!({"apiVersion": "belay.dev/v1alpha1", "kind": "HandoverPolicy", "spec": spec,
+        "metadata": {"namespace": "default", "name": "web", "generation": 1}, "status": {"conditions": [condition]}});
+    let api = api(&[
+        (POD, Reply::Json(stored_pod(without_rule))),
+        (POLICIES, Reply::Json(json!({"metadata": {}, "items": [policy]}))),
+        (
+            "GET /apis/apps/v1/namespaces/default/deployments/web",
+            Reply::Json(json!({"metadata": {"labels": {"added": "now"}}})),
+        ),
+    ])
+    .await;
+    let webhook = webhook_with_rules(Some(&api)).await;
+    webhook.cache_deployment();
+    belay_cluster::watch::Sink::<Policy>::replace(&mut IndexSink(webhook.handlers.index.clone()), Vec::new());
+    (api, webhook)
+}
+
+#[tokio::test]
+async fn pod_is_held_if_an_uncached_policy_reports_it_as_protected() {
+    let (held, allowed) = ("Hold NotSeenYet", "Allow NotProtected");
+    for (spec, status, expected) in [
+        (json!({"targetRef": {"name": "web"}}), "True", held),
+        (json!({"targetRef": {"name": "web"}}), "False", allowed),
+        (json!({"targetRef": {"name": "other"}}), "True", allowed),
+        (json!({"targetRef": {"name": "web"}, "ignoreEvictors": ["drain*"]}), "True", allowed),
+        (json!({"selector": {"matchLabels": {"added": "now"}}}), "True", held),
+        (json!({"selector": {"matchLabels": {"added": "never"}}}), "True", allowed),
+    ] {
+        let (_api, webhook) = webhook_without_policy(&spec, status).await;
+        assert_eq!(webhook.evict(EVICTION).await.0, expected, "{spec} {status}");
+    }
+}
+
+#[tokio::test]
+async fn handover_starts_if_the_policy_is_cached_during_the_request() {
+    let spec = json!({"targetRef": {"name": "web"}});
+    let (api, webhook) = webhook_without_policy(&spec, "True").await;
+    let catch_up = async {
+        while !api.take_requests().iter().any(|request| request.method_and_path == POLICIES) {
+            tokio::task::yield_now().await;
+        }
+        webhook.protect(&spec);
+    };
+    let ((decision, response), ()) = tokio::join!(webhook.evict(EVICTION), catch_up);
+    assert_eq!(decision, "Hold AwaitingRestart", "{response}");
+}
