@@ -7,7 +7,7 @@
 //!
 //! - `HandoverBlocked`: The workload became unsupported after the hold started, so Belay cannot start a replacement.
 //!   The message reports the cause and the fix.
-//! - `NotSeenYet`: The pod is protected or a busy rule selects it, but it started so recently that the webhook's cache
+//! - `NotSeenYet`: The pod is protected or a busy rule selects it, but it or its policy is so new that the webhook's cache
 //!   is out of date. Each replica holds the pod for at most 30 seconds, without an EvictionHold. Wait for the next
 //!   retry.
 
@@ -256,7 +256,7 @@ impl Held {
 
     /// Builds the denial for a pod whose cached state is out of date.
     pub fn for_stale_cache(victim: &PodView, deadline: Timestamp, now: Timestamp) -> Self {
-        let awaited = "the pod was just created or became ready; waiting for the webhook's cache to sync".to_owned();
+        let awaited = "the pod or its policy changed recently; waiting for the webhook's cache to sync".to_owned();
         Self::with_message(victim, "NotSeenYet", awaited, None, deadline, now)
     }
 
