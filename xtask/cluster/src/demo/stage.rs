@@ -210,6 +210,14 @@ impl Environment {
 
     /// Reads the current state of the workload.
     pub(super) async fn observe(&self) -> anyhow::Result<WorkloadState> {
+        // Holds are read first, so that a release is never reported before the pod change that caused it.
+        let hold_api = web::belay_api(&self.client, &self.namespace, "EvictionHold", "evictionholds");
+        let holds = match hold_api.list(&ListParams::default()).await {
+            Ok(list) => list.items.iter().map(serde_json::to_value).collect::<Result<_, _>>()?,
+            // The CRD does not exist until Belay is installed.
+            Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
+            Err(error) => return Err(error.into()),
+        };
         let pods = match &self.kind {
             ClusterKind::Local { namespace, .. } => Workload::named(namespace, WORKLOAD).pods().await?,
             ClusterKind::Existing { .. } => {
@@ -218,13 +226,6 @@ impl Environment {
                 pods.sort_by(|a, b| a.name.cmp(&b.name));
                 pods
             }
-        };
-        let hold_api = web::belay_api(&self.client, &self.namespace, "EvictionHold", "evictionholds");
-        let holds = match hold_api.list(&ListParams::default()).await {
-            Ok(list) => list.items.iter().map(serde_json::to_value).collect::<Result<_, _>>()?,
-            // The CRD does not exist until Belay is installed.
-            Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
-            Err(error) => return Err(error.into()),
         };
         Ok(WorkloadState { pods, holds })
     }
