@@ -24,12 +24,13 @@ use kube::{Api, ResourceExt as _};
 use crate::apply::scaled_object;
 use crate::cache::costs::{CostSink, DeletionCostCache, TeeSink};
 use crate::cache::index::{
-    AutoscalerSink, BusyPodSink, IGNORE_SELECTOR, IgnoredNamespace, Index, IndexSink, LinkedSink, ObservedNode,
-    OwnerSink, Policy, Target, TerminationSink, TerminationSource,
+    AutoscalerSink, BusyPodSink, IGNORE_SELECTOR, IgnoredNamespace, Index, IndexSink, LinkedSink, NodeClaimSink,
+    ObservedNode, OwnerSink, Policy, Target, TerminationSink, TerminationSource,
 };
 use crate::clock::Clock;
 use crate::project::cost::CostExclusions;
 use crate::project::intern::Interner;
+use crate::project::node_claim::node_claim;
 use crate::project::{self, termination};
 use crate::watch::discovery::{self, Resources, WatchedKind};
 use crate::watch::subset::{
@@ -163,26 +164,20 @@ pub fn start_watches(watches: &Watches, index: &Index, resources: &Resources, ne
     health
 }
 
-/// Watches the objects in which Karpenter announces when a node terminates. Custom RBAC may not grant them.
+/// Watches the objects in which Karpenter announces when a node starts or terminates. Custom RBAC may not grant them.
 fn watch_terminations(watches: &Watches, index: &Index, resources: &Resources) -> [Health; 2] {
-    let sink = |source| TerminationSink { index: index.clone(), source };
+    let sink = TerminationSink { index: index.clone(), source: TerminationSource::SpotEvent };
     let events: Api<DynamicObject> = Api::namespaced_with(
         watches.client.clone(),
         termination::NODE_EVENT_NAMESPACE,
         &ApiResource::erase::<Event>(&()),
     );
-    let spot_only = watcher::Config::default().fields(termination::SPOT_EVENT_SELECTOR);
-    let spot_event = |event: &DynamicObject| Some(termination::spot_event(event));
+    let warnings = watcher::Config::default().fields(termination::NODE_EVENT_SELECTOR);
+    let interruption = |event: &DynamicObject| Some(termination::interruption(event));
     let claims = WatchedKind::from(GroupKind::new("karpenter.sh", "NodeClaim")).with_purpose("node terminations");
     [
-        watches.start("spot interruptions", events, spot_only, spot_event, sink(TerminationSource::SpotEvent)),
-        discovery::follow(
-            watches,
-            resources.clone(),
-            claims,
-            termination::node_claim,
-            sink(TerminationSource::NodeClaim),
-        ),
+        watches.start("spot interruptions", events, warnings, interruption, sink),
+        discovery::follow(watches, resources.clone(), claims, node_claim, NodeClaimSink(index.clone())),
     ]
     .map(Health::optional)
 }

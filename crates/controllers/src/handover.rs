@@ -233,8 +233,8 @@ impl Controller {
         let mut reads = LiveReads::default();
         if let Some(query) = outlook {
             let Shared { client, index, .. } = &self.shared;
-            let read =
-                live::handover::outlook(client, &key.namespace, query, index.is_node_launching(now), now).await?;
+            let is_launching = index.is_node_launching(query.needs_node_since, now);
+            let read = live::handover::outlook(client, &key.namespace, query, is_launching, now).await?;
             reads.outlook = Some(Outlook { stranded_since: index.stranded_since(query, self.started_at), ..read });
         }
         if let Some(query) = pods {

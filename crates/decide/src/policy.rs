@@ -115,6 +115,11 @@ pub fn protection(
         .then(|| Protection { source: Source::Default, settings: settings(&default.settings) })
 }
 
+/// Returns whether the value of the handover annotation is `Off`.
+pub fn is_opted_out(annotation: Option<&str>) -> bool {
+    annotation.and_then(OptIn::parse) == Some(OptIn::Off)
+}
+
 /// Returns whether an annotation is probably a misspelling of the handover annotation.
 pub fn is_misspelled_opt_in(key: &str, value: &str) -> bool {
     /// Enough to match `belay/handover` and `belay.io/handover`.

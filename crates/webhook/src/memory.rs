@@ -53,7 +53,8 @@ impl Aged for StaleSince {
 /// The placement of a pod whose node had other holds, and the state of its own hold if it is pinned.
 #[derive(Clone, Copy, Debug)]
 pub struct PinnedState {
-    pub placement: Placement,
+    /// `None` until a read has succeeded.
+    pub placement: Option<Placement>,
     pub memory: Option<pinned::Memory>,
     /// Uptime at the last update.
     pub last: Duration,

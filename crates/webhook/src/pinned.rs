@@ -4,7 +4,7 @@
 
 use belay_cluster::cache::index::{LeavingPod, PodKey};
 use belay_cluster::live::busy_rule::BusyRuleCheck;
-use belay_cluster::live::pinned::Placement;
+use belay_cluster::live::pinned::{Placement, ReadError};
 use belay_cluster::live::pods::LiveReader;
 use belay_cluster::settings::Settings;
 use belay_decide::answer::Held;
@@ -19,7 +19,7 @@ use super::memory::PinnedState;
 
 /// Returns a hold if the pod is pinned and has a neighbor to wait for.
 ///
-/// If the pod's placement cannot be read, the pod is not held, and the error is a warning for the eviction client.
+/// If Belay cannot read the pod's node or lacks a permission, the pod is not held, and the error is a warning for the eviction client.
 pub(super) async fn hold_if_pinned(
     handlers: &Handlers,
     settings: &Settings,
@@ -30,7 +30,7 @@ pub(super) async fn hold_if_pinned(
     let Some(live) = live.filter(|_| settings.pinned_pods_last) else { return Ok(None) };
     let (index, namespace, name) = (&handlers.index, request.namespace, request.name);
     let Some(LeavingPod { pod, removal }) = index.possibly_pinned_pod(namespace, name) else { return Ok(None) };
-    let known = handlers.pinned_pods.lock().get(&pod.uid).map(|state| state.placement);
+    let known = handlers.pinned_pods.lock().get(&pod.uid).and_then(|state| state.placement);
     let candidate =
         index.with_eviction_facts(namespace, name, &settings.default_policy, handlers.is_synced(), |facts| {
             Candidate::new(request, &settings.rules, by_rule, facts, handlers.clock.now())
@@ -40,11 +40,24 @@ pub(super) async fn hold_if_pinned(
     if neighbors.is_empty() {
         return Ok(None);
     }
+    let removal = match removal {
+        None => live.read_removal(&pod).await.map_err(|problem| report_failure(&pod, &problem))?,
+        cached => cached,
+    };
+    let Some(removal) = removal else { return Ok(None) };
     // A pinned pod is read for each request, because a user can opt it out. A failure must not end its hold.
-    let read = live.read_placement(&pod, known).await.or_else(|problem| known.map(Some).ok_or(problem));
-    let Some(placement) = read.map_err(|problem| report_failure(&pod, &problem))? else { return Ok(None) };
+    let placement = match live.read_placement(&pod, known).await {
+        Ok(None) => return Ok(None),
+        Ok(read) => read,
+        Err(ReadError::Denied(problem)) if known.is_none() => return Err(report_failure(&pod, &problem)),
+        Err(ReadError::Denied(problem) | ReadError::Unavailable(problem)) => {
+            tracing::debug!(%namespace, pod = %name, %problem, "failed to read the placement of a pod; holding the pod");
+            known
+        }
+    };
     let (now, mut states) = (handlers.clock.now(), handlers.pinned_pods.lock());
-    let decision = match placement {
+    // An eviction cannot be undone, and the drain is waiting for the neighbors anyway, so the client retries.
+    let decision = match placement.unwrap_or(Placement::Pinned { grace_period_seconds: None }) {
         Placement::Free => None,
         Placement::Pinned { grace_period_seconds } => {
             let memory = states.get(&pod.uid).and_then(|state| state.memory);
@@ -104,7 +117,7 @@ fn report_failure(pod: &PodView, problem: &str) -> String {
         pod = %pod.name,
         %problem,
         "failed to check whether a pod can run only on its node; not holding it for the node's other pods (check the \
-         API server's latency, and that the webhook can get pods, persistentvolumeclaims and persistentvolumes)"
+         API server's latency, and that the webhook can get nodes, pods, persistentvolumeclaims and persistentvolumes)"
     );
     format!("belay: failed to check whether the pod can run only on its node, so it is not evicted last: {problem}")
 }

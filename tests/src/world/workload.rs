@@ -101,6 +101,14 @@ impl<'a> Web<'a> {
         self.pod_annotation(READY_AFTER, &format!("{}ms", duration.as_millis()))
     }
 
+    /// Declares a startup of ten minutes in a probe, so that Belay waits for an unready replacement until its timeout.
+    #[must_use]
+    pub fn slow_startup(mut self) -> Self {
+        let probe = json!({ "httpGet": { "port": PORT }, "initialDelaySeconds": 600 });
+        self.deployment["spec"]["template"]["spec"]["containers"][0]["livenessProbe"] = probe;
+        self
+    }
+
     /// Makes the pods start but never become Ready.
     #[must_use]
     pub fn never_ready(self) -> Self {

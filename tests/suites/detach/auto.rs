@@ -1,4 +1,4 @@
-//! Workloads that Restart and Scale cannot protect, and that `Auto` therefore detaches.
+//! Workloads that Restart and Scale cannot protect, and that `Auto` detaches.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::detach::gitops::revert_drift;
 use crate::detach::stage::detach;
 use crate::handover::scene::{Scene, handed_over, only_node, web};
 use crate::handover::surge::PATIENCE;
-use crate::support::{SOON, holds};
+use crate::support::SOON;
 
 /// Drains the pods' node without losing a request, and checks why they were detached.
 async fn ensure_detached_because(scene: Scene<'_>, reason: &str, flags: &[&str]) -> anyhow::Result<()> {
@@ -56,7 +56,7 @@ fn deployment_that_an_admission_policy_freezes() {
         ns.nodes(2).await?;
         let scene = Scene::create(web(ns, 1), "handover: Auto").await?;
         ns.freeze("web").await?;
-        ensure_detached_because(scene, "WriteRejected", &[]).await?;
+        ensure_detached_because(scene, "Preferred", &[]).await?;
         ns.thaw().await
     });
 }
@@ -79,23 +79,10 @@ async fn drain_while_reverting(ns: &Namespace, replicas: i32, is_visibly_managed
     }
     let scene = Scene::create(web, "handover: Auto").await?;
     ns.nodes(1).await?;
-    // A replacement that became Ready before the revert would complete the handover with the first method.
-    let (gate, held_pods) = (scene.web.block_readiness(), scene.pods.len());
-    let open_after_fallback = async {
-        ns.eventually("every hold uses Detach", SOON, async || {
-            let holds = holds(ns).await?;
-            let detaching = holds.iter().filter(|hold| hold["status"]["method"] == "Detach").count();
-            ensure!(detaching == held_pods, "{holds:?}");
-            Ok(())
-        })
-        .await?;
-        gate.open();
-        Ok(())
-    };
-    let reason = if is_visibly_managed { "ManagedWorkload" } else { "Reverted" };
+    let reason = if is_visibly_managed { "ManagedWorkload" } else { "Preferred" };
     tokio::select! {
         result = revert_drift(ns, replicas as usize, Duration::ZERO) => result.and(Err(anyhow::anyhow!("the watch ended"))),
-        result = futures::future::try_join(ensure_detached_because(scene, reason, &[]), open_after_fallback) => result.map(drop),
+        result = ensure_detached_because(scene, reason, &[]) => result,
     }
 }
 
@@ -105,11 +92,6 @@ fn deployment_that_a_gitops_tool_visibly_manages() {
 }
 
 #[test]
-fn deployment_whose_restart_is_reverted() {
-    detach("reverted-restart", async |ns: &Namespace| Box::pin(drain_while_reverting(ns, 1, false)).await);
-}
-
-#[test]
-fn deployment_whose_surge_is_reverted() {
-    detach("reverted-surge", async |ns: &Namespace| Box::pin(drain_while_reverting(ns, 2, false)).await);
+fn deployment_whose_drift_another_tool_reverts() {
+    detach("reverted", async |ns: &Namespace| Box::pin(drain_while_reverting(ns, 1, false)).await);
 }

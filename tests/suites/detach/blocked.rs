@@ -59,7 +59,7 @@ fn unschedulable_replacement_is_awaited_only_while_a_node_is_being_added() {
         .await?;
         ns.kubectl(["delete", "event", "nominated"]).ok().await?;
         let exit = drain.exit(PATIENCE).await?;
-        ensure!(exit.success() && exit.text().contains("no node is being added"), "{exit}");
+        ensure!(exit.success() && exit.text().contains("made no progress"), "{exit}");
         scene.availability.ensure_never_fewer_than(1)
     });
 }

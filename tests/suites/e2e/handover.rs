@@ -111,7 +111,8 @@ fn a_workload_opts_in_by_its_annotation_alone() {
 fn concurrent_drains_cause_one_restart() {
     test_with_belay("two-drains", async |ns: &Namespace| {
         ns.nodes(2).await?;
-        let (web, victim) = protected_web(ns.web("web").ready_after(Duration::from_secs(2)).pre_stop(3), "").await?;
+        let (web, victim) =
+            protected_web(ns.web("web").ready_after(Duration::from_secs(2)).pre_stop(3).slow_startup(), "").await?;
         let load = ns.load("web", 50).await?;
         load.wait_for_successes(20, SOON).await?;
         let gate = web.block_readiness();
@@ -139,7 +140,7 @@ fn workloads_on_a_node_are_handed_over_concurrently() {
         let names = ["red", "green", "blue"];
         let mut gated = Vec::new();
         for name in names {
-            let web = ns.web(name).create().await?;
+            let web = ns.web(name).slow_startup().create().await?;
             web.available(SOON).await?;
             gated.push((web.block_readiness(), web));
             ns.apply(&policy(name, "")).await?;

@@ -165,7 +165,7 @@ impl Scene {
     /// keeps serving until the endpoints have been updated.
     pub(crate) async fn create(ns: &Namespace, ready_after: Duration, policy_spec: &str) -> anyhow::Result<Self> {
         ns.nodes(2).await?;
-        let web = ns.web("web").ready_after(ready_after).pre_stop(PRE_STOP).create().await?;
+        let web = ns.web("web").ready_after(ready_after).pre_stop(PRE_STOP).slow_startup().create().await?;
         ns.apply(&policy("web", policy_spec)).await?;
         web.available(SOON).await?;
         protected(ns, "web").await?;

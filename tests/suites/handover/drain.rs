@@ -51,7 +51,7 @@ fn pods_on_one_node_move_in_turn_with_one_surge_replica() {
     handover("three-of-three", async |ns: &Namespace| {
         ns.nodes(1).await?;
         // Each replacement starts within the timeout, but the three together do not.
-        let spec = "handover: Auto\nreadinessDeadlineSeconds: 25";
+        let spec = "handover: Scale\nreadinessDeadlineSeconds: 25";
         let scene = Scene::create(web(ns, 3).ready_after(Duration::from_secs(10)), spec).await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(2).await?;

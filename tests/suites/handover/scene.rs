@@ -17,7 +17,7 @@ const PRE_STOP: i64 = 4;
 
 /// Returns a builder for web servers that keep serving after termination starts, until endpoints are updated.
 pub(crate) fn web(ns: &Namespace, replicas: i32) -> Web<'_> {
-    ns.web("web").replicas(replicas).pre_stop(PRE_STOP)
+    ns.web("web").replicas(replicas).pre_stop(PRE_STOP).slow_startup()
 }
 
 /// Spreads the pods evenly across nodes.

@@ -116,15 +116,21 @@ fn pod_with_read_write_once_volume_is_not_held() {
 }
 
 #[test]
-fn slow_replacement_is_not_rolled_back() {
+fn restart_is_rolled_back_if_the_old_pod_outlives_its_drain() {
     setback("slow", async |ns: &Namespace| {
         let (web, victim) = without_capacity(ns.web("web"), "readinessDeadlineSeconds: 120").await?;
         held_with(ns, &victim, "is unschedulable").await?;
         bind_to_stalled_node(ns).await?;
         wait_until_hold_completes(ns).await?;
         let message = ends_as(ns, &victim, "Expired").await?;
-        ensure!(!message.contains("rolling back the restart") && web.complete().await.is_err(), "{message}");
-        Ok(())
+        ensure!(message.contains("timed out"), "{message}");
+        web.available(SOON).await?;
+        ns.eventually("only the old pod remains", SOON, async || {
+            let pods: Vec<_> = web.pods().await?.into_iter().filter(|pod| !pod.terminating).collect();
+            ensure!(matches!(&pods[..], [pod] if pod.uid == victim.uid), "{pods:?}");
+            Ok(())
+        })
+        .await
     });
 }
 

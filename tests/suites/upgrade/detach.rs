@@ -27,6 +27,8 @@ fn detached_pods_survive_upgrade_and_rollback_from_latest_release() {
         upgrade(ns).await?;
         let victim = complete_handover(ns, &web, &victim).await?;
 
+        // After the rollback, `Auto` would choose a restart, but must finish the handover that has detached the pod.
+        ns.apply(&policy("web", "handover: Auto\nonBlocked: Wait")).await?;
         Belay::in_cluster(ns.cluster()).held_by_all(ns, &victim.name, SOON).await?;
         evict_once(ns, &victim).await?;
         helm_with_values(ns, &["rollback", "belay", "1"], &json!({})).await?;

@@ -5,7 +5,7 @@ use belay_e2e::programs::released::{self, Release};
 use belay_e2e::world::{Belay, Namespace, PodInfo, Workload, test_alone};
 use serde_json::json;
 
-use crate::support::{SOON, evict, hold_in_phase, protected_web};
+use crate::support::{SOON, evict, hold_in_phase, policy, protected, protected_web};
 use crate::upgrade::{helm_with_values, upgrade};
 
 /// The label with the original `minReadySeconds`.
@@ -29,12 +29,15 @@ pub(super) fn upgrade_and_roll_back(release: Release) {
         helm_with_values(ns, &install, &json!({})).await?;
         ns.nodes(1).await?;
         let web = ns.web("web").edit(|deployment| deployment.spec.min_ready_seconds = Some(ORIGINAL_SECONDS));
-        let (web, victim) = protected_web(web, "handover: Restart").await?;
+        let (web, victim) = protected_web(web, "handover: Auto").await?;
 
+        // The earlier version's `Auto` restarts a single replica, and the handover must keep that method.
         start_blocked_restart(ns, &victim).await?;
         upgrade(ns).await?;
         let victim = complete_restart(ns, &web, &victim).await?;
 
+        ns.apply(&policy("web", "handover: Restart")).await?;
+        protected(ns, "web").await?;
         start_blocked_restart(ns, &victim).await?;
         helm_with_values(ns, &["rollback", "belay", "1"], &json!({})).await?;
         complete_restart(ns, &web, &victim).await.map(drop)
@@ -64,7 +67,7 @@ async fn complete_restart(ns: &Namespace, web: &Workload, victim: &PodInfo) -> a
     ensure_raised(ns).await?;
     ns.nodes(1).await?;
     let hold = hold_in_phase(ns, victim, "Completed").await?;
-    ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
+    ensure!(hold["status"]["outcome"] == "HandedOver" && hold["status"]["method"] != "Detach", "{hold}");
     ns.eventually("minReadySeconds is restored", SOON, async || {
         let web = ns.get("deployment", "web").await?;
         ensure!(

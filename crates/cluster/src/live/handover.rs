@@ -120,7 +120,9 @@ async fn budget_denies(client: &Client, namespace: &str, query: &OutlookQuery) -
         with_timeout(format!("the PodDisruptionBudgets in namespace {namespace}"), budgets.list(&params)).await?;
     let mut selecting =
         budgets.items.iter().filter(|budget| budget_selector(budget).is_some_and(|it| it.matches(pod.labels())));
-    Ok(selecting.any(|budget| !allows_eviction(budget, query.is_ready, query.surge_replicas)))
+    let denies = selecting.next().is_some_and(|budget| !allows_eviction(budget, query.is_ready, query.surge_replicas));
+    // The API server rejects the eviction of a pod that several budgets select.
+    Ok(denies || selecting.next().is_some())
 }
 
 /// Returns whether the budget allows an eviction once the surge replicas, which are not healthy, are removed. With a

@@ -1,6 +1,7 @@
 //! Live reads that show whether a pod can run only on its node. The cache has neither volumes nor node affinities.
 
 use belay_core::labels::HOSTNAME;
+use belay_decide::node_removal::{NodeRemoval, Signals, evaluate_signals};
 use belay_decide::pinned::is_recreated_after_drain;
 use belay_decide::policy::{HANDOVER_ANNOTATION, is_opted_out};
 use belay_decide::view::PodView;
@@ -11,8 +12,9 @@ use kube::{Api, Client, Resource};
 use serde::Deserialize;
 
 use super::pods::LiveReader;
-use crate::project::template::is_pinned_to_node;
-use crate::watch::subset::TemplateSpec;
+use crate::clock::Clock;
+use crate::project::{self, template::is_pinned_to_node};
+use crate::watch::subset::{NodeSubset, TemplateSpec};
 
 /// A Pod, with the fields that constrain its node.
 #[derive(Resource, Deserialize, Clone, Debug)]
@@ -35,23 +37,57 @@ pub enum Placement {
     },
 }
 
+/// Why a placement could not be read, with a message for users.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReadError {
+    /// A permission is missing, so another attempt would fail too.
+    Denied(String),
+    /// The API server is slow or failing.
+    Unavailable(String),
+}
+
 impl LiveReader {
+    /// Reads whether a pod's node is being removed. kubectl evicts right after it cordons, so the cache can be behind.
+    pub async fn read_removal(&self, pod: &PodView) -> Result<Option<NodeRemoval>, String> {
+        let name = pod.node.as_deref().unwrap_or_default();
+        let read = |reader: Self| async move { Api::<NodeSubset>::all(reader.client.clone()).get_opt(name).await };
+        let node = self.read_in_time(read).await?;
+        let signals = node.and_then(|node| evaluate_signals(&project::node(&node), &Signals::default()));
+        Ok(signals.filter(|signals| !signals.soft).map(|signals| NodeRemoval::observe(None, signals, Clock::wall())))
+    }
+
     /// Reads a pod, and its claims and volumes unless its placement is `known`. Returns `None` if the pod has opted out
-    /// or no longer exists. The error is a message for users.
-    pub async fn read_placement(&self, pod: &PodView, known: Option<Placement>) -> Result<Option<Placement>, String> {
-        self.read_in_time(|reader| async move {
-            let live =
-                Api::<PodPlacement>::namespaced(reader.client.clone(), &pod.namespace).get_opt(&pod.name).await?;
-            let is_subject = |PodPlacement { metadata, .. }: &PodPlacement| {
-                let annotation = metadata.annotations.as_ref().and_then(|all| all.get(HANDOVER_ANNOTATION));
-                metadata.uid.as_deref() == Some(&*pod.uid) && !is_opted_out(annotation.map(String::as_str))
-            };
-            match live.filter(is_subject) {
-                Some(live) if known.is_none() => placement(&reader.client, &pod.namespace, live).await.map(Some),
-                live => Ok(live.and(known)),
+    /// or no longer exists.
+    pub async fn read_placement(
+        &self,
+        pod: &PodView,
+        known: Option<Placement>,
+    ) -> Result<Option<Placement>, ReadError> {
+        let read = self.read_in_time(|reader| async move {
+            match current_placement(&reader.client, pod, known).await {
+                Err(kube::Error::Api(status)) if matches!(status.code, 401 | 403) => {
+                    Ok(Err(ReadError::Denied(status.message.clone())))
+                }
+                result => result.map(Ok),
             }
-        })
-        .await
+        });
+        read.await.map_err(ReadError::Unavailable)?
+    }
+}
+
+async fn current_placement(
+    client: &Client,
+    pod: &PodView,
+    known: Option<Placement>,
+) -> kube::Result<Option<Placement>> {
+    let live = Api::<PodPlacement>::namespaced(client.clone(), &pod.namespace).get_opt(&pod.name).await?;
+    let is_subject = |PodPlacement { metadata, .. }: &PodPlacement| {
+        let annotation = metadata.annotations.as_ref().and_then(|all| all.get(HANDOVER_ANNOTATION));
+        metadata.uid.as_deref() == Some(&*pod.uid) && !is_opted_out(annotation.map(String::as_str))
+    };
+    match live.filter(is_subject) {
+        Some(live) if known.is_none() => placement(client, &pod.namespace, live).await.map(Some),
+        live => Ok(live.and(known)),
     }
 }
 

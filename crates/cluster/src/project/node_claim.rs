@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod tests;
 
+use std::ops::Range;
+
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
@@ -23,8 +25,9 @@ const NOT_EVALUATED: &str = "AwaitingReconciliation";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeClaim {
     pub name: Box<str>,
-    /// Until when a pending pod can expect this node. `None` if the launch failed or the NodeClaim is being deleted.
-    pub launching_until: Option<Timestamp>,
+    /// From when until when a pending pod can expect this node. `None` if the launch failed or the NodeClaim is being
+    /// deleted.
+    pub launch: Option<Range<Timestamp>>,
     pub termination: Option<Termination>,
 }
 
@@ -41,7 +44,7 @@ struct Condition {
 pub fn node_claim(claim: &DynamicObject) -> NodeClaim {
     NodeClaim {
         name: claim.name_any().into(),
-        launching_until: launching_until(claim),
+        launch: claim.creation_timestamp().zip(launching_until(claim)).map(|(created, until)| created.0..until),
         termination: termination::node_claim(claim),
     }
 }

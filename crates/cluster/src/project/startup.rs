@@ -40,6 +40,11 @@ fn running_since(container: &ContainerStatus) -> Option<Timestamp> {
     Some(container.state.running.as_ref()?.started_at.as_ref()?.0)
 }
 
+/// Returns when a container last started, even if it has exited since.
+fn last_start(container: &ContainerStatus) -> Option<Timestamp> {
+    running_since(container).or_else(|| Some(container.state.terminated.as_ref()?.started_at.as_ref()?.0))
+}
+
 /// Returns the seconds that a ready pod needed. After a restart, only the start of the restarted container is known.
 fn duration(pod: &PodSubset, scheduled_at: Timestamp, ready_at: Timestamp) -> Option<u32> {
     let restarts = containers(pod).filter(|container| container.restart_count > 0).filter_map(running_since);
@@ -48,7 +53,7 @@ fn duration(pod: &PodSubset, scheduled_at: Timestamp, ready_at: Timestamp) -> Op
 }
 
 fn starting(pod: &PodSubset, began_at: Timestamp) -> Starting {
-    let first_starts = containers(pod).filter(|container| container.restart_count == 0).filter_map(running_since);
+    let first_starts = containers(pod).filter(|it| it.restart_count <= TOLERATED_RESTARTS).filter_map(last_start);
     let completions = pod.status.init_container_statuses.iter().filter_map(|container| {
         let state = container.state.terminated.as_ref().filter(|it| it.reason.as_deref() == Some("Completed"))?;
         Some(state.finished_at.as_ref()?.0)

@@ -1,14 +1,4 @@
 //! Denial messages for holds that wait for a handover.
-//!
-//! # Held evictions
-//!
-//! - `RolloutNotObserved`: The Deployment controller has not observed the latest spec. If this persists, check
-//!   kube-controller-manager.
-//! - `AwaitingRestart`: Belay's controller is about to restart the Deployment. If the API server rejects the restart,
-//!   the message includes the error. With strategy `Recreate`, the restart waits while a PodDisruptionBudget denies the
-//!   eviction. Otherwise, if this persists, check for a leader with `kubectl get lease -n belay-system`.
-//! - `ReleaseUnderWay`: The pod belongs to the newest revision, whose rollout must complete first. Run `kubectl rollout
-//!   status`.
 
 use jiff::Timestamp;
 

@@ -1,6 +1,6 @@
 //! Requests the facts about a hold that are not part of the cached workload.
 
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 
 use super::plan::{Input, OutlookQuery, Plan};
 use super::progress::later;
@@ -21,12 +21,14 @@ pub(super) fn request(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldVie
     let uids = |is_listed: fn(&PodView) -> bool| {
         workload.active_pods().filter(|pod| is_listed(pod)).map(|pod| pod.uid.to_string()).collect()
     };
+    let unschedulable = workload.active_pods().filter(|pod| pod.unschedulable);
     plan.needs_outlook = Some(OutlookQuery {
         held_pod: victim.name.to_string(),
         is_ready: victim.ready_since.is_some(),
         node: hold.spec.victim_node.clone(),
         requested_at: hold.spec.requested_at,
         unschedulable: uids(|pod| pod.node.is_none() && pod.unschedulable),
+        needs_node_since: unschedulable.map(|pod| pod.created_at).fold(hold.spec.requested_at, Timestamp::max),
         creating: uids(|pod| pod.node.is_some() && pod.phase == PodPhase::Pending),
         surge_replicas: scale::surge_replicas(workload),
     });

@@ -89,6 +89,8 @@ pub struct OutlookQuery {
     pub requested_at: Timestamp,
     /// The UIDs of the workload's unschedulable pods.
     pub unschedulable: BTreeSet<String>,
+    /// When the newest of them was created, or the eviction was requested if that is later.
+    pub needs_node_since: Timestamp,
     /// The UIDs of the workload's pods that have a node, but are still Pending.
     pub creating: BTreeSet<String>,
     /// The replicas that a Scale handover has added. They use up the budgets until the hold ends.

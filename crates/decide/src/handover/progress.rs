@@ -57,7 +57,12 @@ impl Handover<'_> {
         }
         // The next pod can need the quota of a terminating pod, or wait for it because the strategy is Recreate.
         let is_terminating = self.workload.pods.iter().any(|pod| pod.terminating && !pod.is_finished());
-        let shutdown = self.workload.deployment.template.grace_period_seconds.filter(|_| is_terminating);
+        // Once that pod is gone, the ReplicaSet needs time to retry. `REJECTED_WAIT` limits that.
+        let is_refused = matches!(
+            self.awaited,
+            Awaited::Rolling(Replacement::Refused(_)) | Awaited::SurgePod { replacement: Replacement::Refused(_), .. }
+        );
+        let shutdown = self.workload.deployment.template.grace_period_seconds.filter(|_| is_terminating || is_refused);
         Some(later(later(self.step_since, STALL_WAIT), SignedDuration::from_secs(shutdown.unwrap_or(0))))
     }
 
@@ -76,10 +81,7 @@ impl Handover<'_> {
         }
         // The init container may be waiting for the stranded pod, which is waiting for this node.
         let may_deadlock = starting.init_container.is_some() && outlook.is_neighbor_stranded(now);
-        if may_deadlock {
-            return Timestamp::MIN;
-        }
-        if starting.is_failing {
+        if may_deadlock || starting.is_failing {
             return later(starting.since, STALL_WAIT);
         }
         if pod.phase == PodPhase::Pending && outlook.is_pulling_image {

@@ -3,8 +3,6 @@
 //! [`reason`] is the only rule. The controller, the webhook and the forecast collect the [`Evidence`] for it.
 
 #[cfg(test)]
-mod freeze_tests;
-#[cfg(test)]
 mod tests;
 
 use jiff::{SignedDuration, Timestamp};
@@ -101,7 +99,9 @@ pub fn is_overdue(
     let handover = Handover { workload, settings, victim, awaited, requested_at, step_since };
     let outlook = Outlook { is_node_being_added: true, is_pulling_image: true, ..Outlook::default() };
     let makes_progress = now < later(handover.progresses_until(outlook, now), CONTROLLER_GRACE);
-    reason(&Evidence { makes_progress, ..handover.evidence(|_| false, outlook, now) }).is_none()
+    // Concurrent requests would each count the other pod as available, so the last pod by name is the one that remains.
+    let leaves_first = |pod: &PodView| pod.name < victim.name && !workload.is_stable_node(pod.node.as_deref());
+    reason(&Evidence { makes_progress, ..handover.evidence(leaves_first, outlook, now) }).is_none()
 }
 
 /// Records in the plan why each open hold continues, or replaces its update with its release.

@@ -21,8 +21,8 @@ pub enum Startup {
 /// The state of a pod that is not ready.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Starting {
-    /// When the pod last advanced: it was created or scheduled, an init container completed, or a container started for
-    /// the first time.
+    /// When the pod last advanced: it was created or scheduled, an init container completed, or a container started
+    /// that is not in a crash loop.
     pub since: Timestamp,
     /// The scheduler is preempting other pods for this one (`status.nominatedNodeName`).
     pub is_nominated: bool,

@@ -1,5 +1,7 @@
 //! Tests for evictions of pods that can run only on their node, with a fake API server on loopback.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use belay_cluster::cache::index::IgnoredNamespace;
 use belay_cluster::testing::{ApiServer, Reply};
 use belay_cluster::watch::subset::StatefulSetSubset;
@@ -9,6 +11,7 @@ use super::*;
 
 const POD: &str = "GET /api/v1/namespaces/default/pods/db-0";
 const CLAIM: &str = "GET /api/v1/namespaces/default/persistentvolumeclaims/data";
+const NODE: &str = "GET /api/v1/nodes/node-1";
 const VOLUME: &str = "GET /api/v1/persistentvolumes/disk";
 const HOSTNAME: &str = "kubernetes.io/hostname";
 const HELD: &str = "Hold PinnedPodLast";
@@ -45,21 +48,32 @@ struct Drain {
     api: ApiServer,
     /// The response to a read of `db-0`.
     live_pod: Arc<parking_lot::Mutex<Reply>>,
+    /// Whether a read of the node shows a cordon.
+    is_live_node_cordoned: Arc<AtomicBool>,
 }
 
 impl Drain {
     async fn new(config: &str, pod: Value, volume: Reply) -> Self {
         let live_pod = Arc::new(parking_lot::Mutex::new(Reply::Json(pod.clone())));
         let served = Arc::clone(&live_pod);
+        let is_live_node_cordoned = Arc::new(AtomicBool::new(true));
+        let is_cordoned = Arc::clone(&is_live_node_cordoned);
         let api = ApiServer::start(move |request| match request.method_and_path.as_str() {
             POD => served.lock().clone(),
             CLAIM => Reply::Json(json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
                 "metadata": {"name": "data"}, "spec": {"volumeName": "disk"}})),
+            NODE => Reply::Json(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "node-1"},
+                "spec": {"unschedulable": is_cordoned.load(Ordering::Relaxed)}})),
             VOLUME => volume.clone(),
             _ => Reply::Status(404, "not found"),
         })
         .await;
-        let drain = Self { webhook: webhook_with_rules_and(config, Some(&api), |_| {}).await, api, live_pod };
+        let drain = Self {
+            webhook: webhook_with_rules_and(config, Some(&api), |_| {}).await,
+            api,
+            live_pod,
+            is_live_node_cordoned,
+        };
         drain.webhook.cache_deployment();
         drain.sink().apply(project::pod(&serde_json::from_value::<PodSubset>(pod).unwrap(), false));
         drain.set_cordoned(true);
@@ -119,15 +133,24 @@ async fn pod_is_held_if_its_replacement_needs_the_node() {
 }
 
 #[tokio::test]
+async fn node_is_read_if_the_cache_shows_no_cordon() {
+    for (is_cordoned, expected) in [(true, HELD), (false, ALLOWED)] {
+        let drain = Drain::with_local_volume().await;
+        drain.set_cordoned(false);
+        drain.is_live_node_cordoned.store(is_cordoned, Ordering::Relaxed);
+        assert_eq!((&*drain.evict().await.0, &*drain.take_reads()[0]), (expected, NODE));
+    }
+}
+
+#[tokio::test]
 async fn pod_without_a_reason_to_wait_costs_no_read() {
     fn opt_out_stateful_set(drain: &Drain) {
         let set =
             json!({"metadata": {"namespace": "default", "name": "db", "annotations": {"belay.dev/handover": "Off"}}});
         drain.sink().apply(project::stateful_set(&serde_json::from_value::<StatefulSetSubset>(set).unwrap()));
     }
-    let table: [(_, _, fn(&Drain)); 6] = [
+    let table: [(_, _, fn(&Drain)); 5] = [
         ("disabled", "evictionHold: {pinnedPodsLast: false}", |_| {}),
-        ("the node is not being removed", "", |drain| drain.set_cordoned(false)),
         ("the namespace is ignored", "", |drain| drain.sink().apply(IgnoredNamespace("default".into()))),
         ("the StatefulSet opted out", "", opt_out_stateful_set),
         ("the other hold timed out", "", |drain| drain.webhook.cache_handover_hold()),
@@ -166,6 +189,15 @@ async fn held_pod_stays_held_if_a_read_fails_and_is_released_by_an_opt_out() {
     assert_eq!(drain.evict().await.0, HELD);
     *drain.live_pod.lock() =
         Reply::Json(database(&json!({"metadata": {"annotations": {"belay.dev/handover": "Off"}}})));
+    assert_eq!(drain.evict().await.0, ALLOWED);
+}
+
+#[tokio::test]
+async fn pod_is_held_until_a_read_shows_that_it_is_not_pinned() {
+    let drain = Drain::new("", database(&json!({})), volume(&[])).await;
+    *drain.live_pod.lock() = Reply::Status(500, "etcdserver: request timed out");
+    assert_eq!(drain.evict().await.0, HELD);
+    *drain.live_pod.lock() = Reply::Json(database(&json!({})));
     assert_eq!(drain.evict().await.0, ALLOWED);
 }
 

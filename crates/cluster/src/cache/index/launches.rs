@@ -1,7 +1,9 @@
 //! The nodes that Karpenter is launching. Its `Nominated` Events are rate-limited, so only NodeClaims show all of them.
 
 use std::collections::HashMap;
+use std::ops::Range;
 
+use belay_decide::view::STALL_WAIT;
 use jiff::Timestamp;
 
 use super::Index;
@@ -9,13 +11,15 @@ use super::terminations::{TerminationSink, TerminationSource};
 use crate::project::node_claim::NodeClaim;
 use crate::watch::Sink;
 
-/// The end of each launch, by the name of its NodeClaim.
-pub(super) type Launches = HashMap<Box<str>, Timestamp>;
+/// The start and end of each launch, by the name of its NodeClaim.
+pub(super) type Launches = HashMap<Box<str>, Range<Timestamp>>;
 
 impl Index {
-    /// Returns whether Karpenter is launching a node, or has just initialized one.
-    pub fn is_node_launching(&self, now: Timestamp) -> bool {
-        self.state.read().launches.values().any(|until| now < *until)
+    /// Returns whether Karpenter is launching a node that can be for a pod, or has just initialized one. Karpenter reacts
+    /// within seconds, so a much later launch is for other pods.
+    pub fn is_node_launching(&self, needed_since: Timestamp, now: Timestamp) -> bool {
+        let is_for_pod = |launch: &Range<Timestamp>| launch.start.duration_since(needed_since) <= STALL_WAIT;
+        self.state.read().launches.values().any(|launch| now < launch.end && is_for_pod(launch))
     }
 }
 
@@ -28,9 +32,9 @@ impl NodeClaimSink {
         TerminationSink { index: self.0.clone(), source: TerminationSource::NodeClaim }
     }
 
-    fn set_launch(&self, name: Box<str>, until: Option<Timestamp>) {
-        self.0.change(|state, _| match until {
-            Some(until) => state.launches.insert(name, until),
+    fn set_launch(&self, name: Box<str>, launch: Option<Range<Timestamp>>) {
+        self.0.change(|state, _| match launch {
+            Some(launch) => state.launches.insert(name, launch),
             None => state.launches.remove(&name),
         });
     }
@@ -38,13 +42,13 @@ impl NodeClaimSink {
 
 impl Sink<NodeClaim> for NodeClaimSink {
     fn replace(&mut self, claims: Vec<NodeClaim>) {
-        let launches = claims.iter().filter_map(|claim| Some((claim.name.clone(), claim.launching_until?))).collect();
+        let launches = claims.iter().filter_map(|claim| Some((claim.name.clone(), claim.launch.clone()?))).collect();
         self.0.change(|state, _| state.launches = launches);
         self.terminations().replace(claims.into_iter().map(|claim| claim.termination).collect());
     }
 
     fn apply(&mut self, claim: NodeClaim) {
-        self.set_launch(claim.name, claim.launching_until);
+        self.set_launch(claim.name, claim.launch);
         self.terminations().apply(claim.termination);
     }
 

@@ -8,11 +8,12 @@ use belay_decide::view::PodView;
 
 use super::{Index, PodKey, State, get};
 
-/// A pod that may be pinned to a node that is being removed.
+/// A pod that may be pinned to its node.
 #[derive(Clone, Debug)]
 pub struct LeavingPod {
     pub pod: PodView,
-    pub removal: NodeRemoval,
+    /// `None` if the cache does not show that the node is being removed.
+    pub removal: Option<NodeRemoval>,
 }
 
 impl State {
@@ -29,13 +30,13 @@ impl State {
 }
 
 impl Index {
-    /// Returns the pod if its node is being removed, unless the cache shows that it is not pinned or has opted out.
+    /// Returns the pod, unless the cache shows that it is not pinned or has opted out.
     pub fn possibly_pinned_pod(&self, namespace: &str, name: &str) -> Option<LeavingPod> {
         let state = self.state.read();
         let pod = get(&state.pods, namespace, name)?;
-        let removal = state.node_removals.get(pod.node.as_deref()?).filter(|removal| !removal.soft)?;
+        let removal = state.node_removals.get(pod.node.as_deref()?).filter(|removal| !removal.soft);
         let is_exempt = state.ignored_namespaces.contains(namespace) || state.is_exempt(pod);
-        (!is_exempt).then(|| LeavingPod { pod: (**pod).clone(), removal: removal.clone() })
+        (!is_exempt).then(|| LeavingPod { pod: (**pod).clone(), removal: removal.cloned() })
     }
 
     /// Returns the pods on a node that a policy protects or a busy rule selects.

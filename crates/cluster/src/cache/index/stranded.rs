@@ -11,7 +11,7 @@ use belay_decide::handover::plan::OutlookQuery;
 use belay_decide::view::PodView;
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Index, PodKey, State, get};
+use super::{Index, PodKey, State, WorkloadKey, get};
 
 /// How long before Belay observes a drain its first replacement pod can have been created.
 const OBSERVATION_LAG: SignedDuration = SignedDuration::from_secs(10);
@@ -57,14 +57,21 @@ impl State {
 impl Index {
     /// Returns since when a pod of another workload that was evicted from the held pod's node has been unschedulable.
     ///
-    /// If the cache was started after the drain, it has missed evictions. Any pod that was created since then counts.
+    /// If the cache was started after the drain, it has missed evictions. Any pod that was created since then counts,
+    /// unless it can be the replacement of a pod that is still held.
     pub fn stranded_since(&self, query: &OutlookQuery, cache_started_at: Timestamp) -> Option<Timestamp> {
         let state = self.state.read();
         let drained_since = state.node_removals.get(&*query.node)?.since.min(query.requested_at);
         let departed = state.stranded.departed.get(&*query.node);
+        let has_missed_evictions = cache_started_at > query.requested_at;
+        let is_in_handover = |pod: &PodView| {
+            let key = state.deployment_of(pod).map(WorkloadKey::for_workload);
+            key.is_some_and(|key| state.holds_of(&key).any(|hold| !hold.status.phase.is_released()))
+        };
         let was_evicted = |pod: &&PodView| {
+            let has_departed = departed.is_some_and(|prefixes| prefixes.contains(&name_prefix(pod)));
             drained_since.duration_since(pod.created_at) <= OBSERVATION_LAG
-                && (cache_started_at > query.requested_at || departed.is_some_and(|it| it.contains(&name_prefix(pod))))
+                && (has_departed || has_missed_evictions && !is_in_handover(pod))
         };
         let pods = state.stranded.unschedulable.iter().filter_map(|key| get(&state.pods, &key.namespace, &key.name));
         let others = pods.map(|pod| &**pod).filter(|pod| !query.unschedulable.contains(&*pod.uid));

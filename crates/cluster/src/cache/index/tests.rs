@@ -3,6 +3,7 @@
 mod autoscalers;
 mod nodes;
 mod requests;
+mod stranded;
 
 use belay_decide::view::{AutoscalerView, NodeView, ObjectRef, PodPhase, ScaleDownMark, ScalerKind, surge};
 use jiff::Timestamp;
@@ -52,8 +53,10 @@ fn pod(name: &str, generation: u8, set: Option<(&str, u8)>) -> PodView {
         terminating: false,
         unschedulable: false,
         problem: None,
+        unready_since: None,
         has_busy_hints: false,
         scale_down_mark: ScaleDownMark::Free,
+        startup: belay_decide::view::Startup::Unknown,
         created_at: jiff::Timestamp::UNIX_EPOCH,
         hold_mark: None,
     }

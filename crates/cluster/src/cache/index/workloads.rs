@@ -182,7 +182,7 @@ impl State {
         }
     }
 
-    fn holds_of<'a>(&'a self, key: &WorkloadKey) -> impl Iterator<Item = &'a HoldView> + use<'a> {
+    pub(super) fn holds_of<'a>(&'a self, key: &WorkloadKey) -> impl Iterator<Item = &'a HoldView> + use<'a> {
         let names = self.holds_by_workload.get(key).into_iter().flatten();
         let holds_in_namespace = self.holds.get(&key.namespace);
         names.filter_map(move |name| holds_in_namespace?.get(name))

@@ -40,7 +40,7 @@ fn startup_of_a_ready_pod_counts_from_its_scheduling_or_its_last_restart() {
 }
 
 #[test]
-fn unready_pod_advances_with_each_first_start_of_a_container() {
+fn unready_pod_advances_with_each_start_of_a_container_that_is_not_crash_looping() {
     let since = |second| Starting { since: at(second), ..Starting::default() };
     let waiting = |reason: &str| json!([{"name": "web", "state": {"waiting": {"reason": reason}}}]);
     let completed = json!({"terminated": {"reason": "Completed", "finishedAt": at(40).to_string()}});
@@ -55,7 +55,7 @@ fn unready_pod_advances_with_each_first_start_of_a_container() {
         ),
         (json!({"initContainerStatuses": [{"name": "migrate", "restartCount": 3, "state": completed}]}), since(40)),
         (json!({"containerStatuses": [running("web", 50, 0)]}), since(50)),
-        (json!({"containerStatuses": [running("web", 50, 1)]}), since(10)),
+        (json!({"containerStatuses": [running("web", 50, 1)]}), since(50)),
         (json!({"containerStatuses": [running("web", 50, 2)]}), Starting { is_failing: true, ..since(10) }),
     ];
     for (mut status, expected) in table {

@@ -1,3 +1,5 @@
+mod freeze;
+
 use super::*;
 use crate::action::Action;
 use crate::policy::Mode;
@@ -130,7 +132,7 @@ fn end_of_hold(replicas: i32, change: Change) -> (i64, WaitReason) {
 #[test]
 fn hold_lasts_as_long_as_its_reason() {
     use WaitReason::{Budget, LastPod, Policy, Progress};
-    let table: [(&str, i32, Change, (i64, WaitReason)); 21] = [
+    let table: [(&str, i32, Change, (i64, WaitReason)); 22] = [
         ("never ready", 2, |_, _| {}, (60, Progress)),
         ("waits for the last pod", 1, |_, _| {}, (60, Progress)),
         ("slow held pod", 2, |it, _| it.named("a").startup = Startup::Took(70), (140, Progress)),
@@ -184,11 +186,34 @@ fn hold_lasts_as_long_as_its_reason() {
             },
             (67, Progress),
         ),
+        (
+            "init container that started after the neighbor was stranded",
+            1,
+            |it, out| {
+                let init_container = Some("wait".into());
+                let starting = Starting { since: after(100), init_container, ..Starting::default() };
+                let pod = it.named("new");
+                (pod.phase, pod.startup) = (PodPhase::Pending, Startup::Underway(Box::new(starting)));
+                out.stranded_since = Some(START);
+            },
+            (160, Progress),
+        ),
         ("budget", 2, |_, out| out.budget_denies = true, (600, Budget)),
         ("onBlocked", 2, |it, _| it.settings().on_blocked = OnBlocked::Wait, (600, Policy)),
     ];
     for (name, replicas, change, expected) in table {
         assert_eq!(end_of_hold(replicas, change), expected, "{name}");
+    }
+}
+
+#[test]
+fn webhook_releases_all_but_the_last_pod_if_no_controller_runs() {
+    let scene = Scene::crowded(Mode::Detach, 3);
+    let (workload, settings) = (scene.workload(), &scene.protection.as_ref().unwrap().settings);
+    for (second, expected) in [(89, [false; 3]), (90, [true, true, false])] {
+        let is_overdue =
+            |at: usize| is_overdue(&workload, settings, &scene.pods[at], Some(&scene.holds[at]), START, after(second));
+        assert_eq!([0, 1, 2].map(is_overdue), expected, "{second}");
     }
 }
 

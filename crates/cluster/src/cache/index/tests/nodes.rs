@@ -184,12 +184,16 @@ fn termination_sets_the_deadline_of_a_node_with_a_signal_until_it_is_deleted() {
 #[test]
 fn launch_counts_until_it_ends_or_its_node_claim_is_deleted() {
     let index = Index::default();
-    let claim =
-        |until: Option<i64>| NodeClaim { name: "c".into(), launching_until: until.map(later), termination: None };
-    let launching = || [59, 60].map(|seconds| index.is_node_launching(later(seconds)));
+    let claim = |until: Option<i64>| NodeClaim {
+        name: "c".into(),
+        launch: until.map(|until| START..later(until)),
+        termination: None,
+    };
+    let launching = || [59, 60].map(|seconds| index.is_node_launching(START, later(seconds)));
     let mut sink = NodeClaimSink(index.clone());
     sink.replace(vec![claim(Some(900))]);
     assert_eq!(launching(), [true, true]);
+    assert!(!index.is_node_launching(later(-61), START), "the launch started too late to be for the pod");
     sink.apply(claim(Some(60)));
     assert_eq!(launching(), [true, false]);
     sink.apply(claim(None));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::*;
+use super::super::*;
 use crate::action::Action;
 use crate::answer::Answer;
 use crate::cost::{COST_ANNOTATION, CostOwner, CostPod, Readiness};
