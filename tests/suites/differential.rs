@@ -25,20 +25,19 @@ use self::case::{Case, Trait};
 use self::totals::Totals;
 use crate::support::number_from_env;
 
-/// The seed of the first upgrade that CI runs. Its upgrades are short, because they drain two nodes at a time.
-const DEFAULT_SEED: u64 = 6;
-
-/// The number of upgrades that CI runs.
-const DEFAULT_UPGRADES: u64 = 2;
+/// The upgrades that CI runs. They have only two steps, and no hold that may last until its timeout.
+const CI_SEEDS: [u64; 2] = [3, 7];
 
 /// The number of concurrent cases. Most of them are waiting at any time, so two cores are enough.
 const CONCURRENCY: usize = 24;
 
 #[test]
 fn upgrade_with_belay_is_never_worse() -> anyhow::Result<()> {
-    let first = number_from_env("BELAY_UPGRADE_SEED")?.unwrap_or(DEFAULT_SEED);
-    let count = number_from_env("BELAY_UPGRADES")?.unwrap_or(DEFAULT_UPGRADES);
-    compare((first..first + count).map(Case::generate).collect())
+    let seeds = match (number_from_env("BELAY_UPGRADE_SEED")?, number_from_env("BELAY_UPGRADES")?) {
+        (None, None) => CI_SEEDS.to_vec(),
+        (first, count) => (first.unwrap_or(1)..).take(count.unwrap_or(1) as usize).collect(),
+    };
+    compare(seeds.into_iter().map(Case::generate).collect())
 }
 
 #[test]

@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::admission::Webhook;
 use belay_e2e::availability::Availability;
 use belay_e2e::node_agent::READY_AFTER;
-use belay_e2e::world::{self, Namespace};
+use belay_e2e::world::{self, Cluster, Namespace};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
@@ -25,8 +25,14 @@ const SETUP_WITHIN: Duration = Duration::from_mins(5);
 /// How long the setup waits for `Protected: True`. Belay cannot protect some workloads, and reports that.
 const PROTECTED_WITHIN: Duration = Duration::from_secs(20);
 
-/// Limits how many scenes create their nodes concurrently, so that each API request remains fast.
+/// Limits how many scenes create objects concurrently, so that each API request remains fast.
 static CREATING: Semaphore = Semaphore::const_new(4);
+
+/// Creates the namespace of a scene.
+pub(super) async fn namespace(cluster: &Cluster, name: &str) -> anyhow::Result<Namespace> {
+    let _permit = CREATING.acquire().await?;
+    cluster.namespace(name).await
+}
 
 /// A cluster that is ready to be upgraded.
 pub(super) struct Scene<'a> {

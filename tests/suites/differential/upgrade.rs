@@ -7,12 +7,13 @@ use anyhow::ensure;
 use belay_e2e::node_agent::IDLE_IMAGE;
 use belay_e2e::world::{Cluster, Namespace};
 use futures::future::try_join_all;
-use k8s_openapi::api::core::v1::Pod;
-use kube::ResourceExt as _;
+use k8s_openapi::api::core::v1::{Namespace as NamespaceObject, Pod};
+use kube::api::{Patch, PatchParams};
+use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
 use super::case::{Case, Interference, Limit, Trait, Workload};
-use super::scene::{Scene, poll};
+use super::scene::{self, Scene, poll};
 use crate::support::SOON;
 
 /// The annotations that docs/operations/uninstall.md lists as remaining, and the rollout counter of Kubernetes.
@@ -84,15 +85,16 @@ pub(super) struct Pair {
 }
 
 pub(super) async fn run_pair(cluster: &Cluster, case: &Case) -> anyhow::Result<Pair> {
-    let plain = cluster.namespace(&format!("plain-{}", case.name)).await?;
-    let protected = cluster.namespace(&format!("belay-{}", case.name)).await?;
+    let plain = scene::namespace(cluster, &format!("plain-{}", case.name)).await?;
+    let protected = scene::namespace(cluster, &format!("belay-{}", case.name)).await?;
     let pair = Box::pin(run_in(case, &plain, &protected)).await;
     tokio::join!(plain.clean_up(), protected.clean_up());
     pair
 }
 
 async fn run_in(case: &Case, plain: &Namespace, protected: &Namespace) -> anyhow::Result<Pair> {
-    plain.kubectl(["label", "namespace", plain.name(), "belay.dev/ignore=true"]).ok().await?;
+    let ignore = Patch::Merge(json!({"metadata": {"labels": {"belay.dev/ignore": "true"}}}));
+    Api::<NamespaceObject>::all(plain.client()).patch(plain.name(), &PatchParams::default(), &ignore).await?;
     let without_belay = async {
         let scene = Scene::create(plain, case).await?;
         let mut outcome = upgrade(&scene).await?;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::differential::{DEFAULT_SEED, DEFAULT_UPGRADES};
+use crate::differential::CI_SEEDS;
 
 #[test]
 fn first_fifteen_seeds_cover_every_trait() {
@@ -26,7 +26,7 @@ fn generated_upgrade_drains_every_node_of_a_small_cluster() {
 
 #[test]
 fn seeds_of_ci_have_a_pinned_database_on_the_node_of_its_client() {
-    for case in (DEFAULT_SEED..DEFAULT_SEED + DEFAULT_UPGRADES).map(Case::generate) {
+    for case in CI_SEEDS.map(Case::generate) {
         let (database, client) = (&case.workloads[0], &case.workloads[1]);
         assert!(database.has(Trait::Pinned) && database.nodes == client.nodes, "{case:?}");
     }
