@@ -82,6 +82,12 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              nodeTaintedBy:
+                description: |-
+                  Eviction client whose taint the pod's node had when the hold started, such as Cluster Autoscaler. It identifies
+                  the client if Belay does not recognize the user name.
+                nullable: true
+                type: string
               reason:
                 description: |-
                   Why the pod is held. Handover: Belay is waiting for a replacement pod to become available. Busy: Belay is
@@ -174,6 +180,7 @@ spec:
               conditions:
                 description: |-
                   Conditions of the hold. Each is present only while its status is True. Released: the pod can be evicted.
+                  Waiting: the handover's hold continues, for the reason Progress, LastPod, Budget or Policy.
                   WriteRejected: the API server rejects Belay's write or the replacement pod. NodeRemovalCanceled: the
                   pod's node is no longer being removed, so a later removal can start another handover.
                 items:
@@ -254,9 +261,9 @@ spec:
                 type: string
               methodReason:
                 description: |-
-                  Why Belay uses that method. Specified: the policy or the annotation specifies it. With Auto, ReplicaCount,
-                  ManagedWorkload, GracePeriod, WriteRejected, Reverted, or the reason that the usual method is unsupported, such as
-                  Paused.
+                  Why Belay uses that method. Specified: the policy or the annotation specifies it. With Auto, Preferred,
+                  ReplicaCount, ManagedWorkload, GracePeriod, WriteRejected, Reverted, or the reason that Restart or Scale is
+                  unsupported, such as Paused.
                 nullable: true
                 type: string
               outcome:

@@ -60,9 +60,8 @@ spec:
                   How Belay creates the replacement pod. Restart triggers one rollout, like `kubectl rollout restart`; use it for
                   Deployments with one replica. Scale temporarily adds replicas, through the workload's autoscaler if it has one;
                   use it for workloads that can run an extra replica. Detach removes the pod from its ReplicaSet, which then
-                  creates the replacement; it does not modify the Deployment. Auto uses Restart while the workload has one replica,
-                  and Scale otherwise. It uses Detach if that method cannot work, or if a GitOps tool or an operator manages the
-                  Deployment.
+                  creates the replacement; it does not modify the Deployment. Auto uses Detach. If that is disabled, cannot work or is
+                  rejected, Auto uses Restart while the workload has one replica, and Scale otherwise.
                 enum:
                 - Restart
                 - Scale
@@ -88,9 +87,9 @@ spec:
                 type: integer
               onBlocked:
                 description: |-
-                  What Belay does if waiting cannot make a replacement pod available. Release, the default, allows the eviction after
-                  25 seconds if no replacement pod can be created. It allows the eviction after a minute if the replacement
-                  is unschedulable, no node is being added for it, and other pods are available. Wait holds the pod until the deadline.
+                  What Belay does if a handover makes no progress. Release, the default, allows the eviction after about a minute,
+                  unless waiting protects the workload's last pod or a PodDisruptionBudget denies the eviction. Wait holds the pod
+                  until the deadline.
                 enum:
                 - Release
                 - Wait
@@ -109,7 +108,7 @@ spec:
                 default: 600
                 description: |-
                   Maximum time in seconds that Belay holds an eviction. After this time the eviction is allowed, even if no
-                  replacement pod is available.
+                  replacement pod is available. A value above 600 declares a slow startup, so a running replacement gets all of it.
                 format: int32
                 maximum: 86400.0
                 minimum: 1.0
