@@ -32,10 +32,10 @@ pub(crate) fn from_status(status: &HoldStatus) -> Vec<Condition> {
     let (reason, message) = (status.reason.as_str(), status.message.as_str());
     let wait_reason = status.wait.map_or(WaitReason::Progress, |wait| wait.reason);
     let conditions = [
-        (WAITING, status.wait.map(|wait| wait.since), wait_reason.as_str(), wait_reason.describe()),
         (RELEASED, status.released_at, reason, message),
         (WRITE_REJECTED, status.write_rejected_at, reason, message),
         (NODE_REMOVAL_CANCELED, status.node_removal_canceled_at, "", "the pod's node is no longer being removed"),
+        (WAITING, status.wait.map(|wait| wait.since), wait_reason.as_str(), wait_reason.describe()),
     ];
     conditions
         .into_iter()

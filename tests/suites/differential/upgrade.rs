@@ -29,8 +29,8 @@ const STEP_WAIT: Duration = Duration::from_secs(30);
 /// How long the pods must be unchanged before the final state is read. It covers the controllers' reaction time.
 const QUIET: Duration = Duration::from_secs(5);
 
-/// The time for the final state to settle. A container or a ReplicaSet can be in its backoff.
-const SETTLED_WITHIN: Duration = Duration::from_mins(5);
+/// The time for the final state to settle. The hold of a canceled drain ends after `abandonAfter`, which is 6 minutes.
+const SETTLED_WITHIN: Duration = Duration::from_mins(7);
 
 /// The results of one upgrade.
 #[derive(Clone, Debug, Default)]

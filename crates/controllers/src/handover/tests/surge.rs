@@ -262,7 +262,8 @@ async fn rejected_surge_is_reported_in_hold_and_one_event() {
     assert_eq!(stored.get(DEPLOYMENT)["spec"]["replicas"], 4);
     let message = stored.get(HOLD)["status"]["message"].clone();
     assert!(!message.as_str().unwrap().contains("cannot add"), "{message}");
-    assert_eq!(stored.get(HOLD)["status"]["conditions"], json!([]));
+    let conditions = stored.get(HOLD)["status"]["conditions"].take();
+    assert!(matches!(&conditions.as_array().unwrap()[..], [only] if only["type"] == "Waiting"), "{conditions}");
 }
 
 #[tokio::test]
