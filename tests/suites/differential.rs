@@ -25,8 +25,9 @@ use self::case::{Case, Trait};
 use self::totals::Totals;
 use crate::support::number_from_env;
 
-/// The upgrades that CI runs. They have only two steps, and no hold that may last until its timeout.
-const CI_SEEDS: [u64; 2] = [3, 7];
+/// The upgrades that CI runs. No hold of theirs may last until its timeout, and no outage depends on the phase of a
+/// container's backoff.
+const CI_SEEDS: [u64; 2] = [7, 17];
 
 /// The number of concurrent cases. Most of them are waiting at any time, so two cores are enough.
 const CONCURRENCY: usize = 24;

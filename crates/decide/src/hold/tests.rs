@@ -158,7 +158,8 @@ fn deadline_is_capped_by_node_notice_period() {
 fn webhook_and_controller_agree_on_the_deadline_of_a_client_whose_node_terminates() {
     let handler = "system:serviceaccount:kube-system:aws-node-termination-handler";
     let own_taint = Some(&evictors::AWS_NODE_TERMINATION_HANDLER);
-    for (evictor, tainted_by, seconds) in [(handler, None, Some(90)), (handler, own_taint, None), ("alice", None, None)] {
+    for (evictor, tainted_by, seconds) in [(handler, None, Some(90)), (handler, own_taint, None), ("alice", None, None)]
+    {
         let node = NodeRemoval { tainted_by, ..crate::testing::cordoned_long_ago() };
         let case = Case::new(Scene::quiet()).with(|case| (case.evictor, case.node) = (evictor, Some(node)));
         let recorded = case.decide().record.expect("the eviction is held");
