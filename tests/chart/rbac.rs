@@ -425,6 +425,7 @@ fn disabled_capabilities_grant_no_permissions() {
 fn named_service_accounts_get_the_same_permissions() {
     let mut values = matrix::busy_alone();
     values["evictionHold"]["enabled"] = json!(true);
+    values["evictionHold"]["pinnedPodsLast"] = matrix::everything()["evictionHold"]["pinnedPodsLast"].clone();
     values["deletionCost"] = json!({ "enabled": true });
     values["certs"] = matrix::everything()["certs"].clone();
     let defaults = Objects::render(&values);
