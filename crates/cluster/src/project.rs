@@ -312,7 +312,7 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
         query: query(&spec.selector),
         handover: annotation(meta, HANDOVER_ANNOTATION).map(str::to_owned),
         misplaced_opt_in: template::misplaced_opt_in(meta, &spec.template.metadata),
-        template: template::view(&spec.template.spec),
+        template: template::view(&spec.template.metadata, &spec.template.spec),
         records: handover::parse(annotation(meta, handover::RECORDS_ANNOTATION)),
         surge,
         autoscaler_surge,

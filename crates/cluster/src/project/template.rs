@@ -8,14 +8,16 @@ use std::collections::BTreeSet;
 use belay_core::labels::HOSTNAME;
 use belay_decide::policy::{HANDOVER_ANNOTATION, is_misspelled_opt_in};
 use belay_decide::view::{Spread, TemplateView};
-use k8s_openapi::api::core::v1::TopologySpreadConstraint;
+use k8s_openapi::api::core::v1::{PodAffinityTerm, TopologySpreadConstraint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::core::{Selector, SelectorExt as _};
+use serde::Deserialize as _;
 use serde_json::Value;
 
 use crate::watch::subset::{Probe, TemplateContainer, TemplateMeta, TemplateSpec};
 
-/// Projects a pod template's spec.
-pub(super) fn view(spec: &TemplateSpec) -> TemplateView {
+/// Projects a pod template.
+pub(super) fn view(metadata: &TemplateMeta, spec: &TemplateSpec) -> TemplateView {
     let all_lack =
         |has: fn(&TemplateContainer) -> bool| !spec.containers.is_empty() && !spec.containers.iter().any(has);
     TemplateView {
@@ -23,6 +25,7 @@ pub(super) fn view(spec: &TemplateSpec) -> TemplateView {
         lacks_readiness_probe: spec.readiness_gates.is_empty()
             && all_lack(|it| it.readiness_probe.is_some() || it.startup_probe.is_some()),
         is_pinned_to_node: is_pinned_to_node(spec),
+        has_self_affinity: has_self_affinity(metadata, spec),
         spread: spec.topology_spread_constraints.iter().map(spread).max(),
         grace_period_seconds: spec.termination_grace_period_seconds,
         declared_startup_seconds: spec.containers.iter().map(declared_startup_seconds).max().unwrap_or(0),
@@ -75,6 +78,19 @@ pub(crate) fn is_pinned_to_node(spec: &TemplateSpec) -> bool {
     spec.node_name.as_ref().is_some_and(|name| !name.is_empty())
         || spec.node_selector.contains_key(HOSTNAME)
         || nodes.is_some_and(|nodes| nodes.len() == 1)
+}
+
+/// Returns whether a required pod affinity selects the template's own pods on the same node.
+fn has_self_affinity(metadata: &TemplateMeta, spec: &TemplateSpec) -> bool {
+    let terms = items(&spec.affinity["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]);
+    let mut terms = terms.iter().filter_map(|term| PodAffinityTerm::deserialize(term).ok());
+    terms.any(|term| {
+        // These fields can exclude the held pod, for example by its `pod-template-hash`.
+        let lists = [&term.namespaces, &term.match_label_keys, &term.mismatch_label_keys];
+        let is_narrowed = term.namespace_selector.is_some() || lists.into_iter().flatten().any(|list| !list.is_empty());
+        let selector = term.label_selector.and_then(|selector| Selector::try_from(selector).ok());
+        term.topology_key == HOSTNAME && !is_narrowed && selector.is_some_and(|it| it.matches(&metadata.labels))
+    })
 }
 
 /// Returns the only node that a node selector term can match.

@@ -100,6 +100,14 @@ impl<'a> Awaited<'a> {
         }
     }
 
+    /// Returns whether the API server has rejected the replacement pod.
+    pub(super) fn is_refused(&self) -> bool {
+        matches!(
+            self,
+            Self::Rolling(Replacement::Refused(_)) | Self::SurgePod { replacement: Replacement::Refused(_), .. }
+        )
+    }
+
     /// Returns a stable identifier for metrics and conditions.
     pub fn reason(&self) -> &'static str {
         match self {

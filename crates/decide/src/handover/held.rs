@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use super::awaited::Awaited;
-use super::situation::{Replacement, Workload};
+use super::situation::Workload;
 use crate::answer::Held;
 use crate::view::PodView;
 
@@ -16,13 +16,9 @@ impl Held {
         deadline: Timestamp,
         now: Timestamp,
     ) -> Self {
-        let is_write_rejected = matches!(
-            awaited,
-            Awaited::Rolling(Replacement::Refused(_)) | Awaited::SurgePod { replacement: Replacement::Refused(_), .. }
-        );
         let (reason, description) = (awaited.reason(), awaited.describe(workload));
         Self {
-            is_write_rejected,
+            is_write_rejected: awaited.is_refused(),
             ..Self::with_message(victim, reason, description, awaited.available_at(), deadline, now)
         }
     }

@@ -58,10 +58,7 @@ impl Handover<'_> {
         // The next pod can need the quota of a terminating pod, or wait for it because the strategy is Recreate.
         let is_terminating = self.workload.pods.iter().any(|pod| pod.terminating && !pod.is_finished());
         // Once that pod is gone, the ReplicaSet needs time to retry. `REJECTED_WAIT` limits that.
-        let is_refused = matches!(
-            self.awaited,
-            Awaited::Rolling(Replacement::Refused(_)) | Awaited::SurgePod { replacement: Replacement::Refused(_), .. }
-        );
+        let is_refused = self.awaited.is_refused();
         let shutdown = self.workload.deployment.template.grace_period_seconds.filter(|_| is_terminating || is_refused);
         Some(later(later(self.step_since, STALL_WAIT), SignedDuration::from_secs(shutdown.unwrap_or(0))))
     }

@@ -3,6 +3,7 @@
 /// The properties of a workload's pod template. All are false if the template is unknown, as in a Rollout that uses
 /// `workloadRef`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct TemplateView {
     /// A serving container has no `preStop` hook that sleeps, so it can stop serving as soon as the pod is deleted.
     pub lacks_pre_stop_hook: bool,
@@ -10,6 +11,9 @@ pub struct TemplateView {
     pub lacks_readiness_probe: bool,
     /// The pod can run only on one node, which the template specifies by name.
     pub is_pinned_to_node: bool,
+    /// A required pod affinity selects the template's own pods on the same node. While one of them runs, a replacement
+    /// cannot start on a node that has none, even on a new node.
+    pub has_self_affinity: bool,
     /// The strictest of the topology spread constraints.
     pub spread: Option<Spread>,
     /// `terminationGracePeriodSeconds`.

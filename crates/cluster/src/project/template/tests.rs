@@ -74,6 +74,25 @@ fn identifies_the_tool_that_manages_a_deployment() {
 }
 
 #[test]
+fn self_affinity_selects_the_templates_labels_on_the_same_node() {
+    let (own, other) = (json!({"matchLabels": {"group": "a"}}), json!({"matchLabels": {"group": "b"}}));
+    let host = "kubernetes.io/hostname";
+    let table = [
+        (json!({"topologyKey": host, "labelSelector": own}), true),
+        (json!({"topologyKey": host, "labelSelector": other}), false),
+        (json!({"topologyKey": host}), false),
+        (json!({"topologyKey": "topology.kubernetes.io/zone", "labelSelector": own}), false),
+        (json!({"topologyKey": host, "labelSelector": own, "namespaces": ["other"]}), false),
+        (json!({"topologyKey": host, "labelSelector": own, "matchLabelKeys": ["pod-template-hash"]}), false),
+    ];
+    for (term, expected) in table {
+        let affinity = json!({"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}});
+        let template = json!({"metadata": {"labels": {"group": "a"}}, "spec": {"affinity": affinity}});
+        assert_eq!(project(&json!({}), &template).template.has_self_affinity, expected, "{term}");
+    }
+}
+
+#[test]
 fn pod_is_pinned_only_if_no_other_node_can_match() {
     let affinity = |terms: &[Value]| {
         json!({"affinity": {"nodeAffinity": {
