@@ -251,5 +251,4 @@ pub(crate) mod reports {
     pub(crate) use super::plan::Report as Plan;
     pub(crate) use super::probe::Report as Probe;
     pub(crate) use crate::cleanup::Report as Cleanup;
-    pub(crate) use crate::explain::{node::Report as Node, pod::Report as Pod, workload::Report as Workload};
 }

@@ -9,12 +9,12 @@ use belay_decide::handover::min_ready::{self, MIN_READY_LABEL};
 use belay_decide::hold::is_in_scope;
 use belay_decide::view::ScalerKind;
 use belay_decide::view::surge::{self, SURGE_ANNOTATION, SURGE_LABEL, SurgeRecord};
+use belay_inspect::advice::with_advice;
 use kube::api::{DynamicObject, ListParams, ObjectMeta, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 
 use super::report::Cleaned;
 use super::{Keep, PAGE_SIZE, Pass, read_error};
-use crate::advice::with_advice;
 use belay_cluster::apply::{ApplyError, min_ready_patch, scaled_object, scaler_resource, with_timeout, write_surge};
 use belay_cluster::clock::Clock;
 use belay_cluster::project;

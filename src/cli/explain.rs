@@ -5,6 +5,7 @@ mod subject;
 use std::path::PathBuf;
 
 use belay_decide::view::WorkloadKind;
+use belay_inspect::explain::Explainer;
 use clap::{Args, ValueHint};
 
 use self::subject::{Kind, Subject};
@@ -12,7 +13,6 @@ use super::LogArgs;
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::output::OutputArgs;
 use super::source::SourceArgs;
-use crate::explain::Explainer;
 
 pub(super) const HELP: &str = "Types:
   pod (pods, po)

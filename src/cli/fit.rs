@@ -8,9 +8,12 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 
+use belay_inspect::input::{add_warnings, answer_fit, is_pending};
+use belay_manifests::Manifests;
 use belay_objects::{FitQuery, Kind, Object};
+use belay_simulate::Builder;
 use belay_simulate::fit::FitReport;
-use belay_snapshot::{Manifests, Source};
+use belay_snapshot::Source;
 use clap::{Args, ValueHint};
 
 use self::pod_arg::PodArg;
@@ -18,7 +21,6 @@ use super::connect::{BelayNamespace, ConnectArgs};
 use super::input::InputArgs;
 use super::output::{OutputArgs, write_err};
 use super::{LogArgs, UsageError};
-use crate::input::{add_warnings, answer_fit, is_pending};
 
 pub(super) const HELP: &str = "Examples:
   belay fit
@@ -110,7 +112,7 @@ impl FitArgs {
             }
             other => applied.merge_existing(other),
         };
-        let mut input = self.input.read(&self.connect, &self.belay, &mut on_object).await?;
+        let mut input = self.input.read(Builder::default(), &self.connect, &self.belay, &mut on_object).await?;
         named.extend(pod_args.into_iter().flat_map(PodArg::into_pods));
         if checks_one_namespace && named.is_empty() {
             write_err(format!("no pending pods in namespace {namespace:?}; use -A to check all namespaces"));

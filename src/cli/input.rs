@@ -5,17 +5,16 @@ use std::path::PathBuf;
 
 use belay_api::config::PreferencesConfig;
 use belay_devices::Features;
+use belay_inspect::input::Input;
 
 use belay_objects::{InstanceType, KubernetesVersion, Object, Options};
-use belay_snapshot::instance_types;
+use belay_simulate::Builder;
 use clap::{Args, ValueHint};
 use jiff::Timestamp;
 
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::output::write_err;
 use super::source::SourceArgs;
-
-use crate::input::Input;
 
 /// Karpenter's feature gate for replacing spot nodes with other spot nodes.
 const SPOT_TO_SPOT: &str = "SpotToSpotConsolidation";
@@ -69,21 +68,22 @@ fn gate(text: &str) -> Result<(String, bool), String> {
 }
 
 impl InputArgs {
-    /// Reads the input that the flags specify. Calls `on_object` for each object in the cluster.
+    /// Reads the input that the flags specify into `builder`. Calls `on_object` for each object in the cluster.
     pub(super) async fn read(
         &self,
+        builder: Builder,
         connect: &ConnectArgs,
         belay: &BelayNamespace,
         on_object: &mut dyn FnMut(&Object),
     ) -> anyhow::Result<Input> {
         let types = self.load_before_cluster()?;
-        let input = Input::from_cluster(self.source.read(connect, belay).await?, on_object)?;
+        let input = Input::with_builder(builder, self.source.read(connect, belay).await?, on_object)?;
         Ok(self.apply(input, types))
     }
 
     /// Loads the instance types and reports ignored gates, so that a mistake shows before the slow read of the cluster.
     pub(super) fn load_before_cluster(&self) -> anyhow::Result<Vec<InstanceType>> {
-        let types = self.prices.as_deref().or(self.instance_types.as_deref()).map(instance_types::load).transpose()?;
+        let types = self.prices.as_deref().or(self.instance_types.as_deref()).map(belay_prices::load).transpose()?;
         if let Some(warning) = self.ignored_gates_warning() {
             write_err(warning);
         }

@@ -12,17 +12,18 @@ use std::time::{Duration, Instant};
 
 use belay_api::ConsolidationPlanStatus;
 use belay_api::execution::{Execution, RefusedNodePool};
+use belay_core::api_versions::BELAY_V1ALPHA1;
+use belay_inspect::input::Input;
 use belay_plan_types::{Plan, Savings};
 use belay_planner::{plan, savings};
 use belay_report::html;
 use belay_report::page::{HumanReadable, Page};
 use belay_report::plan::{write_screen, write_wide};
-use belay_simulate::NodePicture;
+use belay_simulate::{Builder, NodePicture};
 use belay_snapshot::karpenter_metrics;
 use serde::Serialize;
 
 use super::output::{OutputArgs, write_out};
-use crate::input::Input;
 use args::PlanFormat;
 
 pub(super) use args::PlanArgs;
@@ -106,7 +107,8 @@ pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
 /// Reads the input and computes the report. For the HTML page, it also returns the nodes to draw.
 async fn compute(args: &PlanArgs) -> anyhow::Result<(Report, Vec<NodePicture>)> {
     let configured = args.config.as_deref().map(configuration::load).transpose()?;
-    let Input { builder, now, options, about } = args.input.read(&args.connect, &args.belay, &mut |_| {}).await?;
+    let Input { builder, now, options, about } =
+        args.input.read(Builder::for_evictions(), &args.connect, &args.belay, &mut |_| {}).await?;
     let consolidation = match configured {
         Some(configured) => configured,
         None => configuration::from_input(&about.configurations, &args.belay.belay_namespace)?.unwrap_or_default(),
@@ -143,7 +145,7 @@ async fn compute(args: &PlanArgs) -> anyhow::Result<(Report, Vec<NodePicture>)> 
     };
     let status = Status { savings, plan, execution, concurrent_executions, refused };
     let is_wide = args.output == PlanFormat::Wide;
-    Ok((Report { api_version: "belay.dev/v1alpha1", kind: "ConsolidationPlan", status, is_wide }, picture))
+    Ok((Report { api_version: BELAY_V1ALPHA1, kind: "ConsolidationPlan", status, is_wide }, picture))
 }
 
 /// Returns when the searches must stop, so that their steps can still be validated and described before the deadline.

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use belay_decide::probe::{EVICTION_ENTRY, NotReachedReason, Verdict};
+use belay_inspect::advice::with_advice;
 use clap::Args;
 use kube::Client;
 use serde::Serialize;
@@ -20,7 +21,6 @@ use serde::Serialize;
 use super::connect::ConnectArgs;
 use super::output::OutputArgs;
 use super::{FAILED, LogArgs};
-use crate::advice::with_advice;
 use belay_cluster::live::probe::{ProbeOutcome, Prober, find_installations};
 use belay_report::page::{HumanReadable, Page, Tone};
 

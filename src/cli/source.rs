@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 
 use belay_cluster::live::snapshot::add_karpenter_metrics;
 use belay_core::wording::abbreviated_list;
+use belay_inspect::forecast::busy;
+use belay_inspect::forecast::installation::{self, Installation};
+use belay_inspect::input::progress::ProgressLine;
+use belay_inspect::input::{Kinds, read_live_cluster};
 use clap::{Args, ValueHint};
 use kube::Client;
 
 use super::connect::{BelayNamespace, ConnectArgs};
-use crate::forecast::busy;
-use crate::forecast::installation::{self, Installation};
-use crate::input::progress::ProgressLine;
-use crate::input::{Kinds, read_live_cluster};
 use belay_snapshot::{Cluster, InputInfo, Source, karpenter_metrics};
 
 #[derive(Debug, Args)]

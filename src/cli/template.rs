@@ -2,6 +2,8 @@
 //!
 //! It reads the cluster or a dump of it, and changes nothing.
 
+use belay_inspect::input::{Input, MISSING_INSTANCE_TYPES, add_warnings};
+use belay_simulate::Builder;
 use belay_simulate::template::templates;
 use clap::Args;
 
@@ -9,7 +11,6 @@ use super::LogArgs;
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::input::InputArgs;
 use super::output::OutputArgs;
-use crate::input::{Input, MISSING_INSTANCE_TYPES, add_warnings};
 
 pub(super) const HELP: &str = "Examples:
   belay template
@@ -40,7 +41,8 @@ pub(super) struct TemplateArgs {
 }
 
 pub(super) async fn run(args: TemplateArgs) -> anyhow::Result<()> {
-    let Input { builder, now, options, about } = args.input.read(&args.connect, &args.belay, &mut |_| {}).await?;
+    let Input { builder, now, options, about } =
+        args.input.read(Builder::default(), &args.connect, &args.belay, &mut |_| {}).await?;
     // Incomplete input can be the reason why a name is not found.
     let mut report =
         templates(builder, now, options, &args.names).inspect_err(|_| super::source::print_warnings(&about))?;

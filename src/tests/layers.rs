@@ -123,7 +123,7 @@ fn modules_of_every_crate_form_layers() {
 
 #[test]
 fn sibling_modules_of_the_simulation_and_the_cli_form_layers() {
-    for name in ["crates/core", "crates/simulate", "crates/planner", "crates/forecast", "."] {
+    for name in ["crates/core", "crates/simulate", "crates/planner", "crates/forecast", "crates/inspect", "."] {
         let source_directory = repository().join(name).join("src");
         let files = sources(&source_directory);
         let parents = files.iter().filter_map(|file| file.strip_prefix(&source_directory).unwrap().parent());
@@ -169,12 +169,15 @@ fn crates_do_not_depend_on_what_their_layer_forbids() {
         ("crates/devices", "belay-objects", IO),
         ("crates/simulate", "belay-devices", IO),
         ("crates/planner", "belay-packing", IO),
+        ("crates/snapshot", "belay-objects", IO),
+        ("crates/prices", "belay-snapshot", IO),
         // Manifests are checked against the schemas of k8s-openapi, which has no client.
-        ("crates/snapshot", "belay-objects", &["tokio", "kube", "hyper", "belay-api", "belay-cluster"]),
+        ("crates/manifests", "belay-snapshot", &["tokio", "kube", "hyper", "belay-api", "belay-cluster"]),
         ("crates/forecast", "belay-decide", IO),
         ("crates/report", "belay-simulate", IO),
         ("webhook-certs", "rcgen", IO),
         ("crates/api", "kube", &["belay-cluster", "tokio"]),
+        ("crates/inspect", "belay-forecast", &["belay-controllers", "belay-webhook", "clap"]),
         ("crates/webhook", "belay-cluster", &["belay-controllers"]),
         ("crates/controllers", "belay-cluster", &["belay-webhook"]),
         ("tests", "kube", &["belay-api", "belay-cluster", "belay-decide", "belay-objects", "belay-simulate"]),
@@ -193,8 +196,16 @@ fn crates_do_not_depend_on_what_their_layer_forbids() {
 fn only_listed_crates_depend_on_the_simulator_or_the_planner() {
     for (library, expected) in [
         ("belay-planner", "belay belay-controllers"),
-        ("belay-simulate", "belay belay-controllers belay-forecast belay-planner belay-report"),
+        ("belay-simulate", "belay belay-controllers belay-forecast belay-inspect belay-planner belay-report"),
     ] {
+        assert_eq!(dependents(library).into_iter().collect::<Vec<_>>().join(" "), expected, "{library}");
+    }
+}
+
+#[test]
+fn webhook_depends_on_neither_manifests_nor_price_files() {
+    for (library, expected) in [("belay-manifests", "belay belay-inspect"), ("belay-prices", "belay belay-controllers")]
+    {
         assert_eq!(dependents(library).into_iter().collect::<Vec<_>>().join(" "), expected, "{library}");
     }
 }

@@ -47,7 +47,7 @@ pub(in crate::cli) struct ForecastArgs {
     timeout: Option<Duration>,
     /// Assume that an autoscaler adds nodes for pods that fit on no existing node.
     #[arg(long)]
-    pub(super) scale_up: bool,
+    scale_up: bool,
     /// Apply these manifests first, and report only the findings that they add or make worse. A file, a directory, or - for standard input. Can be repeated.
     #[arg(short = 'f', long = "filename", value_name = "MANIFEST", value_hint = ValueHint::AnyPath, help_heading = "Findings")]
     pub(super) manifests: Vec<PathBuf>,
@@ -173,11 +173,6 @@ impl ForecastArgs {
         };
         let names = if scope == OutageScope::Node { self.node_names() } else { self.names.clone() };
         Query::Outage(Outage { scope, names, scale_up })
-    }
-
-    /// Returns whether every node is drained, or lost in some scenario.
-    pub(super) fn covers_all_nodes(&self) -> bool {
-        self.all || (self.outage.is_some() && self.names.is_empty())
     }
 
     fn nodes(&self) -> NodeSelection {

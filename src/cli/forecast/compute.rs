@@ -1,19 +1,16 @@
-//! Reads the input of `belay forecast`, simulates it with and without manifests, and accepts findings.
+//! Reads the files that the flags of `belay forecast` specify, and runs the forecast.
 
 use std::path::Path;
 
 use anyhow::Context as _;
-use belay_forecast::{Baseline, Forecast, Query};
-use belay_objects::InstanceType;
-use belay_plan_types::{Warning, WarningReason};
-use belay_snapshot::{Cluster, Manifests, Source, read_to_string};
+use belay_forecast::{Baseline, Forecast};
+use belay_inspect::forecaster::Forecaster;
+use belay_manifests::Manifests;
+use belay_snapshot::{Source, read_to_string};
 
 use super::args::ForecastArgs;
 use crate::cli::UsageError;
 use crate::cli::source::print_warnings;
-use crate::forecast::installation::Installation;
-use crate::forecast::{ForecastInput, manifests};
-use crate::input::Input;
 
 pub(super) async fn compute(args: &ForecastArgs) -> anyhow::Result<Forecast> {
     // A mistake in a local file shows before the slow read of the cluster.
@@ -31,16 +28,24 @@ with `belay snapshot --file cluster.json.gz`, and pass --from cluster.json.gz"
         });
     }
     let (cluster, installation) = read?;
-    let simulator = Simulator { args, query: args.query(), types, installation };
+    let namespace = match args.namespaces.first() {
+        Some(first) => first.clone(),
+        None if manifests.is_some() => args.connect.namespace().await,
+        None => String::new(),
+    };
+    let forecaster = Forecaster {
+        query: args.query(),
+        installation,
+        at: args.input.at,
+        namespaces: &args.namespaces,
+        kubectl_flags: args.connect.kubectl_flags(),
+        requires_pods: args.fail_on.is_some() && !source.is_live(),
+        configure: &|input| args.input.apply(input, types.clone()),
+        on_failure: &print_warnings,
+    };
     let mut forecast = match manifests {
-        Some(manifests) => {
-            let namespace = match args.namespaces.first() {
-                Some(first) => first.clone(),
-                None => args.connect.namespace().await,
-            };
-            simulator.with_manifests(cluster, manifests, &namespace)?
-        }
-        None => simulator.unchanged(cluster)?,
+        Some(manifests) => forecaster.with_manifests(cluster, manifests, &namespace)?,
+        None => forecaster.unchanged(cluster)?,
     };
     if let Some(baseline) = &baseline {
         forecast.accept(baseline);
@@ -64,86 +69,4 @@ fn read_manifests(args: &ForecastArgs) -> anyhow::Result<Option<Manifests>> {
         return Err(UsageError("standard input can be read only once: pass - to either -f or --from".into()).into());
     }
     Ok((!sources.is_empty()).then(|| Manifests::read_with_related(&sources)).transpose()?)
-}
-
-/// What the forecasts with and without manifests share.
-struct Simulator<'a> {
-    args: &'a ForecastArgs,
-    query: Query,
-    types: Vec<InstanceType>,
-    installation: Installation,
-}
-
-impl Simulator<'_> {
-    fn unchanged(&self, cluster: Cluster) -> anyhow::Result<Forecast> {
-        let prepared = self.prepare(cluster)?;
-        // Otherwise a failed dump would pass the check.
-        anyhow::ensure!(
-            self.args.fail_on.is_none() || self.args.input.source.is_live() || !prepared.facts.pods.is_empty(),
-            "the input has no pods, so --fail-on cannot check it; add the pods to the dump, or run `belay snapshot`"
-        );
-        self.run(prepared)
-    }
-
-    fn with_manifests(&self, mut cluster: Cluster, manifests: Manifests, namespace: &str) -> anyhow::Result<Forecast> {
-        let unchanged = cluster.clone();
-        let applied =
-            manifests::apply(&mut cluster, manifests, namespace, self.args.scale_up, &|input| self.configure(input))?;
-        let before = self.unchanged(unchanged)?;
-        let has_new_pods = applied.changes.iter().any(|change| change.growth.is_some());
-        let assumptions = [
-            (
-                has_new_pods && !self.args.covers_all_nodes(),
-                "The new pods can be on nodes that are not selected. Use --all to check all of them.",
-            ),
-            (
-                cluster.info.header.as_ref().is_some_and(|header| header.anonymised),
-                "The snapshot is anonymized, so the manifests match its objects only if they use the generated names.",
-            ),
-        ];
-        let mut prepared = self.prepare(cluster)?;
-        let facts = &mut prepared.facts;
-        facts.setbacks = Some(applied.setbacks);
-        facts.warnings.extend(applied.warnings);
-        facts.warnings.extend(
-            assumptions
-                .into_iter()
-                .filter(|(applies, _)| *applies)
-                .map(|(_, text)| Warning::new(WarningReason::AssumedSetting, text)),
-        );
-        // An object from a manifest can make incomplete input look complete.
-        facts
-            .warnings
-            .extend(before.warnings.iter().filter(|warning| warning.reason == WarningReason::PartialInput).cloned());
-        let mut after = self.run(prepared)?;
-        after.compare_with(&before, &applied.changes);
-        Ok(after)
-    }
-
-    fn configure(&self, input: Input) -> Input {
-        self.args.input.apply(input, self.types.clone())
-    }
-
-    fn prepare(&self, cluster: Cluster) -> anyhow::Result<ForecastInput> {
-        let client = if let Query::Drain(drain) = &self.query { Some(drain.client) } else { None };
-        ForecastInput::from_cluster(cluster, self.installation.clone(), client, self.args.input.at)
-    }
-
-    fn run(&self, ForecastInput { input, mut facts }: ForecastInput) -> anyhow::Result<Forecast> {
-        let Input { builder, now, options, about } = self.configure(input);
-        facts.kubectl_flags = self.args.connect.kubectl_flags();
-        for name in self
-            .args
-            .namespaces
-            .iter()
-            .filter(|name| facts.workloads.iter().all(|workload| workload.namespace != **name))
-        {
-            let message = format!("Namespace {name} has no pods, so it has no findings. Check the value of -n.");
-            facts.warnings.push(Warning::new(WarningReason::UnusedSetting, message));
-        }
-        // Incomplete input can be the reason why a node is not found.
-        let forecast = belay_forecast::forecast(builder, now, options, facts, &self.query)
-            .inspect_err(|_| print_warnings(&about))?;
-        Ok(Forecast { source: about.name, ..forecast })
-    }
 }

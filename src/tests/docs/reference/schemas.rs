@@ -1,5 +1,6 @@
 //! Generates the JSON Schemas in `docs/reference/schemas/` from the types that `-o json` prints.
 
+use belay_inspect::explain;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 
@@ -20,9 +21,9 @@ fn assert_schema<T: JsonSchema>(command: &str) {
 #[test]
 fn schemas_are_up_to_date() {
     assert_schema::<belay_forecast::Forecast>("forecast");
-    assert_schema::<reports::Pod>("explain pod");
-    assert_schema::<reports::Node>("explain node");
-    assert_schema::<reports::Workload>("explain workload");
+    assert_schema::<explain::pod::Report>("explain pod");
+    assert_schema::<explain::node::Report>("explain node");
+    assert_schema::<explain::workload::Report>("explain workload");
     assert_schema::<reports::Plan>("plan");
     assert_schema::<belay_simulate::fit::FitReport>("fit");
     assert_schema::<belay_simulate::template::TemplateReport>("template");

@@ -5,7 +5,7 @@ use belay_cluster::client::{describe, includes_remedy};
 
 /// Converts an API error into a message that includes a remedy. For a missing permission, the API server's message
 /// already includes the verb, resource and namespace.
-pub(crate) fn with_advice(error: &kube::Error) -> anyhow::Error {
+pub fn with_advice(error: &kube::Error) -> anyhow::Error {
     let description = describe(error);
     match error {
         kube::Error::Api(status) if status.code == 403 => {

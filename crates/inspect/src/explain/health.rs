@@ -14,14 +14,14 @@ use kube::{Api, Client};
 
 /// The known failures of a Belay installation.
 #[derive(Default)]
-pub(super) struct Installation {
+pub(super) struct Health {
     webhook: Option<Outage>,
     /// Whether evictions are denied while the webhook is not reached (`failurePolicy: Fail`).
     fails_closed: bool,
     controller: Option<Outage>,
 }
 
-impl Installation {
+impl Health {
     /// Reads the webhook configuration and the controller's Lease. `index` has the controller's Deployment and the
     /// policies of `namespace`. Read errors are added to `unread`, and are not treated as outages.
     pub(super) async fn read(
@@ -31,24 +31,36 @@ impl Installation {
         (index, namespace): (&Index, &str),
         unread: &mut Vec<String>,
     ) -> Self {
-        let mut installation = Self::default();
+        let mut health = Self::default();
         if !config.holds_evictions() {
-            return installation;
+            return health;
         }
         match controller_outage(client, config, belay_namespace, index).await {
-            Ok(outage) => installation.controller = outage,
+            Ok(outage) => health.controller = outage,
             Err(error) => unread.push(format!("the Lease of Belay's controller: {}", describe(&error))),
         }
         let name = &config.webhook_configurations.validating;
         match Api::<ValidatingWebhookConfiguration>::all(client.clone()).get_opt(name).await {
-            Ok(configuration) => installation.check_configuration(configuration),
+            Ok(configuration) => health.check_configuration(configuration),
             Err(error) => unread.push(format!("ValidatingWebhookConfiguration {name}: {}", describe(&error))),
         }
         // Only the self-probe detects a webhook that does not respond. Its result is stale without a controller.
-        if installation.webhook.is_none() && installation.controller.is_none() {
-            installation.webhook = stored_outage(index, namespace);
+        if health.webhook.is_none() && health.controller.is_none() {
+            health.webhook = stored_outage(index, namespace);
         }
-        installation
+        health
+    }
+
+    /// Returns what a dump shows: whether Belay is installed, and whether its controller is scaled to zero.
+    pub(super) fn in_dump(config: &Config, belay_namespace: &str, index: &Index, is_installed: bool) -> Self {
+        if !config.holds_evictions() {
+            return Self::default();
+        }
+        Self {
+            webhook: (!is_installed).then(|| Outage::webhook_not_reached(&NotReachedReason::NoConfiguration)),
+            fails_closed: false,
+            controller: scaled_to_zero(config, belay_namespace, index),
+        }
     }
 
     fn check_configuration(&mut self, configuration: Option<ValidatingWebhookConfiguration>) {
@@ -81,16 +93,21 @@ fn stored_outage(index: &Index, namespace: &str) -> Option<Outage> {
     outages.into_iter().flatten().next()
 }
 
+fn scaled_to_zero(config: &Config, belay_namespace: &str, index: &Index) -> Option<Outage> {
+    let key = WorkloadKey::for_controller(config, belay_namespace);
+    let replicas =
+        index.with_deployment(&key, &DefaultPolicy::default(), |selected, _, _| selected.deployment.replicas);
+    (replicas == Some(0)).then(Outage::controller_scaled_to_zero)
+}
+
 async fn controller_outage(
     client: &Client,
     config: &Config,
     belay_namespace: &str,
     index: &Index,
 ) -> kube::Result<Option<Outage>> {
-    let key = WorkloadKey::for_controller(config, belay_namespace);
-    if index.with_deployment(&key, &DefaultPolicy::default(), |selected, _, _| selected.deployment.replicas) == Some(0)
-    {
-        return Ok(Some(Outage::controller_scaled_to_zero()));
+    if let Some(outage) = scaled_to_zero(config, belay_namespace, index) {
+        return Ok(Some(outage));
     }
     let (leases, election) = (Api::<Lease>::namespaced(client.clone(), belay_namespace), &config.leader_election);
     let first = leases.get_opt(&election.lease_name).await?.and_then(|lease| lease.spec);

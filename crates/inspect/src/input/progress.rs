@@ -16,15 +16,15 @@ const DELAY: Duration = Duration::from_secs(1);
 const UPDATE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Shows how much has been read. The line is erased when this value is dropped.
-pub(crate) struct ProgressLine {
-    pub(crate) progress: Progress,
+pub struct ProgressLine {
+    pub progress: Progress,
     /// The drawing thread, which stops when the sender is dropped. It is not a task, because parsing blocks.
     drawing: Option<(Sender<()>, JoinHandle<()>)>,
 }
 
 impl ProgressLine {
     /// Starts the line if standard error is a terminal.
-    pub(crate) fn on_stderr(label: &'static str) -> Self {
+    pub fn on_stderr(label: &'static str) -> Self {
         let progress = Progress::default();
         let start = || {
             let ((stop, stopped), progress) = (mpsc::channel(), progress.clone());

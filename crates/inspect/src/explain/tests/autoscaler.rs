@@ -71,7 +71,8 @@ fn must_stay(case: &Value) -> Option<bool> {
 #[tokio::test]
 async fn predictions_match_recorded_cluster_autoscaler_results() {
     let records: Value =
-        serde_json::from_str(include_str!("../../../tests/fixtures/cluster-autoscaler-drainability.json")).unwrap();
+        serde_json::from_str(include_str!("../../../../../tests/fixtures/cluster-autoscaler-drainability.json"))
+            .unwrap();
     let now: Timestamp = records["now"].as_str().unwrap().parse().unwrap();
     let cases = records["cases"].as_array().unwrap();
     assert_eq!(cases.len(), 590);

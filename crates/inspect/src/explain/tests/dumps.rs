@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::explain::Explainer;
 use crate::forecast::installation::Installation;
 
-const DUMP: &str = include_str!("../../../docs/examples/upgrade-cluster.yaml");
+const DUMP: &str = include_str!("../../../../../docs/examples/upgrade-cluster.yaml");
 const POD: &str = "web-7d9c6b5f48-4xk2p";
 const PROTECTED: &str = "evictionHold: {defaultPolicy: {enabled: true, handover: Auto, namespaces: [shop]}}";
 
@@ -41,13 +41,33 @@ async fn values_decide_whether_a_pod_is_held() {
 }
 
 #[tokio::test]
-async fn only_a_missing_hook_is_reported() {
-    for (container, is_reported) in
-        [("[{name: web}]", true), ("[{name: web, lifecycle: {preStop: {sleep: {seconds: 5}}}}]", false)]
-    {
-        let explainer = explainer(&DUMP.replace("[{name: web}]", container), Some(PROTECTED));
-        let report = json!(explainer.workload(WorkloadKind::Deployment, "shop", "web").await.unwrap());
-        assert_eq!(report["warnings"].to_string().contains("preStop"), is_reported, "{report:#}");
+async fn serving_container_without_a_delay_is_reported() {
+    let sleep = "lifecycle: {preStop: {sleep: {seconds: 5}}}";
+    for (containers, is_reported) in [
+        ("[{name: web}]".to_owned(), true),
+        (format!("[{{name: web, {sleep}}}]"), false),
+        (format!("[{{name: web, ports: [{{containerPort: 80}}]}}, {{name: proxy, {sleep}}}]"), true),
+        (format!("[{{name: web, ports: [{{containerPort: 80}}], {sleep}}}, {{name: proxy}}]"), false),
+        ("[{name: web, lifecycle: {preStop: {exec: {command: [nginx, -s, quit]}}}}]".to_owned(), true),
+    ] {
+        let explainer = explainer(&DUMP.replace("[{name: web}]", &containers), Some(PROTECTED));
+        let workload = json!(explainer.workload(WorkloadKind::Deployment, "shop", "web").await.unwrap());
+        for report in [workload, json!(explainer.pod("shop", POD).await.unwrap())] {
+            assert_eq!(report["warnings"].to_string().contains("preStop"), is_reported, "{containers}: {report:#}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn error_does_not_claim_that_a_missing_object_is_not_in_the_cluster() {
+    let explainer = explainer(DUMP, None);
+    let errors = [
+        explainer.pod("shop", "other").await.map(drop),
+        explainer.node("other").await.map(drop),
+        explainer.workload(WorkloadKind::Rollout, "shop", "web").await.map(drop),
+    ];
+    for error in errors.map(Result::unwrap_err) {
+        assert!(error.to_string().ends_with("not in the input"), "{error}");
     }
 }
 

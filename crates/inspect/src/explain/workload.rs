@@ -9,9 +9,11 @@ use belay_decide::removers::{PodFacts, budget_denial};
 use belay_decide::view::Strategy;
 use belay_decide::view::hold::HoldView;
 use jiff::Timestamp;
+use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::fetch::{FetchedWorkloads, misplaced_ignore_label};
+use super::labels::misplaced_ignore_label;
+use super::observed::ObservedWorkloads;
 use super::pod::{EvictionReport, HoldReport, write_warnings};
 use super::unread::write_unread;
 use belay_cluster::cache::index::{Policy, SelectedWorkload, WorkloadKey};
@@ -20,10 +22,9 @@ use belay_cluster::watch::subset::PodSubset;
 use belay_report::page::{HumanReadable, Page, Row};
 
 /// The explanation of a Deployment or Rollout.
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Report {
+pub struct Report {
     kind: &'static str,
     namespace: String,
     name: String,
@@ -55,8 +56,7 @@ pub(crate) struct Report {
     unread: Vec<String>,
 }
 
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 struct ProtectionReport {
     by: String,
@@ -68,8 +68,7 @@ struct ProtectionReport {
     readiness_deadline_seconds: u32,
 }
 
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 struct ConditionReport {
     r#type: &'static str,
@@ -79,8 +78,7 @@ struct ConditionReport {
     message: String,
 }
 
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 struct PodReport {
     name: String,
@@ -94,22 +92,22 @@ struct PodReport {
 }
 
 /// Explains a workload. Returns `None` if the workload does not exist.
-pub(super) fn explain(fetched: &FetchedWorkloads, namespace: &str, name: &str, now: Timestamp) -> Option<Report> {
+pub(super) fn explain(observed: &ObservedWorkloads, namespace: &str, name: &str, now: Timestamp) -> Option<Report> {
     let key = WorkloadKey::new(namespace, name);
-    let default = &fetched.settings.default_policy;
-    let source = fetched.index.with_deployment(&key, default, |selected, _, _| selected.protection.clone())?;
-    let policies = fetched.index.map_policies(namespace, default, |state| state.policy.clone());
+    let default = &observed.settings.default_policy;
+    let source = observed.index.with_deployment(&key, default, |selected, _, _| selected.protection.clone())?;
+    let policies = observed.index.map_policies(namespace, default, |state| state.policy.clone());
     let source = source.map(|protection| protection.source);
     let stored = policies.into_iter().find(|policy| source == Some(Source::Policy(policy.view.name.clone())));
-    let (mut report, placements) = fetched.index.with_deployment(&key, default, |selected, workload, holds| {
-        (report(fetched, selected, stored.as_ref(), &holds, now), pod_placements(workload))
+    let (mut report, placements) = observed.index.with_deployment(&key, default, |selected, workload, holds| {
+        (report(observed, selected, stored.as_ref(), &holds, now), pod_placements(workload))
     })?;
     let pods = placements.into_iter().map(|PodPlacement { name, node, doomed }| {
-        let eviction = eviction(fetched, namespace, &name, now);
+        let eviction = eviction(observed, namespace, &name, now);
         PodReport { name, node, doomed, eviction }
     });
     report.pods = pods.collect();
-    let mut labels = report.pods.iter().filter_map(|pod| find_pod(fetched, &pod.name)?.metadata.labels.as_ref());
+    let mut labels = report.pods.iter().filter_map(|pod| find_pod(observed, &pod.name)?.metadata.labels.as_ref());
     report.warnings.extend(labels.find_map(misplaced_ignore_label));
     Some(report)
 }
@@ -130,28 +128,28 @@ fn apply_evidence(
 }
 
 fn report(
-    fetched: &FetchedWorkloads,
+    observed: &ObservedWorkloads,
     selected: &SelectedWorkload<'_>,
     policy: Option<&Policy>,
     holds: &[&HoldView],
     now: Timestamp,
 ) -> Report {
     let deployment = selected.deployment;
-    let excluded = !fetched.settings.hold_enabled || fetched.settings.rules.excludes(&deployment.namespace);
+    let excluded = !observed.settings.hold_enabled || observed.settings.rules.excludes(&deployment.namespace);
     let conditions = selected.protection.as_ref().map(|protection| {
         let mut conditions = conditions(
             &as_policy(&deployment.namespace, protection),
             None,
             excluded,
-            &[selected.target(fetched.quota_rejection.as_deref(), fetched.settings.rules.abandon_after, now)],
+            &[selected.target(observed.quota_rejection.as_deref(), observed.settings.rules.abandon_after, now)],
         );
-        for outage in fetched.installation.outages() {
+        for outage in observed.health.outages() {
             outage.apply(&mut conditions);
         }
         apply_evidence(&mut conditions, selected, policy, now);
         conditions
     });
-    let outages = fetched.installation.outages().map(|outage| outage.message.clone());
+    let outages = observed.health.outages().map(|outage| outage.message.clone());
     let of_template = selected.protection.iter().flat_map(|_| template_warnings(deployment));
     let record = selected.autoscaler.map_or(deployment.surge.as_ref(), |autoscaler| autoscaler.surge.as_ref());
     Report {
@@ -197,8 +195,8 @@ fn report(
             .map(|record| format!("{} added to the original {}, since {:.0}", record.surge, record.base, record.since)),
         pods: Vec::new(),
         holds: holds.iter().map(|hold| HoldReport::from_hold(hold)).collect(),
-        warnings: outages.chain(fetched.warnings.iter().cloned()).chain(of_template).collect(),
-        unread: fetched.unread.clone(),
+        warnings: outages.chain(observed.warnings.iter().cloned()).chain(of_template).collect(),
+        unread: observed.unread.clone(),
     }
 }
 
@@ -239,22 +237,23 @@ fn pod_placements(workload: &Workload<'_>) -> Vec<PodPlacement> {
     placements
 }
 
-fn find_pod<'a>(fetched: &'a FetchedWorkloads, name: &str) -> Option<&'a PodSubset> {
-    fetched.pods.iter().find(|pod| pod.metadata.name.as_deref() == Some(name))
+fn find_pod<'a>(observed: &'a ObservedWorkloads, name: &str) -> Option<&'a PodSubset> {
+    observed.pods.iter().find(|pod| pod.metadata.name.as_deref() == Some(name))
 }
 
 /// Returns the result of an eviction at `now`. Ignores busy rules, which `belay explain pod` covers.
-fn eviction(fetched: &FetchedWorkloads, namespace: &str, name: &str, now: Timestamp) -> EvictionReport {
+fn eviction(observed: &ObservedWorkloads, namespace: &str, name: &str, now: Timestamp) -> EvictionReport {
     let request = hold::Request { namespace, name, uid: None, dry_run: false, evictor: "", grace_period_seconds: None };
     let moment = Moment { wall: now, uptime: std::time::Duration::ZERO };
-    let answer = fetched.index.with_eviction_facts(namespace, name, &fetched.settings.default_policy, true, |facts| {
-        hold::decide(&request, &fetched.settings.rules, facts, None, moment).answer
-    });
-    let denial = find_pod(fetched, name).and_then(|pod| {
-        let budgets = project::removers::budgets(pod, &fetched.budgets);
+    let answer =
+        observed.index.with_eviction_facts(namespace, name, &observed.settings.default_policy, true, |facts| {
+            hold::decide(&request, &observed.settings.rules, facts, None, moment).answer
+        });
+    let denial = find_pod(observed, name).and_then(|pod| {
+        let budgets = project::removers::budgets(pod, &observed.budgets);
         budget_denial(&PodFacts { budgets: &budgets, ..project::removers::pod(pod, now) })
     });
-    EvictionReport::new(&answer, &fetched.installation, denial)
+    EvictionReport::new(&answer, &observed.health, denial)
 }
 
 impl HumanReadable for Report {

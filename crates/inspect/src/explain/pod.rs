@@ -17,25 +17,25 @@ use belay_decide::removers::{
     LocalVolume, LocalVolumeKind, PodFacts, Prediction, Verdict, budget_denial, must_stay, predictions,
 };
 use belay_decide::view::hold::HoldView;
+use belay_objects::{Meta, Volume};
 use belay_report::page::{HumanReadable, Page, Row, Tone};
 use belay_simulate::fit::FitReport;
 use jiff::{SignedDuration, Timestamp};
-use kube::ResourceExt as _;
+use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::Value;
 
-use super::fetch::FetchedPod;
-use super::installation::Installation;
+use super::health::Health;
+use super::labels::misplaced_ignore_label;
 use super::node::blocking_reason;
+use super::observed::ObservedPod;
 use super::recreation::Recreation;
 use super::unread::write_unread;
 use crate::eviction;
 
 /// The explanation of a pod.
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Report {
+pub struct Report {
     namespace: String,
     name: String,
     uid: String,
@@ -62,7 +62,7 @@ pub(crate) struct Report {
     must_stay: Option<&'static str>,
     /// What each tool that removes pods or nodes would do. `remover` is the tool's name, `verdict` is `Stays`, `Waits`,
     /// `Goes` or `Ignored`, and `because` is an explanation.
-    #[cfg_attr(test, schemars(with = "Vec<std::collections::BTreeMap<String, String>>"))]
+    #[schemars(with = "Vec<BTreeMap<String, String>>")]
     removers: Vec<Prediction>,
     /// Outages of Belay, labels that have no effect, and gaps in the protection.
     /// Outages are detected from the ValidatingWebhookConfiguration and the controller's Lease, which is read again
@@ -75,8 +75,7 @@ pub(crate) struct Report {
     unread: Vec<String>,
 }
 
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 struct StateReport {
     /// Name of the busy rule.
@@ -94,8 +93,7 @@ struct StateReport {
     linked_pods: usize,
 }
 
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 struct Hint {
     /// `annotation` or `label`.
@@ -112,8 +110,7 @@ struct Hint {
 }
 
 /// The result of an eviction.
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct EvictionReport {
     pub(super) held: bool,
@@ -127,8 +124,7 @@ pub(super) struct EvictionReport {
 }
 
 /// An EvictionHold.
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct HoldReport {
     name: String,
@@ -143,44 +139,45 @@ pub(super) struct HoldReport {
     message: String,
 }
 
-pub(super) fn explain(pod: &FetchedPod, now: Timestamp) -> Report {
+pub(super) fn explain(pod: &ObservedPod, now: Timestamp) -> Report {
     let object = &pod.object;
     let (answer, is_decided_by_rule) = webhook_answer(pod, now);
     let facts = PodFacts { budgets: &pod.budgets, ..project::removers::pod(&pod.subset, now) };
-    let eviction = EvictionReport::new(&answer, &pod.installation, budget_denial(&facts));
+    let eviction = EvictionReport::new(&answer, &pod.health, budget_denial(&facts));
     let facts = PodFacts { held: eviction.held, is_handed_over: eviction.held && !is_decided_by_rule, ..facts };
     Report {
-        namespace: object.namespace().unwrap_or_default(),
-        name: object.name_any(),
-        uid: object.uid().unwrap_or_default(),
-        node: object.data["spec"]["nodeName"].as_str().map(str::to_owned),
+        namespace: object.metadata.namespace.clone(),
+        name: object.metadata.name.clone(),
+        uid: object.metadata.uid.clone(),
+        node: Some(object.spec.node_name.clone()).filter(|node| !node.is_empty()),
         fit: None,
         state: state(pod, now),
         hints: hint_reports(pod, now),
         must_stay: must_stay(&facts, now).map(|stay| blocking_reason(stay.hold)),
         removers: removers(pod, &facts, now),
         eviction,
-        recreation: Recreation::new(&facts),
+        recreation: Recreation::new(&facts, &pod.recreation),
         holds: pod.holds.iter().map(HoldReport::from_hold).collect(),
         warnings: warnings(pod),
         unread: pod.unread.clone(),
     }
 }
 
-fn warnings(pod: &FetchedPod) -> Vec<String> {
-    let (namespace, name) = (pod.object.namespace().unwrap_or_default(), pod.object.name_any());
-    let of_workload = pod.index.with_eviction_facts(&namespace, &name, &pod.settings.default_policy, true, |facts| {
+fn warnings(pod: &ObservedPod) -> Vec<String> {
+    let Meta { namespace, name, labels, .. } = &pod.object.metadata;
+    let of_workload = pod.index.with_eviction_facts(namespace, name, &pod.settings.default_policy, true, |facts| {
         // For an unprotected workload, the webhook's response already includes the annotation error.
         let deployment = facts.protection.and(facts.workload)?.deployment;
         Some(annotation_error(deployment).into_iter().chain(template_warnings(deployment)).collect::<Vec<_>>())
     });
-    let outages = pod.installation.outages().map(|outage| outage.message.clone());
-    outages.chain(pod.warnings.iter().cloned()).chain(of_workload.into_iter().flatten()).collect()
+    let outages = pod.health.outages().map(|outage| outage.message.clone());
+    let of_labels = pod.warnings.iter().cloned().chain(misplaced_ignore_label(labels));
+    outages.chain(of_labels).chain(of_workload.into_iter().flatten()).collect()
 }
 
 impl Report {
     /// Retracts the statements that depend on fields that a dump omits.
-    pub(super) fn mark_unknown_in_dump(&mut self, pod: &FetchedPod, now: Timestamp) {
+    pub(super) fn mark_unknown_in_dump(&mut self, pod: &ObservedPod, now: Timestamp) {
         for hint in &mut self.hints {
             hint.owner = "Unknown";
         }
@@ -199,7 +196,7 @@ impl Report {
     }
 }
 
-fn state(pod: &FetchedPod, now: Timestamp) -> Option<StateReport> {
+fn state(pod: &ObservedPod, now: Timestamp) -> Option<StateReport> {
     let (rule, inputs) = pod.rule_inputs()?;
     let verdict = evaluate_state(rule, &inputs, now);
     let text = |index: usize| rule.states.get(index).map(|(_, expression)| expression.text().to_owned());
@@ -238,8 +235,8 @@ fn state(pod: &FetchedPod, now: Timestamp) -> Option<StateReport> {
     })
 }
 
-fn hint_reports(pod: &FetchedPod, now: Timestamp) -> Vec<Hint> {
-    let meta = &pod.object.metadata;
+fn hint_reports(pod: &ObservedPod, now: Timestamp) -> Vec<Hint> {
+    let meta = &pod.subset.metadata;
     let record = Record::parse(project::busy::managed(meta).as_deref());
     let marks = project::busy::marks(meta);
     let pending = pending_changes(pod, now);
@@ -262,7 +259,7 @@ fn hint_reports(pod: &FetchedPod, now: Timestamp) -> Vec<Hint> {
 }
 
 /// Returns the changes that the controller would make to the pod, based on the current result of its busy rule.
-fn pending_changes(pod: &FetchedPod, now: Timestamp) -> BTreeMap<Key, Option<String>> {
+fn pending_changes(pod: &ObservedPod, now: Timestamp) -> BTreeMap<Key, Option<String>> {
     let input = Input {
         governed: pod.rule_inputs(),
         existing_uid: None,
@@ -281,22 +278,22 @@ fn pending_changes(pod: &FetchedPod, now: Timestamp) -> BTreeMap<Key, Option<Str
 }
 
 /// Returns the webhook's response to an eviction of the pod at `now`, and whether a busy rule decided it.
-fn webhook_answer(pod: &FetchedPod, now: Timestamp) -> (Answer, bool) {
-    let (namespace, name) = (pod.object.namespace().unwrap_or_default(), pod.object.name_any());
+fn webhook_answer(pod: &ObservedPod, now: Timestamp) -> (Answer, bool) {
+    let Meta { namespace, name, .. } = &pod.object.metadata;
     let holds: Vec<_> = pod.holds.iter().collect();
     let read = match pod.governed.as_ref().map(|(_, _, live)| live) {
         Some(Err(problem)) => busy_eviction::ReadSource::Failed(problem),
         _ => busy_eviction::ReadSource::Live,
     };
     let busy = pod.rule_inputs().map(|(rule, inputs)| facts(rule, inputs, &holds, read));
-    let outcome = eviction::predict(&namespace, &name, "", &pod.settings, busy.as_ref(), Some(&pod.index), now);
+    let outcome = eviction::predict(namespace, name, "", &pod.settings, busy.as_ref(), Some(&pod.index), now);
     (outcome.answer, outcome.is_decided_by_rule)
 }
 
 impl EvictionReport {
     /// Combines the webhook's response with whether the webhook is called, and with the pod's PodDisruptionBudgets.
-    pub(super) fn new(answer: &Answer, installation: &Installation, budget_denial: Option<String>) -> Self {
-        let (held, reason, message) = match (answer, installation.bypass()) {
+    pub(super) fn new(answer: &Answer, health: &Health, budget_denial: Option<String>) -> Self {
+        let (held, reason, message) = match (answer, health.bypass()) {
             (Answer::Hold(_), Some(outage)) => (false, outage.reason, Some(outage.message.clone())),
             (Answer::Hold(held), None) => (true, held.reason, Some(held.message.clone())),
             (Answer::Allow(allowed), _) => (false, allowed.reason(), allowed.warning()),
@@ -305,12 +302,9 @@ impl EvictionReport {
     }
 }
 
-fn removers(pod: &FetchedPod, facts: &PodFacts<'_>, now: Timestamp) -> Vec<Prediction> {
-    let object = &pod.object;
-    let volumes = object.data["spec"]["volumes"].as_array();
-    let local: Vec<_> = volumes.into_iter().flatten().filter_map(local_volume).collect();
-    let tolerations = object.data["spec"]["tolerations"].as_array();
-    let tolerates_disruption = tolerations.is_some_and(|items| project::removers::tolerates_disruption(items));
+fn removers(pod: &ObservedPod, facts: &PodFacts<'_>, now: Timestamp) -> Vec<Prediction> {
+    let local: Vec<_> = pod.object.spec.volumes.iter().filter_map(local_volume).collect();
+    let tolerates_disruption = pod.object.eviction_state().tolerates_disruption;
     let facts = PodFacts {
         controller_is_missing: pod.controller_is_missing,
         state: PodState { tolerates_disruption, ..facts.state },
@@ -320,17 +314,14 @@ fn removers(pod: &FetchedPod, facts: &PodFacts<'_>, now: Timestamp) -> Vec<Predi
     predictions(&facts, now)
 }
 
-fn local_volume(volume: &Value) -> Option<LocalVolume<'_>> {
-    let kind = if volume.get("hostPath").is_some() {
-        LocalVolumeKind::HostPath
-    } else if volume["emptyDir"]["medium"] == "Memory" {
-        LocalVolumeKind::EmptyDirInMemory
-    } else if volume.get("emptyDir").is_some() {
-        LocalVolumeKind::EmptyDir
-    } else {
-        return None;
+fn local_volume(volume: &Volume) -> Option<LocalVolume<'_>> {
+    let kind = match (&volume.host_path, &volume.empty_dir) {
+        (Some(_), _) => LocalVolumeKind::HostPath,
+        (None, Some(_)) if volume.is_on_local_disk() => LocalVolumeKind::EmptyDir,
+        (None, Some(_)) => LocalVolumeKind::EmptyDirInMemory,
+        (None, None) => return None,
     };
-    Some(LocalVolume { name: volume["name"].as_str().unwrap_or_default(), kind })
+    Some(LocalVolume { name: &volume.name, kind })
 }
 
 impl HoldReport {

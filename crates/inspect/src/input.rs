@@ -1,6 +1,6 @@
 //! Prepares a cluster for the simulation, for `plan`, `fit`, `template`, `forecast` and `explain`.
 
-pub(crate) mod progress;
+pub mod progress;
 
 use anyhow::Context as _;
 use belay_cluster::clock::Clock;
@@ -10,7 +10,7 @@ use belay_objects::{FitQuery, Object, Options, Pod};
 use belay_plan_types::Warning;
 use belay_simulate::Builder;
 use belay_simulate::fit::{FitReport, fit};
-use belay_snapshot::{Cluster, InputInfo, karpenter_metrics};
+use belay_snapshot::{Cluster, InputInfo, RelatedKind, karpenter_metrics};
 use jiff::Timestamp;
 use kube::Client;
 
@@ -18,27 +18,32 @@ use self::progress::ProgressLine;
 use crate::advice::with_advice;
 
 /// A cluster that is ready to be simulated.
-pub(crate) struct Input {
-    pub(crate) builder: Builder,
-    pub(crate) now: Timestamp,
-    pub(crate) options: Options,
-    pub(crate) about: InputInfo,
+pub struct Input {
+    pub builder: Builder,
+    pub now: Timestamp,
+    pub options: Options,
+    pub about: InputInfo,
 }
 
 impl Input {
     /// Prepares a cluster for simulation, using its snapshot time and Kubernetes version. Calls `on_object` for each
     /// object.
-    pub(crate) fn from_cluster(cluster: Cluster, on_object: &mut dyn FnMut(&Object)) -> anyhow::Result<Self> {
+    pub fn from_cluster(cluster: Cluster, on_object: &mut dyn FnMut(&Object)) -> anyhow::Result<Self> {
         Self::with_builder(Builder::default(), cluster, on_object)
     }
 
-    /// Like [`Self::from_cluster`], but adds the objects to this builder.
-    pub(crate) fn with_builder(
+    /// Like [`Self::from_cluster`], but adds the objects to this builder. A command that evicts pods needs
+    /// [`Builder::for_evictions`].
+    pub fn with_builder(
         mut builder: Builder,
         cluster: Cluster,
         on_object: &mut dyn FnMut(&Object),
     ) -> anyhow::Result<Self> {
         let about = cluster.info.clone();
+        // A StatefulSet decides from which template its pods are recreated, so it must precede them.
+        for set in cluster.related.workloads(RelatedKind::StatefulSet) {
+            builder.add_stateful_set(&set);
+        }
         cluster.for_each_object(&mut |object| {
             on_object(&object);
             // A class from a manifest does not show that the cluster has no other classes.
@@ -56,12 +61,12 @@ impl Input {
 }
 
 /// The message to show if Karpenter's metrics could not be read.
-pub(crate) const MISSING_INSTANCE_TYPES: (&str, &str) =
+pub const MISSING_INSTANCE_TYPES: (&str, &str) =
     (karpenter_metrics::KIND, "Karpenter's instance types and prices are unknown; provide them with --instance-types");
 
 /// The kinds to read.
 #[derive(Clone, Copy)]
-pub(crate) enum Kinds {
+pub enum Kinds {
     /// The kinds that the scheduler simulation needs.
     Scheduling,
     /// Those, and the kinds that only a forecast needs.
@@ -69,7 +74,7 @@ pub(crate) enum Kinds {
 }
 
 /// Reads the live cluster. Fails if nodes or pods cannot be listed.
-pub(crate) async fn read_live_cluster(client: &Client, belay_namespace: &str, kinds: Kinds) -> anyhow::Result<Cluster> {
+pub async fn read_live_cluster(client: &Client, belay_namespace: &str, kinds: Kinds) -> anyhow::Result<Cluster> {
     let line = ProgressLine::on_stderr("Reading the cluster");
     let (now, progress) = (Clock::wall(), &line.progress);
     let read = match kinds {
@@ -84,7 +89,7 @@ pub(crate) async fn read_live_cluster(client: &Client, belay_namespace: &str, ki
 }
 
 /// Answers the query, and adds the input's warnings and the kinds that could not be read.
-pub(crate) fn answer_fit(Input { builder, now, options, about }: Input, query: FitQuery) -> anyhow::Result<FitReport> {
+pub fn answer_fit(Input { builder, now, options, about }: Input, query: FitQuery) -> anyhow::Result<FitReport> {
     let mut report = fit(builder, now, options, query)?;
     about.add_unread_reasons(&[MISSING_INSTANCE_TYPES], &mut report.unread);
     add_warnings(&mut report.warnings, about.input_warnings());
@@ -92,14 +97,14 @@ pub(crate) fn answer_fit(Input { builder, now, options, about }: Input, query: F
 }
 
 /// Adds warnings to those of a report, and sorts them with the most serious first.
-pub(crate) fn add_warnings(warnings: &mut Vec<Warning>, mut added: Vec<Warning>) {
+pub fn add_warnings(warnings: &mut Vec<Warning>, mut added: Vec<Warning>) {
     added.append(warnings);
     added.sort_by_key(|warning| warning.reason);
     *warnings = added;
 }
 
 /// Returns whether the pod is waiting to be scheduled.
-pub(crate) fn is_pending(pod: &Pod) -> bool {
+pub fn is_pending(pod: &Pod) -> bool {
     let is_finished_or_deleting =
         pod.metadata.deletion_timestamp.is_some() || PodPhase::parse(Some(&pod.status.phase)).is_finished();
     pod.spec.node_name.is_empty() && !is_finished_or_deleting

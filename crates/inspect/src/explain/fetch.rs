@@ -1,45 +1,45 @@
-//! Reads the objects that an explanation needs from the cluster.
+//! Reads the objects that an explanation needs from a live cluster.
 
-use std::collections::BTreeMap;
+mod admission;
+
 use std::path::Path;
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, bail};
 use belay_api::config::Config;
 use belay_api::{EvictionHold, HandoverPolicy};
 use belay_cluster::apply::scaled_object;
-use belay_cluster::cache::index::{
-    AutoscalerSink, IGNORE_SELECTOR, Index, IndexSink, ObservedNode, WorkloadKey, is_ignored,
-};
+use belay_cluster::cache::index::{AutoscalerSink, Index, IndexSink, ObservedNode, WorkloadKey};
 use belay_cluster::client::describe;
 use belay_cluster::clock::Clock;
+use belay_cluster::live::commands::read;
 use belay_cluster::live::pods::{LiveFacts, LiveReader};
 use belay_cluster::populate;
 use belay_cluster::project;
-use belay_cluster::project::cost::{CostExclusions, Pool};
+use belay_cluster::project::cost::Pool;
 use belay_cluster::settings::Settings;
 use belay_cluster::watch::Sink;
 use belay_cluster::watch::discovery::{Resources, look_up};
 use belay_cluster::watch::subset::{
     AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
 };
-use belay_controllers::policies::quotas;
-use belay_decide::busy::{BusyPod, Rule, StateInputs};
+use belay_decide::busy::{BusyPod, Rule};
 use belay_decide::cost::cluster::Cluster;
-use belay_decide::removers::{PodBudget, controller_lookup_group};
 use belay_decide::view::hold::HoldView;
 use belay_decide::view::{GroupKind, ScalerKind};
+use belay_objects::{Kind, Namespace, Pod, ResourceQuota};
 use belay_simulate::builder::rejects_another_pod;
 use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Pod};
+use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{DynamicObject, ListParams};
 use kube::core::{ApiResource, DeserializeGuard, GroupVersionKind};
-use kube::{Api, Client, Resource, ResourceExt as _};
+use kube::{Api, Client, Resource};
 use serde::de::DeserializeOwned;
 
-use super::installation::Installation;
-use super::node::FetchedCluster;
+use super::health::Health;
+use super::labels::apply_opt_out;
+use super::observed::{BusyRules, ObservedCluster, ObservedPod, ObservedWorkloads, controller_to_look_up};
 use crate::advice::with_advice;
 use crate::paging::list_paged;
 
@@ -78,59 +78,6 @@ pub(super) async fn config(client: &Client, file: Option<&Path>, namespace: &str
     }
 }
 
-/// A pod and its related objects.
-pub(super) struct FetchedPod {
-    pub(super) object: DynamicObject,
-    /// The pod fields that the webhook and the controller cache.
-    pub(super) subset: PodSubset,
-    /// The PodDisruptionBudgets that select it.
-    pub(super) budgets: Vec<PodBudget>,
-    /// Whether Cluster Autoscaler would look up the pod's controller and not find it.
-    pub(super) controller_is_missing: bool,
-    pub(super) settings: Settings,
-    /// The objects that handover decisions read.
-    pub(super) index: Index,
-    /// The index of the busy rule that selects the pod, and the rule's inputs.
-    pub(super) governed: Option<(usize, BusyPod, Result<LiveFacts, String>)>,
-    pub(super) holds: Vec<HoldView>,
-    pub(super) installation: Installation,
-    /// Labels that have no effect.
-    pub(super) warnings: Vec<String>,
-    /// Objects that could not be read, with the reason.
-    pub(super) unread: Vec<String>,
-}
-
-impl FetchedPod {
-    /// Returns the pod's busy rule and its inputs. The owner is treated as missing if it could not be read.
-    pub(super) fn rule_inputs(&self) -> Option<(&Rule, StateInputs<'_>)> {
-        let (rule_index, pod, live) = self.governed.as_ref()?;
-        let rule = self.index.rules().get(*rule_index)?;
-        let inputs = match live {
-            Ok(live) => live.state_inputs(rule),
-            Err(_) => StateInputs { pod, owner: belay_decide::busy::OwnerLookup::Missing, linked: Vec::new() },
-        };
-        Some((rule, inputs))
-    }
-}
-
-/// The workloads of a namespace and their related objects.
-pub(super) struct FetchedWorkloads {
-    pub(super) settings: Settings,
-    /// The objects that handover decisions read.
-    pub(super) index: Index,
-    pub(super) pods: Vec<PodSubset>,
-    pub(super) budgets: Vec<PodDisruptionBudget>,
-    /// Why a ResourceQuota would reject the replacement pod of the requested workload.
-    pub(super) quota_rejection: Option<String>,
-    pub(super) installation: Installation,
-    /// Labels of the namespace that have no effect.
-    pub(super) warnings: Vec<String>,
-    /// The first read error. If set, a workload that is not in the index may still exist.
-    pub(super) hidden_by: Option<String>,
-    /// Objects that could not be read, with the reason.
-    pub(super) unread: Vec<String>,
-}
-
 /// Reads the workloads of a namespace.
 pub(super) async fn workload(
     client: &Client,
@@ -138,7 +85,7 @@ pub(super) async fn workload(
     belay_namespace: &str,
     namespace: &str,
     name: &str,
-) -> FetchedWorkloads {
+) -> ObservedWorkloads {
     let mut fetcher = Fetcher::new(client, namespace);
     let index = Index::new(Vec::new()).with_controller(WorkloadKey::for_controller(config, belay_namespace));
     let (pods, _) = fetcher.load_index(&index, true).await;
@@ -146,13 +93,13 @@ pub(super) async fn workload(
     let settings = fetcher.settings(config, belay_namespace).await;
     fetcher.load_controller(&index, WorkloadKey::for_controller(config, belay_namespace)).await;
     let budgets = fetcher.list("PodDisruptionBudgets").await;
-    let quota_rejection = fetcher.quota_rejection(&index, name).await.unwrap_or_else(|problem| {
-        fetcher.unread.push(format!("ResourceQuotas: {problem}"));
+    let quota_rejection = fetcher.quota_rejection(&index, name).await.unwrap_or_else(|error| {
+        fetcher.add_unread("ResourceQuotas", &error);
         None
     });
     let Fetcher { warnings, mut unread, .. } = fetcher;
-    let installation = Installation::read(client, config, belay_namespace, (&index, namespace), &mut unread).await;
-    FetchedWorkloads { settings, index, pods, budgets, quota_rejection, installation, warnings, hidden_by, unread }
+    let health = Health::read(client, config, belay_namespace, (&index, namespace), &mut unread).await;
+    ObservedWorkloads { settings, index, pods, budgets, quota_rejection, health, warnings, hidden_by, unread }
 }
 
 /// Reads a pod and its related objects.
@@ -162,20 +109,16 @@ pub(super) async fn pod(
     belay_namespace: &str,
     namespace: &str,
     name: &str,
-) -> anyhow::Result<FetchedPod> {
-    let pods: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &ApiResource::erase::<Pod>(&()));
-    let object = pods
-        .get(name)
-        .await
-        .map_err(|error| with_advice(&error))
-        .with_context(|| format!("cannot read the pod {namespace}/{name}"))?;
-    let (rules, selectors) = config.busy_hints.compile().map_err(|(key, problem)| anyhow!("{key}: {problem}"))?;
+) -> anyhow::Result<ObservedPod> {
     let mut fetcher = Fetcher::new(client, namespace);
+    let full = fetcher.api(Kind::Pod).get(name).await.map_err(|error| with_advice(&error));
+    let full = full.with_context(|| format!("cannot read the pod {namespace}/{name}"))?;
+    let parsed = read::<Pod>(&full).and_then(|object| Ok((object, read::<PodSubset>(&full)?)));
+    let (object, subset) = parsed.with_context(|| format!("cannot parse the pod {namespace}/{name}"))?;
+    let busy = BusyRules::compile(config)?;
     let settings = fetcher.settings(config, belay_namespace).await;
-    let labels = object.labels();
-    let excluded = settings.rules.excludes(namespace);
-    let rule_index = selectors.iter().position(|selector| !excluded && selector.matches(namespace, labels));
-    let index = Index::new(rules).with_controller(WorkloadKey::for_controller(config, belay_namespace));
+    let rule_index = busy.selecting(&object.metadata, &settings);
+    let index = Index::new(busy.rules).with_controller(WorkloadKey::for_controller(config, belay_namespace));
 
     let (_, mut holds) = fetcher.load_index(&index, config.eviction_hold.enabled).await;
     if config.eviction_hold.enabled {
@@ -183,7 +126,7 @@ pub(super) async fn pod(
     }
     let governed = match rule_index.and_then(|position| Some((position, index.rules().get(position)?))) {
         Some((selected_index, rule)) => {
-            let pod = project::busy::pod(&object, rule, Clock::wall());
+            let pod = project::busy::pod(&full, rule, Clock::wall());
             let live = fetcher.read_rule_inputs(rule, &pod).await;
             if let Err(problem) = &live {
                 fetcher.unread.push(format!("inputs of busy rule {}: {problem}", rule.spec.name));
@@ -192,43 +135,27 @@ pub(super) async fn pod(
         }
         None => None,
     };
-    let uid = object.uid().unwrap_or_default();
-    holds.retain(|hold| hold.spec.victim_uid == uid);
-    let subset: PodSubset = serde_json::to_value(&object)
-        .and_then(serde_json::from_value)
-        .with_context(|| format!("cannot parse the pod {namespace}/{name}"))?;
+    holds.retain(|hold| hold.spec.victim_uid == object.metadata.uid);
     let budgets = fetcher.list::<PodDisruptionBudget>("PodDisruptionBudgets").await;
     let budgets = project::removers::budgets(&subset, &budgets);
     let controller_is_missing = fetcher.is_controller_missing(&subset).await;
-    let Fetcher { mut warnings, mut unread, .. } = fetcher;
-    warnings.extend(misplaced_ignore_label(labels));
-    let installation = Installation::read(client, config, belay_namespace, (&index, namespace), &mut unread).await;
-    Ok(FetchedPod {
+    let recreation = Box::pin(fetcher.recreation(&object)).await;
+    let Fetcher { warnings, mut unread, .. } = fetcher;
+    let health = Health::read(client, config, belay_namespace, (&index, namespace), &mut unread).await;
+    Ok(ObservedPod {
         object,
         subset,
         budgets,
         controller_is_missing,
+        recreation,
         settings,
         index,
         governed,
         holds,
-        installation,
+        health,
         warnings,
         unread,
     })
-}
-
-/// Returns the key and the value of the label `belay.dev/ignore`, if it is set.
-fn ignore_label(labels: &BTreeMap<String, String>) -> Option<(&String, &String)> {
-    labels.get_key_value(IGNORE_SELECTOR.split_once('=')?.0)
-}
-
-/// Returns a warning if a pod has the label that opts out a namespace.
-pub(super) fn misplaced_ignore_label(pod_labels: &BTreeMap<String, String>) -> Option<String> {
-    let (key, _) = ignore_label(pod_labels)?;
-    Some(format!(
-        "label {key} has no effect on a pod; set it on the namespace, or annotate the workload with belay.dev/handover=Off"
-    ))
 }
 
 /// Reads the inputs of node ranking, and ranks the nodes.
@@ -237,9 +164,8 @@ pub(super) async fn cluster(
     config: &Config,
     belay_namespace: &str,
     now: Timestamp,
-) -> anyhow::Result<FetchedCluster> {
-    let (rules, selectors) = config.busy_hints.compile().map_err(|(key, problem)| anyhow!("{key}: {problem}"))?;
-    let exclusions = CostExclusions::new(config.rules(belay_namespace), &selectors, &rules);
+) -> anyhow::Result<ObservedCluster> {
+    let exclusions = BusyRules::compile(config)?.cost_exclusions(config, belay_namespace);
     let costs = &config.deletion_cost;
     let mut cluster = Cluster::new(costs.options(), costs.initial_pause());
     // Nodes, ReplicaSets and pods are required. The other kinds are optional.
@@ -289,7 +215,7 @@ pub(super) async fn cluster(
         }
     }
     cluster.reconcile(now);
-    Ok(FetchedCluster { cluster, options: costs.options(), enabled: costs.enabled, shows_cost_owners: true, unread })
+    Ok(ObservedCluster { cluster, options: costs.options(), enabled: costs.enabled, shows_cost_owners: true, unread })
 }
 
 async fn list_required<K>(client: &Client, kind_plural: &str) -> anyhow::Result<Vec<K>>
@@ -312,6 +238,28 @@ async fn list_custom(client: &Client, kind: &GroupKind, namespace: &str) -> Resu
     list_paged(&served.api(client, namespace)).await.map_err(|error| describe(&error))
 }
 
+fn v1_resource(group: &str, kind: &str) -> ApiResource {
+    ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1", kind))
+}
+
+/// Reads an object as the type that the simulation uses. Returns `None` if it does not exist.
+async fn get<T: DeserializeOwned>(api: &Api<DynamicObject>, name: &str) -> kube::Result<Option<T>> {
+    match api.get(name).await {
+        Ok(object) => read(&object).map(Some),
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Lists objects as the type that the simulation uses. A kind that is not served has none.
+async fn list_as<T: DeserializeOwned>(api: &Api<DynamicObject>) -> kube::Result<Vec<T>> {
+    match list_paged(api).await {
+        Ok(objects) => objects.iter().map(read).collect(),
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
+}
+
 struct Fetcher<'a> {
     client: &'a Client,
     namespace: &'a str,
@@ -324,25 +272,33 @@ impl<'a> Fetcher<'a> {
         Self { client, namespace, warnings: Vec::new(), unread: Vec::new() }
     }
 
+    /// Records a read error, unless an earlier read of the same objects failed in the same way.
+    fn add_unread(&mut self, objects: &str, error: &kube::Error) {
+        let message = format!("{objects}: {}", describe(error));
+        if !self.unread.contains(&message) {
+            self.unread.push(message);
+        }
+    }
+
+    /// Returns the API of a built-in kind that has the version `v1`.
+    fn api(&self, kind: Kind) -> Api<DynamicObject> {
+        let resource = v1_resource(kind.group(), kind.name());
+        if matches!(kind, Kind::Namespace | Kind::PriorityClass | Kind::RuntimeClass) {
+            Api::all_with(self.client.clone(), &resource)
+        } else {
+            Api::namespaced_with(self.client.clone(), self.namespace, &resource)
+        }
+    }
+
     /// Returns the configured settings, with this namespace excluded if its label opts it out.
     async fn settings(&mut self, config: &Config, belay_namespace: &str) -> Settings {
         let mut settings = Settings::from_config(config, belay_namespace);
-        match Api::<Namespace>::all(self.client.clone()).get_opt(self.namespace).await {
-            Ok(Some(namespace_object)) if is_ignored(namespace_object.labels()) => {
-                settings.rules.excluded_namespaces.push(namespace_object.name_any());
-            }
-            Ok(Some(namespace_object)) => {
-                if let Some((key, value)) =
-                    ignore_label(namespace_object.labels()).filter(|(_, value)| *value != "false")
-                {
-                    self.warnings.push(format!(
-                        "label {key}={value} on namespace {} has no effect; only {IGNORE_SELECTOR} excludes a namespace",
-                        self.namespace
-                    ));
-                }
+        match get::<Namespace>(&self.api(Kind::Namespace), self.namespace).await {
+            Ok(Some(Namespace { metadata })) => {
+                self.warnings.extend(apply_opt_out(&mut settings, self.namespace, &metadata.labels));
             }
             Ok(None) => {}
-            Err(error) => self.unread.push(format!("namespace {}: {}", self.namespace, describe(&error))),
+            Err(error) => self.add_unread(&format!("namespace {}", self.namespace), &error),
         }
         settings
     }
@@ -392,16 +348,14 @@ impl<'a> Fetcher<'a> {
         (pods, holds)
     }
 
-    async fn quota_rejection(&self, index: &Index, workload: &str) -> Result<Option<String>, String> {
-        let Some(pod) = index.quota_sample(&WorkloadKey::new(self.namespace, workload)) else { return Ok(None) };
-        let api = Api::namespaced_with(self.client.clone(), self.namespace, &quotas::resource());
-        let listed = list_paged(&api).await.map_err(|error| describe(&error))?;
-        let listed: Vec<_> = listed.iter().filter_map(quotas::project).collect();
-        if listed.is_empty() {
+    async fn quota_rejection(&self, index: &Index, workload: &str) -> kube::Result<Option<String>> {
+        let Some(sample) = index.quota_sample(&WorkloadKey::new(self.namespace, workload)) else { return Ok(None) };
+        let quotas: Vec<ResourceQuota> = list_as(&self.api(Kind::ResourceQuota)).await?;
+        if quotas.is_empty() {
             return Ok(None);
         }
-        let spec = quotas::read_spec(self.client, self.namespace, &pod).await.map_err(|error| error.to_string())?;
-        Ok(rejects_another_pod(&listed, &spec))
+        let pod: Pod = read(&self.api(Kind::Pod).get(&sample).await?)?;
+        Ok(rejects_another_pod(&quotas, &pod.spec))
     }
 
     async fn load_autoscalers(&mut self, index: &Index) {
@@ -431,18 +385,14 @@ impl<'a> Fetcher<'a> {
     }
 
     async fn is_controller_missing(&mut self, pod: &PodSubset) -> bool {
-        let Some(controller) = project::busy::controller(&pod.metadata) else { return false };
-        let GroupKind { group, kind } = &controller.kind;
-        let Some(group) = controller_lookup_group(&project::removers::pod(pod, Clock::wall()), group) else {
-            return false;
-        };
-        let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1", kind));
-        let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), self.namespace, &resource);
-        match api.get(&controller.name).await {
+        let Some((GroupKind { group, kind }, name)) = controller_to_look_up(pod, Clock::wall()) else { return false };
+        let api: Api<DynamicObject> =
+            Api::namespaced_with(self.client.clone(), self.namespace, &v1_resource(&group, &kind));
+        match api.get(&name).await {
             Ok(_) => false,
             Err(kube::Error::Api(status)) if status.code == 404 => true,
             Err(error) => {
-                self.unread.push(format!("{kind} {}: {}", controller.name, describe(&error)));
+                self.add_unread(&format!("{kind} {name}"), &error);
                 false
             }
         }

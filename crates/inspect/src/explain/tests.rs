@@ -4,6 +4,7 @@ mod autoscaler;
 mod dumps;
 mod nodes;
 mod outages;
+mod recreation;
 mod workloads;
 
 use std::collections::BTreeMap;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::workloads::{policy, three_pods};
 use super::*;
-use crate::explain::installation::Installation;
+use crate::explain::health::Health;
 use belay_cluster::cache::index::Index;
 
 fn config() -> Config {
@@ -67,8 +67,8 @@ async fn renewed_lease_is_held_even_if_the_local_clock_is_fast() {
     })
     .await;
     let (index, mut unread) = (Index::new(Vec::new()), Vec::new());
-    let installation = Installation::read(&api.client, &config(), "belay-system", (&index, "ci"), &mut unread).await;
-    assert_eq!((installation.outages().next(), unread), (None, Vec::new()));
+    let health = Health::read(&api.client, &config(), "belay-system", (&index, "ci"), &mut unread).await;
+    assert_eq!((health.outages().next(), unread), (None, Vec::new()));
 }
 
 #[tokio::test]

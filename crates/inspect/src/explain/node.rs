@@ -4,36 +4,24 @@ use std::collections::BTreeMap;
 
 use belay_decide::cost::cluster::Cluster;
 use belay_decide::cost::{
-    CostOwner, CostPod, Group, KeepReason, Options, PodHold, Protection, SetView, Verdict, Withheld, withheld,
+    CostOwner, CostPod, Group, KeepReason, PodHold, Protection, SetView, Verdict, Withheld, withheld,
 };
 use belay_decide::node_removal;
 use jiff::Timestamp;
+use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::observed::ObservedCluster;
 use super::unread::write_unread;
 use belay_report::page::{HumanReadable, Page, Row};
 
 /// Maximum number of upcoming pod removals to show per workload.
 const MAX_REMOVALS: usize = 5;
 
-/// The cluster state that a node's explanation needs.
-pub(super) struct FetchedCluster {
-    /// The ranking inputs, reconciled once.
-    pub(super) cluster: Cluster,
-    pub(super) options: Options,
-    /// `deletionCost.enabled`.
-    pub(super) enabled: bool,
-    /// False for a dump, which omits the record of the annotations that Belay set.
-    pub(super) shows_cost_owners: bool,
-    /// Objects that could not be read, with the reason.
-    pub(super) unread: Vec<String>,
-}
-
 /// The explanation of a node.
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Report {
+pub struct Report {
     name: String,
     /// Whether deletion costs are enabled. If not, the report shows the values that Belay would set.
     enabled: bool,
@@ -56,8 +44,7 @@ pub(crate) struct Report {
     unread: Vec<String>,
 }
 
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 struct RankReport {
     rank: i32,
@@ -73,8 +60,7 @@ struct RankReport {
     after: Option<Neighbor>,
 }
 
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 struct Neighbor {
     name: String,
@@ -82,8 +68,7 @@ struct Neighbor {
     pods: u32,
 }
 
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 struct WorkloadReport {
     namespace: String,
@@ -104,8 +89,7 @@ struct WorkloadReport {
     next: Vec<Removal>,
 }
 
-#[derive(Debug, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 struct Removal {
     pod: String,
@@ -123,42 +107,42 @@ struct Removal {
 }
 
 /// Explains a node. Returns `None` if the node does not exist.
-pub(super) fn explain(fetched: &FetchedCluster, name: &str, now: Timestamp) -> Option<Report> {
-    let cluster = &fetched.cluster;
+pub(super) fn explain(observed: &ObservedCluster, name: &str, now: Timestamp) -> Option<Report> {
+    let cluster = &observed.cluster;
     let facts = cluster.node(name)?;
     let ranking = cluster.ranking();
     let (group, because, pods) = match ranking.verdict(name)? {
         Verdict::Ranked(ranked) => {
-            (ranked.group.as_str(), group_reason(fetched, name, ranked.group), Some(ranked.pods))
+            (ranked.group.as_str(), group_reason(observed, name, ranked.group), Some(ranked.pods))
         }
         Verdict::Waiting { group: waiting, pods } => {
             let because = format!(
                 "{}; it has no rank because only the first {} nodes are ranked (deletionCost.maxNodes)",
-                group_reason(fetched, name, *waiting),
-                fetched.options.max_nodes
+                group_reason(observed, name, *waiting),
+                observed.options.max_nodes
             );
             (waiting.as_str(), because, Some(*pods))
         }
         Verdict::Protected(protection) => ("Protected", protection_reason(protection), None),
     };
     let sets = cluster.sets_on(name).into_iter();
-    let mut workloads: Vec<_> = sets.filter_map(|set| workload(fetched, set, name, now)).collect();
+    let mut workloads: Vec<_> = sets.filter_map(|set| workload(observed, set, name, now)).collect();
     workloads.sort_by(|one, other| (&one.namespace, &one.replica_set).cmp(&(&other.namespace, &other.replica_set)));
     Some(Report {
         name: name.to_owned(),
-        enabled: fetched.enabled,
+        enabled: observed.enabled,
         pool: facts.pool.as_deref().map(str::to_owned),
         group,
         because,
         rank: rank(cluster, name),
         pods,
         workloads,
-        unread: fetched.unread.clone(),
+        unread: observed.unread.clone(),
     })
 }
 
-fn group_reason(fetched: &FetchedCluster, name: &str, group: Group) -> String {
-    let facts = fetched.cluster.node(name);
+fn group_reason(observed: &ObservedCluster, name: &str, group: Group) -> String {
+    let facts = observed.cluster.node(name);
     match group {
         Group::Draining => match facts.and_then(|facts| node_removal::reason(&facts.node)) {
             Some(reason) => format!("the node is being removed: {reason}"),
@@ -223,8 +207,8 @@ fn rank(cluster: &Cluster, name: &str) -> Option<RankReport> {
     })
 }
 
-fn workload(fetched: &FetchedCluster, uid: &str, node: &str, now: Timestamp) -> Option<WorkloadReport> {
-    let cluster = &fetched.cluster;
+fn workload(observed: &ObservedCluster, uid: &str, node: &str, now: Timestamp) -> Option<WorkloadReport> {
+    let cluster = &observed.cluster;
     let set = cluster.set(uid)?;
     let entries = cluster.pods_of(uid);
     let pods: Vec<&CostPod> = entries.iter().map(|(entry, _)| &entry.pod).collect();
@@ -232,7 +216,7 @@ fn workload(fetched: &FetchedCluster, uid: &str, node: &str, now: Timestamp) -> 
         entries.iter().map(|(entry, desired)| (&*entry.pod.name, *desired)).collect();
     let mut next = next_removals(&cluster.removal_order(uid, now), &desired);
     let mut withheld = withheld(set, &pods);
-    if !fetched.shows_cost_owners {
+    if !observed.shows_cost_owners {
         withheld = withheld.filter(|why| matches!(why, Withheld::SinglePod));
         for removal in &mut next {
             removal.about_to_be = None;

@@ -1,0 +1,279 @@
+//! Reads the objects that an explanation needs from a dump or a snapshot.
+
+use anyhow::Context as _;
+use belay_api::config::Config;
+use belay_cluster::cache::index::{AutoscalerSink, Index, IndexSink, ObservedNode, WorkloadKey};
+use belay_cluster::clock::Clock;
+use belay_cluster::settings::Settings;
+use belay_cluster::watch::Sink as _;
+use belay_cluster::watch::subset::{self, PodSubset};
+use belay_cluster::{populate, project};
+use belay_decide::cost;
+use belay_decide::view::{GroupKind, ScalerKind};
+use belay_forecast::BelayState;
+use belay_objects::{Kind, Meta, Object, Pod, RelatedKind, ResourceQuota, Workload};
+use belay_simulate::Builder;
+use belay_simulate::builder::rejects_another_pod;
+use belay_snapshot::Cluster;
+use jiff::Timestamp;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::api::DynamicObject;
+
+use super::health::Health;
+use super::labels::apply_opt_out;
+use super::observed::{BusyRules, ObservedCluster, ObservedPod, ObservedWorkloads, controller_to_look_up, recreation};
+use crate::forecast::installation::Installation;
+use crate::forecast::warnings;
+use crate::input::Input;
+
+/// A cluster that was read with its related objects, and its installed or assumed Belay.
+pub(super) struct Dump {
+    pub(super) cluster: Cluster,
+    pub(super) now: Timestamp,
+    config: Box<Config>,
+    belay_namespace: String,
+    is_installed: bool,
+    /// What every explanation reads from a cluster, but not from this dump.
+    omissions: Vec<String>,
+}
+
+/// The objects of one namespace.
+struct Namespace {
+    settings: Settings,
+    /// The objects that handover decisions read.
+    index: Index,
+    pods: Vec<Pod>,
+    budgets: Vec<PodDisruptionBudget>,
+    quotas: Vec<ResourceQuota>,
+    /// Labels of the namespace that have no effect.
+    warnings: Vec<String>,
+}
+
+impl Dump {
+    pub(super) fn new(cluster: Cluster, mut installation: Installation) -> anyhow::Result<Self> {
+        for namespace in cluster.select(|kind, _, _| kind == Kind::Namespace)? {
+            installation.add_namespace(namespace.metadata());
+        }
+        let omissions = omissions(&cluster, &installation);
+        let now = cluster.info.header.as_ref().and_then(|header| header.taken_at).unwrap_or_else(Clock::wall);
+        let Installation { state, namespace: belay_namespace, mut config, settings, .. } = installation;
+        config.eviction_hold.excluded_namespaces = settings.rules.excluded_namespaces;
+        Ok(Self { cluster, now, config, belay_namespace, is_installed: state != BelayState::NotInstalled, omissions })
+    }
+
+    pub(super) fn pod(&self, namespace: &str, name: &str) -> anyhow::Result<ObservedPod> {
+        let Namespace { settings, index, pods, budgets, warnings, .. } =
+            self.namespace(namespace, self.config.eviction_hold.enabled)?;
+        let object = pods.into_iter().find(|pod| pod.metadata.name == name);
+        let object = object.with_context(|| format!("cannot read the pod {namespace}/{name}: not in the input"))?;
+        anyhow::ensure!(
+            BusyRules::compile(&self.config)?.selecting(&object.metadata, &settings).is_none(),
+            "a busy rule selects the pod {namespace}/{name}, and --from omits the fields that rules read; run the \
+             command against the cluster"
+        );
+        let subset = PodSubset::with_restarts(&object);
+        let mut unread = Vec::new();
+        // A dump can be partial, so it does not show that the controller is missing in the cluster.
+        if let Some((kind, controller)) = controller_to_look_up(&subset, self.now)
+            && !self.contains(&kind, namespace, &controller)?
+        {
+            unread.push(format!("{} {controller}: not in the input", kind.kind));
+        }
+        unread.extend(self.unread_admission(&object));
+        unread.extend_from_slice(&self.omissions);
+        let Input { builder, .. } = Input::with_builder(Builder::for_evictions(), self.cluster.clone(), &mut |_| {})?;
+        Ok(ObservedPod {
+            budgets: project::removers::budgets(&subset, &budgets),
+            controller_is_missing: false,
+            recreation: recreation(builder, &object.metadata),
+            health: self.health(&index),
+            governed: None,
+            holds: Vec::new(),
+            object,
+            subset,
+            settings,
+            index,
+            warnings,
+            unread,
+        })
+    }
+
+    /// Reads the workloads of a namespace. `name` is the qualified name of the requested one.
+    pub(super) fn workload(&self, namespace: &str, name: &str) -> anyhow::Result<ObservedWorkloads> {
+        let Namespace { settings, index, pods, budgets, quotas, warnings } = self.namespace(namespace, true)?;
+        let sample = index.quota_sample(&WorkloadKey::new(namespace, name));
+        let sample = sample.and_then(|sample| pods.iter().find(|pod| *pod.metadata.name == *sample));
+        Ok(ObservedWorkloads {
+            quota_rejection: sample.and_then(|pod| rejects_another_pod(&quotas, &pod.spec)),
+            pods: pods.iter().map(PodSubset::from).collect(),
+            health: self.health(&index),
+            hidden_by: None,
+            unread: self.omissions.clone(),
+            settings,
+            index,
+            budgets,
+            warnings,
+        })
+    }
+
+    /// Reads the inputs of node ranking, and ranks the nodes.
+    pub(super) fn ranking(&self) -> anyhow::Result<ObservedCluster> {
+        let exclusions = BusyRules::compile(&self.config)?.cost_exclusions(&self.config, &self.belay_namespace);
+        let (costs, related, now) = (&self.config.deletion_cost, &self.cluster.related, self.now);
+        let mut cluster = cost::cluster::Cluster::new(costs.options(), costs.initial_pause());
+        for set in related.workloads(RelatedKind::ReplicaSet) {
+            cluster.put_set(project::cost::set(&(&set).into()));
+        }
+        for set in related.workloads(RelatedKind::ReplicationController) {
+            cluster.put_set(project::cost::replication_controller(&(&set).into()).0);
+        }
+        for deployment in related.workloads(RelatedKind::Deployment) {
+            cluster.put_deployment(project::cost::deployment(&(&deployment).into()));
+        }
+        self.cluster.clone().for_each_object(&mut |object| match object {
+            Object::Node(node) => cluster.put_node(project::cost::node(&(&*node).into(), now)),
+            Object::Pod(pod) => {
+                cluster.put_pod(project::cost::pod(&PodSubset::with_restarts(&pod), &exclusions, now), now);
+            }
+            Object::PodDisruptionBudget(budget) => {
+                cluster.put_budget(project::cost::budget(&subset::budget(&budget), now));
+            }
+            _ => {}
+        })?;
+        for object in self.cluster.select(|kind, _, _| matches!(kind, Kind::NodeClaim | Kind::NodePool))? {
+            // The controller watches Karpenter's kinds without a type, so that is what its projections take.
+            let untyped: DynamicObject = serde_json::from_value(serde_json::to_value(&object)?)?;
+            if object.kind() == Kind::NodeClaim {
+                cluster.put_claim(project::cost::claim(&untyped));
+            } else {
+                let pool = project::cost::pool(&untyped);
+                cluster.put_pool(&pool.name, pool.never_consolidates);
+            }
+        }
+        cluster.reconcile(now);
+        let omitted = "the ConsolidationPlan, and the spread and opt-outs of ReplicaSets: --from omits them, so the \
+                       controller's ranks can differ";
+        let unread = self.omissions.iter().cloned().chain([omitted.to_owned()]).collect();
+        Ok(ObservedCluster {
+            cluster,
+            options: costs.options(),
+            enabled: costs.enabled,
+            shows_cost_owners: false,
+            unread,
+        })
+    }
+
+    /// The index always has the pods. If `with_handover_objects` is set, it also has the other objects that handover
+    /// decisions read.
+    fn namespace(&self, name: &str, with_handover_objects: bool) -> anyhow::Result<Namespace> {
+        let controller = WorkloadKey::for_controller(&self.config, &self.belay_namespace);
+        let index = Index::new(Vec::new()).with_controller(controller);
+        let mut sink = IndexSink(index.clone());
+        let mut settings = Settings::from_config(&self.config, &self.belay_namespace);
+        let (mut pods, mut budgets, mut quotas, mut warnings) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let (mut claims, mut nodes) = (Vec::new(), Vec::new());
+        let is_needed = |kind, namespace: &str, object: &str| match kind {
+            Kind::Namespace => object == name,
+            Kind::Pod | Kind::PodDisruptionBudget | Kind::ResourceQuota => namespace == name,
+            Kind::PersistentVolumeClaim => with_handover_objects && namespace == name,
+            Kind::Node => with_handover_objects,
+            _ => false,
+        };
+        for object in self.cluster.select(is_needed)? {
+            match object {
+                Object::Namespace(namespace) => {
+                    warnings.extend(apply_opt_out(&mut settings, name, &namespace.metadata.labels));
+                }
+                Object::Pod(pod) => pods.push(*pod),
+                Object::PodDisruptionBudget(budget) => budgets.push(subset::budget(&budget)),
+                Object::ResourceQuota(quota) => quotas.push(*quota),
+                Object::PersistentVolumeClaim(claim) => claims.push(project::claim(&(&*claim).into())),
+                Object::Node(node) => nodes.push(ObservedNode { view: project::node(&(&*node).into()), at: self.now }),
+                _ => {}
+            }
+        }
+        sink.replace(pods.iter().map(|pod| project::pod(&PodSubset::with_restarts(pod), false)).collect());
+        if with_handover_objects {
+            self.load_related(&index, name);
+            sink.replace(claims);
+            sink.replace(nodes);
+        }
+        Ok(Namespace { settings, index, pods, budgets, quotas, warnings })
+    }
+
+    /// Loads the namespace's workloads, policies and autoscalers, and Belay's controller.
+    fn load_related(&self, index: &Index, namespace: &str) {
+        let related = &self.cluster.related;
+        let is_local = |object: &Meta| object.namespace == namespace;
+        let workloads = |kind| related.workloads(kind).filter(|one: &Workload| is_local(&one.metadata));
+        let mut sink = IndexSink(index.clone());
+        sink.replace(workloads(RelatedKind::ReplicaSet).map(|set| project::replica_set(&(&set).into())).collect());
+        let controller = WorkloadKey::for_controller(&self.config, &self.belay_namespace);
+        let deployments = related.workloads(RelatedKind::Deployment).filter(|Workload { metadata, .. }| {
+            is_local(metadata) || WorkloadKey::new(&metadata.namespace, &metadata.name) == controller
+        });
+        sink.replace(deployments.map(|deployment| project::deployment(&(&deployment).into())).collect());
+        sink.replace(workloads(RelatedKind::Rollout).map(|one| project::rollout::from_workload(&one)).collect());
+        sink.replace(workloads(RelatedKind::StatefulSet).map(|set| project::stateful_set(&(&set).into())).collect());
+        let policies = related.policies().filter(|policy| is_local(&policy.metadata));
+        sink.replace(policies.map(|policy| populate::policy(&subset::handover_policy(&policy))).collect());
+        let scalers = |kind| related.scalers(kind).filter(|scaler| is_local(&scaler.metadata));
+        let horizontal = scalers(RelatedKind::HorizontalPodAutoscaler);
+        AutoscalerSink { index: index.clone(), scaler_kind: ScalerKind::HorizontalPodAutoscaler }
+            .replace(horizontal.map(|scaler| project::autoscaler::horizontal(&(&scaler).into())).collect());
+        let scaled = scalers(RelatedKind::ScaledObject);
+        AutoscalerSink { index: index.clone(), scaler_kind: ScalerKind::ScaledObject }
+            .replace(scaled.map(|scaler| project::autoscaler::from_scaled_object(&scaler)).collect());
+    }
+
+    fn health(&self, index: &Index) -> Health {
+        Health::in_dump(&self.config, &self.belay_namespace, index, self.is_installed)
+    }
+
+    /// Returns whether the dump has a controller of a built-in kind.
+    fn contains(&self, kind: &GroupKind, namespace: &str, name: &str) -> anyhow::Result<bool> {
+        if let Some(related) = RelatedKind::find(&kind.group, &kind.kind) {
+            let mut sets = self.cluster.related.workloads(related);
+            return Ok(sets.any(|set| set.metadata.namespace == namespace && set.metadata.name == name));
+        }
+        let is_wanted = |its: Kind, its_namespace: &str, its_name: &str| {
+            (its.name(), its_namespace, its_name) == (&*kind.kind, namespace, name)
+        };
+        Ok(!self.cluster.select(is_wanted)?.is_empty())
+    }
+
+    /// Lists the kinds that could reject the pod's replacement, and that the dump lacks.
+    fn unread_admission(&self, pod: &Pod) -> Option<String> {
+        let kinds = [
+            (Kind::ResourceQuota, true),
+            (Kind::LimitRange, true),
+            (Kind::PriorityClass, !pod.spec.priority_class_name.is_empty()),
+            (Kind::RuntimeClass, !pod.spec.runtime_class_name.is_empty()),
+        ];
+        let unread = kinds.into_iter().filter(|(kind, applies)| *applies && !self.cluster.info.has_read(*kind));
+        let names: Vec<&str> = unread.map(|(kind, _)| kind.name()).collect();
+        (pod.eviction_state().needs_another_node() && !names.is_empty())
+            .then(|| format!("{}: not in the input, and they can reject the replacement pod", names.join(", ")))
+    }
+}
+
+fn omissions(cluster: &Cluster, installation: &Installation) -> Vec<String> {
+    let always = "holds in progress, Belay's health and records, the healthy pod counts of budgets, and annotations \
+                  for the descheduler and CAST AI: --from omits them";
+    let objects = [Kind::Namespace, Kind::PodDisruptionBudget].into_iter().filter(|kind| !cluster.info.has_read(*kind));
+    let related = [
+        RelatedKind::Deployment,
+        RelatedKind::ReplicaSet,
+        RelatedKind::HorizontalPodAutoscaler,
+        RelatedKind::HandoverPolicy,
+    ];
+    let related = related.into_iter().filter(|kind| !cluster.related.has_read(*kind));
+    let kinds: Vec<&str> = objects.map(Kind::name).chain(related.map(RelatedKind::name)).collect();
+    let kinds = (!kinds.is_empty()).then(|| format!("{}: not in the input", kinds.join(", ")));
+    let warnings = warnings::missing_input(&cluster.related, installation)
+        .into_iter()
+        .chain(warnings::anonymised(&cluster.info))
+        .chain(installation.warnings.clone())
+        .chain(cluster.info.input_warnings());
+    [always.to_owned()].into_iter().chain(kinds).chain(warnings.map(|warning| warning.message)).collect()
+}

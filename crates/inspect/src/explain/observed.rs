@@ -1,0 +1,128 @@
+//! What an explanation is computed from. A live cluster and a dump are both read into these types.
+
+use anyhow::anyhow;
+use belay_api::config::{Config, RuleSelector};
+use belay_cluster::cache::index::Index;
+use belay_cluster::live::pods::LiveFacts;
+use belay_cluster::project;
+use belay_cluster::project::cost::CostExclusions;
+use belay_cluster::settings::Settings;
+use belay_cluster::watch::subset::PodSubset;
+use belay_decide::busy::{BusyPod, OwnerLookup, Rule, StateInputs};
+use belay_decide::cost::Options;
+use belay_decide::cost::cluster::Cluster;
+use belay_decide::removers::{PodBudget, controller_lookup_group};
+use belay_decide::view::GroupKind;
+use belay_decide::view::hold::HoldView;
+use belay_objects::{Meta, Pod};
+use belay_simulate::{Builder, NotRecreated, Recreation, recreation_of};
+use jiff::Timestamp;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+
+use super::health::Health;
+
+/// A pod and its related objects.
+pub(super) struct ObservedPod {
+    /// The pod fields that the simulation reads.
+    pub(super) object: Pod,
+    /// The pod fields that the webhook and the controller cache, with all annotations that were read.
+    pub(super) subset: PodSubset,
+    /// The PodDisruptionBudgets that select it.
+    pub(super) budgets: Vec<PodBudget>,
+    /// Whether Cluster Autoscaler would look up the pod's controller and not find it.
+    pub(super) controller_is_missing: bool,
+    /// Whether the pod returns after an eviction.
+    pub(super) recreation: Recreation,
+    pub(super) settings: Settings,
+    /// The objects that handover decisions read.
+    pub(super) index: Index,
+    /// The index of the busy rule that selects the pod, and the rule's inputs.
+    pub(super) governed: Option<(usize, BusyPod, Result<LiveFacts, String>)>,
+    pub(super) holds: Vec<HoldView>,
+    pub(super) health: Health,
+    /// Labels of the namespace that have no effect.
+    pub(super) warnings: Vec<String>,
+    /// Objects that could not be read, with the reason.
+    pub(super) unread: Vec<String>,
+}
+
+impl ObservedPod {
+    /// Returns the pod's busy rule and its inputs. The owner is treated as missing if it could not be read.
+    pub(super) fn rule_inputs(&self) -> Option<(&Rule, StateInputs<'_>)> {
+        let (rule_index, pod, live) = self.governed.as_ref()?;
+        let rule = self.index.rules().get(*rule_index)?;
+        let inputs = match live {
+            Ok(live) => live.state_inputs(rule),
+            Err(_) => StateInputs { pod, owner: OwnerLookup::Missing, linked: Vec::new() },
+        };
+        Some((rule, inputs))
+    }
+}
+
+/// The workloads of a namespace and their related objects.
+pub(super) struct ObservedWorkloads {
+    pub(super) settings: Settings,
+    /// The objects that handover decisions read.
+    pub(super) index: Index,
+    pub(super) pods: Vec<PodSubset>,
+    pub(super) budgets: Vec<PodDisruptionBudget>,
+    /// Why a ResourceQuota would reject the replacement pod of the requested workload.
+    pub(super) quota_rejection: Option<String>,
+    pub(super) health: Health,
+    /// Labels of the namespace that have no effect.
+    pub(super) warnings: Vec<String>,
+    /// The first read error. If set, a workload that is not in the index may still exist.
+    pub(super) hidden_by: Option<String>,
+    /// Objects that could not be read, with the reason.
+    pub(super) unread: Vec<String>,
+}
+
+/// The cluster state that a node's explanation needs.
+pub(super) struct ObservedCluster {
+    /// The ranking inputs, reconciled once.
+    pub(super) cluster: Cluster,
+    pub(super) options: Options,
+    /// `deletionCost.enabled`.
+    pub(super) enabled: bool,
+    /// False for a dump, which omits the record of the annotations that Belay set.
+    pub(super) shows_cost_owners: bool,
+    /// Objects that could not be read, with the reason.
+    pub(super) unread: Vec<String>,
+}
+
+/// The configured busy rules.
+pub(super) struct BusyRules {
+    pub(super) rules: Vec<Rule>,
+    selectors: Vec<RuleSelector>,
+}
+
+impl BusyRules {
+    pub(super) fn compile(config: &Config) -> anyhow::Result<Self> {
+        let (rules, selectors) = config.busy_hints.compile().map_err(|(key, problem)| anyhow!("{key}: {problem}"))?;
+        Ok(Self { rules, selectors })
+    }
+
+    /// Returns the index of the rule that governs the pod.
+    pub(super) fn selecting(&self, pod: &Meta, settings: &Settings) -> Option<usize> {
+        let position = self.selectors.iter().position(|selector| selector.matches(&pod.namespace, &pod.labels));
+        position.filter(|_| !settings.rules.excludes(&pod.namespace))
+    }
+
+    /// Returns the pods that get no deletion cost from ranking.
+    pub(super) fn cost_exclusions(&self, config: &Config, belay_namespace: &str) -> CostExclusions {
+        CostExclusions::new(config.rules(belay_namespace), &self.selectors, &self.rules)
+    }
+}
+
+/// Returns the kind and the name under which Cluster Autoscaler looks up the pod's controller, if it does.
+pub(super) fn controller_to_look_up(pod: &PodSubset, now: Timestamp) -> Option<(GroupKind, String)> {
+    let controller = project::busy::controller(&pod.metadata)?;
+    let group = controller_lookup_group(&project::removers::pod(pod, now), &controller.kind.group)?;
+    Some((GroupKind::new(group, &controller.kind.kind), controller.name.to_string()))
+}
+
+/// Returns whether a pod that was added to the builder returns after an eviction.
+pub(super) fn recreation(builder: Builder, pod: &Meta) -> Recreation {
+    // The builder skips a pod that has finished.
+    recreation_of(builder, &pod.namespace, &pod.name).unwrap_or(Recreation::NotRecreated(NotRecreated::Ended))
+}

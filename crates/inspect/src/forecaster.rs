@@ -1,0 +1,104 @@
+//! Runs a forecast, and compares the cluster before and after manifests are applied.
+
+use belay_forecast::{Forecast, NodeSelection, Query};
+use belay_manifests::Manifests;
+use belay_plan_types::{Warning, WarningReason};
+use belay_snapshot::{Cluster, InputInfo};
+use jiff::Timestamp;
+
+use crate::forecast::installation::Installation;
+use crate::forecast::{ForecastInput, manifests};
+use crate::input::Input;
+
+/// What the forecasts with and without manifests share.
+pub struct Forecaster<'a> {
+    pub query: Query,
+    pub installation: Installation,
+    /// Overrides the time of the input.
+    pub at: Option<Timestamp>,
+    /// The namespaces whose findings are requested. Empty selects all.
+    pub namespaces: &'a [String],
+    /// The flags that select the cluster in suggested commands.
+    pub kubectl_flags: String,
+    /// Whether input without pods is an error. Otherwise a failed dump would pass `--fail-on`.
+    pub requires_pods: bool,
+    /// Applies the user's options to each simulation.
+    pub configure: &'a dyn Fn(Input) -> Input,
+    /// Called if the forecast fails. Incomplete input can be the reason why a node is not found.
+    pub on_failure: &'a dyn Fn(&InputInfo),
+}
+
+impl Forecaster<'_> {
+    /// Forecasts the cluster as it is.
+    pub fn unchanged(&self, cluster: Cluster) -> anyhow::Result<Forecast> {
+        let prepared = self.prepare(cluster)?;
+        anyhow::ensure!(
+            !self.requires_pods || !prepared.facts.pods.is_empty(),
+            "the input has no pods, so --fail-on cannot check it; add the pods to the dump, or run `belay snapshot`"
+        );
+        self.run(prepared)
+    }
+
+    /// Forecasts the cluster after the manifests are rolled out. `namespace` applies to those that specify none.
+    pub fn with_manifests(
+        &self,
+        mut cluster: Cluster,
+        manifests: Manifests,
+        namespace: &str,
+    ) -> anyhow::Result<Forecast> {
+        let (scale_up, covers_all_nodes) = match &self.query {
+            Query::Drain(drain) => (drain.scale_up, matches!(drain.nodes, NodeSelection::All)),
+            Query::Outage(outage) => (outage.scale_up, outage.names.is_empty()),
+        };
+        let unchanged = cluster.clone();
+        let applied = manifests::apply(&mut cluster, manifests, namespace, scale_up, self.configure)?;
+        let before = self.unchanged(unchanged)?;
+        let has_new_pods = applied.changes.iter().any(|change| change.growth.is_some());
+        let assumptions = [
+            (
+                has_new_pods && !covers_all_nodes,
+                "The new pods can be on nodes that are not selected. Use --all to check all of them.",
+            ),
+            (
+                cluster.info.header.as_ref().is_some_and(|header| header.anonymised),
+                "The snapshot is anonymized, so the manifests match its objects only if they use the generated names.",
+            ),
+        ];
+        let mut prepared = self.prepare(cluster)?;
+        let facts = &mut prepared.facts;
+        facts.setbacks = Some(applied.setbacks);
+        facts.warnings.extend(applied.warnings);
+        facts.warnings.extend(
+            assumptions
+                .into_iter()
+                .filter(|(applies, _)| *applies)
+                .map(|(_, text)| Warning::new(WarningReason::AssumedSetting, text)),
+        );
+        // An object from a manifest can make incomplete input look complete.
+        facts
+            .warnings
+            .extend(before.warnings.iter().filter(|warning| warning.reason == WarningReason::PartialInput).cloned());
+        let mut after = self.run(prepared)?;
+        after.compare_with(&before, &applied.changes);
+        Ok(after)
+    }
+
+    fn prepare(&self, cluster: Cluster) -> anyhow::Result<ForecastInput> {
+        let client = if let Query::Drain(drain) = &self.query { Some(drain.client) } else { None };
+        ForecastInput::from_cluster(cluster, self.installation.clone(), client, self.at)
+    }
+
+    fn run(&self, ForecastInput { input, mut facts }: ForecastInput) -> anyhow::Result<Forecast> {
+        let Input { builder, now, options, about } = (self.configure)(input);
+        facts.kubectl_flags.clone_from(&self.kubectl_flags);
+        for name in
+            self.namespaces.iter().filter(|name| facts.workloads.iter().all(|workload| workload.namespace != **name))
+        {
+            let message = format!("Namespace {name} has no pods, so it has no findings. Check the value of -n.");
+            facts.warnings.push(Warning::new(WarningReason::UnusedSetting, message));
+        }
+        let forecast = belay_forecast::forecast(builder, now, options, facts, &self.query)
+            .inspect_err(|_| (self.on_failure)(&about))?;
+        Ok(Forecast { source: about.name, ..forecast })
+    }
+}

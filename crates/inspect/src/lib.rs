@@ -1,0 +1,12 @@
+//! Reads a cluster for the CLI's commands, and applies the webhook's decisions to it.
+//!
+//! [`input`] reads files or a live cluster. [`forecast`] and [`explain`] combine the objects with the decisions of
+//! `belay_decide` and with the simulation. Nothing here writes to a cluster.
+
+pub mod advice;
+mod eviction;
+pub mod explain;
+pub mod forecast;
+pub mod forecaster;
+pub mod input;
+mod paging;
