@@ -2,5 +2,6 @@
 
 mod agreement;
 mod docs;
+mod keys;
 mod layers;
 mod sources;

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
+use belay_core::managers::{ARGO_CD_TRACKING_ID, HELM_RELEASE_NAME};
 use k8s_openapi::api::admissionregistration::v1::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
@@ -26,7 +27,7 @@ const CONTROLLER_PODS: &str = "app.kubernetes.io/part-of=belay,app.kubernetes.io
 /// Annotations that Helm (and therefore Flux) and Argo CD set on the objects they install. Only these tools run a hook
 /// at the right time; `kubectl apply` creates the hook's Job like any other object. The Helm release's status cannot be
 /// used instead, because it changes to `uninstalling` only after the hook has run.
-const INSTALLER_ANNOTATIONS: [&str; 2] = ["meta.helm.sh/release-name", "argocd.argoproj.io/tracking-id"];
+const INSTALLER_ANNOTATIONS: [&str; 2] = [HELM_RELEASE_NAME, ARGO_CD_TRACKING_ID];
 
 /// Argo CD's field manager. It identifies Argo CD when it tracks objects by a label that every chart sets.
 const ARGO_CD_FIELD_MANAGER: &str = "argocd-controller";

@@ -2,6 +2,7 @@
 //!
 //! kube's derive macro does not support a kind without a spec, so the type and its CRD are written manually.
 
+use belay_core::api_versions::BELAY_V1ALPHA1;
 use belay_plan_types::{HourlyPrice, KeptBy, Plan, Savings};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceColumnDefinition, CustomResourceDefinition, CustomResourceDefinitionNames,
@@ -167,7 +168,7 @@ const fn is_zero(count: &usize) -> bool {
 }
 
 impl Resource for ConsolidationPlan {
-    const API_VERSION: &'static str = "belay.dev/v1alpha1";
+    const API_VERSION: &'static str = BELAY_V1ALPHA1;
     const GROUP: &'static str = "belay.dev";
     const KIND: &'static str = "ConsolidationPlan";
     const VERSION: &'static str = "v1alpha1";

@@ -8,14 +8,12 @@ mod tests;
 use std::collections::BTreeMap;
 
 use belay_core::annotations::{POD_SCALE_UP_DELAY, SAFE_TO_EVICT};
+use belay_core::labels::DETACHED;
 use belay_decide::action::Detachment;
 use belay_decide::handover::marks::HELD_LABEL;
 use belay_decide::ownership::Key;
 use belay_decide::view::HoldMark;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-
-/// Label of a detached pod.
-pub const DETACHED_LABEL: &str = "belay.dev/detached";
 
 /// Annotation with the owner reference to the pod's ReplicaSet, as JSON.
 const DETACHED_FROM: &str = "belay.dev/detached-from";
@@ -75,8 +73,7 @@ fn with_controller(meta: &ObjectMeta, new: Option<&OwnerReference>) -> Vec<Owner
 }
 
 fn is_detached(meta: &ObjectMeta) -> bool {
-    controller(meta, "Deployment").is_some()
-        && (has_label(meta, DETACHED_LABEL) || annotation(meta, DETACHED_FROM).is_some())
+    controller(meta, "Deployment").is_some() && (has_label(meta, DETACHED) || annotation(meta, DETACHED_FROM).is_some())
 }
 
 /// Returns the reference to the ReplicaSet that Belay detached the pod from.
@@ -91,7 +88,7 @@ pub fn read(meta: &ObjectMeta) -> Option<HoldMark> {
         let since = annotation(meta, DETACHED_SINCE).and_then(|text| text.parse::<jiff::Timestamp>().ok());
         return Some(HoldMark::Detached { since: since.unwrap_or_default().as_second() });
     }
-    (has_label(meta, HELD_LABEL) || has_label(meta, DETACHED_LABEL)).then_some(HoldMark::Labeled)
+    (has_label(meta, HELD_LABEL) || has_label(meta, DETACHED)).then_some(HoldMark::Labeled)
 }
 
 /// Returns the changes that mark the pod as held and, optionally, detach it. Annotations that exist are not modified.
@@ -110,7 +107,7 @@ pub fn mark(meta: &ObjectMeta, detach: Option<&Detachment>) -> Changes {
             block_owner_deletion: None,
         };
         changes.owners = Some(with_controller(meta, Some(&deployment)));
-        changes.set(Key::label(DETACHED_LABEL), "true");
+        changes.set(Key::label(DETACHED), "true");
         changes.set(Key::annotation(DETACHED_FROM), serde_json::json!(replica_set).to_string());
         changes.set(Key::annotation(DETACHED_SINCE), since.to_string());
     }
@@ -139,7 +136,7 @@ fn added_annotations(meta: &ObjectMeta) -> impl Iterator<Item = &'static str> {
 ///
 /// A detached pod whose record was removed gets no controller, so that its ReplicaSet adopts it.
 pub fn unmark(meta: &ObjectMeta) -> Changes {
-    let labels = [HELD_LABEL, DETACHED_LABEL].into_iter().filter(|key| has_label(meta, key)).map(Key::label);
+    let labels = [HELD_LABEL, DETACHED].into_iter().filter(|key| has_label(meta, key)).map(Key::label);
     let own =
         [DETACHED_FROM, DETACHED_SINCE, ADDED_ANNOTATIONS].into_iter().filter(|key| annotation(meta, key).is_some());
     let annotations = own.chain(added_annotations(meta)).map(Key::annotation);

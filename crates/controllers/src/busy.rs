@@ -14,6 +14,7 @@ use std::sync::Arc;
 use belay_decide::action::Action;
 use belay_decide::busy::reconcile::{self, Input, Memory, NodeDrain, Plan};
 use belay_decide::busy::{State, StateInputs};
+use belay_decide::ownership::MANAGED_ANNOTATION;
 use belay_decide::view::hold::HoldStatus;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
@@ -216,7 +217,7 @@ impl Controller {
                     let hints: Vec<_> = changes
                         .iter()
                         .map(|(key, value)| format!("{key}={}", value.as_deref().unwrap_or("(removed)")))
-                        .filter(|hint| !hint.starts_with("belay.dev/managed"))
+                        .filter(|hint| !hint.starts_with(MANAGED_ANNOTATION))
                         .collect();
                     tracing::info!(pod = %key, hints = %hints.join(" "), "updated the pod's eviction annotations and labels to match its busy state");
                 }

@@ -1,4 +1,4 @@
-//! Annotations that affect pod and node removal. For `karpenter.sh/do-not-disrupt`, see [`crate::do_not_disrupt`].
+//! Well-known annotations. For `karpenter.sh/do-not-disrupt`, see [`crate::do_not_disrupt`].
 
 /// Pod annotation read by Cluster Autoscaler (`simulator/drainability/rules/safetoevict`, `utils/drain`).
 pub const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
@@ -52,3 +52,38 @@ impl SafeToEvict {
 
 /// The comma-separated reasons of a workload's findings that `belay forecast` accepts.
 pub const ACCEPT_FINDINGS: &str = "belay.dev/accept-findings";
+
+/// Opts a workload in to handovers, or a workload or pod out of them.
+pub const HANDOVER: &str = "belay.dev/handover";
+
+/// Pod template annotation with which a handover restarts a Deployment.
+pub const RESTART: &str = "belay.dev/restart";
+
+/// The number of a revision, on a Deployment and its ReplicaSets.
+pub const DEPLOYMENT_REVISION: &str = "deployment.kubernetes.io/revision";
+
+/// The equivalent annotation of Argo Rollouts (`utils/annotations/annotations.go`).
+pub const ROLLOUT_REVISION: &str = "rollout.argoproj.io/revision";
+
+/// Pauses a ScaledObject. Any value that does not parse as false is treated as true (`scaledobject_types.go`,
+/// `getBoolAnnotation`).
+pub const KEDA_PAUSED: &str = "autoscaling.keda.sh/paused";
+
+/// Pauses a ScaledObject at a fixed replica count. Its presence is enough, whatever its value
+/// (`scaledobject_types.go`, `NeedToBePausedByAnnotation`).
+pub const KEDA_PAUSED_REPLICAS: &str = "autoscaling.keda.sh/paused-replicas";
+
+/// Pod annotation that Karpenter prefers to [`DELETION_COST`].
+pub const DISRUPTION_COST: &str = "karpenter.sh/disruption-cost";
+
+/// Marks a PersistentVolumeClaim whose binding is complete.
+pub const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
+
+/// The node for which the volume of a PersistentVolumeClaim is being provisioned.
+pub const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+
+/// Marks the default StorageClass.
+pub const IS_DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
+
+/// The deprecated annotation that overrides `storageClassName`, on both claims and volumes.
+pub const BETA_STORAGE_CLASS: &str = "volume.beta.kubernetes.io/storage-class";

@@ -24,6 +24,9 @@ pub const EXCLUDED_BY_BELAY: &str = "belay";
 /// Set on a NodeClaim that Belay created, and on its node, until the command finishes.
 pub const REPLACEMENT: &str = "belay.dev/replacement";
 
+/// Set on a pod that a handover has detached from its ReplicaSet.
+pub const DETACHED: &str = "belay.dev/detached";
+
 /// Pod label that changes how Cluster API drains the pod.
 pub const CLUSTER_API_DRAIN: &str = "cluster.x-k8s.io/drain";
 
@@ -33,3 +36,65 @@ pub const TEMPLATE_HASH_LABEL: &str = "pod-template-hash";
 /// The equivalent label for a Rollout (argoproj/argo-rollouts `pkg/apis/rollouts/v1alpha1/types.go`,
 /// `DefaultRolloutUniqueLabelKey`).
 pub const ROLLOUT_HASH_LABEL: &str = "rollouts-pod-template-hash";
+
+/// The recommended label for the name of an application.
+pub const APP_NAME: &str = "app.kubernetes.io/name";
+
+/// The recommended label for one installation of an application, such as a Helm release.
+pub const APP_INSTANCE: &str = "app.kubernetes.io/instance";
+
+/// The recommended label for the tool that manages an object.
+pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
+
+/// The API server sets this label of each Namespace to its name.
+pub const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
+
+/// The index of a pod in an indexed Job.
+pub const JOB_COMPLETION_INDEX: &str = "batch.kubernetes.io/job-completion-index";
+
+/// The revision from which a StatefulSet or DaemonSet created the pod.
+pub const REVISION_HASH: &str = "controller-revision-hash";
+
+pub const REGION: &str = "topology.kubernetes.io/region";
+
+/// The deprecated name of [`REGION`].
+pub const LEGACY_REGION: &str = "failure-domain.beta.kubernetes.io/region";
+
+/// The deprecated name of [`INSTANCE_TYPE`].
+pub const LEGACY_INSTANCE_TYPE: &str = "beta.kubernetes.io/instance-type";
+
+pub const ARCHITECTURE: &str = "kubernetes.io/arch";
+
+pub const OS: &str = "kubernetes.io/os";
+
+/// Karpenter sets this label once a node has joined the cluster.
+pub const KARPENTER_REGISTERED: &str = "karpenter.sh/registered";
+
+/// Karpenter sets this label once a node is ready and has no startup taints.
+pub const KARPENTER_INITIALIZED: &str = "karpenter.sh/initialized";
+
+/// Marks the nodes of Fargate and of EKS Auto Mode.
+pub const EKS_COMPUTE_TYPE: &str = "eks.amazonaws.com/compute-type";
+
+pub const EKS_NODE_GROUP: &str = "eks.amazonaws.com/nodegroup";
+
+pub const EKSCTL_NODE_GROUP: &str = "alpha.eksctl.io/nodegroup-name";
+
+pub const GKE_NODE_POOL: &str = "cloud.google.com/gke-nodepool";
+
+pub const AKS_AGENT_POOL: &str = "kubernetes.azure.com/agentpool";
+
+/// Whether an AKS node is in a `system` or a `user` pool.
+pub const AKS_MODE: &str = "kubernetes.azure.com/mode";
+
+/// Purchase option of an AKS node, such as `spot`.
+pub const AKS_PRIORITY: &str = "kubernetes.azure.com/scalesetpriority";
+
+/// The CloudNativePG Cluster that an object belongs to.
+pub const CNPG_CLUSTER: &str = "cnpg.io/cluster";
+
+/// Whether a CloudNativePG pod is an `instance` or a `pooler`.
+pub const CNPG_POD_ROLE: &str = "cnpg.io/podRole";
+
+/// The shard of a pod of Prometheus Operator.
+pub const PROMETHEUS_SHARD: &str = "operator.prometheus.io/shard";

@@ -4,9 +4,11 @@
 //! This crate depends on neither of them. Like them, it uses no client, runtime, clock or randomness.
 
 pub mod annotations;
+pub mod api_versions;
 pub mod do_not_disrupt;
 pub mod drainability;
 pub mod duration;
+pub mod encoding;
 pub mod eviction;
 mod int_or_percent;
 pub mod labels;
@@ -17,8 +19,12 @@ pub mod node_pool;
 pub mod operators;
 pub mod phase;
 pub mod pod_disruption_budget;
+pub mod pre_stop;
+pub mod quorum;
+pub mod scale_down;
 pub mod taints;
 pub mod wording;
+pub mod workload;
 
 pub use int_or_percent::IntOrPercent;
 pub use phase::PodPhase;

@@ -3,7 +3,7 @@
 //! Deletion costs only use the shorter list in [`node_pool`], so that a new entry here does not change which pods get
 //! a cost.
 
-use crate::labels::CONTROL_PLANE;
+use crate::labels::{CONTROL_PLANE, EKS_COMPUTE_TYPE};
 use crate::node_pool;
 
 /// Cluster API's node annotation with the name of the Machine's owner, such as a MachineSet. Rancher's RKE2 and K3s
@@ -59,12 +59,11 @@ pub enum NonWorker {
 impl NonWorker {
     /// Classifies a node by its labels and the keys of its taints. Returns `None` for a worker node.
     pub fn classify<'a>(label: impl Fn(&str) -> Option<&'a str>, has_taint: impl Fn(&str) -> bool) -> Option<Self> {
-        const COMPUTE_TYPE: &str = "eks.amazonaws.com/compute-type";
         /// RKE's spellings, and its dedicated etcd nodes.
         const RKE_ROLES: [&str; 2] = ["node-role.kubernetes.io/controlplane", "node-role.kubernetes.io/etcd"];
         if label(node_pool::KARPENTER).is_some_and(|pool| !pool.is_empty()) {
             None
-        } else if label(COMPUTE_TYPE) == Some("fargate") {
+        } else if label(EKS_COMPUTE_TYPE) == Some("fargate") {
             Some(Self::Fargate)
         } else if label("type") == Some("virtual-kubelet")
             || label("node-role.kubernetes.io/virtual-node").is_some()

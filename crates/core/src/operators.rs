@@ -1,5 +1,7 @@
 //! The table of operators that own PodDisruptionBudgets, or run pods that belong to their node.
 
+use crate::labels::CNPG_CLUSTER;
+
 /// An operator that affects drains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operator {
@@ -66,7 +68,7 @@ const CLOUD_NATIVE_PG: Profile = Profile {
     name: "CloudNativePG",
     owns_budget: |budget| {
         budget.name.ends_with("-primary")
-            && (budget.has_owner_in("postgresql.cnpg.io") || budget.has_label("cnpg.io/cluster"))
+            && (budget.has_owner_in("postgresql.cnpg.io") || budget.has_label(CNPG_CLUSTER))
     },
     node_pod_owner: None,
     spanning_budgets: None,

@@ -1,4 +1,4 @@
-//! Taints that autoscalers set on a node that they are removing.
+//! Well-known taints of nodes.
 
 /// Set by Karpenter (`pkg/apis/v1/taints.go`).
 pub const DISRUPTED: &str = "karpenter.sh/disrupted";
@@ -23,3 +23,30 @@ pub fn tolerates_disrupted(key: &str, operator: &str, value: &str, effect: &str)
     let matches_value = operator == "Exists" || (matches!(operator, "" | "Equal") && value.is_empty());
     matches!(key, "" | DISRUPTED) && matches!(effect, "" | "NoSchedule") && matches_value
 }
+
+/// Set by Cluster Autoscaler on a node that it considers unneeded.
+pub const DELETION_CANDIDATE: &str = "DeletionCandidateOfClusterAutoscaler";
+
+/// Set by GKE on a node that is about to be shut down.
+pub const IMPENDING_TERMINATION: &str = "cloud.google.com/impending-node-termination";
+
+/// Set on a new node until Karpenter has registered it.
+pub const KARPENTER_UNREGISTERED: &str = "karpenter.sh/unregistered";
+
+/// Set on a new node until the cloud controller manager has initialized it.
+pub const CLOUD_UNINITIALIZED: &str = "node.cloudprovider.kubernetes.io/uninitialized";
+
+/// Set while the Ready condition is `False`.
+pub const NOT_READY: &str = "node.kubernetes.io/not-ready";
+
+/// Set while the Ready condition is `Unknown`.
+pub const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
+
+/// Set while the NetworkUnavailable condition is `True`.
+pub const NETWORK_UNAVAILABLE: &str = "node.kubernetes.io/network-unavailable";
+
+/// Set on a cordoned node.
+pub const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
+
+/// Set by an operator on a node that is shut down, so that its pods are deleted by force.
+pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use belay_core::api_versions::APPS_V1;
 use jiff::Timestamp;
 
 use crate::ownership::Key;
@@ -159,7 +160,7 @@ pub struct Reference {
 
 impl Reference {
     pub fn deployment(name: &str, uid: &str) -> Self {
-        Self { api_version: "apps/v1", kind: "Deployment", name: name.to_owned(), uid: uid.to_owned(), field: None }
+        Self { api_version: APPS_V1, kind: "Deployment", name: name.to_owned(), uid: uid.to_owned(), field: None }
     }
 
     pub fn workload(workload: &DeploymentView) -> Self {
@@ -182,7 +183,7 @@ impl Reference {
     }
 
     pub fn replica_set(name: &str, uid: &str) -> Self {
-        Self { api_version: "apps/v1", kind: "ReplicaSet", name: name.to_owned(), uid: uid.to_owned(), field: None }
+        Self { api_version: APPS_V1, kind: "ReplicaSet", name: name.to_owned(), uid: uid.to_owned(), field: None }
     }
 
     pub fn pod(name: &str, uid: &str) -> Self {

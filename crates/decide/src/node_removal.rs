@@ -18,6 +18,7 @@
 use std::borrow::Cow;
 
 use belay_core::taints;
+use belay_core::taints::{DELETION_CANDIDATE, IMPENDING_TERMINATION, OUT_OF_SERVICE};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::evictors::{self, Evictor};
@@ -184,7 +185,7 @@ pub const SIGNALS: &[Signal] = &[
     Signal {
         soft: true,
         ..taint(
-            "DeletionCandidateOfClusterAutoscaler",
+            DELETION_CANDIDATE,
             CLUSTER_AUTOSCALER,
             "kubernetes/autoscaler cluster-autoscaler/utils/taints/taints.go, core/scaledown/actuation/softtaint.go",
         )
@@ -196,7 +197,7 @@ pub const SIGNALS: &[Signal] = &[
     with_notice(
         GOOGLE_SPOT,
         taint(
-            "cloud.google.com/impending-node-termination",
+            IMPENDING_TERMINATION,
             "GKE",
             "GoogleCloudPlatform/k8s-node-termination-handler deploy/k8s.yaml; GKE documentation, handle-disruption-gpu-tpu",
         ),
@@ -221,7 +222,7 @@ pub const SIGNALS: &[Signal] = &[
     taint("medik8s.io/remediation", "medik8s", "medik8s/self-node-remediation controllers"),
     taint("medik8s.io/fence-agents-remediation", "medik8s", "medik8s/fence-agents-remediation api/v1alpha1"),
     taint("remediation.medik8s.io/fence-agents-remediation", "medik8s", "medik8s/fence-agents-remediation pkg/utils"),
-    taint("node.kubernetes.io/out-of-service", "an operator", "kubernetes/api core/v1/well_known_taints.go"),
+    taint(OUT_OF_SERVICE, "an operator", "kubernetes/api core/v1/well_known_taints.go"),
     lifecycle_condition("DrainInProgress"),
     // The maintenance can be days away, and need not include a drain.
     Signal { soft: true, ..lifecycle_condition("MaintenancePlanned") },

@@ -17,6 +17,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use belay_core::api_versions::{APPS_V1, ARGO_V1ALPHA1, AUTOSCALING_V2, KEDA_V1ALPHA1};
 pub use belay_core::{IntOrPercent, PodPhase};
 use jiff::{SignedDuration, Timestamp};
 
@@ -257,10 +258,10 @@ impl ScalerKind {
 
     pub fn api_version(self) -> &'static str {
         match self {
-            Self::Deployment => "apps/v1",
-            Self::Rollout => "argoproj.io/v1alpha1",
-            Self::HorizontalPodAutoscaler => "autoscaling/v2",
-            Self::ScaledObject => "keda.sh/v1alpha1",
+            Self::Deployment => APPS_V1,
+            Self::Rollout => ARGO_V1ALPHA1,
+            Self::HorizontalPodAutoscaler => AUTOSCALING_V2,
+            Self::ScaledObject => KEDA_V1ALPHA1,
         }
     }
 

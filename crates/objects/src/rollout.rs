@@ -1,5 +1,7 @@
 //! The changes that applying manifests makes to the objects of the scheduling model.
 
+use belay_core::api_versions::APPS_V1;
+
 use crate::{DaemonSet, Meta, Object, Owner, Pod, PodSpec, PodStatus};
 
 /// Pods to delete and to create, and the objects that change with them.
@@ -75,7 +77,7 @@ impl DaemonSet {
     pub fn pod(&self) -> Pod {
         let (Meta { namespace, name, uid, .. }, template) = (self.metadata.clone(), self.spec.template.clone());
         let owner = Owner {
-            api_version: "apps/v1".to_owned(),
+            api_version: APPS_V1.to_owned(),
             kind: "DaemonSet".to_owned(),
             name: name.clone(),
             uid,

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use belay_core::labels::{CAPACITY_TYPE, HOSTNAME, INSTANCE_TYPE, ZONE};
+use belay_core::labels::{CAPACITY_TYPE, HOSTNAME, INSTANCE_TYPE, KARPENTER_INITIALIZED, KARPENTER_REGISTERED, ZONE};
 use belay_objects::Requirement;
 use belay_objects::quantity::format_exact;
 use belay_simulate::ids::PoolId;
@@ -17,7 +17,7 @@ use super::context::PlanContext;
 use super::describe::replacement_report;
 
 /// Labels that are used in the simulation, but that the API server rejects in a NodeClaim.
-const ONLY_SIMULATED: [&str; 3] = [HOSTNAME, "karpenter.sh/registered", "karpenter.sh/initialized"];
+const ONLY_SIMULATED: [&str; 3] = [HOSTNAME, KARPENTER_REGISTERED, KARPENTER_INITIALIZED];
 
 /// The annotation that makes Karpenter wait for the ResourceSlices of these drivers before it initializes the node.
 const DRA_DRIVERS: &str = "karpenter.sh/requested-dra-drivers";

@@ -39,6 +39,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 
+use belay_core::labels::OS;
 use belay_objects::Options;
 use jiff::Timestamp;
 
@@ -240,7 +241,7 @@ fn first_launched(cluster: &Cluster, template: &Template) -> NodePoolLaunch {
     let mut labels: Vec<_> =
         listed.filter_map(|(key, requirement)| Some((key, first(requirement.values())?))).collect();
     // Every kubelet sets the OS label, and DaemonSets select on it. Assume Linux if the pool does not specify an OS.
-    let os = cluster.names.find("kubernetes.io/os").zip(cluster.names.find("linux"));
+    let os = cluster.names.find(OS).zip(cluster.names.find("linux"));
     labels.extend(os.filter(|(key, _)| combined.get(*key).is_none()));
     NodePoolLaunch {
         labels: labels.into(),

@@ -9,8 +9,6 @@ use serde::{Deserialize, Serialize};
 use super::limits::FORMAT;
 use super::warnings::InputWarning;
 
-pub(super) const API_VERSION: &str = "belay.dev/v1alpha1";
-
 /// Metadata about a snapshot or a live read of a cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 use std::io::{self, Write};
 
+use belay_core::api_versions::BELAY_V1ALPHA1;
 use belay_objects::Kind;
 use serde::Serialize;
 use serde_json::json;
 
 use super::decode::{AUTOSCALER_STATUS, CONFIG_KEY, PART_OF_LABEL, STATUS_KEY};
-use super::header::{self, Header};
+use super::header::Header;
 use super::{Cluster, InputInfo, priorities};
 
 impl InputInfo {
@@ -52,7 +53,7 @@ impl Cluster {
             result.and_then(|()| out.write_all(json.get(1..).unwrap_or_default().as_bytes()))
         };
         let snapshot_header = Header { forecast: self.related.snapshot_header().map(Box::new), ..self.info.header() };
-        write_item(header::API_VERSION, super::kinds::HEADER_KIND, &to_json(&snapshot_header)?)?;
+        write_item(BELAY_V1ALPHA1, super::kinds::HEADER_KIND, &to_json(&snapshot_header)?)?;
         for configuration in &self.info.configurations {
             let metadata = json!({"name": configuration.name, "namespace": configuration.namespace, "labels": {PART_OF_LABEL.0: PART_OF_LABEL.1}});
             write_item(

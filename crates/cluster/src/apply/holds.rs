@@ -1,5 +1,6 @@
 //! EvictionHold writes, used by the applier and by the webhook's recorder.
 
+use belay_core::api_versions::BELAY_V1ALPHA1;
 use belay_decide::view::ObjectRef;
 use belay_decide::view::hold::{HoldSpec, HoldStatus, Mode, Outcome, Phase};
 use jiff::Timestamp;
@@ -45,7 +46,7 @@ pub async fn note_request(
 /// Replaces the status of a hold if the hold is unchanged. Returns the updated metadata.
 pub(super) async fn update(client: &Client, hold: &ObjectRef, status: &HoldStatus) -> kube::Result<ObjectMeta> {
     let patch = json!({
-        "apiVersion": "belay.dev/v1alpha1",
+        "apiVersion": BELAY_V1ALPHA1,
         "kind": "EvictionHold",
         "metadata": { "uid": hold.uid, "resourceVersion": hold.resource_version },
         "status": hold_status(status),

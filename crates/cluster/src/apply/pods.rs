@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use belay_core::api_versions::POLICY_V1;
 use belay_decide::ownership::Key;
 use belay_decide::view::ObjectRef;
 use k8s_openapi::api::core::v1::Pod;
@@ -69,7 +70,7 @@ pub(super) async fn update_held_pod(
 /// Requests an eviction. Returns `false` if a PodDisruptionBudget or a hold denies it, or the pod no longer exists.
 pub(super) async fn evict(client: &Client, pod: &ObjectRef, grace_period_seconds: Option<i64>) -> kube::Result<bool> {
     let mut eviction = json!({
-        "apiVersion": "policy/v1", "kind": "Eviction", "metadata": { "namespace": pod.namespace, "name": pod.name },
+        "apiVersion": POLICY_V1, "kind": "Eviction", "metadata": { "namespace": pod.namespace, "name": pod.name },
         "deleteOptions": { "preconditions": { "uid": pod.uid } },
     });
     if let Some(seconds) = grace_period_seconds {

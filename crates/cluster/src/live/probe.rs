@@ -12,6 +12,8 @@ mod tests;
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::time::Duration;
 
+use belay_core::api_versions::POLICY_V1;
+use belay_core::labels::{APP_INSTANCE, APP_NAME};
 use belay_decide::probe::{
     ANNOTATION, CANARY_ENTRY, EVICTION_ENTRY, Entries, EntryView, NotReachedReason, POD, Reply, Verdict,
 };
@@ -38,8 +40,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(35);
 const DEFAULT_PORT: i32 = 443;
 
 /// The labels that the chart sets on both the webhook configuration and the webhook pods.
-const WEBHOOK_LABELS: [&str; 3] =
-    ["app.kubernetes.io/name", "app.kubernetes.io/instance", "app.kubernetes.io/component"];
+const WEBHOOK_LABELS: [&str; 3] = [APP_NAME, APP_INSTANCE, "app.kubernetes.io/component"];
 
 /// A client that probes the webhook.
 #[derive(Clone)]
@@ -111,7 +112,7 @@ impl Prober {
     /// Sends the eviction, marked as a dry run in both the URL and the body.
     async fn evict(&self, nonce: &str) -> kube::Result<Reply> {
         let eviction = json!({
-            "apiVersion": "policy/v1",
+            "apiVersion": POLICY_V1,
             "kind": "Eviction",
             "metadata": { "name": POD, "namespace": self.namespace, "annotations": { ANNOTATION: nonce } },
             "deleteOptions": { "dryRun": ["All"] },

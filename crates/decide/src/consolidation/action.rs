@@ -1,5 +1,6 @@
 //! The API writes that a command performs, as values.
 
+use belay_core::api_versions::BELAY_V1ALPHA1;
 use serde_json::Value as Json;
 
 use super::Execution;
@@ -85,5 +86,5 @@ impl Action {
 /// Returns an Event reference to the ConsolidationPlan.
 pub(super) fn regarding(plan: &ObjectRef) -> Reference {
     let (name, uid) = (plan.name.clone(), plan.uid.clone());
-    Reference { api_version: "belay.dev/v1alpha1", kind: "ConsolidationPlan", name, uid, field: None }
+    Reference { api_version: BELAY_V1ALPHA1, kind: "ConsolidationPlan", name, uid, field: None }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use belay_core::api_versions::KARPENTER_V1;
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::labels::REPLACEMENT;
 use belay_core::node_pool;
@@ -76,10 +77,10 @@ pub fn node_claim(pool: &Json, source: &Json, name: &str, needs: &NodeClaimRequi
     spec.insert("requirements".to_owned(), needs.requirements.clone());
     spec.insert("resources".to_owned(), json!({ "requests": needs.requests }));
     let owner = json!({
-        "apiVersion": "karpenter.sh/v1", "kind": "NodePool", "name": pool_name, "uid": meta["uid"], "blockOwnerDeletion": true,
+        "apiVersion": KARPENTER_V1, "kind": "NodePool", "name": pool_name, "uid": meta["uid"], "blockOwnerDeletion": true,
     });
     Ok(json!({
-        "apiVersion": "karpenter.sh/v1",
+        "apiVersion": KARPENTER_V1,
         "kind": "NodeClaim",
         "metadata": { "name": name, "labels": labels, "annotations": annotations, "ownerReferences": [owner] },
         "spec": spec,

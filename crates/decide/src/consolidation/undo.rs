@@ -7,6 +7,8 @@
 
 use std::collections::BTreeSet;
 
+use belay_core::api_versions::KARPENTER_V1;
+
 use super::{Action, Execution, NodeView, ObservedState};
 use crate::action::Reference;
 
@@ -24,7 +26,7 @@ pub(super) fn leftovers(observed: &ObservedState) -> Vec<Action> {
         .map(|node| Reference::node(&node.name));
     let claim = observed.claims.iter().find(|claim| claim.is_replacement).map(|claim| {
         let (name, uid) = (claim.object.name.clone(), claim.object.uid.clone());
-        Reference { api_version: "karpenter.sh/v1", kind: "NodeClaim", name, uid, field: None }
+        Reference { api_version: KARPENTER_V1, kind: "NodeClaim", name, uid, field: None }
     });
     if let Some(regarding) = node_reference.or(claim).filter(|_| !actions.is_empty()) {
         let note = "Cleaned up taints, labels or a replacement NodeClaim from a consolidation that is not recorded in \

@@ -1,6 +1,6 @@
 //! The fixes for workloads that have too few ready pods.
 
-use belay_core::labels::{HOSTNAME, ZONE};
+use belay_core::labels::{HOSTNAME, REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL, ZONE};
 use belay_core::managers::ManagerKind;
 use belay_objects::IntOrText;
 use belay_simulate::drain::Obstacle;
@@ -132,15 +132,15 @@ fn outage_downtime(inventory: &Inventory<'_>, index: usize, topology_key: &str) 
     let workload = &inventory.workloads[index];
     // The revision label selects the workload's pods, so the fix does not need their other labels.
     let revision_label = match workload.kind {
-        WorkloadKind::Deployment => "pod-template-hash",
-        WorkloadKind::Rollout => "rollouts-pod-template-hash",
+        WorkloadKind::Deployment => TEMPLATE_HASH_LABEL,
+        WorkloadKind::Rollout => ROLLOUT_HASH_LABEL,
         WorkloadKind::StatefulSet { .. } if has_volumes(inventory, index) => {
             return comment(&format!(
                 "Spread the members by {topology_key}. A spread constraint does not move their volumes, so first \
                  recreate one member at a time with a new volume in another place."
             ));
         }
-        WorkloadKind::StatefulSet { .. } => "controller-revision-hash",
+        WorkloadKind::StatefulSet { .. } => REVISION_HASH,
         _ => return comment(&format!("Run at least two replicas, and spread them by {topology_key}.")),
     };
     if inventory.members(index).iter().any(|pod| inventory.model.has_required_spread(*pod, topology_key)) {

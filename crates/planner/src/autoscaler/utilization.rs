@@ -1,6 +1,7 @@
 //! Computes a node's utilization as Cluster Autoscaler does (`simulator/utilization/info.go`).
 
 use belay_core::drainability::Drainability;
+use belay_objects::sizes::GPU;
 use belay_simulate::ids::{NodeId, PodId};
 use belay_simulate::model::autoscaler::Settings;
 use belay_simulate::model::claims::is_class_backed;
@@ -9,7 +10,7 @@ use belay_simulate::model::{Cluster, Resource};
 use super::flags::{GPU_THRESHOLD, THRESHOLD};
 
 /// On a node with one of these resources, only that resource counts.
-const GPU_RESOURCES: [&str; 4] = ["nvidia.com/gpu", "amd.com/gpu", "habana.ai/gaudi", "microsoft.com/directx"];
+const GPU_RESOURCES: [&str; 4] = [GPU, "amd.com/gpu", "habana.ai/gaudi", "microsoft.com/directx"];
 
 /// A node's most requested resource.
 #[derive(Clone, Copy, Debug)]

@@ -1,7 +1,6 @@
-use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
+use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, REGION, ZONE};
 use belay_objects::{InstanceType, Offering, Requirement};
 use belay_plan_types::PlanOptions;
-use belay_simulate::model::prices::REGION;
 use belay_simulate::testing::{Scene, now};
 use serde_json::{Value, json};
 

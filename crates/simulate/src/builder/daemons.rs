@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use belay_core::eviction::Controller;
 use belay_core::node_pool::KARPENTER;
+use belay_core::taints::{NETWORK_UNAVAILABLE, NOT_READY, UNREACHABLE, UNSCHEDULABLE};
 use belay_objects as objects;
 use belay_objects::{Annotations, DaemonSet, PodSpec, Toleration};
 
@@ -21,16 +22,16 @@ const TEMPLATE_GENERATION: &str = "pod-template-generation";
 
 /// Tolerations that the DaemonSet controller adds to every pod (`pkg/controller/daemon/util/daemonset_util.go`).
 const TOLERATED: [(&str, &str); 6] = [
-    ("node.kubernetes.io/not-ready", "NoExecute"),
-    ("node.kubernetes.io/unreachable", "NoExecute"),
+    (NOT_READY, "NoExecute"),
+    (UNREACHABLE, "NoExecute"),
     ("node.kubernetes.io/disk-pressure", "NoSchedule"),
     ("node.kubernetes.io/memory-pressure", "NoSchedule"),
     ("node.kubernetes.io/pid-pressure", "NoSchedule"),
-    ("node.kubernetes.io/unschedulable", "NoSchedule"),
+    (UNSCHEDULABLE, "NoSchedule"),
 ];
 
 /// The additional toleration for `hostNetwork` pods.
-const TOLERATED_ON_HOST: (&str, &str) = ("node.kubernetes.io/network-unavailable", "NoSchedule");
+const TOLERATED_ON_HOST: (&str, &str) = (NETWORK_UNAVAILABLE, "NoSchedule");
 
 impl Builder {
     /// Returns the next pod of each DaemonSet, in kube-scheduler's queue order.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use belay_core::annotations::SafeToEvict;
 use belay_core::eviction::Controller;
+use belay_core::labels::OS;
 use belay_core::managers::is_system_namespace;
 
 use super::Builder;
@@ -89,7 +90,7 @@ fn storage_operator(cluster: &Cluster, pod: PodId) -> Option<String> {
 /// Finds the nodes whose DaemonSet or static pods serve the cluster. An agent that only serves its node runs on most
 /// nodes, next to other workloads, or next to an accelerator.
 fn services(cluster: &Cluster) -> BTreeMap<NodeId, String> {
-    let os_key = cluster.names.find("kubernetes.io/os");
+    let os_key = cluster.names.find(OS);
     let os = |node: NodeId| os_key.and_then(|key| cluster.nodes[node].label(key));
     let mut workers: HashMap<Option<Name>, usize> = HashMap::new();
     let mut sets: BTreeMap<(bool, &str, &str), Members> = BTreeMap::new();

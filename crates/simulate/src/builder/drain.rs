@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use belay_core::duration;
 use belay_core::eviction::PodState;
 use belay_core::labels::HOSTNAME;
+use belay_core::taints::UNSCHEDULABLE;
 use belay_objects::{Condition, Node, Options, PodDisruptionBudget};
 use jiff::{SignedDuration, Timestamp};
 
@@ -12,7 +13,7 @@ use super::Builder;
 use super::pod::PodEntry;
 use super::source::NodeSource;
 use super::starting::slice_for_node;
-use crate::model::{Taint, UNSCHEDULABLE};
+use crate::model::Taint;
 use crate::names::Name;
 use crate::new_node::published::PublishedDevices;
 use crate::new_node::reference_node::is_zonal;

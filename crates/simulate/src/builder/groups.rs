@@ -6,6 +6,7 @@ mod max_sizes;
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::annotations::SCALE_DOWN_DISABLED;
+use belay_core::labels::{AKS_AGENT_POOL, AKS_MODE, EKS_NODE_GROUP, EKSCTL_NODE_GROUP, GKE_NODE_POOL};
 use belay_core::node_group::{NonWorker, OLD_AKS_POOL};
 use belay_objects::{Annotations, AutoscalerGroup, Meta};
 
@@ -17,11 +18,11 @@ use crate::model::autoscaler::{Host, Membership, ScaledNode};
 use crate::model::groups::MinSize;
 use crate::model::{Cluster, PoolKind, Resource};
 
-const AKS_POOL_LABELS: [&str; 2] = ["kubernetes.azure.com/agentpool", OLD_AKS_POOL];
+const AKS_POOL_LABELS: [&str; 2] = [AKS_AGENT_POOL, OLD_AKS_POOL];
 
-const GKE_POOL_LABELS: [&str; 1] = ["cloud.google.com/gke-nodepool"];
+const GKE_POOL_LABELS: [&str; 1] = [GKE_NODE_POOL];
 
-const EKS_GROUP_LABELS: [&str; 2] = ["eks.amazonaws.com/nodegroup", "alpha.eksctl.io/nodegroup-name"];
+const EKS_GROUP_LABELS: [&str; 2] = [EKS_NODE_GROUP, EKSCTL_NODE_GROUP];
 
 /// The group labels of providers, and who runs the autoscaler there. These groups are treated as autoscaled without
 /// further evidence.
@@ -142,7 +143,7 @@ impl Cluster {
     fn add_system_pools(&mut self, members: &[Member<'_>]) {
         let mut pools: BTreeMap<PoolId, Vec<NodeId>> = BTreeMap::new();
         for member in members.iter().filter(|member| !self.nodes[member.id].is_deleting) {
-            if member.meta.label("kubernetes.azure.com/mode").is_some_and(|mode| mode.eq_ignore_ascii_case("system")) {
+            if member.meta.label(AKS_MODE).is_some_and(|mode| mode.eq_ignore_ascii_case("system")) {
                 pools.entry(member.pool).or_default().push(member.id);
             }
         }

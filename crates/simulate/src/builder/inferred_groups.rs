@@ -1,6 +1,6 @@
 //! Groups the workers of a cluster that has no NodePool and no recognized node group.
 
-use belay_core::labels::INSTANCE_TYPE;
+use belay_core::labels::{INSTANCE_TYPE, LEGACY_INSTANCE_TYPE};
 use belay_objects as objects;
 use belay_objects::Options;
 
@@ -33,7 +33,7 @@ pub(super) fn shows_pools(object: &objects::Object) -> bool {
 
 /// Returns the instance type, or a size such as `4cpu-16gi`.
 fn group_name(node: &objects::Node) -> String {
-    let types = [INSTANCE_TYPE, "beta.kubernetes.io/instance-type"].map(|key| node.metadata.label(key));
+    let types = [INSTANCE_TYPE, LEGACY_INSTANCE_TYPE].map(|key| node.metadata.label(key));
     // K3s and RKE2 use their own name as the type of every node.
     if let Some(name) = types.into_iter().flatten().find(|name| !matches!(*name, "" | "k3s" | "rke2")) {
         return name.to_owned();

@@ -12,7 +12,7 @@ mod reported_resources;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
+use belay_core::labels::{ARCHITECTURE, CAPACITY_TYPE, INSTANCE_TYPE, OS, ZONE};
 use belay_objects::sizes::{self, Size};
 use belay_objects::{InstanceType, Node, NodePool, Quantity, ReportedOffering, Requirement, Resources};
 
@@ -22,7 +22,7 @@ use super::{Builder, Purpose, reported_types};
 use crate::ids::{IdVec, PoolId};
 use crate::model::Pool;
 use crate::model::prices::{self, PriceInfo};
-use crate::model::provider_labels::{self, ARCHITECTURE, OS};
+use crate::model::provider_labels;
 use allocatable::Estimator;
 use reported_resources::ReportedResources;
 

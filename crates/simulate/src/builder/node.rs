@@ -1,27 +1,24 @@
 //! Derives a node's taints, startup state and capacity type from its Node and NodeClaim.
 
+use belay_core::labels::{AKS_PRIORITY, KARPENTER_INITIALIZED, KARPENTER_REGISTERED};
 use belay_core::node_group::NonWorker;
+use belay_core::taints::{CLOUD_UNINITIALIZED, KARPENTER_UNREGISTERED, NOT_READY, UNREACHABLE, UNSCHEDULABLE};
 use belay_objects as objects;
 use belay_objects::{Condition, NodeClaim};
 use jiff::Timestamp;
 
-use crate::model::{Taint, UNSCHEDULABLE};
+use crate::model::Taint;
 use crate::names::Names;
 
 /// Taints that a node only has during startup (Karpenter, `pkg/scheduling/taints.go`, `KnownEphemeralTaints`).
-const EPHEMERAL_TAINTS: [&str; 4] = [
-    "node.kubernetes.io/not-ready",
-    "node.kubernetes.io/unreachable",
-    "node.cloudprovider.kubernetes.io/uninitialized",
-    "karpenter.sh/unregistered",
-];
+const EPHEMERAL_TAINTS: [&str; 4] = [NOT_READY, UNREACHABLE, CLOUD_UNINITIALIZED, KARPENTER_UNREGISTERED];
 
 /// The key prefix of further startup taints.
 const EPHEMERAL_TAINT_PREFIX: &str = "readiness.k8s.io/";
 
 /// Returns whether Karpenter has labeled the node as initialized. Unmanaged nodes are always initialized.
 pub(super) fn is_initialized(node: &objects::Node, is_managed: bool) -> bool {
-    !is_managed || node.metadata.label("karpenter.sh/initialized") == Some("true")
+    !is_managed || node.metadata.label(KARPENTER_INITIALIZED) == Some("true")
 }
 
 /// Classifies a node that is not a worker.
@@ -37,7 +34,7 @@ pub(super) fn taints(
     claim: Option<&NodeClaim>,
     is_initialized: bool,
 ) -> Box<[Taint]> {
-    let is_registered = node.metadata.label("karpenter.sh/registered") == Some("true");
+    let is_registered = node.metadata.label(KARPENTER_REGISTERED) == Some("true");
     let taints = match claim {
         Some(claim) if !is_registered => &claim.spec.taints,
         _ => &node.spec.taints,
@@ -70,7 +67,7 @@ pub(super) fn capacity_type(meta: &objects::Meta) -> Option<&'static str> {
         ("eks.amazonaws.com/capacityType", "SPOT"),
         ("cloud.google.com/gke-spot", "true"),
         ("cloud.google.com/gke-preemptible", "true"),
-        ("kubernetes.azure.com/scalesetpriority", "spot"),
+        (AKS_PRIORITY, "spot"),
     ];
     let is_karpenter_node = meta.label(belay_core::node_pool::KARPENTER).is_some();
     let is_spot = SPOT.iter().any(|(key, value)| meta.label(key) == Some(value));

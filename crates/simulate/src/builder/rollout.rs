@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::labels::{HOSTNAME, ZONE};
 use belay_core::node_pool::KARPENTER;
 use belay_objects::{Condition, FitQuery, Node, Pod};
@@ -62,7 +63,7 @@ impl Builder {
         node.metadata
             .labels
             .extend(labels.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?.to_owned()))));
-        node.metadata.annotations.0.remove("karpenter.sh/do-not-disrupt");
+        node.metadata.annotations.0.remove(DO_NOT_DISRUPT);
         node.metadata.deletion_timestamp = None;
         node.spec.provider_id.clone_from(&name);
         node.status.conditions =

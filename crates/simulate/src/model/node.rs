@@ -8,9 +8,6 @@ use super::taint::Taint;
 use crate::ids::{PodId, PoolId};
 use crate::names::Name;
 
-/// The taint that Kubernetes adds shortly after a node is cordoned.
-pub const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
-
 /// How long Karpenter protects a node that it nominated for a pod: twice the maximum batch duration
 /// (`pkg/controllers/state/statenode.go`, `nominationWindow`).
 pub const NOMINATION_WINDOW: SignedDuration = SignedDuration::from_secs(20);

@@ -4,10 +4,7 @@ pub mod list;
 
 use std::collections::BTreeSet;
 
-use belay_core::labels::LEGACY_ZONE;
-use belay_core::labels::{INSTANCE_TYPE, ZONE};
-
-pub const REGION: &str = "topology.kubernetes.io/region";
+use belay_core::labels::{INSTANCE_TYPE, LEGACY_INSTANCE_TYPE, LEGACY_REGION, LEGACY_ZONE, REGION, ZONE};
 
 pub const ON_DEMAND: &str = "on-demand";
 
@@ -39,7 +36,7 @@ impl<'a> Location<'a> {
     /// Reads a node's labels, or their deprecated forms.
     pub fn from_labels(label: impl Fn(&str) -> Option<&'a str>) -> Self {
         let zone = label(ZONE).or_else(|| label(LEGACY_ZONE));
-        let region = label(REGION).or_else(|| label("failure-domain.beta.kubernetes.io/region"));
+        let region = label(REGION).or_else(|| label(LEGACY_REGION));
         Self { zone, region: region.or_else(|| region_of(zone?)) }
     }
 
@@ -56,5 +53,5 @@ fn region_of(zone: &str) -> Option<&str> {
 
 /// Reads a node's instance type from its label, or from the deprecated form.
 pub fn instance_type<'a>(label: impl Fn(&str) -> Option<&'a str>) -> Option<&'a str> {
-    label(INSTANCE_TYPE).or_else(|| label("beta.kubernetes.io/instance-type"))
+    label(INSTANCE_TYPE).or_else(|| label(LEGACY_INSTANCE_TYPE))
 }

@@ -6,14 +6,11 @@
 
 pub mod well_known;
 
+use belay_core::labels::{ARCHITECTURE, OS};
 use belay_objects::Resources;
 
 use belay_objects::sizes;
 use belay_objects::sizes::AzureName;
-
-pub(crate) const ARCHITECTURE: &str = "kubernetes.io/arch";
-
-pub(crate) const OS: &str = "kubernetes.io/os";
 
 /// The AWS label for advertised memory, in MiB.
 const AWS_MEMORY: &str = "karpenter.k8s.aws/instance-memory";

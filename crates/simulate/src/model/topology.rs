@@ -7,6 +7,8 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
+use belay_core::labels::NAMESPACE_NAME;
+
 use super::expression::{Expression, LabelSelector, Labels};
 use super::offers::Offers;
 use super::selection::Selection;
@@ -409,7 +411,7 @@ impl TopologyBuilder<'_> {
             // If the Namespace was not read, only its name is known. To be conservative, assume that other labels match
             // for anti-affinity but not for affinity.
             None => selector.0.iter().all(|expression| match self.names.text(expression.key) {
-                "kubernetes.io/metadata.name" => expression.matches(self.names, Some(shape.namespace)),
+                NAMESPACE_NAME => expression.matches(self.names, Some(shape.namespace)),
                 _ => kind != GroupKind::Affinity,
             }),
         };

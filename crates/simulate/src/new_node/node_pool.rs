@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use belay_core::labels::{KARPENTER_INITIALIZED, KARPENTER_REGISTERED};
+use belay_core::node_pool::KARPENTER;
 use belay_objects as objects;
 use belay_plan_types::Reason;
 
@@ -98,11 +100,11 @@ impl Predictor<'_> {
         let class = &spec.node_class_ref;
         let class_key = format!("{}/{}", class.group, class.kind.to_lowercase());
         let fixed = [
-            ("karpenter.sh/nodepool", &*pool.metadata.name),
+            (KARPENTER, &*pool.metadata.name),
             (&class_key, &class.name),
             // DaemonSets can select these labels, which a node gets after startup.
-            ("karpenter.sh/registered", "true"),
-            ("karpenter.sh/initialized", "true"),
+            (KARPENTER_REGISTERED, "true"),
+            (KARPENTER_INITIALIZED, "true"),
         ];
         let labels = pool.spec.template.metadata.labels.iter().map(|(key, value)| (&**key, &**value));
         for (key, value) in labels.chain(fixed) {

@@ -1,7 +1,8 @@
 //! Computes the [`Offers`] of a cluster from its pools and instance types.
 
-use belay_core::labels::LEGACY_ZONE;
-use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
+use belay_core::labels::{
+    ARCHITECTURE, CAPACITY_TYPE, INSTANCE_TYPE, LEGACY_INSTANCE_TYPE, LEGACY_REGION, LEGACY_ZONE, OS, REGION, ZONE,
+};
 use belay_objects as objects;
 use belay_objects::InstanceType;
 
@@ -21,10 +22,10 @@ const NORMALIZED: [(&str, &str); 8] = [
     (AZURE_DISK_ZONE, ZONE),
     ("topology.gke.io/zone", ZONE),
     (LEGACY_ZONE, ZONE),
-    ("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"),
-    ("beta.kubernetes.io/arch", "kubernetes.io/arch"),
-    ("beta.kubernetes.io/os", "kubernetes.io/os"),
-    ("beta.kubernetes.io/instance-type", INSTANCE_TYPE),
+    (LEGACY_REGION, REGION),
+    ("beta.kubernetes.io/arch", ARCHITECTURE),
+    ("beta.kubernetes.io/os", OS),
+    (LEGACY_INSTANCE_TYPE, INSTANCE_TYPE),
 ];
 
 impl Predictor<'_> {

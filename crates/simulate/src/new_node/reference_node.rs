@@ -5,7 +5,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use belay_core::labels::HOSTNAME;
-use belay_core::taints::REMOVING;
+use belay_core::taints::{
+    CLOUD_UNINITIALIZED, DELETION_CANDIDATE, IMPENDING_TERMINATION, KARPENTER_UNREGISTERED, NETWORK_UNAVAILABLE,
+    NOT_READY, REMOVING,
+};
 
 use crate::ids::{IdVec, NodeId, PodId, PoolId};
 use crate::model::daemons::{Daemon, PodSource};
@@ -14,8 +17,7 @@ use crate::model::{Node, Pod, Taint, machine};
 use crate::names::{Name, Names};
 
 /// Taints that report a node's state or are set only during startup (Cluster Autoscaler, `utils/taints/taints.go`).
-const EPHEMERAL_TAINTS: [&str; 3] =
-    ["DeletionCandidateOfClusterAutoscaler", "cloud.google.com/impending-node-termination", "NodeWithImpairedVolumes"];
+const EPHEMERAL_TAINTS: [&str; 3] = [DELETION_CANDIDATE, IMPENDING_TERMINATION, "NodeWithImpairedVolumes"];
 
 /// Key prefixes of other taints that report a node's state: those of Kubernetes controllers, those that operators use
 /// to mark taints for Cluster Autoscaler, and those of interruption handlers.
@@ -29,13 +31,13 @@ const EPHEMERAL_TAINT_PREFIXES: [&str; 5] = [
 
 /// Key prefixes of the taints that are removed when a node has started.
 const STARTUP_TAINT_PREFIXES: [&str; 7] = [
-    "node.kubernetes.io/not-ready",
-    "node.kubernetes.io/network-unavailable",
-    "node.cloudprovider.kubernetes.io/uninitialized",
+    NOT_READY,
+    NETWORK_UNAVAILABLE,
+    CLOUD_UNINITIALIZED,
     "readiness.k8s.io/",
     "startup-taint.cluster-autoscaler.kubernetes.io/",
     "ignore-taint.cluster-autoscaler.kubernetes.io/",
-    "karpenter.sh/unregistered",
+    KARPENTER_UNREGISTERED,
 ];
 
 /// The key suffix of the startup taints of network plugins and CSI drivers, such as `node.cilium.io/agent-not-ready`.

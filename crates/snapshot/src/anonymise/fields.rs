@@ -1,5 +1,6 @@
 //! Replaces every string and key of an object that its field's [`Rule`] does not allow.
 
+use belay_core::annotations::MIRROR;
 use belay_objects::{Kind, KubernetesVersion, Quantity};
 use serde_json::{Map, Value};
 
@@ -22,7 +23,7 @@ pub(super) fn rename(kind: Kind, object: &mut Value, names: &mut Names) {
 
 /// Returns the new name of a static pod. It keeps the form `<name>-<node>`, which identifies the pod across nodes.
 fn static_pod_name(pod: &Value, names: &mut Names) -> Option<String> {
-    pod["metadata"]["annotations"].get("kubernetes.io/config.mirror")?;
+    pod["metadata"]["annotations"].get(MIRROR)?;
     let node = pod["spec"]["nodeName"].as_str()?;
     let base_name = pod["metadata"]["name"].as_str()?.strip_suffix(node)?.strip_suffix('-')?;
     Some(format!("{}-{}", names.name(base_name), names.name(node)))

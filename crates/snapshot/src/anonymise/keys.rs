@@ -1,7 +1,7 @@
 //! Anonymizes qualified names, such as label keys, resource names and drivers, and the values of labels.
 
 use belay_core::drainability::SAFE_LOCAL_VOLUMES;
-use belay_core::labels::HOSTNAME;
+use belay_core::labels::{HOSTNAME, NAMESPACE_NAME};
 use belay_core::{node_group, node_pool};
 use belay_objects::Annotations;
 
@@ -21,7 +21,7 @@ const ACCELERATORS: [&str; 4] = ["gaudi", "gpu", "neuron", "tpu"];
 
 /// Keys whose values are object names, even if they look like numbers.
 const OBJECT_NAME_KEYS: [&str; 5] =
-    [HOSTNAME, node_pool::KARPENTER, Annotations::AUTOSCALER_GROUP, "kubernetes.io/metadata.name", "metadata.name"];
+    [HOSTNAME, node_pool::KARPENTER, Annotations::AUTOSCALER_GROUP, NAMESPACE_NAME, "metadata.name"];
 
 impl Names {
     /// Replaces the unknown parts of a key. The slashes remain, because they identify extended resources and API groups.

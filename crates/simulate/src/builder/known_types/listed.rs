@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_core::labels::INSTANCE_TYPE;
+use belay_core::labels::{ARCHITECTURE, INSTANCE_TYPE, OS};
 use belay_objects::sizes::{self, Size};
 use belay_objects::{InstanceType, NodePool, Offering, Requirement};
 
 use crate::builder::prices::{PriceKey, estimate, label_price, offerings, round};
 use crate::builder::source::NodeSource;
 use crate::model::prices::{ON_DEMAND, list};
-use crate::model::provider_labels::{ARCHITECTURE, OS};
 
 /// The common families: `c`, `m` or `r` followed by one of these. None has local disks or accelerators.
 const SERIES: [&str; 10] = ["5", "5a", "6a", "6g", "6i", "7a", "7g", "7i", "7i-flex", "8g"];

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_core::labels::{CAPACITY_TYPE, ZONE};
+use belay_core::labels::{CAPACITY_TYPE, REGION, ZONE};
 use belay_objects::{InstanceType, NodePool, Offering, Requirement};
 
 use crate::builder::source::NodeSource;
-use crate::model::prices::{Location, ON_DEMAND, REGION, SPOT};
+use crate::model::prices::{Location, ON_DEMAND, SPOT};
 
 /// Returns the price of a node.
 pub(super) fn price(offerings: &[Offering], location: Location<'_>, capacity_type: &str) -> Option<f64> {

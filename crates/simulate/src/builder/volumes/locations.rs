@@ -2,8 +2,7 @@
 
 use std::collections::HashMap;
 
-use belay_core::labels::LEGACY_ZONE;
-use belay_core::labels::{HOSTNAME, ZONE};
+use belay_core::labels::{HOSTNAME, LEGACY_REGION, LEGACY_ZONE, REGION, ZONE};
 use belay_objects as objects;
 use belay_objects::{PersistentVolume, StorageClass};
 
@@ -16,11 +15,8 @@ use crate::names::{Name, Names};
 use crate::new_node::reference_node::is_zonal;
 use crate::node_set::NodeSet;
 
-const REGION: &str = "topology.kubernetes.io/region";
-
 /// Topology labels of a volume, each with its current name (`volumezone/volume_zone.go`).
-const ZONE_LABELS: [(&str, &str); 4] =
-    [(LEGACY_ZONE, ZONE), ("failure-domain.beta.kubernetes.io/region", REGION), (ZONE, ZONE), (REGION, REGION)];
+const ZONE_LABELS: [(&str, &str); 4] = [(LEGACY_ZONE, ZONE), (LEGACY_REGION, REGION), (ZONE, ZONE), (REGION, REGION)];
 
 /// The separator of zones in a label value (`k8s.io/component-helpers/storage/volume`, `LabelZonesToSet`).
 const ZONE_SEPARATOR: &str = "__";

@@ -3,10 +3,10 @@
 
 use std::collections::HashMap;
 
+use belay_core::annotations::BETA_STORAGE_CLASS;
 use belay_objects as objects;
 use belay_objects::{PersistentVolume, PersistentVolumeClaim, Quantity};
 
-use super::storage::BETA_CLASS;
 use crate::model::expression::{LabelSelector, labels};
 use crate::model::volumes::{Candidates, format_size};
 use crate::names::Names;
@@ -147,7 +147,7 @@ fn capacity(volume: &PersistentVolume) -> Quantity {
 }
 
 pub(super) fn class_of(volume: &PersistentVolume) -> &str {
-    volume.metadata.annotation(BETA_CLASS).unwrap_or(&volume.spec.storage_class_name)
+    volume.metadata.annotation(BETA_STORAGE_CLASS).unwrap_or(&volume.spec.storage_class_name)
 }
 
 fn volume_mode(mode: &str) -> &str {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use belay_core::annotations::SELECTED_NODE;
 use belay_objects::{Kind, PersistentVolumeClaim};
 use jiff::Timestamp;
 
@@ -26,7 +27,7 @@ impl Storage {
         let describe = |key: &str, claim: &PersistentVolumeClaim| {
             let name = self.class_of(claim);
             let class = self.classes.get(name).filter(|class| class.can_provision())?;
-            let has_node = claim.metadata.annotation("volume.kubernetes.io/selected-node").is_some();
+            let has_node = claim.metadata.annotation(SELECTED_NODE).is_some();
             let is_requested = (has_node || !class.waits_for_first_consumer()) && !self.is_new(claim);
             let since = claim.metadata.creation_timestamp.filter(|time| is_requested && *time < overdue).map(utc);
             let driver = driver_of_class(class);

@@ -3,20 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use belay_core::annotations::{BETA_STORAGE_CLASS, BIND_COMPLETED, IS_DEFAULT_CLASS};
 use belay_objects::{
     CsiDriver, CsiNode, CsiStorageCapacity, Object, PersistentVolume, PersistentVolumeClaim, StorageClass,
     VolumeAttachment,
 };
 use jiff::Timestamp;
-
-/// The annotation that marks the default StorageClass.
-const IS_DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
-
-/// The deprecated annotation that overrides `storageClassName`, on both claims and volumes.
-pub(super) const BETA_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
-
-/// The annotation that the PersistentVolume controller sets on a claim after binding it.
-const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 
 /// The storage objects that were read.
 #[derive(Clone, Debug, Default)]
@@ -66,7 +58,7 @@ impl Storage {
     /// Returns the name of a claim's StorageClass, which is empty if it has none. A new claim that omits the class gets
     /// the newest default class (`plugin/pkg/admission/storage/storageclass/setdefault`).
     pub(in crate::builder) fn class_of<'a>(&'a self, claim: &'a PersistentVolumeClaim) -> &'a str {
-        match claim.metadata.annotation(BETA_CLASS).or(claim.spec.storage_class_name.as_deref()) {
+        match claim.metadata.annotation(BETA_STORAGE_CLASS).or(claim.spec.storage_class_name.as_deref()) {
             Some(class) => class,
             None if self.is_new(claim) => self.default_class().unwrap_or_default(),
             None => "",

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use belay_core::annotations::SELECTED_NODE;
 use belay_objects::{Kind, PersistentVolumeClaim, Quantity, StorageClass};
 
 use super::VolumeResolver;
@@ -15,9 +16,6 @@ use crate::model::volumes::{
 };
 use crate::names::Name;
 use crate::node_set::NodeSet;
-
-/// The annotation with which kube-scheduler requests a volume for a node.
-const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
 impl<'a> VolumeResolver<'a> {
     /// Adds a claim that the PersistentVolume controller leaves unbound to a pod's volumes.

@@ -4,9 +4,10 @@
 //! Sources: `pkg/apis/v1/labels.go` of Karpenter and of aws/karpenter-provider-aws, `pkg/apis/v1beta1/labels.go` of
 //! Azure/karpenter-provider-azure, and "Create a Node Pool for EKS Auto Mode" in the EKS user guide.
 
-use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
-
-use super::{ARCHITECTURE, OS};
+use belay_core::labels::{
+    AKS_MODE, AKS_PRIORITY, ARCHITECTURE, CAPACITY_TYPE, EKS_COMPUTE_TYPE, INSTANCE_TYPE, OS, REGION, ZONE,
+};
+use belay_core::node_pool::KARPENTER;
 
 /// The zone label of Azure's disk driver. It is empty on a node without a zone.
 pub(crate) const AZURE_DISK_ZONE: &str = "topology.disk.csi.azure.com/zone";
@@ -31,9 +32,9 @@ pub enum Source {
 
 /// A key that ends with `*` is a prefix. The first entry that matches applies.
 const WELL_KNOWN: &[(&str, Source)] = &[
-    ("karpenter.sh/nodepool", Source::Karpenter),
+    (KARPENTER, Source::Karpenter),
     (ZONE, Source::Karpenter),
-    ("topology.kubernetes.io/region", Source::Karpenter),
+    (REGION, Source::Karpenter),
     (INSTANCE_TYPE, Source::Karpenter),
     (ARCHITECTURE, Source::Karpenter),
     (OS, Source::Karpenter),
@@ -45,15 +46,15 @@ const WELL_KNOWN: &[(&str, Source)] = &[
     ("topology.k8s.aws/zone-id", Source::Label(ZONE)),
     ("karpenter.k8s.aws/*", Source::Instance),
     // EKS Auto Mode.
-    ("eks.amazonaws.com/compute-type", Source::NodeClass),
+    (EKS_COMPUTE_TYPE, Source::NodeClass),
     ("eks.amazonaws.com/*", Source::Instance),
     // Azure. Users can set some other labels of `kubernetes.azure.com`, such as `ebpf-dataplane`.
     ("kubernetes.azure.com/cluster", Source::NodeClass),
     ("kubernetes.azure.com/fips_enabled", Source::NodeClass),
     ("kubernetes.azure.com/os-sku", Source::NodeClass),
-    ("kubernetes.azure.com/mode", Source::Requirement),
+    (AKS_MODE, Source::Requirement),
     ("kubernetes.azure.com/priority", Source::Label(CAPACITY_TYPE)),
-    ("kubernetes.azure.com/scalesetpriority", Source::Label(CAPACITY_TYPE)),
+    (AKS_PRIORITY, Source::Label(CAPACITY_TYPE)),
     ("kubernetes.azure.com/sku-*", Source::Instance),
     ("karpenter.azure.com/*", Source::Instance),
 ];

@@ -1,9 +1,11 @@
 //! Taints and cordons (kube-scheduler's TaintToleration and NodeUnschedulable plugins).
 
+use belay_core::taints::UNSCHEDULABLE;
+
 use super::{Cycle, NewNodeError, PodRequirements, describe_nodes};
 use crate::ids::NodeId;
 use crate::model::shape::Toleration;
-use crate::model::{Cluster, Taint, UNSCHEDULABLE};
+use crate::model::{Cluster, Taint};
 use crate::names::Names;
 use crate::new_node::NewNode;
 use crate::node_set::NodeSet;
