@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use belay_objects::{InstanceType, Quantity};
-use belay_snapshot::{ReadError, instance_types, karpenter_metrics};
+use belay_snapshot::{ReadError, karpenter_metrics};
 
 use super::{assert_one_line, with_file};
 
@@ -20,7 +20,7 @@ fn check_error(error: &ReadError) {
 
 /// Checks that every instance type has a name, valid prices and no negative resources.
 fn table(path: &Path) -> Option<&'static str> {
-    let types = instance_types::load(path).inspect_err(check_error).ok()?;
+    let types = belay_prices::load(path).inspect_err(check_error).ok()?;
     assert!(!types.is_empty());
     for parsed in types.into_iter().map(InstanceType::from) {
         assert!(!parsed.name.is_empty() && !parsed.offerings.is_empty(), "{parsed:?}");

@@ -211,7 +211,7 @@ fn archives(repository: &Path) -> io::Result<Vec<String>> {
 
 /// Returns the price tables and the metrics of the unit tests.
 fn prices(repository: &Path) -> io::Result<Vec<String>> {
-    let mut all = test_literals(repository, "snapshot/src/instance_types", "large")?;
+    let mut all = test_literals(repository, "prices/src", "large")?;
     all.extend(test_literals(repository, "snapshot/src/karpenter_metrics", "karpenter_")?);
     all.push("type,vcpu,memory,arch,price,timestamp\nbig,4,16 GiB,x86_64,0.2,2026-01-01T00:00:00Z\n".to_owned());
     Ok(all)

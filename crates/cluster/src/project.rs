@@ -8,16 +8,18 @@ pub mod cost;
 pub mod intern;
 pub mod lifecycle;
 pub mod node_claim;
-pub mod pinning;
 mod problem;
 pub mod removers;
 pub mod rollout;
 mod startup;
-pub(crate) mod template;
+mod template;
 pub mod termination;
 #[cfg(test)]
 mod tests;
 
+use belay_core::annotations::{DEPLOYMENT_REVISION, ROLLOUT_REVISION};
+use belay_core::managers::{Manager, Owner};
+use belay_core::taints::UNREACHABLE;
 use belay_decide::busy::hints;
 use belay_decide::cost::COST_ANNOTATION;
 use belay_decide::node_affinity::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
@@ -34,12 +36,12 @@ use belay_decide::view::{
     DeploymentStatus, DeploymentView, IntOrPercent, NodeView, PodPhase, PodView, Preemption, ReplicaSetView,
     ScaleDownMark, Strategy, WorkloadKind, handover,
 };
+use belay_objects::Toleration;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::Selector;
 
-use self::removers::tolerates_disruption;
 use super::clock::Clock;
 use super::watch::subset::{
     ClaimSubset, Condition, ConditionWithMessage, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset,
@@ -78,12 +80,6 @@ pub fn object_ref(meta: &ObjectMeta) -> ObjectRef {
     }
 }
 
-/// The annotation in which the Deployment controller numbers revisions, on Deployments and ReplicaSets.
-pub(super) const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
-
-/// The equivalent annotation of Argo Rollouts (`utils/annotations/annotations.go`).
-const ROLLOUT_REVISION_ANNOTATION: &str = "rollout.argoproj.io/revision";
-
 /// Maximum length in bytes of a quoted third-party message. A webhook denial can be very long, and an Event note is
 /// limited to 1,024 bytes.
 const MAX_QUOTE_BYTES: usize = 500;
@@ -105,16 +101,16 @@ pub(super) fn annotation<'a>(meta: &'a ObjectMeta, key: &str) -> Option<&'a str>
 }
 
 fn revision(meta: &ObjectMeta) -> Option<u64> {
-    annotation(meta, ROLLOUT_REVISION_ANNOTATION)
+    annotation(meta, ROLLOUT_REVISION)
         .filter(|_| uses_argo_revision(meta))
-        .or(annotation(meta, REVISION_ANNOTATION))?
+        .or(annotation(meta, DEPLOYMENT_REVISION))?
         .parse()
         .ok()
 }
 
 /// Returns whether Argo's revision annotation applies. A manifest that was migrated between kinds can have both.
 fn uses_argo_revision(meta: &ObjectMeta) -> bool {
-    annotation(meta, REVISION_ANNOTATION).is_none() || controller_uid::<String>(meta, "Rollout").is_some()
+    annotation(meta, DEPLOYMENT_REVISION).is_none() || controller_uid::<String>(meta, "Rollout").is_some()
 }
 
 fn template_hash<T: for<'a> From<&'a str>>(meta: &ObjectMeta) -> Option<T> {
@@ -205,7 +201,7 @@ pub fn node(node: &NodeSubset) -> NodeView {
         taints: node.spec.taints.iter().map(|taint| taint.key.as_str().into()).collect(),
         preemption: message(&node.status.conditions, PREEMPTION_SCHEDULED, "True").map(Preemption::parse),
         unreachable: message(&node.status.conditions, "Ready", "Unknown").is_some()
-            || node.spec.taints.iter().any(|taint| taint.key == "node.kubernetes.io/unreachable"),
+            || node.spec.taints.iter().any(|taint| taint.key == UNREACHABLE),
         conditions: node
             .status
             .conditions
@@ -269,12 +265,13 @@ fn query(selector: &LabelSelector) -> String {
 }
 
 fn manager(meta: &ObjectMeta) -> Option<&'static str> {
-    let has_key =
-        |key: &str| [&meta.labels, &meta.annotations].into_iter().flatten().any(|keys| keys.contains_key(key));
-    belay_core::managers::identify(
-        has_key,
-        meta.owner_references.iter().flatten().any(|it| it.controller == Some(true)),
-    )
+    let value_of = |key: &str| annotation(meta, key).or_else(|| meta.labels.as_ref()?.get(key).map(String::as_str));
+    let owners = meta.owner_references.iter().flatten().map(|owner| Owner {
+        kind: &owner.kind,
+        name: &owner.name,
+        is_controller: owner.controller == Some(true),
+    });
+    Manager::find(meta.namespace.as_deref().unwrap_or_default(), value_of, owners)?.reconciler
 }
 
 /// Projects a Deployment.
@@ -292,8 +289,6 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
         }
     };
     let (surge, autoscaler_surge) = surges(meta, Clock::wall());
-    let claims =
-        spec.template.spec.volumes.iter().filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str());
     let failure = status.conditions.iter().find(|one| one.reason.as_deref() == Some("ReplicaSetCreateError"));
     let has_timed_out = status.conditions.iter().any(|one| one.reason.as_deref() == Some("ProgressDeadlineExceeded"));
     DeploymentView {
@@ -316,8 +311,8 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
         records: handover::parse(annotation(meta, handover::RECORDS_ANNOTATION)),
         surge,
         autoscaler_surge,
-        claims: claims.map(str::to_owned).collect(),
-        tolerates_disruption: tolerates_disruption(&spec.template.spec.tolerations),
+        claims: spec.template.spec.claims().map(str::to_owned).collect(),
+        tolerates_disruption: spec.template.spec.tolerations.iter().any(Toleration::tolerates_disruption),
         replicas: spec.replicas.unwrap_or(1),
         paused: spec.paused,
         min_ready_seconds: spec.min_ready_seconds,

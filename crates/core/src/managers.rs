@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod tests;
 
+use crate::labels::{APP_INSTANCE, MANAGED_BY};
+
 /// Its value starts with the name of the Application, followed by a colon.
 pub const ARGO_CD_TRACKING_ID: &str = "argocd.argoproj.io/tracking-id";
 
@@ -12,31 +14,38 @@ const ARGO_CD_INSTANCE: &str = "argocd.argoproj.io/instance";
 const FLUX_KUSTOMIZATION: &str = "kustomize.toolkit.fluxcd.io/name";
 const FLUX_HELM_RELEASE: &str = "helm.toolkit.fluxcd.io/name";
 const RANCHER: &str = "objectset.rio.cattle.io/hash";
-const CONFIG_SYNC: &str = "configmanagement.gke.io/managed";
+pub const CONFIG_SYNC: &str = "configmanagement.gke.io/managed";
 const ADD_ON_MODE: &str = "addonmanager.kubernetes.io/mode";
-const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 
-/// Each tool that reverts drift, with a label or annotation that it sets. Helm does not revert drift.
-const KEYS: [(&str, &str); 7] = [
+/// A tool that reverts drift, and a label or annotation that it sets. Helm does not revert drift.
+struct Reconciler {
+    tool: &'static str,
+    key: &'static str,
+    /// The kind of the tool's object whose name the value starts with, if any.
+    source: Option<&'static str>,
+}
+
+/// In order of precedence.
+const RECONCILERS: [Reconciler; 6] = [
     // argoproj/argo-cd `docs/user-guide/resource_tracking.md`. Its other label, `app.kubernetes.io/instance`, is also
     // set by most Helm charts.
-    ("Argo CD", ARGO_CD_TRACKING_ID),
-    ("Argo CD", ARGO_CD_INSTANCE),
-    // fluxcd/kustomize-controller and fluxcd/helm-controller, the labels that identify an object's origin.
-    ("Flux", FLUX_KUSTOMIZATION),
-    ("Flux", FLUX_HELM_RELEASE),
+    Reconciler { tool: "Argo CD", key: ARGO_CD_TRACKING_ID, source: Some("Application") },
+    Reconciler { tool: "Argo CD", key: ARGO_CD_INSTANCE, source: Some("Application") },
+    // fluxcd/helm-controller and fluxcd/kustomize-controller, the labels that identify an object's origin.
+    Reconciler { tool: "Flux", key: FLUX_HELM_RELEASE, source: Some("HelmRelease") },
+    Reconciler { tool: "Flux", key: FLUX_KUSTOMIZATION, source: Some("Kustomization") },
     // rancher/wrangler `pkg/apply`.
-    ("Rancher", RANCHER),
+    Reconciler { tool: "Rancher", key: RANCHER, source: None },
     // GoogleContainerTools/kpt-config-sync `pkg/metadata`.
-    ("Config Sync", CONFIG_SYNC),
-    // kubernetes/kubernetes `cluster/addons/addon-manager`.
-    ("the add-on manager", ADD_ON_MODE),
+    Reconciler { tool: "Config Sync", key: CONFIG_SYNC, source: None },
 ];
 
-/// Returns what manages an object. `has_key` reports whether the object has a label or annotation.
-pub fn identify(has_key: impl Fn(&str) -> bool, has_controller: bool) -> Option<&'static str> {
-    let tool = KEYS.iter().find(|(_, key)| has_key(key)).map(|(tool, _)| *tool);
-    has_controller.then_some("an operator").or(tool)
+/// One of an object's owners.
+#[derive(Clone, Copy, Debug)]
+pub struct Owner<'a> {
+    pub kind: &'a str,
+    pub name: &'a str,
+    pub is_controller: bool,
 }
 
 /// The owner of an object's definition. A direct change to the object is reverted, or conflicts with the next update.
@@ -45,6 +54,9 @@ pub struct Manager {
     pub kind: ManagerKind,
     /// For example `Helm release db`.
     pub name: String,
+    /// The tool that reverts a direct change, such as `Argo CD`. `None` for Helm, which only overwrites the change in
+    /// the next upgrade.
+    pub reconciler: Option<&'static str>,
 }
 
 /// The kind of a [`Manager`].
@@ -71,16 +83,23 @@ impl Manager {
         }
     }
 
-    /// Returns the manager of an object. `value_of` returns a label or annotation. `owner` is a kind and a name.
-    pub fn find<'a>(
+    /// Returns the manager of an object. `value_of` returns a label or annotation. An owner counts even if it is not
+    /// marked as the controller, because some operators omit that mark.
+    pub fn find<'a, 'b>(
         namespace: &str,
         value_of: impl Fn(&str) -> Option<&'a str>,
-        owner: Option<(&str, &str)>,
+        owners: impl IntoIterator<Item = Owner<'b>>,
     ) -> Option<Self> {
-        let with = |kind, name: Option<String>| name.map(|name| Self { kind, name });
-        with(ManagerKind::Platform, platform(namespace, &value_of).map(str::to_owned))
-            .or_else(|| with(ManagerKind::Operator, owner.map(|(kind, name)| format!("{kind} {name}"))))
-            .or_else(|| with(ManagerKind::Deployer, deployer(&value_of)))
+        let platform = platform(namespace, &value_of).map(|name| Self {
+            kind: ManagerKind::Platform,
+            name: name.to_owned(),
+            reconciler: Some(name),
+        });
+        let operator = || {
+            let Owner { kind, name, .. } = owners.into_iter().min_by_key(|owner| !owner.is_controller)?;
+            Some(Self { kind: ManagerKind::Operator, name: format!("{kind} {name}"), reconciler: Some("an operator") })
+        };
+        platform.or_else(operator).or_else(|| deployer(&value_of))
     }
 }
 
@@ -102,21 +121,16 @@ fn platform<'a>(namespace: &str, value_of: impl Fn(&str) -> Option<&'a str>) -> 
 }
 
 /// Argo CD and Flux come first, because the charts that they deploy also have Helm's labels.
-fn deployer<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<String> {
-    let application = value_of(ARGO_CD_TRACKING_ID).and_then(|id| id.split(':').next());
+fn deployer<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<Manager> {
+    let found = RECONCILERS.iter().find_map(|reconciler| Some((reconciler, value_of(reconciler.key)?)));
+    let reconciler = found.map(|(reconciler, _)| reconciler.tool);
+    let source = found.and_then(|(Reconciler { tool, source, .. }, value)| {
+        Some(format!("{tool} {} {}", (*source)?, value.split(':').next()?))
+    });
     let is_from_helm = value_of(MANAGED_BY) == Some("Helm") || value_of("heritage") == Some("Helm");
-    let instance = value_of("app.kubernetes.io/instance").or_else(|| value_of("release")).filter(|_| is_from_helm);
-    let named = [
-        ("Argo CD Application", application.or_else(|| value_of(ARGO_CD_INSTANCE))),
-        ("Flux HelmRelease", value_of(FLUX_HELM_RELEASE)),
-        ("Flux Kustomization", value_of(FLUX_KUSTOMIZATION)),
-        ("Helm release", value_of(HELM_RELEASE_NAME).or(instance)),
-    ];
-    let unnamed = [
-        ("Rancher", value_of(RANCHER).is_some()),
-        ("Config Sync", value_of(CONFIG_SYNC).is_some()),
-        ("Helm", is_from_helm),
-    ];
-    let named = named.into_iter().find_map(|(kind, name)| Some(format!("{kind} {}", name?)));
-    named.or_else(|| unnamed.into_iter().find_map(|(name, applies)| applies.then(|| name.to_owned())))
+    let instance = value_of(APP_INSTANCE).or_else(|| value_of("release")).filter(|_| is_from_helm);
+    let name = source
+        .or_else(|| Some(format!("Helm release {}", value_of(HELM_RELEASE_NAME).or(instance)?)))
+        .or_else(|| reconciler.or(is_from_helm.then_some("Helm")).map(str::to_owned))?;
+    Some(Manager { kind: ManagerKind::Deployer, name, reconciler })
 }

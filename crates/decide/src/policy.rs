@@ -20,7 +20,7 @@ pub use crate::view::hold::Mode;
 use crate::view::{AutoscalerView, DeploymentView, WorkloadKind};
 
 /// Workload annotation. `Auto` or a method opts in, with or without a policy. `Off` opts out.
-pub const HANDOVER_ANNOTATION: &str = "belay.dev/handover";
+pub const HANDOVER_ANNOTATION: &str = belay_core::annotations::HANDOVER;
 
 /// A HandoverPolicy.
 #[derive(Clone, Debug, PartialEq, Eq)]

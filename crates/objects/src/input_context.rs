@@ -14,6 +14,8 @@ pub struct InputContext {
     pub autoscaler_status: Option<String>,
     /// What the priority expander gives the groups in that status, by name. `None` if that is unknown.
     pub group_priorities: Option<std::collections::BTreeMap<String, i64>>,
+    /// The input includes a snapshot that was written without security contexts, so a pod may have one after all.
+    pub lacks_security_contexts: bool,
 }
 
 /// How the objects were obtained, as far as that shows whether some are missing.

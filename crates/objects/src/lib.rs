@@ -8,6 +8,7 @@ pub mod autoscaler_flags;
 mod autoscaler_groups;
 mod devices;
 mod fit_query;
+mod handover_policy;
 mod input_context;
 mod instance_type;
 mod karpenter;
@@ -16,16 +17,24 @@ mod meta;
 mod node;
 mod object;
 mod options;
+mod owners;
+mod pinning;
 mod pod;
 mod pod_affinity;
 mod policy;
 pub mod quantity;
 mod quota;
+mod related;
+mod related_kind;
 mod rollout;
+mod scaler;
+mod service;
 mod setting;
 pub mod sizes;
 mod storage;
 mod version;
+mod webhook;
+mod workload;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -44,6 +53,7 @@ pub use devices::{
     ResourceSlice, ResourceSliceSpec, SharedMap, SharedMapIter, SharedVec,
 };
 pub use fit_query::{FitQuery, QueriedWorkload};
+pub use handover_policy::{EvictionHold, HandoverPolicy, HandoverPolicySpec};
 pub use input_context::{InputContext, InputSource};
 pub use instance_type::{InstanceType, Offering};
 pub use karpenter::{
@@ -55,10 +65,11 @@ pub use meta::{Annotations, Condition, Meta, Owner};
 pub use node::{Node, NodeInfo, NodeSpec, NodeStatus, Resources, Taint};
 pub use object::{Kind, Object};
 pub use options::{Options, Preferences};
+pub use owners::{ReplicaSetOwners, WorkloadRef};
 pub use pod::{
     Claim, ClaimStatus, Container, ContainerResources, ContainerState, ContainerStatus, EmptyDir, EphemeralVolume,
-    ExtendedClaimStatus, Gate, Hook, HostPath, Lifecycle, POD_CONDITIONS, Pod, PodCondition, PodSpec, PodStatus, Port,
-    PvcVolumeSource, RestartRule, Running, SecurityContext, SecurityLevel, Toleration, Volume,
+    ExtendedClaimStatus, Gate, Hook, HostPath, Lifecycle, POD_CONDITIONS, Pod, PodCondition, PodOs, PodSpec, PodStatus,
+    Port, Present, PvcVolumeSource, RestartRule, Running, SecurityContext, SecurityLevel, Toleration, Volume,
 };
 pub use pod_affinity::{
     Affinity, Expression, LabelSelector, NodeAffinity, NodeSelector, NodeTerm, PodAffinity, PodTerm, PreferredNodeTerm,
@@ -70,7 +81,11 @@ pub use policy::{
 };
 pub use quantity::{ParseQuantityError, Quantity};
 pub use quota::{ResourceQuota, ResourceQuotaSpec, ResourceQuotaStatus, ScopeRequirement, ScopeSelector};
+pub use related::RelatedObject;
+pub use related_kind::RelatedKind;
 pub use rollout::{Change, NewPod, Rollout};
+pub use scaler::{Scaler, ScalerSpec, TargetRef};
+pub use service::{Service, ServiceSpec};
 pub use setting::{Setting, SettingStyle};
 pub use storage::{
     ClaimRef, CsiDriver, CsiDriverSpec, CsiNode, CsiNodeAllocatable, CsiNodeDriver, CsiNodeSpec, CsiStorageCapacity,
@@ -79,6 +94,11 @@ pub use storage::{
     TopologyTerm, VolumeAttachment, VolumeAttachmentSource, VolumeAttachmentSpec, VolumeNodeAffinity,
 };
 pub use version::KubernetesVersion;
+pub use webhook::{ClientConfig, ServiceRef, Webhook, WebhookConfiguration};
+pub use workload::{
+    HandoverSpec, Named, PendingUpdate, Probe, RollingUpdate, SETTINGS, Strategy, TemplateBody, TemplateContainer,
+    TemplateVolume, Workload, WorkloadCondition, WorkloadSpec, WorkloadStatus, WorkloadTemplate, WorkloadTemplateMeta,
+};
 
 /// Deserializes `null` as the default value.
 fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(deserializer: D) -> Result<T, D::Error> {

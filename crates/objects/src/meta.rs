@@ -3,10 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use belay_core::annotations::{DELETION_COST, MIRROR, SAFE_TO_EVICT, SCALE_DOWN_DISABLED};
+use belay_core::annotations::{
+    BETA_STORAGE_CLASS, BIND_COMPLETED, DELETION_COST, DISRUPTION_COST, IS_DEFAULT_CLASS, MIRROR, SAFE_TO_EVICT,
+    SCALE_DOWN_DISABLED, SELECTED_NODE,
+};
+use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::drainability::{DAEMON_SET_POD, SAFE_LOCAL_VOLUMES};
 use belay_core::eviction::{Controller, OwnerRef};
-use belay_core::labels::{LEGACY_ZONE, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL, ZONE};
+use belay_core::labels::{LEGACY_ZONE, ZONE};
 use belay_core::managers::{self, Manager};
 use belay_core::{node_group, node_pool};
 use jiff::Timestamp;
@@ -32,7 +36,7 @@ pub struct Meta {
     pub resource_version: String,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub labels: BTreeMap<String, String>,
-    /// Only the keys in [`Annotations::RETAINED_KEYS`].
+    /// Only the keys in [`Annotations::RETAINED_KEYS`]. Workloads and autoscalers retain other keys.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub annotations: Annotations,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -67,17 +71,17 @@ impl Meta {
 
     /// Returns who owns the definition of a workload or a PodDisruptionBudget.
     pub fn manager(&self) -> Option<Manager> {
-        let controller = self.owner_references.iter().find(|owner| owner.controller).or(self.owner_references.first());
-        let controller = controller.map(|owner| (owner.kind.as_str(), owner.name.as_str()));
-        Manager::find(&self.namespace, |key| self.annotation(key).or_else(|| self.label(key)), controller)
+        let owners = self.owner_references.iter().map(|owner| managers::Owner {
+            kind: &owner.kind,
+            name: &owner.name,
+            is_controller: owner.controller,
+        });
+        Manager::find(&self.namespace, |key| self.annotation(key).or_else(|| self.label(key)), owners)
     }
 
-    /// Returns the kind and name of a pod's workload. The ReplicaSets of one Deployment or Rollout are one workload.
-    pub fn workload(&self) -> Option<(&str, &str)> {
-        let owner = self.owner_references.iter().find(|owner| owner.controller)?;
-        let parents = [("Deployment", TEMPLATE_HASH_LABEL), ("Rollout", ROLLOUT_HASH_LABEL)];
-        let parent = |(kind, label)| Some((kind, owner.name.strip_suffix(self.label(label)?)?.strip_suffix('-')?));
-        parents.into_iter().find_map(parent).or(Some((&owner.kind, &owner.name)))
+    /// Returns the owner that controls the object.
+    pub fn controller(&self) -> Option<&Owner> {
+        self.owner_references.iter().find(|owner| owner.controller)
     }
 
     /// Returns the kind of controller that creates a pod.
@@ -89,6 +93,23 @@ impl Meta {
         });
         Controller::new(&self.annotations.0, owners)
     }
+}
+
+/// Deserializes only the identity of an object, and which of two copies is newer.
+pub(crate) fn identity<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Meta, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Identity {
+        name: Option<String>,
+        namespace: Option<String>,
+        uid: Option<String>,
+        resource_version: Option<String>,
+        creation_timestamp: Option<Timestamp>,
+    }
+    let Identity { name, namespace, uid, resource_version, creation_timestamp } = Identity::deserialize(deserializer)?;
+    let [name, namespace, uid, resource_version] =
+        [name, namespace, uid, resource_version].map(Option::unwrap_or_default);
+    Ok(Meta { name, namespace, uid, resource_version, creation_timestamp, ..Meta::default() })
 }
 
 /// One of `metadata.ownerReferences`.
@@ -115,16 +136,16 @@ impl Annotations {
         managers::ARGO_CD_TRACKING_ID,
         managers::HELM_RELEASE_NAME,
         belay_core::annotations::REPLACEMENT_FINISHED,
-        "karpenter.sh/do-not-disrupt",
-        "karpenter.sh/disruption-cost",
+        DO_NOT_DISRUPT,
+        DISRUPTION_COST,
         DELETION_COST,
         SAFE_TO_EVICT,
         SCALE_DOWN_DISABLED,
         MIRROR,
-        "volume.kubernetes.io/selected-node",
-        "pv.kubernetes.io/bind-completed",
-        "storageclass.kubernetes.io/is-default-class",
-        "volume.beta.kubernetes.io/storage-class",
+        SELECTED_NODE,
+        BIND_COMPLETED,
+        IS_DEFAULT_CLASS,
+        BETA_STORAGE_CLASS,
         Self::TEMPLATE_GENERATION,
         DAEMON_SET_POD,
         SAFE_LOCAL_VOLUMES,
@@ -162,27 +183,30 @@ impl Annotations {
 
 impl<'de> Deserialize<'de> for Annotations {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct AnnotationsVisitor;
-        impl<'de> Visitor<'de> for AnnotationsVisitor {
-            type Value = Annotations;
+        deserializer.deserialize_map(RetainedKeys(&Self::RETAINED_KEYS)).map(Self)
+    }
+}
 
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("annotations")
-            }
+/// A visitor that reads the annotations with these keys, and skips the others.
+pub(crate) struct RetainedKeys(pub(crate) &'static [&'static str]);
 
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Annotations, A::Error> {
-                let mut retained = BTreeMap::new();
-                while let Some(key) = map.next_key::<String>()? {
-                    if Annotations::RETAINED_KEYS.contains(&&*key) {
-                        retained.insert(key, map.next_value()?);
-                    } else {
-                        map.next_value::<IgnoredAny>()?;
-                    }
-                }
-                Ok(Annotations(retained))
+impl<'de> Visitor<'de> for RetainedKeys {
+    type Value = BTreeMap<String, String>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("annotations")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        let mut retained = BTreeMap::new();
+        while let Some(key) = map.next_key::<String>()? {
+            if self.0.contains(&&*key) {
+                retained.insert(key, map.next_value()?);
+            } else {
+                map.next_value::<IgnoredAny>()?;
             }
         }
-        deserializer.deserialize_map(AnnotationsVisitor)
+        Ok(retained)
     }
 }
 

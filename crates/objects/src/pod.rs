@@ -1,17 +1,19 @@
 //! Pods.
 
 mod full_container;
+mod lifecycle;
 mod security;
 
 use std::collections::BTreeMap;
 
-use belay_core::PodPhase;
 use belay_core::eviction::{PodFields, PodState};
 use belay_core::taints::tolerates_disrupted;
+use belay_core::{PodPhase, pre_stop};
 use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use self::full_container::FullContainer;
+pub use self::lifecycle::{Hook, Lifecycle};
 pub use self::security::{SecurityContext, SecurityLevel};
 use super::{Affinity, Meta, Resources, SpreadConstraint, allows_preemption, is_default, or_default};
 
@@ -28,10 +30,14 @@ pub struct Pod {
 }
 
 impl Pod {
+    /// Returns whether the pod runs a task for a custom controller, which is not assumed to run it again.
+    pub fn is_task(&self) -> bool {
+        self.spec.runs_to_completion() && self.metadata.pod_controller() == belay_core::eviction::Controller::Custom
+    }
+
     /// Returns the state that decides whether the pod is evicted and recreated.
     pub fn eviction_state(&self) -> PodState {
         let ready = self.status.conditions.iter().find(|condition| condition.type_ == "Ready");
-        let tolerates = |one: &Toleration| tolerates_disrupted(&one.key, &one.operator, &one.value, &one.effect);
         PodState::new(PodFields {
             controller: self.metadata.pod_controller(),
             labels: &self.metadata.labels,
@@ -39,7 +45,7 @@ impl Pod {
             phase: PodPhase::parse(Some(&self.status.phase)),
             ready: ready.map(|condition| condition.status.as_str()),
             is_terminating: self.metadata.deletion_timestamp.is_some(),
-            tolerates_disruption: self.spec.tolerations.iter().any(tolerates),
+            tolerates_disruption: self.spec.tolerations.iter().any(Toleration::tolerates_disruption),
             priority: self.spec.priority,
             started: self.status.start_time,
         })
@@ -108,9 +114,20 @@ pub struct PodSpec {
     pub host_ipc: bool,
     #[serde(default, deserialize_with = "security::unless_empty", skip_serializing_if = "is_default")]
     pub security_context: Option<Box<SecurityContext>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub os: Option<Box<PodOs>>,
 }
 
 impl PodSpec {
+    /// Returns whether a serving container can stop as soon as the pod is deleted. Only the containers whose name
+    /// `is_included` count.
+    pub fn lacks_pre_stop_delay(&self, is_included: impl Fn(&str) -> bool) -> bool {
+        let containers = self.containers.iter().filter(|container| is_included(&container.name));
+        pre_stop::lacks_delay(
+            containers.map(|it| it.lifecycle.stop(!it.ports.is_empty() || it.readiness_probe.is_some())),
+        )
+    }
+
     /// Returns the name of the pod's scheduler, or an empty string for kube-scheduler's default profile.
     pub fn other_scheduler(&self) -> &str {
         if is_default_scheduler(&self.scheduler_name) { "" } else { &self.scheduler_name }
@@ -157,20 +174,21 @@ pub struct Container {
     #[serde(skip_serializing_if = "is_default")]
     pub lifecycle: Lifecycle,
     #[serde(skip_serializing_if = "is_default")]
+    pub readiness_probe: Option<Present>,
+    #[serde(skip_serializing_if = "is_default")]
     pub security_context: Option<Box<SecurityContext>>,
 }
 
-/// `lifecycle` of a container.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Lifecycle {
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub pre_stop: Option<Hook>,
-}
+/// An object of which only the presence matters.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Present {}
 
-/// A lifecycle hook. Only its presence matters.
+/// `os` of a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hook {}
+pub struct PodOs {
+    #[serde(default, deserialize_with = "or_default")]
+    pub name: String,
+}
 
 /// One of a container's `restartPolicyRules`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -219,6 +237,13 @@ pub struct Toleration {
     /// Empty matches all effects.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub effect: String,
+}
+
+impl Toleration {
+    /// Returns whether it tolerates the taint of a node that Karpenter is draining.
+    pub fn tolerates_disruption(&self) -> bool {
+        tolerates_disrupted(&self.key, &self.operator, &self.value, &self.effect)
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

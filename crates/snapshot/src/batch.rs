@@ -4,11 +4,11 @@ use std::num::NonZero;
 use std::panic::resume_unwind;
 use std::thread;
 
+use belay_objects::RelatedKind;
+
 use super::decode::decode;
 use super::error::LineError;
 use super::kinds::ReadAs;
-use super::manifest_object::Manifest;
-use super::related_kind::RelatedKind;
 use super::skipped::Unreadable;
 use super::store::Entry;
 use super::syntax::Syntax;
@@ -22,7 +22,6 @@ const BATCH_BYTES: usize = 8 << 20;
 pub(super) enum Decoded {
     Object(Entry),
     Related(Entry<RelatedKind>),
-    Manifest(Box<Manifest>),
     Configuration(Configuration),
     AutoscalerStatus(String),
     AutoscalerPriorities(String),
@@ -99,9 +98,7 @@ pub(super) fn decode_for_storage(text: &str, syntax: Syntax, read_as: ReadAs, li
 }
 
 fn try_decode(text: &str, syntax: Syntax, read_as: ReadAs, line: u64) -> Result<Option<Decoded>, LineError> {
-    use super::decode::Parsed::{
-        AutoscalerPriorities, AutoscalerStatus, Configuration, Header, Manifest, Object, Related,
-    };
+    use super::decode::Parsed::{AutoscalerPriorities, AutoscalerStatus, Configuration, Header, Object, Related};
     let parsed = decode(text, syntax, read_as)
         .map_err(|(relative_line, cause)| LineError::at(line + relative_line - 1, cause))?;
     Ok(match parsed {
@@ -111,10 +108,6 @@ fn try_decode(text: &str, syntax: Syntax, read_as: ReadAs, line: u64) -> Result<
         }
         Some(Related(entry)) => Some(Decoded::Related(entry)),
         Some(Configuration(configuration)) => Some(Decoded::Configuration(configuration)),
-        Some(Manifest(mut manifest)) => {
-            manifest.line = line;
-            Some(Decoded::Manifest(manifest))
-        }
         Some(AutoscalerStatus(status)) => Some(Decoded::AutoscalerStatus(status)),
         Some(AutoscalerPriorities(text)) => Some(Decoded::AutoscalerPriorities(text)),
         Some(Header(header)) => Some(Decoded::Header(Box::new(header))),

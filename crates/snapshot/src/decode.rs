@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use belay_objects::{Meta, Object};
+use belay_objects::{Meta, Object, RelatedKind};
 use serde::de::{DeserializeSeed, Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
@@ -12,13 +12,11 @@ use super::full_yaml;
 use super::header::Header;
 use super::kinds::{ReadAs, TypeMeta};
 use super::limits::FORMAT;
-use super::manifest_object::Manifest;
 use super::plain;
 use super::priorities;
 use super::related;
-use super::related_kind::RelatedKind;
 use super::store::Entry;
-use super::syntax::{Syntax, read, read_object};
+use super::syntax::{Syntax, read, read_object, read_with};
 
 /// Reason of the only Events that are read. Karpenter uses them to report the node that a pod will be scheduled on
 /// (`pkg/controllers/provisioning/scheduling/events.go` in Karpenter 1.15).
@@ -41,10 +39,8 @@ pub(super) const STATUS_KEY: &str = "status";
 pub(super) enum Parsed {
     /// A cluster object that the planner reads.
     Object(Object),
-    /// A cluster object that only a forecast reads.
+    /// A cluster object that the scheduler does not read.
     Related(Entry<RelatedKind>),
-    /// An object from a manifest.
-    Manifest(Box<Manifest>),
     /// Belay's own configuration.
     Configuration(Configuration),
     /// Cluster Autoscaler's status.
@@ -100,10 +96,9 @@ pub(super) fn decode(text: &str, syntax: Syntax, read_as: ReadAs) -> Result<Opti
             Ok(is_relevant.then_some(Parsed::Object(object)))
         }
         ReadAs::Related(kind) => {
-            let object: serde_json::Value = read(text, syntax, of_type()).map_err(to_cause)?;
-            Ok(related::to_entry(kind, object).map_err(|cause| (1, cause))?.map(Parsed::Related))
+            let object = read_with(text, syntax, kind, || kind.read_json(text)).map_err(to_cause)?;
+            Ok(related::to_entry(kind, &object).map_err(|cause| (1, cause))?.map(Parsed::Related))
         }
-        ReadAs::Manifest(kind) => Ok(Some(Parsed::Manifest(Box::new(Manifest::read(kind, text, syntax)?)))),
         ReadAs::ConfigMap => config_map(text, syntax).map_err(to_cause),
         ReadAs::Header => {
             let Format { format } = read(text, syntax, of_type()).map_err(to_cause)?;
@@ -116,7 +111,7 @@ pub(super) fn decode(text: &str, syntax: Syntax, read_as: ReadAs) -> Result<Opti
             let Status { message } = read(text, syntax, of_type()).map_err(to_cause)?;
             Err((1, Cause::Failure(message)))
         }
-        ReadAs::List | ReadAs::Other => Ok(None),
+        ReadAs::List | ReadAs::Manifest | ReadAs::Other => Ok(None),
     }
 }
 

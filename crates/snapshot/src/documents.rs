@@ -6,7 +6,7 @@ mod flow;
 
 use memchr::memmem;
 
-pub(crate) use self::collector::Collector;
+pub(crate) use self::collector::{Collector, ManifestReader};
 use self::collector::{FileState, ListReader};
 use super::decode::type_of;
 use super::error::{Cause, LineError};

@@ -267,17 +267,17 @@ impl Cause {
 
 /// An error with an optional line number, but no file name yet.
 #[derive(Debug)]
-pub(super) struct LineError {
-    pub(super) line: Option<u64>,
-    pub(super) cause: Cause,
+pub struct LineError {
+    pub line: Option<u64>,
+    pub cause: Cause,
 }
 
 impl LineError {
-    pub(super) fn at(line: u64, cause: Cause) -> Self {
+    pub fn at(line: u64, cause: Cause) -> Self {
         Self { line: Some(line), cause }
     }
 
-    pub(super) fn in_file(self, file: &str) -> ReadError {
+    pub fn in_file(self, file: &str) -> ReadError {
         ReadError { file: file.to_owned(), line: self.line, cause: self.cause }
     }
 }
@@ -290,21 +290,21 @@ impl From<Cause> for LineError {
 
 /// A parse error, with a line number relative to the parsed text.
 #[derive(Debug)]
-pub(super) struct Malformed {
+pub struct Malformed {
     /// Starts at 1.
-    pub(super) line: u64,
-    pub(super) flaw: Flaw,
+    pub line: u64,
+    pub flaw: Flaw,
 }
 
 impl Malformed {
-    pub(super) fn new(line: u64, message: &str) -> Self {
+    pub fn new(line: u64, message: &str) -> Self {
         Self { line, flaw: Flaw::Other(message.to_owned()) }
     }
 }
 
 /// What is wrong with malformed text.
 #[derive(Debug, Error, PartialEq, Eq)]
-pub(super) enum Flaw {
+pub enum Flaw {
     #[error("{EXPANSION_TOO_LARGE}")]
     ExpansionTooLarge,
     #[error("invalid YAML: {MISSING_KEY}")]
@@ -315,7 +315,7 @@ pub(super) enum Flaw {
     Other(String),
 }
 
-pub(super) const MISSING_KEY: &str = "expected a key, so this line may be indented wrongly";
+pub const MISSING_KEY: &str = "expected a key, so this line may be indented wrongly";
 
 impl From<Flaw> for Cause {
     fn from(flaw: Flaw) -> Self {

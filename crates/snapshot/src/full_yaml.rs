@@ -89,7 +89,7 @@ fn whitespace_problem(text: &str, line: u64) -> Option<&'static str> {
 /// Parses text and rejects aliases, because their anchors can be outside the text and arbitrarily large.
 ///
 /// The parser is compiled again for every struct in `S`, which makes the binary large. Use [`read_erased`] for objects.
-pub(super) fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, Malformed> {
+pub fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, Malformed> {
     serde_saphyr::with_deserializer_from_str_with_options(text, parser_options(0), |deserializer| {
         seed.deserialize(deserializer)
     })
@@ -97,7 +97,7 @@ pub(super) fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Res
 }
 
 /// Like [`read`], but calls the parser through a trait object, so that it is compiled only once for all types.
-pub(super) fn read_erased<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, Malformed> {
+pub fn read_erased<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, Malformed> {
     serde_saphyr::with_deserializer_from_str_with_options(text, parser_options(0), |deserializer| {
         let mut erased = <dyn erased_serde::Deserializer<'de>>::erase(deserializer);
         let erased: &mut dyn erased_serde::Deserializer<'de> = &mut erased;

@@ -1,9 +1,7 @@
 //! Decides how to read an object, from its `apiVersion` and `kind`.
 
-use belay_objects::{Kind, Object};
-
-use super::manifest_object::{ManifestKind, is_podless};
-use super::related_kind::RelatedKind;
+use belay_core::api_versions::POLICY_V1BETA1;
+use belay_objects::{Kind, Object, RelatedKind};
 
 /// The API group and kind of a snapshot's header.
 const HEADER_GROUP: &str = "belay.dev";
@@ -11,9 +9,17 @@ pub(super) const HEADER_KIND: &str = "ClusterSnapshot";
 
 /// An object's `apiVersion` and `kind`. Missing fields are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct TypeMeta {
-    pub(super) api_version: String,
-    pub(super) kind: String,
+pub struct TypeMeta {
+    pub api_version: String,
+    pub kind: String,
+}
+
+/// A kind that the planner reads, in one API version.
+#[derive(Clone, Copy, Debug)]
+pub struct ObjectType {
+    pub kind: Kind,
+    /// The conversion, if the API version has different semantics.
+    pub upgrade: Option<fn(&mut Object)>,
 }
 
 /// How to read an object.
@@ -21,10 +27,10 @@ pub(super) struct TypeMeta {
 pub(super) enum ReadAs {
     /// A cluster object for the planner, with a conversion if its API version has different semantics.
     Object(Kind, Option<fn(&mut Object)>),
-    /// A cluster object that only a forecast reads.
+    /// A cluster object that the scheduler does not read.
     Related(RelatedKind),
     /// An object of a manifest.
-    Manifest(ManifestKind),
+    Manifest,
     /// A ConfigMap, which may contain Belay's configuration or Cluster Autoscaler's status.
     ConfigMap,
     /// A snapshot header.
@@ -54,20 +60,16 @@ impl TypeMeta {
         self.kind.is_empty() && !self.api_version.is_empty()
     }
 
-    fn group(&self) -> &str {
+    /// Returns the API group, which is empty for the core group.
+    pub fn group(&self) -> &str {
         self.api_version.split_once('/').map_or("", |(group, _)| group)
     }
 
-    /// Returns how to read an object of this type in a manifest.
-    pub(super) fn read_in_manifest_as(&self) -> ReadAs {
-        match (ManifestKind::find_workload(self.group(), &self.kind), self.read_as()) {
-            (Some(kind), _) => ReadAs::Manifest(kind),
-            (None, ReadAs::Object(kind, upgrade)) => ReadAs::Manifest(ManifestKind::Object(kind, upgrade)),
-            (None, ReadAs::Other) if !self.kind.is_empty() && !is_podless(self.group(), &self.kind) => {
-                ReadAs::Manifest(ManifestKind::Uncounted)
-            }
-            (None, ReadAs::ConfigMap | ReadAs::Header) => ReadAs::Other,
-            (None, other) => other,
+    /// Returns the kind if the planner reads it.
+    pub fn object_type(&self) -> Option<ObjectType> {
+        match self.read_as() {
+            ReadAs::Object(kind, upgrade) => Some(ObjectType { kind, upgrade }),
+            _ => None,
         }
     }
 
@@ -82,6 +84,8 @@ impl TypeMeta {
             ("", "ConfigMap") => ReadAs::ConfigMap,
             ("", "Status") => ReadAs::Status,
             (HEADER_GROUP, HEADER_KIND) => ReadAs::Header,
+            // Its template decides whether an evicted pod returns, so every command reads it.
+            ("apps", "StatefulSet") => ReadAs::Related(RelatedKind::StatefulSet),
             // DaemonSets were in this group before apps/v1.
             ("extensions", "DaemonSet") => ReadAs::Object(Kind::DaemonSet, None),
             // These versions predate structured parameters, and use the same kind names for different objects.
@@ -94,17 +98,6 @@ impl TypeMeta {
         }
     }
 
-    /// Returns the workload type that this is a typo or obsolete name for. Ignoring the object would omit its pods.
-    pub(super) fn likely_intended(&self) -> Option<Self> {
-        let apps_types = ["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet"].map(|kind| ("apps/v1", kind));
-        let mut workload_types =
-            apps_types.into_iter().chain([("batch/v1", "Job"), ("batch/v1", "CronJob"), ("v1", "Pod")]);
-        // Groups with a dot belong to CRDs, which can use any kind name.
-        let (version, kind) =
-            workload_types.find(|(_, kind)| kind.eq_ignore_ascii_case(&self.kind) && !self.group().contains('.'))?;
-        Some(Self { api_version: version.to_owned(), kind: kind.to_owned() })
-    }
-
     /// Returns the item type of a typed list such as `PodList`.
     pub(super) fn items(&self) -> Option<Self> {
         let kind = self.kind.strip_suffix("List").filter(|kind| !kind.is_empty())?;
@@ -115,7 +108,7 @@ impl TypeMeta {
 /// Returns the conversion that preserves the meaning of an object from an older API version.
 fn upgrade(api_version: &str, kind: Kind) -> Option<fn(&mut Object)> {
     match (api_version, kind) {
-        ("policy/v1beta1", Kind::PodDisruptionBudget) => Some(select_nothing),
+        (POLICY_V1BETA1, Kind::PodDisruptionBudget) => Some(select_nothing),
         ("karpenter.sh/v1beta1", Kind::NodePool) => Some(rename_policy),
         _ => None,
     }

@@ -1,4 +1,4 @@
-//! Reads dumps, snapshots, manifests and list responses into the objects that the simulation needs.
+//! Reads dumps, snapshots and list responses into the objects that the simulation needs.
 //!
 //! [`read`] accepts `kubectl` output, cluster dumps, archives of them and snapshots. It returns each object once, sorted
 //! by kind, namespace and name, regardless of file order. Input is streamed one object at a time, so memory use depends
@@ -10,24 +10,19 @@ mod batch;
 mod decode;
 mod documents;
 mod error;
-mod fields;
 mod full_yaml;
 mod header;
-pub mod instance_types;
 pub mod karpenter_metrics;
 mod kinds;
 mod layout;
 mod limits;
 mod lists;
-mod manifest_object;
-mod manifests;
-mod operators;
+mod manifest_files;
+pub mod parsing;
 mod plain;
 pub mod priorities;
 mod reader;
 mod related;
-mod related_fields;
-mod related_kind;
 mod shape;
 mod skipped;
 mod source;
@@ -40,13 +35,13 @@ mod tests;
 mod text;
 mod unread;
 mod warnings;
-mod workload;
 mod write;
 
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
+pub use belay_objects::RelatedKind;
 use belay_objects::{KarpenterMetrics, Kind, Object, Pod};
 use belay_plan_types::Warning;
 
@@ -61,9 +56,7 @@ pub use self::error::{Cause, ReadError};
 pub use self::header::{BusyVerdict, ForecastHeader, Header, Unread};
 pub use self::limits::FORMAT;
 pub use self::lists::{List, Lists};
-pub use self::manifests::{Applied, LimitExceeded, Manifests, NewObjects, Overlay, OverlayError};
 pub use self::related::Related;
-pub use self::related_kind::RelatedKind;
 pub use self::source::Source;
 pub use self::store::VersionConflict;
 pub use self::stream::Progress;
@@ -90,6 +83,8 @@ pub struct InputInfo {
     pub autoscaler_priorities: Option<String>,
     /// Whether the input includes a snapshot from version 0.1.0.
     pub has_old_snapshot: bool,
+    /// Whether the input includes a snapshot from before version 0.3.0.
+    pub lacks_security_contexts: bool,
 }
 
 impl InputInfo {
@@ -121,7 +116,7 @@ impl InputInfo {
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
     pub info: InputInfo,
-    /// The objects that only a forecast reads. Empty unless they were requested.
+    /// The objects that the scheduler does not read. Only the StatefulSets, unless the others were requested.
     pub related: Related,
     objects: Store,
 }
@@ -142,21 +137,8 @@ pub fn read(sources: &[Source], on_object: &mut dyn FnMut(Object)) -> Result<Inp
 /// # Errors
 /// Fails if the file is not text, is empty, or exceeds the size limit for one object.
 pub fn read_to_string(path: &Path) -> Result<String, ReadError> {
-    String::from_utf8(read_to_end(path)?)
+    String::from_utf8(parsing::read_to_end(path)?)
         .map_err(|_| LineError::from(Cause::Encoding).in_file(&path.display().to_string()))
-}
-
-/// Like [`read_to_string`], but does not require valid UTF-8.
-fn read_to_end(path: &Path) -> Result<Vec<u8>, ReadError> {
-    let read_all = || {
-        let mut text = Source::Path(path.to_owned()).open()?;
-        while text.read_more()? {}
-        if text.rest().trim_ascii().is_empty() {
-            return Err(Cause::Empty);
-        }
-        Ok(text.rest().to_vec())
-    };
-    read_all().map_err(|cause| LineError::from(cause).in_file(&path.display().to_string()))
 }
 
 impl Cluster {
@@ -194,7 +176,17 @@ impl Cluster {
         reader.finish()
     }
 
-    fn from_collector(mut collector: Collector, findings: Findings) -> Self {
+    fn from_collector(mut collector: Collector, mut findings: Findings) -> Self {
+        // A forecast reports all related kinds that were not read.
+        if !collector.related.is_enabled
+            && let Some(unread) = collector.related.header.unread.first()
+        {
+            findings.add_example(
+                Finding::UnlistedStatefulSets,
+                &unread.kind,
+                &format!("the error {:?}", unread.message),
+            );
+        }
         let related_conflict = collector.related.store.sort_and_dedup();
         let conflict = collector.store.sort_and_dedup().or(related_conflict);
         let Collector {
@@ -212,6 +204,7 @@ impl Cluster {
         let info = InputInfo {
             name: String::new(),
             has_old_snapshot: related.has_old_snapshot,
+            lacks_security_contexts: related.lacks_security_contexts,
             header,
             configurations,
             kinds,
@@ -242,6 +235,14 @@ impl Cluster {
     pub fn update(&mut self, removed: &[Pod], objects: &[Object]) -> Result<(), Cause> {
         let removed = removed.iter().map(|pod| (Kind::Pod, &*pod.metadata.namespace, &*pod.metadata.name));
         self.objects.update(removed, objects.iter().map(Entry::from_object).collect::<Result<_, _>>()?)
+    }
+
+    /// Returns the objects whose kind, namespace and name are selected.
+    ///
+    /// # Errors
+    /// Fails only if Belay has a bug.
+    pub fn select(&self, is_selected: impl Fn(Kind, &str, &str) -> bool) -> Result<Vec<Object>, Cause> {
+        self.objects.select(is_selected)
     }
 
     /// Returns the pods whose namespace and name are selected.

@@ -12,7 +12,7 @@ pub(super) const RATIO_CHECK_MIN_BYTES: u64 = 16 << 20;
 
 /// Maximum size of one object's text. etcd limits objects to 1.5 MiB (`--max-request-bytes`), and indented text can be
 /// several times larger.
-pub(super) const MAX_OBJECT_BYTES: usize = 64 << 20;
+pub const MAX_OBJECT_BYTES: usize = 64 << 20;
 
 /// Maximum size of a YAML document that cannot be split into items and needs the full parser.
 pub(super) const MAX_DOCUMENT_BYTES: usize = 32 << 20;
@@ -33,7 +33,7 @@ pub(super) const MAX_TAR_HEADER_BYTES: u64 = 1 << 20;
 pub(super) const MAX_FULL_PARSER_FAILURES: u8 = 8;
 
 /// Maximum number of objects or files that one warning lists.
-pub(super) const MAX_NAMES_PER_WARNING: usize = 20;
+pub const MAX_NAMES_PER_WARNING: usize = 20;
 
 /// Maximum number of warnings that are kept from snapshots. One run of Belay adds fewer than ten.
 pub(super) const MAX_SNAPSHOT_WARNINGS: usize = 100;
@@ -44,20 +44,8 @@ pub(super) const MAX_LIST_DEPTH: u8 = 4;
 /// Maximum size of one object in a manifest, which is parsed completely. The API server accepts 3 MiB of JSON.
 pub(super) const MAX_MANIFEST_BYTES: usize = 8 << 20;
 
-/// Maximum number of pod templates in one list or map of a custom kind, such as the worker groups of a RayCluster.
-pub(super) const MAX_POD_SETS: usize = 1000;
-
-/// Maximum number of volumes of a Volcano Job. Each of its tasks gets a copy of them.
-pub(super) const MAX_JOB_VOLUMES: usize = 64;
-
-/// Maximum number of pods from manifests: twice the 10,000 that `belay fit` handles within seconds.
-pub(super) const MAX_MANIFEST_PODS: u64 = 20_000;
-
-/// Maximum total size of those pods in snapshot form: about ten times their typical size.
-pub(super) const MAX_MANIFEST_POD_BYTES: u64 = 256 << 20;
-
-/// Maximum number of objects in manifests: the maximum number of pods, plus a few claims for each.
-pub(super) const MAX_MANIFEST_OBJECTS: usize = 5 * MAX_MANIFEST_PODS as usize;
+/// Maximum number of objects in manifests: the 20,000 pods that they can create, plus a few claims for each.
+pub(super) const MAX_MANIFEST_OBJECTS: usize = 100_000;
 
 /// The error for an alias expansion bomb.
 pub(super) const EXPANSION_TOO_LARGE: &str = "YAML alias expansion exceeds the size limit";

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use belay_objects::Kind;
+use belay_objects::{Kind, RelatedKind};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -10,7 +10,7 @@ use crate::Cluster;
 use crate::batch::{Batch, Decoded};
 use crate::documents::Collector;
 use crate::error::{Cause, LineError, ReadError};
-use crate::header::Header;
+use crate::header::{Header, Unread};
 use crate::kinds::TypeMeta;
 use crate::syntax::Syntax;
 use crate::warnings::Findings;
@@ -78,6 +78,11 @@ impl Lists {
     /// Returns whether a list contained Cluster Autoscaler's status.
     pub fn has_autoscaler_status(&self) -> bool {
         self.0.autoscaler_status.is_some()
+    }
+
+    /// Records why the StatefulSets could not be listed, if no other related kind is read.
+    pub fn set_stateful_sets_error(&mut self, message: String) {
+        self.0.related.header.unread = vec![Unread { kind: RelatedKind::StatefulSet.name().to_owned(), message }];
     }
 
     /// Returns the snapshot with this header.

@@ -1,11 +1,9 @@
-//! Stores the objects that only a forecast reads. They are separate from the planner's objects, so they cannot change a
-//! plan.
+//! Stores the objects that the scheduler does not read. Only the StatefulSets are read for every command.
 
-use serde_json::Value;
+use belay_objects::{HandoverPolicy, RelatedKind, RelatedObject, Scaler, Service, WebhookConfiguration, Workload};
 
 use super::error::Cause;
 use super::header::ForecastHeader;
-use super::related_kind::RelatedKind;
 use super::store::{Entry, Store, StoredKind};
 
 impl StoredKind for RelatedKind {
@@ -14,7 +12,7 @@ impl StoredKind for RelatedKind {
     }
 }
 
-/// The objects of each [`RelatedKind`], reduced to the fields that a forecast reads.
+/// The objects of each [`RelatedKind`], reduced to the fields that Belay reads.
 #[derive(Clone, Debug, Default)]
 pub struct Related {
     /// What was read, and the verdicts of busy rules.
@@ -23,20 +21,60 @@ pub struct Related {
     pub has_old_snapshot: bool,
     /// Whether the input includes a snapshot that was written without security contexts.
     pub lacks_security_contexts: bool,
-    /// Whether the related objects were requested. Otherwise they are ignored like any unknown kind.
+    /// Whether all related kinds were requested. Otherwise those other than StatefulSet are ignored.
     pub(crate) is_enabled: bool,
     pub(crate) store: Store<RelatedKind>,
 }
 
 impl Related {
-    /// Returns the objects of a kind in the form of the API, sorted by namespace and name.
-    pub fn objects(&self, kind: RelatedKind) -> impl Iterator<Item = Value> {
-        self.store.lines().filter(move |(stored, _)| *stored == kind).filter_map(move |(_, json)| {
-            let mut object: serde_json::Map<String, Value> = serde_json::from_str(&json).ok()?;
-            object.insert("apiVersion".to_owned(), kind.api_version().into());
-            object.insert("kind".to_owned(), kind.name().into());
-            Some(Value::Object(object))
-        })
+    /// Returns the objects of a kind, sorted by namespace and name. Objects that cannot be parsed are not stored, and
+    /// are reported in the input's warnings.
+    pub fn objects(&self, kind: RelatedKind) -> impl Iterator<Item = RelatedObject> {
+        self.store
+            .lines()
+            .filter(move |(stored, _)| *stored == kind)
+            .filter_map(move |(_, json)| kind.read_json(&json).ok())
+    }
+
+    pub fn workloads(&self, kind: RelatedKind) -> impl Iterator<Item = Workload> {
+        self.objects(kind)
+            .filter_map(|object| if let RelatedObject::Workload(one) = object { Some(*one) } else { None })
+    }
+
+    pub fn scalers(&self, kind: RelatedKind) -> impl Iterator<Item = Scaler> {
+        self.objects(kind).filter_map(|object| if let RelatedObject::Scaler(one) = object { Some(*one) } else { None })
+    }
+
+    pub fn services(&self) -> impl Iterator<Item = Service> {
+        self.objects(RelatedKind::Service)
+            .filter_map(|object| if let RelatedObject::Service(one) = object { Some(*one) } else { None })
+    }
+
+    pub fn webhook_configurations(&self, kind: RelatedKind) -> impl Iterator<Item = WebhookConfiguration> {
+        self.objects(kind)
+            .filter_map(|object| if let RelatedObject::WebhookConfiguration(one) = object { Some(*one) } else { None })
+    }
+
+    pub fn policies(&self) -> impl Iterator<Item = HandoverPolicy> {
+        self.objects(RelatedKind::HandoverPolicy)
+            .filter_map(|object| if let RelatedObject::Policy(one) = object { Some(*one) } else { None })
+    }
+
+    /// Returns `NAMESPACE/NAME` for each EvictionHold that has not completed.
+    pub fn hold_names(&self) -> impl Iterator<Item = String> {
+        let holds = self.objects(RelatedKind::EvictionHold);
+        holds.map(|hold| format!("{}/{}", hold.metadata().namespace, hold.metadata().name))
+    }
+
+    /// Adds or replaces objects.
+    ///
+    /// # Errors
+    /// Fails if an object has no name, or if the objects exceed the size limit.
+    pub fn update(&mut self, objects: &[(RelatedKind, RelatedObject)]) -> Result<(), Cause> {
+        let entries = objects.iter().filter_map(|(kind, object)| to_entry(*kind, object).transpose());
+        let replaced =
+            objects.iter().map(|(kind, object)| (*kind, &*object.metadata().namespace, &*object.metadata().name));
+        self.store.update(replaced, entries.collect::<Result<_, _>>()?)
     }
 
     /// Returns whether the kind was read. For a kind with no objects, this needs a header or an empty typed list.
@@ -54,11 +92,15 @@ impl Related {
     /// Merges the `forecast` field of a snapshot's header.
     pub(crate) fn add_snapshot(&mut self, header: Option<ForecastHeader>) {
         self.has_old_snapshot |= header.is_none();
+        let ForecastHeader { read, mut unread, busy_pods, has_security_contexts } = header.unwrap_or_default();
+        self.lacks_security_contexts |= !has_security_contexts;
         if !self.is_enabled {
+            unread.retain(|unread| {
+                unread.kind == RelatedKind::StatefulSet.name() && !self.has_read(RelatedKind::StatefulSet)
+            });
+            self.header.unread = unread;
             return;
         }
-        let ForecastHeader { read, unread, busy_pods, has_security_contexts } = header.unwrap_or_default();
-        self.lacks_security_contexts |= !has_security_contexts;
         let merged = &mut self.header;
         merged.read.extend(read);
         // The last snapshot wins, so that repeating a header cannot grow the lists.
@@ -75,22 +117,21 @@ impl Related {
 
 /// Converts an object to its stored form. Returns `None` for a ReplicaSet that is scaled to zero, and for a
 /// completed EvictionHold.
-pub(super) fn to_entry(kind: RelatedKind, mut object: Value) -> Result<Option<Entry<RelatedKind>>, Cause> {
-    let text = |key: &str| object["metadata"][key].as_str().unwrap_or_default().to_owned();
-    let [namespace, name, created, version] = ["namespace", "name", "creationTimestamp", "resourceVersion"].map(text);
-    if name.is_empty() {
+pub(super) fn to_entry(kind: RelatedKind, object: &RelatedObject) -> Result<Option<Entry<RelatedKind>>, Cause> {
+    let metadata = object.metadata();
+    if metadata.name.is_empty() {
         let message = format!("{} has no metadata.name, which is required in a cluster dump", kind.name());
         return Err(Cause::Malformed(message));
     }
-    let is_history = match kind {
-        RelatedKind::ReplicaSet => object["spec"]["replicas"].as_i64() == Some(0),
-        RelatedKind::EvictionHold => object["status"]["phase"].as_str() == Some("Completed"),
+    let is_history = match object {
+        RelatedObject::Workload(set) => kind == RelatedKind::ReplicaSet && set.replicas() == 0,
+        RelatedObject::Hold(hold) => hold.is_completed,
         _ => false,
     };
     if is_history {
         return Ok(None);
     }
-    crate::related_fields::reduce(kind, &mut object);
-    let entry = Entry::uncompressed(kind, object.to_string(), &namespace, &name);
-    Ok(Some(entry.with_recency(created.parse().ok(), &version)))
+    let json = serde_json::to_string(object).map_err(|error| Cause::Malformed(error.to_string()))?;
+    let entry = Entry::uncompressed(kind, json, &metadata.namespace, &metadata.name);
+    Ok(Some(entry.with_recency(metadata.creation_timestamp, &metadata.resource_version)))
 }

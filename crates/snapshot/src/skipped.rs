@@ -38,7 +38,7 @@ impl Unreadable {
             ReadAs::Related(kind) => kind.name(),
             ReadAs::ConfigMap => "ConfigMap",
             ReadAs::Header => "snapshot header",
-            ReadAs::Status | ReadAs::Manifest(_) => return error.into(),
+            ReadAs::Status => return error.into(),
             _ => "list item",
         };
         let object = match read(text, syntax, PhantomData::<Named>).map(|named| named.metadata) {

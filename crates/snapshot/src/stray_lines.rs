@@ -20,7 +20,7 @@ const FAILURES: [&str; 5] = [
 ];
 
 /// Returns an error if the first bytes of a file show that it is not text.
-pub(super) fn detect_binary(prefix: &[u8]) -> Option<Cause> {
+pub fn detect_binary(prefix: &[u8]) -> Option<Cause> {
     if COMPRESSION_MAGIC.iter().any(|magic| prefix.starts_with(magic)) || Format::detect(prefix).is_some() {
         return Some(Cause::UnsupportedArchive);
     }

@@ -6,7 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
+use belay_core::encoding::Utf16;
+use encoding_rs::{UTF_16BE, UTF_16LE};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::bufread::MultiGzDecoder;
 
@@ -129,21 +130,12 @@ pub(super) fn open_text<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
 /// Converts the input to UTF-8.
 pub(super) fn decode<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
     let (prefix, input) = peek(input, 4)?;
-    match encoding(&prefix) {
-        Some(encoding) => Ok(Text::new(DecodeReaderBytesBuilder::new().encoding(Some(encoding)).build(input))),
-        None => Ok(Text::new(input)),
-    }
-}
-
-/// Detects UTF-16 from its byte order mark or from the NUL byte in each ASCII character. Returns `None` for UTF-8.
-fn encoding(prefix: &[u8]) -> Option<&'static Encoding> {
-    match *prefix {
-        [0xff, 0xfe, ..] => Some(UTF_16LE),
-        [0xfe, 0xff, ..] => Some(UTF_16BE),
-        [first, 0, second, 0] if first != 0 && second != 0 => Some(UTF_16LE),
-        [0, first, 0, second] if first != 0 && second != 0 => Some(UTF_16BE),
-        _ => None,
-    }
+    let encoding = match Utf16::detect(&prefix) {
+        Some(Utf16::LittleEndian) => UTF_16LE,
+        Some(Utf16::BigEndian) => UTF_16BE,
+        None => return Ok(Text::new(input)),
+    };
+    Ok(Text::new(DecodeReaderBytesBuilder::new().encoding(Some(encoding)).build(input)))
 }
 
 /// Returns up to `length` leading bytes, and a reader for the entire input.

@@ -9,7 +9,7 @@ use crate::{full_yaml, plain};
 
 /// The syntax of an object's text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Syntax {
+pub enum Syntax {
     /// JSON or flow-style YAML.
     Flow,
     /// Block-style YAML.
@@ -17,7 +17,7 @@ pub(super) enum Syntax {
 }
 
 /// Parses with the fast YAML or JSON parser, and falls back to the full YAML parser.
-pub(super) fn read<'de, S: DeserializeSeed<'de> + Copy>(
+pub fn read<'de, S: DeserializeSeed<'de> + Copy>(
     text: &'de str,
     syntax: Syntax,
     seed: S,
@@ -30,7 +30,7 @@ pub(super) fn read_object(text: &str, syntax: Syntax, kind: Kind) -> Result<Obje
     read_with(text, syntax, kind, || kind.read_json(text))
 }
 
-fn read_with<'de, S: DeserializeSeed<'de> + Copy>(
+pub(super) fn read_with<'de, S: DeserializeSeed<'de> + Copy>(
     text: &'de str,
     syntax: Syntax,
     seed: S,

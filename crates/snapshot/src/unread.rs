@@ -25,6 +25,7 @@ impl InputInfo {
                 .as_ref()
                 .zip(self.autoscaler_status.as_ref())
                 .and_then(|(text, status)| crate::priorities::by_group(text, status)),
+            lacks_security_contexts: self.lacks_security_contexts,
         }
     }
 

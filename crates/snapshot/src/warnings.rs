@@ -75,6 +75,7 @@ pub(super) enum Finding {
     EmptyFile,
     NoFinalNewline,
     ClusterInfoDump,
+    UnlistedStatefulSets,
     UnreadableObject,
     UnreadableFile,
 }
@@ -119,6 +120,9 @@ impl Finding {
                 and volumes, and lists at most two namespaces by default. Run `belay snapshot` against the cluster for a \
                 complete input."
                 .to_owned(),
+            Self::UnlistedStatefulSets => {
+                "Belay could not list StatefulSets, so it assumes that their pods are recreated unchanged.".to_owned()
+            }
             Self::UnreadableObject => {
                 format!("Belay skipped {} that it cannot parse, so the result may be wrong.", counted("object", "objects"))
             }
@@ -184,7 +188,7 @@ impl Findings {
         }
     }
 
-    fn add_example(&mut self, finding: Finding, name: &str, description: &str) {
+    pub(super) fn add_example(&mut self, finding: Finding, name: &str, description: &str) {
         let tally = self.0.entry(finding).or_default();
         tally.count += 1;
         if tally.examples.len() < limits::MAX_NAMES_PER_WARNING {

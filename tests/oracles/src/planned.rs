@@ -1,8 +1,8 @@
 //! Converts a generated snapshot to the input of Belay's planner.
 
 use belay_objects::{Kind, Options, Preferences};
+use belay_prices::InstanceType;
 use belay_simulate::{Builder, Cluster};
-use belay_snapshot::instance_types::InstanceType;
 use serde::de::DeserializeSeed as _;
 use serde_json::Value;
 
@@ -10,7 +10,7 @@ use crate::snapshots::Snapshot;
 
 /// Returns a builder with the snapshot's instance types, and with all kinds marked as read.
 pub fn builder(snapshot: &Snapshot) -> Builder {
-    let mut builder = Builder::default();
+    let mut builder = Builder::for_evictions();
     for kind in Kind::ALL {
         builder.mark_read(*kind);
     }

@@ -6,6 +6,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use belay_core::encoding::Utf16;
 use kube::config::{Kubeconfig, KubeconfigError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -102,15 +103,16 @@ pub(super) fn parse(bytes: &[u8], dir: &Path) -> Result<Kubeconfig, String> {
 
 /// Windows PowerShell writes UTF-16.
 pub(super) fn decode(bytes: &[u8]) -> Option<String> {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, []) = rest.as_chunks() else { return None };
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        let (pairs, []) = bytes.as_chunks() else { return None };
         char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>().ok()
     };
-    match bytes {
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xEF, 0xBB, 0xBF, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
-    }
+    let text = match Utf16::detect(bytes) {
+        Some(Utf16::LittleEndian) => utf16(u16::from_le_bytes),
+        Some(Utf16::BigEndian) => utf16(u16::from_be_bytes),
+        None => String::from_utf8(bytes.to_vec()).ok(),
+    }?;
+    Some(text.trim_start_matches('\u{feff}').to_owned())
 }
 
 /// Unsets empty fields, resolves paths, and joins the lines of base64 data.

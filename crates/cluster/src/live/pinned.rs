@@ -1,20 +1,20 @@
 //! Live reads that show whether a pod can run only on its node. The cache has neither volumes nor node affinities.
 
-use belay_core::labels::HOSTNAME;
 use belay_decide::node_removal::{NodeRemoval, Signals, evaluate_signals};
 use belay_decide::pinned::is_recreated_after_drain;
 use belay_decide::policy::{HANDOVER_ANNOTATION, is_opted_out};
 use belay_decide::view::PodView;
+use belay_objects::{HandoverSpec, PersistentVolumeSpec};
 use futures::future::try_join_all;
-use k8s_openapi::api::core::v1::{NodeSelectorRequirement, PersistentVolume, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Client, Resource};
 use serde::Deserialize;
 
 use super::pods::LiveReader;
 use crate::clock::Clock;
-use crate::project::{self, template::is_pinned_to_node};
-use crate::watch::subset::{NodeSubset, TemplateSpec};
+use crate::project;
+use crate::watch::subset::NodeSubset;
 
 /// A Pod, with the fields that constrain its node.
 #[derive(Resource, Deserialize, Clone, Debug)]
@@ -22,7 +22,16 @@ use crate::watch::subset::{NodeSubset, TemplateSpec};
 struct PodPlacement {
     metadata: ObjectMeta,
     #[serde(default)]
-    spec: TemplateSpec,
+    spec: HandoverSpec,
+}
+
+/// A PersistentVolume, with its node affinity.
+#[derive(Resource, Deserialize, Clone, Debug)]
+#[resource(inherit = PersistentVolume)]
+struct VolumePlacement {
+    metadata: ObjectMeta,
+    #[serde(default)]
+    spec: PersistentVolumeSpec,
 }
 
 /// Where a pod's replacement can run. It does not change while the pod exists.
@@ -92,46 +101,25 @@ async fn current_placement(
 }
 
 async fn placement(client: &Client, namespace: &str, pod: PodPlacement) -> kube::Result<Placement> {
-    let PodPlacement { metadata, mut spec } = pod;
+    let PodPlacement { metadata, spec } = pod;
     let controller = metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
     if !is_recreated_after_drain(controller.map(|owner| &*owner.kind)) {
         return Ok(Placement::Free);
     }
     // Every scheduled pod has a `nodeName`. If its template has one too, the replacement starts despite the cordon.
-    let node = spec.node_name.take().unwrap_or_default();
-    // A generic ephemeral volume is deleted with its pod, so it does not constrain the replacement.
-    let claims = spec.volumes.iter().filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str());
-    let is_pinned = is_pinned_to_node(&spec) || {
-        let volumes = try_join_all(claims.map(|claim| bound_volume(client, namespace, claim))).await?;
-        volumes.iter().flatten().any(|volume| is_local(volume, &node))
+    let is_pinned = spec.selects_one_node() || {
+        // A generic ephemeral volume is deleted with its pod, so it does not constrain the replacement.
+        let reads: Vec<_> = spec.claims().map(|claim| bound_volume(client, namespace, claim)).collect();
+        try_join_all(reads).await?.iter().flatten().any(|volume| volume.spec.is_local_to(&spec.node_name))
     };
     let grace_period_seconds = spec.termination_grace_period_seconds;
     Ok(if is_pinned { Placement::Pinned { grace_period_seconds } } else { Placement::Free })
 }
 
-async fn bound_volume(client: &Client, namespace: &str, claim: &str) -> kube::Result<Option<PersistentVolume>> {
+async fn bound_volume(client: &Client, namespace: &str, claim: &str) -> kube::Result<Option<VolumePlacement>> {
     let claim = Api::<PersistentVolumeClaim>::namespaced(client.clone(), namespace).get_opt(claim).await?;
     match claim.and_then(|claim| claim.spec?.volume_name).filter(|name| !name.is_empty()) {
         Some(name) => Api::all(client.clone()).get_opt(&name).await,
         None => Ok(None),
     }
-}
-
-/// Returns whether the volume's node affinity specifies only this node. CSI drivers for local disks use dedicated
-/// topology keys, such as `topology.topolvm.io/node`, whose value is the node's name.
-fn is_local(volume: &PersistentVolume, node: &str) -> bool {
-    let required = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
-    let terms = required.map(|selector| &*selector.node_selector_terms).unwrap_or_default();
-    // A hostname label can differ from the node's name.
-    let specifies_node = |requirement: &NodeSelectorRequirement| match requirement.values.as_deref() {
-        Some([value]) => {
-            requirement.operator == "In" && (value == node || requirement.key == HOSTNAME && terms.len() == 1)
-        }
-        _ => false,
-    };
-    // A node must match any one of the terms.
-    !terms.is_empty()
-        && terms
-            .iter()
-            .all(|term| term.match_expressions.iter().chain(&term.match_fields).flatten().any(specifies_node))
 }

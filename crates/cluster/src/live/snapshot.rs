@@ -36,11 +36,16 @@ pub async fn read(
     now: Timestamp,
     progress: &Progress,
 ) -> kube::Result<Cluster> {
-    let (header, lists) = read_lists(client, belay_namespace, now, progress).await?;
+    let (header, mut lists) = read_lists(client, belay_namespace, now, progress).await?;
+    let kind = RelatedKind::StatefulSet;
+    let sets = list_kind(client, kind.group(), kind.name(), &ListParams::default(), progress).await;
+    if let Err(error) = sets.and_then(|list| lists.add(list).map_err(invalid_response)) {
+        lists.set_stateful_sets_error(describe(&error));
+    }
     Ok(lists.finish(header))
 }
 
-/// Like [`read`], but also reads the kinds that only a forecast needs. Failing to read one of those is not an error.
+/// Like [`read`], but reads all related kinds, not only StatefulSets. Failing to read one of those is not an error.
 ///
 /// # Errors
 /// Fails if [`read`] would.

@@ -3,25 +3,17 @@
 #[cfg(test)]
 mod tests;
 
+use belay_core::annotations::{KEDA_PAUSED, KEDA_PAUSED_REPLICAS};
+use belay_core::api_versions::APPS_V1;
 use belay_decide::view::{AutoscalerView, ScalerKind, WorkloadKind, surge};
+use belay_objects::{Scaler, ScalerSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::DynamicObject;
+use serde::Deserialize as _;
 
 use super::{annotation, text};
 use crate::project::object_ref;
-use crate::watch::subset::{AutoscalerSubset, ScaleTarget};
-
-/// KEDA's maximum if a ScaledObject omits it (`apis/keda/v1alpha1/scaledobject_types.go`,
-/// `defaultHPAMaxReplicas`).
-const KEDA_DEFAULT_MAXIMUM: i32 = 100;
-
-/// The annotation that pauses a ScaledObject at a fixed replica count. Its presence is enough, whatever its value
-/// (`scaledobject_types.go`, `NeedToBePausedByAnnotation`).
-const KEDA_PAUSED_REPLICAS: &str = "autoscaling.keda.sh/paused-replicas";
-
-/// The annotation that pauses a ScaledObject. Any value that does not parse as false is treated as true
-/// (`scaledobject_types.go`, `getBoolAnnotation`).
-const KEDA_PAUSED: &str = "autoscaling.keda.sh/paused";
+use crate::watch::subset::{AutoscalerSubset, object_meta};
 
 /// What Go's `strconv.ParseBool` reads as false.
 const FALSE: [&str; 6] = ["0", "f", "F", "false", "False", "FALSE"];
@@ -38,9 +30,26 @@ pub struct Autoscaler {
 }
 
 impl Autoscaler {
-    fn new(scaler_kind: ScalerKind, meta: &ObjectMeta, view: Option<AutoscalerView>) -> Self {
+    /// `target` is the qualified name of the workload.
+    fn new(scaler_kind: ScalerKind, meta: &ObjectMeta, spec: &ScalerSpec, target: Option<String>) -> Self {
+        let count = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
+        let surge = surge::parse(annotation(meta, surge::SURGE_ANNOTATION));
+        let view = target.or_else(|| placeholder_target(surge.as_ref())).map(|target| AutoscalerView {
+            scaler_kind,
+            object: object_ref(meta),
+            target,
+            minimum: spec.minimum().map(count),
+            maximum: count(spec.maximum()),
+            paused: scaler_kind == ScalerKind::ScaledObject && is_paused(meta),
+            surge,
+        });
         Self { scaler_kind, namespace: text(meta.namespace.as_ref()), name: text(meta.name.as_ref()), view }
     }
+}
+
+fn is_paused(meta: &ObjectMeta) -> bool {
+    annotation(meta, KEDA_PAUSED_REPLICAS).is_some()
+        || annotation(meta, KEDA_PAUSED).is_some_and(|value| !FALSE.contains(&value))
 }
 
 /// Projects a HorizontalPodAutoscaler.
@@ -51,18 +60,8 @@ impl Autoscaler {
 /// policy does not protect it there.
 pub fn horizontal(autoscaler: &AutoscalerSubset) -> Autoscaler {
     let (meta, spec) = (&autoscaler.metadata, &autoscaler.spec);
-    let surge = surge::parse(annotation(meta, surge::SURGE_ANNOTATION));
-    let target = target_name(&spec.scale_target_ref).or_else(|| placeholder_target(surge.as_ref()));
-    let view = target.filter(|_| !is_owned_by_scaled_object(meta)).map(|target| AutoscalerView {
-        scaler_kind: ScalerKind::HorizontalPodAutoscaler,
-        object: object_ref(meta),
-        target,
-        minimum: spec.min_replicas,
-        maximum: spec.max_replicas,
-        paused: false,
-        surge,
-    });
-    Autoscaler::new(ScalerKind::HorizontalPodAutoscaler, meta, view)
+    let projected = Autoscaler::new(ScalerKind::HorizontalPodAutoscaler, meta, spec, target_name(spec, ""));
+    if is_owned_by_scaled_object(meta) { Autoscaler { view: None, ..projected } } else { projected }
 }
 
 /// Returns whether KEDA created the autoscaler.
@@ -78,8 +77,10 @@ fn placeholder_target(surge: Option<&surge::SurgeRecord>) -> Option<String> {
 }
 
 /// Returns the [qualified name](WorkloadKind::qualified) of the scaled workload.
-fn target_name(target: &ScaleTarget) -> Option<String> {
-    let kind = match (target.api_version.as_deref()?.split_once('/')?.0, target.kind.as_deref()?) {
+fn target_name(spec: &ScalerSpec, default_version: &str) -> Option<String> {
+    let target = &spec.scale_target_ref;
+    let api_version = if target.api_version.is_empty() { default_version } else { &target.api_version };
+    let kind = match (api_version.split_once('/')?.0, target.kind()) {
         ("apps", "Deployment") => WorkloadKind::Deployment,
         ("argoproj.io", "Rollout") => WorkloadKind::Rollout,
         _ => return None,
@@ -87,32 +88,17 @@ fn target_name(target: &ScaleTarget) -> Option<String> {
     (!target.name.is_empty()).then(|| kind.qualified(&target.name).into_owned())
 }
 
-/// Projects a ScaledObject of `keda.sh/v1alpha1`, whose target kind defaults to Deployment
-/// (`apis/keda/v1alpha1/gvkr.go`, `ParseGVKR`).
+/// Projects a ScaledObject of `keda.sh/v1alpha1`. One with a malformed spec governs no workload.
 pub fn scaled_object(object: &DynamicObject) -> Autoscaler {
-    let (meta, spec) = (&object.metadata, &object.data["spec"]);
-    let target = &spec["scaleTargetRef"];
-    let target_field = |key: &str, default: &str| {
-        let value = target[key].as_str().filter(|said| !said.is_empty());
-        Some(value.unwrap_or(default).to_owned())
-    };
-    let target = ScaleTarget {
-        api_version: target_field("apiVersion", "apps/v1"),
-        kind: target_field("kind", "Deployment"),
-        name: target["name"].as_str().unwrap_or_default().to_owned(),
-    };
-    let number = |key: &str| spec[key].as_i64().and_then(|number| i32::try_from(number).ok());
-    let paused = annotation(meta, KEDA_PAUSED_REPLICAS).is_some()
-        || annotation(meta, KEDA_PAUSED).is_some_and(|value| !FALSE.contains(&value));
-    let surge = surge::parse(annotation(meta, surge::SURGE_ANNOTATION));
-    let view = target_name(&target).or_else(|| placeholder_target(surge.as_ref())).map(|target| AutoscalerView {
-        scaler_kind: ScalerKind::ScaledObject,
-        object: object_ref(meta),
-        target,
-        minimum: number("minReplicaCount"),
-        maximum: number("maxReplicaCount").unwrap_or(KEDA_DEFAULT_MAXIMUM),
-        paused,
-        surge,
-    });
-    Autoscaler::new(ScalerKind::ScaledObject, meta, view)
+    keda(&object.metadata, &ScalerSpec::deserialize(&object.data["spec"]).unwrap_or_default())
+}
+
+/// Projects a ScaledObject from a snapshot.
+pub fn from_scaled_object(scaler: &Scaler) -> Autoscaler {
+    keda(&object_meta(&scaler.metadata), &scaler.spec)
+}
+
+/// KEDA's target defaults to a Deployment (`apis/keda/v1alpha1/gvkr.go`, `ParseGVKR`).
+fn keda(meta: &ObjectMeta, spec: &ScalerSpec) -> Autoscaler {
+    Autoscaler::new(ScalerKind::ScaledObject, meta, spec, target_name(spec, APPS_V1))
 }

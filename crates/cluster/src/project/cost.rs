@@ -20,17 +20,17 @@ use belay_decide::hold::Rules;
 use belay_decide::ownership::{MANAGED_ANNOTATION, Record};
 use belay_decide::removers::must_stay;
 use belay_decide::view::PodPhase;
+use belay_objects::SpreadConstraint;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::TopologySpreadConstraint;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::DynamicObject;
-use kube::core::{Selector, SelectorExt as _};
+use kube::core::SelectorExt as _;
 
 use super::{annotation, condition, controller_uid, label, text};
 use crate::project;
 use crate::watch::subset::{
-    DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSpec, ReplicaSetSubset, ReplicationControllerSubset,
+    DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSpec, ReplicaSetSubset, ReplicationControllerSubset, selector,
 };
 use belay_api::config::{Consolidation, RuleSelector};
 
@@ -179,8 +179,8 @@ pub fn deployment(deployment: &DeploymentSubset) -> KnownDeployment {
 
 fn known_set(kind: SetKind, meta: &ObjectMeta, spec: &ReplicaSetSpec) -> KnownSet {
     let template = &spec.template;
-    let selects_own_pods = |constraint: &&TopologySpreadConstraint| {
-        let selector = constraint.label_selector.clone().and_then(|selector| Selector::try_from(selector).ok());
+    let selects_own_pods = |constraint: &&SpreadConstraint| {
+        let selector = constraint.label_selector.as_ref().and_then(selector);
         selector.is_some_and(|selector| selector.matches(&template.metadata.labels))
     };
     let constraints = template.spec.topology_spread_constraints.iter().filter(selects_own_pods);

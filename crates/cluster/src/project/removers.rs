@@ -5,14 +5,12 @@ use std::collections::BTreeMap;
 use belay_core::eviction::{Controller, OwnerRef, PodFields, PodState};
 use belay_core::operators::{BudgetIdentity, Operator};
 use belay_core::pod_disruption_budget::BudgetStatus;
-use belay_core::taints::tolerates_disrupted;
 use belay_decide::removers::{PodBudget, PodFacts};
 use belay_decide::view::PodPhase;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::{Selector, SelectorExt as _};
-use serde_json::Value;
 
 use super::condition;
 use crate::watch::subset::PodSubset;
@@ -103,13 +101,5 @@ fn operator(budget: &PodDisruptionBudget) -> Option<Operator> {
         name: meta.name.as_deref().unwrap_or_default(),
         label_keys: meta.labels.iter().chain(selected).flat_map(BTreeMap::keys).map(String::as_str).collect(),
         owner_api_versions: meta.owner_references.iter().flatten().map(|owner| &*owner.api_version).collect(),
-    })
-}
-
-/// Returns whether any toleration matches the taint that Karpenter sets before it removes a node.
-pub fn tolerates_disruption(tolerations: &[Value]) -> bool {
-    tolerations.iter().any(|toleration| {
-        let field = |name: &str| toleration[name].as_str().unwrap_or_default();
-        tolerates_disrupted(field("key"), field("operator"), field("value"), field("effect"))
     })
 }

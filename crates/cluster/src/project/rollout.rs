@@ -1,14 +1,15 @@
 //! Projects an Argo Rollout to the Deployment that it resembles between rollouts (argoproj/argo-rollouts
 //! `pkg/apis/rollouts/v1alpha1/types.go`).
 
+use belay_core::annotations::DEPLOYMENT_REVISION;
 use belay_decide::node_affinity::ROLLOUT_HASH_LABEL;
 use belay_decide::view::{DeploymentView, GroupKind, WorkloadKind};
+use belay_objects::Workload;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::DynamicObject;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::REVISION_ANNOTATION;
 use crate::project;
 use crate::watch::subset::{DeploymentSpec, DeploymentStatus, DeploymentSubset, RollingUpdate, Strategy};
 
@@ -29,19 +30,15 @@ fn field<'a, T: Deserialize<'a> + Default>(value: &'a Value) -> T {
 /// Projects a Rollout.
 pub fn rollout(object: &DynamicObject) -> Rollout {
     let (spec, status) = (&object.data["spec"], &object.data["status"]);
-    let mut metadata = object.metadata.clone();
-    metadata.annotations.get_or_insert_default().remove(REVISION_ANNOTATION);
-    let blue_green = RollingUpdate { max_surge: None, max_unavailable: Some(IntOrString::Int(0)) };
-    let canary: Option<RollingUpdate> = field(&spec["strategy"]["canary"]);
-    let view = project::deployment(&DeploymentSubset {
-        metadata,
+    from_subset(DeploymentSubset {
+        metadata: object.metadata.clone(),
         spec: DeploymentSpec {
             replicas: field(&spec["replicas"]),
             paused: status["stableRS"] != status["currentPodHash"],
             min_ready_seconds: field(&spec["minReadySeconds"]),
             progress_deadline_seconds: field(&spec["progressDeadlineSeconds"]),
             selector: field(&spec["selector"]),
-            strategy: Strategy { type_: None, rolling_update: canary.or(Some(blue_green)) },
+            strategy: Strategy { type_: None, rolling_update: field(&spec["strategy"]["canary"]) },
             template: field(&spec["template"]),
         },
         status: DeploymentStatus {
@@ -51,7 +48,25 @@ pub fn rollout(object: &DynamicObject) -> Rollout {
             available_replicas: field(&status["availableReplicas"]),
             conditions: Vec::new(),
         },
-    });
+    })
+}
+
+/// Projects a Rollout from a snapshot.
+pub fn from_workload(rollout: &Workload) -> Rollout {
+    let mut subset = DeploymentSubset::from(rollout);
+    subset.spec.paused = rollout.status.stable_hash != rollout.status.current_pod_hash;
+    subset.spec.strategy =
+        Strategy { type_: None, rolling_update: rollout.spec.strategy.canary.as_ref().map(RollingUpdate::from) };
+    subset.status.conditions.clear();
+    from_subset(subset)
+}
+
+/// The rolling update of `subset` is the canary strategy, which a blue-green Rollout lacks.
+fn from_subset(mut subset: DeploymentSubset) -> Rollout {
+    subset.metadata.annotations.get_or_insert_default().remove(DEPLOYMENT_REVISION);
+    let blue_green = RollingUpdate { max_surge: None, max_unavailable: Some(IntOrString::Int(0)) };
+    subset.spec.strategy.rolling_update.get_or_insert(blue_green);
+    let view = project::deployment(&subset);
     // With `workloadRef`, the selector can be on the referenced Deployment instead.
     let query = if view.query.is_empty() { ROLLOUT_HASH_LABEL.to_owned() } else { view.query };
     Rollout(DeploymentView { kind: WorkloadKind::Rollout, query, ..view })

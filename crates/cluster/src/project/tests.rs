@@ -43,7 +43,7 @@ fn surge_is_read_from_label_if_rollback_changed_record() {
         ("a damaged copy", None, "replicas.0.3.1.50", None),
     ] {
         let record = record.as_ref().map(surge::render).unwrap_or_default();
-        let annotations = json!({surge::SURGE_ANNOTATION: record, REVISION_ANNOTATION: "5"});
+        let annotations = json!({surge::SURGE_ANNOTATION: record, DEPLOYMENT_REVISION: "5"});
         let (workload_surge, _) = surges(
             &read(json!({"annotations": annotations, "labels": {SURGE_LABEL: label}})),
             Timestamp::from_second(172_840).unwrap(),
@@ -71,7 +71,7 @@ fn karpenter_taint_toleration_matches_kubernetes() {
         (json!({"operator": "Exists", "effect": "NoExecute"}), false),
         (json!({"key": "gpu", "operator": "Exists"}), false),
     ] {
-        assert_eq!(tolerates_disruption(std::slice::from_ref(&toleration)), expected, "{toleration}");
+        assert_eq!(read::<Toleration>(toleration.clone()).tolerates_disruption(), expected, "{toleration}");
     }
 }
 
@@ -91,7 +91,7 @@ fn claim_is_exclusive_unless_an_access_mode_is_shared() {
 #[test]
 fn rollout_between_revisions_projects_to_paused_deployment() {
     for (stable, paused) in [("new", false), ("old", true)] {
-        let annotations = json!({ROLLOUT_REVISION_ANNOTATION: "2", REVISION_ANNOTATION: "9"});
+        let annotations = json!({ROLLOUT_REVISION: "2", DEPLOYMENT_REVISION: "9"});
         let view = rollout(&read(json!({
             "metadata": {"name": "web", "generation": 7, "annotations": annotations},
             "spec": {"replicas": 8, "workloadRef": {"name": "web"}, "strategy": {"blueGreen": {}}},

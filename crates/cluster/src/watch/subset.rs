@@ -7,17 +7,20 @@ mod from_objects;
 
 use belay_decide::node_affinity::TEMPLATE_HASH_LABEL;
 use belay_decide::view::handover::SLOT_ANNOTATION;
+use belay_objects::{HandoverSpec, ScalerSpec};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
-use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod, ReplicationController, TopologySpreadConstraint};
+use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod, ReplicationController};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, Time};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::Resource;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+pub use self::from_objects::removal::budget;
+pub use self::from_objects::{handover_policy, object_meta, selector};
 
 /// A Pod.
 #[derive(Resource, Deserialize, Clone, Debug)]
@@ -174,7 +177,7 @@ pub(crate) struct ReplicaSetSpec {
 #[serde(try_from = "Value")]
 pub(crate) struct Template {
     pub(crate) metadata: TemplateMeta,
-    pub(crate) spec: TemplateSpec,
+    pub(crate) spec: HandoverSpec,
     /// See [`belay_decide::view::ReplicaSetView::template_fingerprint`]. Compared within one process only.
     pub(crate) release: u64,
 }
@@ -184,61 +187,13 @@ impl TryFrom<Value> for Template {
 
     fn try_from(template: Value) -> Result<Self, Self::Error> {
         let metadata = Option::<TemplateMeta>::deserialize(&template["metadata"])?.unwrap_or_default();
-        let spec = Option::<TemplateSpec>::deserialize(&template["spec"])?.unwrap_or_default();
+        let spec = Option::<HandoverSpec>::deserialize(&template["spec"])?.unwrap_or_default();
         let labels: Vec<_> = metadata.labels.iter().filter(|(key, _)| *key != TEMPLATE_HASH_LABEL).collect();
         let annotations: Vec<_> = metadata.annotations.iter().filter(|(key, _)| *key != SLOT_ANNOTATION).collect();
         let mut hasher = DefaultHasher::new();
         (labels, annotations, &template["metadata"]["finalizers"], &template["spec"]).hash(&mut hasher);
         Ok(Self { release: hasher.finish(), metadata, spec })
     }
-}
-
-#[derive(Deserialize, Clone, Debug, Default)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct TemplateSpec {
-    #[serde(default)]
-    pub(crate) topology_spread_constraints: Vec<TopologySpreadConstraint>,
-    #[serde(default)]
-    pub(crate) tolerations: Vec<Value>,
-    #[serde(default)]
-    pub(crate) volumes: Vec<Value>,
-    #[serde(default)]
-    pub(crate) containers: Vec<TemplateContainer>,
-    #[serde(default)]
-    pub(crate) readiness_gates: Vec<IgnoredAny>,
-    pub(crate) termination_grace_period_seconds: Option<i64>,
-    pub(crate) node_name: Option<String>,
-    #[serde(default)]
-    pub(crate) node_selector: BTreeMap<String, String>,
-    #[serde(default)]
-    pub(crate) affinity: Value,
-}
-
-#[derive(Deserialize, Clone, Debug, Default)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct TemplateContainer {
-    pub(crate) lifecycle: Option<Lifecycle>,
-    #[serde(default)]
-    pub(crate) ports: Vec<IgnoredAny>,
-    pub(crate) readiness_probe: Option<Probe>,
-    pub(crate) liveness_probe: Option<Probe>,
-    pub(crate) startup_probe: Option<Probe>,
-}
-
-#[derive(Deserialize, Clone, Debug, Default)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Probe {
-    pub(crate) initial_delay_seconds: Option<i32>,
-    pub(crate) period_seconds: Option<i32>,
-    pub(crate) success_threshold: Option<i32>,
-    pub(crate) failure_threshold: Option<i32>,
-}
-
-#[derive(Deserialize, Clone, Debug, Default)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Lifecycle {
-    #[serde(default)]
-    pub(crate) pre_stop: Value,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
@@ -337,24 +292,5 @@ pub(crate) struct AccessModes {
 pub struct AutoscalerSubset {
     pub metadata: ObjectMeta,
     #[serde(default)]
-    pub(crate) spec: AutoscalerSpec,
-}
-
-#[derive(Deserialize, Clone, Debug, Default)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct AutoscalerSpec {
-    #[serde(default)]
-    pub(crate) scale_target_ref: ScaleTarget,
-    pub(crate) min_replicas: Option<i32>,
-    #[serde(default)]
-    pub(crate) max_replicas: i32,
-}
-
-#[derive(Deserialize, Clone, Debug, Default)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct ScaleTarget {
-    pub(crate) api_version: Option<String>,
-    pub(crate) kind: Option<String>,
-    #[serde(default)]
-    pub(crate) name: String,
+    pub(crate) spec: ScalerSpec,
 }

@@ -18,7 +18,17 @@ fn manager_is_the_tool_that_would_revert_a_change() {
     ];
     for (namespace, keys, owner, expected) in table {
         let value_of = |key: &str| keys.iter().find(|(name, _)| *name == key).map(|(_, value)| *value);
+        let owner = owner.map(|(kind, name)| Owner { kind, name, is_controller: false });
         let found = Manager::find(namespace, value_of, owner);
         assert_eq!(found.as_ref().map(|manager| manager.name.as_str()), expected, "{keys:?}");
+    }
+}
+
+#[test]
+fn controller_takes_precedence_over_other_owners() {
+    let owner = |name, is_controller| Owner { kind: "App", name, is_controller };
+    for (is_controller, expected) in [(true, "App b"), (false, "App a")] {
+        let found = Manager::find("shop", |_| None, [owner("a", false), owner("b", is_controller)]);
+        assert_eq!(found.unwrap().name, expected);
     }
 }

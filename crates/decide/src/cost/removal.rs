@@ -1,155 +1,29 @@
-//! Reimplements the order in which Kubernetes deletes a ReplicaSet's pods.
-//!
-//! Source: Kubernetes 1.37, `pkg/controller/controller_utils.go` (`ActivePodsWithRanks`) and
-//! `pkg/controller/replicaset/replica_set.go` (`getPodsRankedByRelatedPodsOnSameNode`). `tests/oracles` compares this
-//! module with that code.
-//!
-//! The upstream comparison is not transitive. Among pods whose ages have the same magnitude, those that became ready at
-//! exactly the same time are compared by restarts and age, and all others by UID, so three pods can form a cycle. The
-//! result then depends on the input order, so such pods are returned as one unordered [batch](order).
+//! Applies [the order of a scale-down](belay_core::scale_down) to the pods of the cost controller.
 
-use std::cmp::{Ordering, Reverse};
-use std::collections::BTreeMap;
-
+use belay_core::scale_down;
 use jiff::Timestamp;
 
-use super::view::{CostPod, Readiness};
-use crate::view::PodPhase;
+use super::view::CostPod;
 
-/// Returns indexes into `pods` in the order in which a scale-down deletes them, in batches. The order within a batch is
-/// undefined. Inactive pods are omitted, because a scale-down does not count them.
-///
-/// `pods` belong to one ReplicaSet, and `related` to the other ReplicaSets of its Deployment. `cost` returns the
-/// deletion cost for an index into `pods`.
+/// Like [`scale_down::order`]. `cost` returns the deletion cost for an index into `pods`.
 pub fn order(pods: &[&CostPod], related: &[&CostPod], cost: impl Fn(usize) -> i32, now: Timestamp) -> Vec<Vec<usize>> {
-    let mut on_node: BTreeMap<Option<&str>, usize> = BTreeMap::new();
-    for pod in pods.iter().chain(related).filter(|pod| pod.is_active()) {
-        *on_node.entry(pod.node.as_deref()).or_default() += 1;
-    }
-    let active = pods.iter().enumerate().filter(|(_, pod)| pod.is_active());
-    let mut entries: Vec<SortEntry<'_>> = active
-        .map(|(index, pod)| {
-            let colocated = on_node.get(&pod.node.as_deref()).copied().unwrap_or_default();
-            let most_colocated_first = Reverse(colocated);
-            let class = (pod.node.is_some(), phase(pod.phase), pod.is_ready(), cost(index), most_colocated_first);
-            SortEntry::new(index, class, pod, now)
-        })
-        .collect();
-    entries
-        .sort_by(|one, other| one.magnitudes().cmp(&other.magnitudes()).then_with(|| one.pod.uid.cmp(&other.pod.uid)));
-    let mut batches = Vec::new();
-    for tied in entries.chunk_by(|one, other| one.magnitudes() == other.magnitudes()) {
-        batches.extend(split_into_batches(tied));
-    }
-    batches
+    let pods: Vec<_> = pods.iter().enumerate().map(|(index, pod)| with_cost(pod, cost(index))).collect();
+    let related: Vec<_> = related.iter().map(|pod| with_cost(pod, 0)).collect();
+    scale_down::order(&pods, &related, now)
 }
 
-/// The criteria compared before any time: assigned to a node, phase, ready, cost, and workload pods on the same node.
-type Class = (bool, u8, bool, i32, Reverse<usize>);
-
-fn phase(phase: PodPhase) -> u8 {
-    match phase {
-        PodPhase::Pending | PodPhase::Succeeded | PodPhase::Failed => 0,
-        PodPhase::Unknown => 1,
-        PodPhase::Running => 2,
+fn with_cost(pod: &CostPod, cost: i32) -> scale_down::Pod<'_> {
+    scale_down::Pod {
+        uid: &pod.uid,
+        node: pod.node.as_deref(),
+        phase: pod.phase,
+        is_terminating: pod.terminating,
+        readiness: pod.readiness,
+        cost,
+        restarts: pod.restarts,
+        sidecar_restarts: pod.sidecar_restarts,
+        created: pod.created,
     }
-}
-
-/// A pod with its sort keys.
-struct SortEntry<'a> {
-    index: usize,
-    class: Class,
-    pod: &'a CostPod,
-    /// When the pod became ready, and the magnitude of that age. `None` if the pod is not ready.
-    ready: Option<(Option<Timestamp>, Magnitude)>,
-    created: Magnitude,
-}
-
-/// The magnitude of an age. A missing time sorts first, then younger before older.
-type Magnitude = Option<i64>;
-
-/// See [`SortEntry::magnitudes`].
-type Magnitudes = (Class, Option<Magnitude>, Option<(Reverse<i32>, Reverse<i32>, Magnitude)>);
-
-impl<'a> SortEntry<'a> {
-    fn new(index: usize, class: Class, pod: &'a CostPod, now: Timestamp) -> Self {
-        let ready = match pod.readiness {
-            Readiness::Ready(since) => Some((since, since.map(|since| magnitude(since, now)))),
-            Readiness::NotReady(_) => None,
-        };
-        Self { index, class, pod, ready, created: Some(magnitude(pod.created, now)) }
-    }
-
-    /// Returns the transitive part of the sort key. Cycles occur only among pods for which it is equal.
-    fn magnitudes(&self) -> Magnitudes {
-        match self.ready {
-            Some((_, ready)) => (self.class, Some(ready), None),
-            None => {
-                let (restarts, sidecar_restarts) = self.restarts();
-                (self.class, None, Some((restarts, sidecar_restarts, self.created)))
-            }
-        }
-    }
-
-    fn restarts(&self) -> (Reverse<i32>, Reverse<i32>) {
-        (Reverse(self.pod.restarts), Reverse(self.pod.sidecar_restarts))
-    }
-
-    /// Returns the time that is compared first. If it differs, the UID decides.
-    fn time(&self) -> Option<Timestamp> {
-        self.ready.map_or(Some(self.pod.created), |(since, _)| since)
-    }
-
-    /// Compares two pods with equal magnitudes. Returns `Equal` if neither sorts before the other.
-    fn compare(&self, other: &Self) -> Ordering {
-        if self.time() != other.time() {
-            return self.pod.uid.cmp(&other.pod.uid);
-        }
-        self.restarts().cmp(&other.restarts()).then_with(|| {
-            if self.pod.created == other.pod.created {
-                return Ordering::Equal;
-            }
-            self.created.cmp(&other.created).then_with(|| self.pod.uid.cmp(&other.pod.uid))
-        })
-    }
-}
-
-/// Returns the base-2 logarithm of an age in nanoseconds, rounded down, or -1 for a time in the future.
-///
-/// Kubernetes uses a floating-point logarithm, which rounds up within a few nanoseconds below a power of two.
-fn magnitude(since: Timestamp, now: Timestamp) -> i64 {
-    let age = now.duration_since(since).as_nanos();
-    u128::try_from(age).ok().and_then(u128::checked_ilog2).map_or(-1, i64::from)
-}
-
-/// Splits pods with equal magnitudes, sorted by UID, wherever all pods on one side sort before all on the other.
-fn split_into_batches(tied: &[SortEntry<'_>]) -> Vec<Vec<usize>> {
-    let mut times: Vec<_> = tied.iter().map(SortEntry::time).collect();
-    times.sort_unstable();
-    if times.windows(2).all(|pair| pair[0] != pair[1]) {
-        // All times differ, so the UID alone decides.
-        return tied.iter().map(|entry| vec![entry.index]).collect();
-    }
-    let sorts_before = |one: usize, other: usize| tied[one].compare(&tied[other]) == Ordering::Less;
-    let indexes = || 0..tied.len();
-    // A pod that sorts before all pods of a later batch wins more comparisons than any of them.
-    let wins: Vec<_> = indexes().map(|one| indexes().filter(|&other| sorts_before(one, other)).count()).collect();
-    let mut by_wins: Vec<_> = indexes().collect();
-    by_wins.sort_by_key(|&one| Reverse(wins[one]));
-    let mut batches = Vec::new();
-    let mut current = Vec::new();
-    // The number of pairs in which a visited pod sorts before an unvisited one.
-    let mut ordered_pairs = 0;
-    for (count, &one) in by_wins.iter().enumerate() {
-        let (before, after) = (&by_wins[..count], &by_wins[count + 1..]);
-        ordered_pairs -= before.iter().filter(|&&other| sorts_before(other, one)).count();
-        ordered_pairs += after.iter().filter(|&&other| sorts_before(one, other)).count();
-        current.push(tied[one].index);
-        if ordered_pairs == (count + 1) * after.len() {
-            batches.push(std::mem::take(&mut current));
-        }
-    }
-    batches
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub use belay_core::scale_down::Readiness;
 use jiff::{SignedDuration, Timestamp};
 
 use super::MAX_COST_MAGNITUDE;
@@ -122,14 +123,6 @@ pub struct CostPod {
     pub hold: Option<PodHold>,
     /// Since when PodDisruptionBudgets have blocked the pod's eviction, if they do.
     pub blocked_since: Option<Timestamp>,
-}
-
-/// The `Ready` condition, with its last transition time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Readiness {
-    Ready(Option<Timestamp>),
-    /// The condition is false or missing. If it is missing, the time is when the pod was bound.
-    NotReady(Option<Timestamp>),
 }
 
 /// Why a pod prevents its node from being emptied.

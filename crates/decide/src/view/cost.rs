@@ -1,5 +1,7 @@
 //! The current value and owner of a pod's deletion cost.
 
+pub use belay_core::scale_down::parse_cost;
+
 use crate::ownership::{self, Holder, Key, Record};
 
 /// The annotation that a ReplicaSet's scale-down reads.
@@ -89,17 +91,6 @@ impl CostOwner {
             Self::GivenUp | Self::Handover(_) => false,
         }
     }
-}
-
-/// Parses a cost like Kubernetes (`pkg/apis/core/helper`, `GetDeletionCostFromPodAnnotations`): 32 bits, no plus sign,
-/// no leading zero. Returns `None` for anything else, which Kubernetes treats as 0.
-pub fn parse_cost(text: &str) -> Option<i32> {
-    let is_canonical = match text.as_bytes() {
-        [b'0'] | [b'1'..=b'9', ..] => true,
-        [b'-', rest @ ..] => rest.first().is_some_and(u8::is_ascii_digit),
-        _ => false,
-    };
-    is_canonical.then(|| text.parse().ok())?
 }
 
 /// Whether a Scale handover has marked a pod with [`HELD_POD_COST`], so that a scale-down deletes it first.

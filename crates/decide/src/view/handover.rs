@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub const RECORDS_ANNOTATION: &str = "belay.dev/handovers";
 
 /// Pod template annotation whose value, the *slot*, alternates with each restart.
-pub const SLOT_ANNOTATION: &str = "belay.dev/restart";
+pub const SLOT_ANNOTATION: &str = belay_core::annotations::RESTART;
 
 /// Maximum number of records. Each is about 200 bytes, and an object's annotations are limited to 256 KiB. After ten
 /// more restarts of a single-replica workload, the held pod no longer exists.

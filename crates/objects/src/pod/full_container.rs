@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{Container, ContainerResources, Lifecycle, Port, RestartRule, SecurityContext};
+use super::{Container, ContainerResources, Lifecycle, Port, Present, RestartRule, SecurityContext};
 use crate::autoscaler_flags::{CommandLine, EnvFlag};
 use crate::or_default;
 
@@ -29,6 +29,8 @@ pub(super) struct FullContainer {
     env: Vec<Option<EnvFlag>>,
     #[serde(default, deserialize_with = "or_default")]
     lifecycle: Lifecycle,
+    #[serde(default)]
+    readiness_probe: Option<Present>,
     #[serde(default, deserialize_with = "super::security::unless_empty")]
     security_context: Option<Box<SecurityContext>>,
 }
@@ -50,9 +52,21 @@ impl From<FullContainer> for Container {
             restart_policy,
             restart_policy_rules,
             lifecycle,
+            readiness_probe,
             security_context,
             ..
         } = full;
-        Self { name, resources, ports, restart_policy, restart_policy_rules, image, args, lifecycle, security_context }
+        Self {
+            name,
+            resources,
+            ports,
+            restart_policy,
+            restart_policy_rules,
+            image,
+            args,
+            lifecycle,
+            readiness_probe,
+            security_context,
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! The Pod Security Standards (kubernetes/pod-security-admission, `policy/check_*.go`).
 //!
 //! The checks of AppArmor, SELinux, sysctls, `procMount`, probe hosts and restricted volume types are omitted, because
-//! their fields are not read.
+//! their fields are not read. The rules are those of the latest version, even if a namespace pins an older one.
 
 #[cfg(test)]
 mod tests;
@@ -106,6 +106,8 @@ impl PodSpec {
             |context: &SecurityContext| context.seccomp_profile.as_ref().is_some_and(|it| it.type_ == "Unconfined");
         // In a user namespace, root has no privileges on the node.
         let shares_users = self.host_users != Some(false);
+        // Since version 1.25, the restricted level omits the checks of fields that a Windows pod cannot set.
+        let is_linux = self.os.as_ref().is_none_or(|os| os.name != "windows");
         let may_be_root = |context: &SecurityContext| context.run_as_non_root.or(pod.run_as_non_root) != Some(true);
         let checks = [
             (Baseline, "uses a host namespace", self.host_network || self.host_pid || self.host_ipc),
@@ -117,20 +119,22 @@ impl PodSpec {
             (
                 Restricted,
                 "does not set allowPrivilegeEscalation to false",
-                contexts().any(|context| context.allow_privilege_escalation != Some(false)),
+                is_linux && contexts().any(|context| context.allow_privilege_escalation != Some(false)),
             ),
             (
                 Restricted,
                 "does not drop ALL capabilities",
-                contexts().any(|context| !context.capabilities.drop.iter().any(|name| name == "ALL")),
+                is_linux && contexts().any(|context| !context.capabilities.drop.iter().any(|name| name == "ALL")),
             ),
-            (Restricted, "adds a capability", added().any(|name| name != "NET_BIND_SERVICE")),
+            (Restricted, "adds a capability", is_linux && added().any(|name| name != "NET_BIND_SERVICE")),
             (Restricted, "does not set runAsNonRoot to true", shares_users && contexts().any(may_be_root)),
             (Restricted, "runs as user 0", shares_users && with_pod().any(|context| context.run_as_user == Some(0))),
             (
                 Restricted,
                 "has no seccomp profile",
-                pod.seccomp_profile.is_none() && contexts().any(|context| context.seccomp_profile.is_none()),
+                is_linux
+                    && pod.seccomp_profile.is_none()
+                    && contexts().any(|context| context.seccomp_profile.is_none()),
             ),
         ];
         checks.into_iter().find_map(|(level, cause, is_violated)| is_violated.then_some((level, cause)))

@@ -1,10 +1,11 @@
 //! Anonymizes the objects and the busy verdicts that only a forecast reads.
 
+use belay_objects::RelatedKind;
+
 use super::fields::rename_document;
 use super::{Names, parse_json};
 use crate::error::Cause;
 use crate::related::Related;
-use crate::related_kind::RelatedKind;
 use crate::store::{Entry, Store};
 
 /// Returns a copy with all names replaced.

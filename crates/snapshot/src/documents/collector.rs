@@ -1,5 +1,6 @@
 //! Accumulates objects, lists and snapshot headers across input files.
 
+use std::any::Any;
 use std::collections::BTreeSet;
 
 use belay_objects::Kind;
@@ -10,7 +11,6 @@ use crate::error::{Cause, LineError};
 use crate::header::Header;
 use crate::kinds::{ReadAs, TypeMeta};
 use crate::limits;
-use crate::manifest_object::{Manifest, ManifestKind, resembles_budget};
 use crate::related::Related;
 use crate::shape::infer_kind;
 use crate::skipped::{self, Skipped, Unreadable, is_well_formed};
@@ -20,6 +20,18 @@ use crate::text::Text;
 use crate::warnings::InputWarning;
 
 const UNSPLITTABLE_LIST: &str = "this list is too large to parse unless each item starts on a separate line";
+
+/// An object of a manifest, in the type of the crate that reads it.
+type Manifest = Box<dyn Any + Send>;
+
+/// The functions of a [`FromManifest`](crate::parsing::FromManifest) type.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ManifestReader {
+    pub(crate) with_related: bool,
+    pub(crate) selects: fn(&TypeMeta, bool) -> bool,
+    pub(crate) check_type: fn(&TypeMeta) -> Result<(), Cause>,
+    pub(crate) read: fn(&TypeMeta, &str, Syntax, u64) -> Result<Manifest, LineError>,
+}
 
 /// Everything that has been read so far.
 #[derive(Debug, Default)]
@@ -37,8 +49,8 @@ pub(crate) struct Collector {
     pub(crate) file: FileState,
     /// The objects that were read, if the input is manifests.
     pub(crate) manifests: Vec<Manifest>,
-    /// Whether the input is manifests. Nothing in them is skipped, because the user can correct them.
-    reads_manifests: bool,
+    /// Set if the input is manifests.
+    manifest_reader: Option<ManifestReader>,
     /// The number of lists that enclose the current list.
     list_depth: u8,
 }
@@ -69,25 +81,24 @@ pub(crate) struct Mark {
 
 impl Collector {
     /// Creates a collector for manifests.
-    pub(crate) fn for_manifests() -> Self {
-        Self { reads_manifests: true, ..Self::default() }
+    pub(crate) fn for_manifests(reader: ManifestReader) -> Self {
+        Self { manifest_reader: Some(reader), ..Self::default() }
+    }
+
+    fn reads_manifests(&self) -> bool {
+        self.manifest_reader.is_some()
     }
 
     fn read_as(&self, type_meta: &TypeMeta) -> ReadAs {
-        if self.reads_manifests {
-            match (type_meta.read_in_manifest_as(), type_meta.read_with_related_as()) {
-                (ReadAs::Other, ReadAs::Related(kind)) if self.related.is_enabled => {
-                    ReadAs::Manifest(ManifestKind::Related(kind))
-                }
-                (ReadAs::Other, _) if self.related.is_enabled && resembles_budget(&type_meta.kind) => {
-                    ReadAs::Manifest(ManifestKind::Uncounted)
-                }
-                (read_as, _) => read_as,
-            }
-        } else if self.related.is_enabled {
-            type_meta.read_with_related_as()
-        } else {
-            type_meta.read_as()
+        match self.manifest_reader {
+            Some(reader) => match type_meta.read_as() {
+                read_as @ (ReadAs::List | ReadAs::Status) => read_as,
+                ReadAs::ConfigMap | ReadAs::Header => ReadAs::Other,
+                _ if (reader.selects)(type_meta, reader.with_related) => ReadAs::Manifest,
+                _ => ReadAs::Other,
+            },
+            None if self.related.is_enabled => type_meta.read_with_related_as(),
+            None => type_meta.read_as(),
         }
     }
 
@@ -115,7 +126,7 @@ impl Collector {
 
     /// Records text that is skipped. Returns its error if reading must stop instead.
     pub(super) fn skip(&mut self, unreadable: Unreadable) -> Result<(), LineError> {
-        if self.reads_manifests || !unreadable.error.cause.is_recoverable() {
+        if self.reads_manifests() || !unreadable.error.cause.is_recoverable() {
             return Err(unreadable.error);
         }
         self.file.skipped.add(unreadable);
@@ -125,37 +136,33 @@ impl Collector {
     /// Returns an object's type. In a cluster dump, well-formed text that is not an object has an empty type.
     fn type_of(&self, text: &str, syntax: Syntax, line: u64) -> Result<TypeMeta, LineError> {
         match type_of(text, syntax) {
-            Err(_) if !self.reads_manifests && is_well_formed(text) => Ok(TypeMeta::default()),
+            Err(_) if !self.reads_manifests() && is_well_formed(text) => Ok(TypeMeta::default()),
             result => result.map_err(|error| LineError::at(line + error.line - 1, error.flaw.into())),
         }
     }
 
     /// Returns how to read an object without a `kind`, if its fields show that.
     fn infer(&self, text: &str, syntax: Syntax) -> Option<ReadAs> {
-        if self.reads_manifests { None } else { infer_kind(text, syntax).map(|kind| ReadAs::Object(kind, None)) }
+        if self.reads_manifests() { None } else { infer_kind(text, syntax).map(|kind| ReadAs::Object(kind, None)) }
     }
 
     /// Reads a document that is one object.
     pub(crate) fn read_single(&mut self, text: &[u8], syntax: Syntax, line: u64) -> Result<(), LineError> {
         let text = utf8(text, line)?;
         let type_ = self.type_of(text, syntax, line)?;
+        if let Some(reader) = self.manifest_reader {
+            (reader.check_type)(&type_).map_err(|cause| LineError::at(line, cause))?;
+        }
         match self.read_as(&type_) {
             // A version without a group can belong to another file in the directory, such as Helm's Chart.yaml.
-            _ if self.reads_manifests && type_.kind.is_empty() && type_.api_version.contains('/') => {
+            _ if self.reads_manifests() && type_.kind.is_empty() && type_.api_version.contains('/') => {
                 let problem = format!("object with apiVersion {:?} has no kind", type_.api_version);
                 Err(LineError::at(line, Cause::InvalidManifest(problem)))
             }
             _ if type_.kind.is_empty() => {
                 self.infer(text, syntax).map_or(Ok(()), |read_as| self.object(text, syntax, read_as, line))
             }
-            read_as @ (ReadAs::Other | ReadAs::Manifest(ManifestKind::Uncounted)) if self.reads_manifests => {
-                match type_.likely_intended() {
-                    Some(intended) => {
-                        Err(LineError::at(line, Cause::Malformed(format!("unknown {type_}; use {intended}"))))
-                    }
-                    None => self.object(text, syntax, read_as, line),
-                }
-            }
+            ReadAs::Manifest => self.manifest(&type_, text, syntax, line),
             // The list may have items in a form that the splitter did not recognize.
             ReadAs::List => Err(LineError::at(line, Cause::Malformed(UNSPLITTABLE_LIST.to_owned()))),
             read_as => self.object(text, syntax, read_as, line),
@@ -165,6 +172,19 @@ impl Collector {
     fn object(&mut self, text: &str, syntax: Syntax, read_as: ReadAs, line: u64) -> Result<(), LineError> {
         self.file.objects += 1;
         decode_for_storage(text, syntax, read_as, line).map_or(Ok(()), |decoded| self.add(decoded))
+    }
+
+    fn manifest(&mut self, type_meta: &TypeMeta, text: &str, syntax: Syntax, line: u64) -> Result<(), LineError> {
+        self.file.objects += 1;
+        if text.len() > limits::MAX_MANIFEST_BYTES {
+            return Err(LineError::at(line, Cause::ManifestTooLarge));
+        }
+        if self.manifests.len() >= limits::MAX_MANIFEST_OBJECTS {
+            return Err(Cause::TooManyManifests.into());
+        }
+        let manifest = self.manifest_reader.map(|reader| (reader.read)(type_meta, text, syntax, line)).transpose()?;
+        self.manifests.extend(manifest);
+        Ok(())
     }
 
     pub(crate) fn add(&mut self, decoded: Decoded) -> Result<(), LineError> {
@@ -177,10 +197,6 @@ impl Collector {
                 self.related.mark_read(entry.kind());
                 self.related.store.add(entry)?;
             }
-            Decoded::Manifest(_) if self.manifests.len() >= limits::MAX_MANIFEST_OBJECTS => {
-                return Err(Cause::TooManyManifests.into());
-            }
-            Decoded::Manifest(manifest) => self.manifests.push(*manifest),
             Decoded::Configuration(configuration) => {
                 if !self.configurations.contains(&configuration) {
                     self.configurations.push(configuration);
@@ -223,6 +239,8 @@ pub(super) struct ListReader<'a> {
     line: u64,
     /// How to read the items, if the list's `kind` specifies it.
     items: Option<ReadAs>,
+    /// The type of the next item, as the list or the item specifies it.
+    item_type: TypeMeta,
     batch: Batch,
     /// Items without a `kind`, buffered until the list's `kind` is known.
     untyped: Vec<(u64, Box<str>)>,
@@ -232,7 +250,17 @@ pub(super) struct ListReader<'a> {
 impl<'a> ListReader<'a> {
     pub(super) fn new(collector: &'a mut Collector, syntax: Syntax, line: u64, type_meta: &TypeMeta) -> Self {
         let items = type_meta.items().map(|items| collector.read_as(&items));
-        Self { collector, syntax, line, items, batch: Batch::default(), untyped: Vec::new(), untyped_bytes: 0 }
+        let item_type = type_meta.items().unwrap_or_default();
+        Self {
+            collector,
+            syntax,
+            line,
+            items,
+            item_type,
+            batch: Batch::default(),
+            untyped: Vec::new(),
+            untyped_bytes: 0,
+        }
     }
 
     /// Reads an item, either immediately or in a later batch.
@@ -257,7 +285,8 @@ impl<'a> ListReader<'a> {
             self.untyped.push((line, item_text.into()));
             return Ok(());
         }
-        match self.collector.read_as(&type_meta) {
+        self.item_type = type_meta;
+        match self.collector.read_as(&self.item_type) {
             ReadAs::List => self.list(text, line),
             read_as => self.add(item_text, read_as, line),
         }
@@ -273,6 +302,9 @@ impl<'a> ListReader<'a> {
     }
 
     fn add(&mut self, text: &str, read_as: ReadAs, line: u64) -> Result<(), LineError> {
+        if matches!(read_as, ReadAs::Manifest) {
+            return self.collector.manifest(&self.item_type, text, self.syntax, line);
+        }
         self.collector.file.objects += 1;
         if !matches!(read_as, ReadAs::Other) {
             self.batch.add(text, self.syntax, read_as, line);
@@ -303,11 +335,12 @@ impl<'a> ListReader<'a> {
             self.collector.file.objects += 1;
         }
         let items = type_meta.items().map(|items| self.collector.read_as(&items));
+        self.item_type = type_meta.items().unwrap_or_default();
         for (line, text) in std::mem::take(&mut self.untyped) {
             match items.or_else(|| self.collector.infer(&text, self.syntax)) {
                 Some(read_as) => self.add(&text, read_as, line)?,
                 // Any other array can be unrelated data.
-                None if type_meta.kind == "List" && !self.collector.reads_manifests => {
+                None if type_meta.kind == "List" && !self.collector.reads_manifests() => {
                     self.skip_item(LineError::at(line, Cause::Malformed("item has no `kind`".to_owned())), false)?;
                 }
                 None => {}
@@ -319,7 +352,7 @@ impl<'a> ListReader<'a> {
     /// Finishes a list that was split with `result`. After a recoverable error, the earlier items are kept.
     pub(super) fn end_with(self, result: Result<(), LineError>, type_meta: &TypeMeta) -> Result<(), LineError> {
         match &result {
-            Err(error) if self.collector.reads_manifests || !error.cause.is_recoverable() => result,
+            Err(error) if self.collector.reads_manifests() || !error.cause.is_recoverable() => result,
             _ => self.end(type_meta).and(result),
         }
     }

@@ -206,15 +206,3 @@ fn large_document_is_rejected_only_if_it_has_aliases() {
     assert!(read_error(document("*shared").as_bytes()).contains("limit of 32 MiB"));
     assert!(read_bytes("f", document("{").as_bytes()).is_ok());
 }
-
-#[test]
-fn helm_chart_is_rejected_with_the_command_that_renders_it() {
-    let dir = TempDir::new();
-    dir.write("Chart.yaml", "apiVersion: v2\nname: shop\n");
-    std::fs::create_dir(dir.path().join("templates")).unwrap();
-    let template = dir.write("templates/pod.yaml", "{{- if .Values.enabled }}\nkind: Pod\n{{- end }}\n");
-    for path in [dir.path().to_owned(), template] {
-        let error = Manifests::read(&[Source::Path(path)]).unwrap_err().to_string();
-        assert!(error.contains("helm template"), "{error}");
-    }
-}

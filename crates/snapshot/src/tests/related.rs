@@ -52,8 +52,8 @@ fn snapshot_has_only_the_retained_fields_and_round_trips() {
         ("admin@acme.example", true),
         (r#""matchConditions":[{}]"#, true),
         (r#""belay.dev/handover":"Auto""#, true),
-        (r#""name":"web","lifecycle":{"preStop":{}}"#, true),
-        (r#""containers":[{"lifecycle":{"preStop":{}}}]"#, true),
+        (r#""name":"web","lifecycle":{"preStop":{"sleeps":false}}"#, true),
+        (r#""containers":[{"lifecycle":{"preStop":{"sleeps":false}}}]"#, true),
     ] {
         assert_eq!(text.contains(part), is_retained, "{part}: {text}");
     }
@@ -80,8 +80,42 @@ fn newest_copy_of_a_related_object_wins() {
         set
     };
     let cluster = read_with_related(&json!([copy("10", 3), copy("9", 1)]).to_string());
-    let sets: Vec<Value> = cluster.related.objects(RelatedKind::StatefulSet).collect();
-    assert_eq!(sets, [object(RelatedKind::StatefulSet, "db", &json!({"replicas": 3}))]);
+    assert_eq!(cluster.related.workloads(RelatedKind::StatefulSet).map(|set| set.replicas()).collect::<Vec<_>>(), [3]);
+}
+
+#[test]
+fn every_command_reads_stateful_sets_or_reports_why_not() {
+    let spec = json!({"replicas": 3});
+    let both = json!([object(RelatedKind::StatefulSet, "db", &spec), object(RelatedKind::Deployment, "web", &spec)]);
+    let header = |kind: &str| {
+        json!([{"apiVersion": "belay.dev/v1alpha1", "kind": "ClusterSnapshot", "format": 1,
+            "forecast": {"unread": [{"kind": kind, "message": "forbidden"}]}}])
+    };
+    for (input, sets, warnings) in [(both, 1, 0), (header("StatefulSet"), 0, 1), (header("Service"), 0, 0)] {
+        let Cluster { related, info, .. } = Cluster::from_reader("input", input.to_string().as_bytes()).unwrap();
+        assert_eq!(related.workloads(RelatedKind::StatefulSet).count(), sets, "{input}");
+        assert_eq!(related.workloads(RelatedKind::Deployment).count(), 0);
+        assert_eq!(info.input_warnings().len(), warnings, "{input}");
+        assert_eq!(info.context().lacks_security_contexts, sets == 0, "{input}");
+    }
+}
+
+#[test]
+fn related_object_with_an_invalid_field_is_reported() {
+    let table = [
+        (RelatedKind::Deployment, json!({"replicas": -1})),
+        (RelatedKind::StatefulSet, json!({"template": {"spec": {"containers": 1}}})),
+        (RelatedKind::ScaledObject, json!({"minReplicaCount": "two"})),
+        (RelatedKind::Service, json!({"selector": ["app"]})),
+        (RelatedKind::HandoverPolicy, json!({"surgeReplicas": "two"})),
+    ];
+    for (kind, spec) in table {
+        let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "a"}});
+        let cluster = read_with_related(&json!([node, object(kind, "web", &spec)]).to_string());
+        let [warning] = cluster.info.input_warnings().try_into().unwrap();
+        assert_eq!(warning.reason, belay_plan_types::WarningReason::UnreadableObject);
+        assert_eq!(warning.objects, [format!("{} shop/web", kind.name())]);
+    }
 }
 
 #[test]

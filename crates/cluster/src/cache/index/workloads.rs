@@ -4,10 +4,11 @@ use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use belay_core::workload::{Parent, ParentKind};
 use belay_decide::busy::Rule;
 use belay_decide::handover::Workload;
 use belay_decide::hold::Facts;
-use belay_decide::node_affinity::{HandoverState, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
+use belay_decide::node_affinity::HandoverState;
 use belay_decide::policy::{Trigger, evictor_matches, supported};
 use belay_decide::policy_status::evidence::{Evidence, Standby, Stored, Writes};
 use belay_decide::view::hold::{HoldReason, HoldView, Phase, hold_name};
@@ -135,10 +136,11 @@ pub struct PolicyState<'a> {
 /// Derives the qualified name of a new pod's workload from the pod's labels and its ReplicaSet's name, which is
 /// `<workload>-<template hash>`. The ReplicaSet can be too new to be cached.
 pub fn derive_workload_name<'a>(replica_set: &'a str, label: impl Fn(&str) -> Option<&'a str>) -> Option<Cow<'a, str>> {
-    let kinds = [(WorkloadKind::Deployment, TEMPLATE_HASH_LABEL), (WorkloadKind::Rollout, ROLLOUT_HASH_LABEL)];
-    kinds
-        .into_iter()
-        .find_map(|(kind, key)| Some(kind.qualified(replica_set.strip_suffix(label(key)?)?.strip_suffix('-')?)))
+    let Parent { kind, name } = Parent::derive(replica_set, label)?;
+    Some(match kind {
+        ParentKind::Deployment => WorkloadKind::Deployment.qualified(name),
+        ParentKind::Rollout => WorkloadKind::Rollout.qualified(name),
+    })
 }
 
 impl State {

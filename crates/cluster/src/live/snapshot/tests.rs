@@ -218,3 +218,27 @@ async fn related_kinds_are_optional_and_only_listed_on_request() {
     assert!(cluster.related.has_read(RelatedKind::Rollout), "a kind that is not served has no objects");
     assert_eq!(cluster.info.header.unwrap().unread, [], "a plan must not report related kinds");
 }
+
+#[tokio::test]
+async fn stateful_sets_are_always_listed_and_a_failure_is_a_warning() {
+    const APPS: [Served; 1] = [Served::namespaced(["apps", "v1", "StatefulSet", "statefulsets"])];
+    for is_allowed in [true, false] {
+        let api = ApiServer::serving(&APPS, move |request: &RecordedRequest| match &*request.method_and_path {
+            "GET /version" => version(),
+            "GET /apis/apps/v1/statefulsets" if is_allowed => Reply::Json(
+                json!({"kind": "StatefulSetList", "apiVersion": "apps/v1", "items": [{"metadata": {"name": "db"}}]}),
+            ),
+            "GET /apis/apps/v1/statefulsets" => Reply::Status(403, "statefulsets is forbidden"),
+            _ => empty(),
+        })
+        .await;
+        let cluster = super::read(&api.client, "belay-system", NOW, &Progress::default()).await.unwrap();
+        assert_eq!(cluster.related.workloads(RelatedKind::StatefulSet).count(), usize::from(is_allowed));
+        let warnings = cluster.info.input_warnings();
+        assert_eq!(
+            warnings.iter().any(|one| one.message.contains("statefulsets is forbidden")),
+            !is_allowed,
+            "{warnings:?}"
+        );
+    }
+}

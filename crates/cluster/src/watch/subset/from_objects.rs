@@ -1,11 +1,20 @@
 //! Converts the objects of a snapshot, so that a forecast projects them as the webhook does.
 
-use belay_objects::{Meta, Owner, PersistentVolumeClaim, Pod, PodCondition};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference, Time};
+pub(super) mod removal;
+
+use belay_objects::{
+    Expression, HandoverPolicy, HandoverSpec, IntOrText, LabelSelector, Meta, Owner, PersistentVolumeClaim, Pod,
+    PodCondition, Scaler, TemplateBody, Workload, WorkloadCondition, WorkloadTemplate,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{self as api, ObjectMeta, OwnerReference, Time};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::core::error_boundary::InvalidObject;
+use kube::core::{DeserializeGuard, Selector};
 
 use super::{
-    AccessModes, ClaimSubset, Condition, PodSpec, PodStatus, PodSubset, ReplicaSetSpec, ReplicaSetStatus,
-    ReplicaSetSubset,
+    AccessModes, AutoscalerSubset, ClaimSubset, Condition, ConditionWithMessage, DeploymentSpec, DeploymentStatus,
+    DeploymentSubset, PodSpec, PodStatus, PodSubset, ReplicaSetSpec, ReplicaSetStatus, ReplicaSetSubset,
+    ReplicationControllerSubset, RollingUpdate, StatefulSetSubset, Strategy, Template, TemplateMeta,
 };
 
 impl From<&Pod> for PodSubset {
@@ -22,15 +31,131 @@ impl From<&Pod> for PodSubset {
             conditions: pod.status.conditions.iter().map(condition).collect(),
             ..PodStatus::default()
         };
-        Self { metadata: metadata(&pod.metadata), spec, status }
+        Self { metadata: object_meta(&pod.metadata), spec, status }
     }
 }
 
 impl From<&PersistentVolumeClaim> for ClaimSubset {
     fn from(claim: &PersistentVolumeClaim) -> Self {
         let spec = AccessModes { access_modes: claim.spec.access_modes.clone() };
-        Self { metadata: metadata(&claim.metadata), spec, status: AccessModes::default() }
+        Self { metadata: object_meta(&claim.metadata), spec, status: AccessModes::default() }
     }
+}
+
+impl From<&Workload> for DeploymentSubset {
+    fn from(workload: &Workload) -> Self {
+        let Workload { spec, status, .. } = workload;
+        let observed_generation = status.observed_generation.as_ref().and_then(|generation| match generation {
+            IntOrText::Int(number) => Some(i64::from(*number)),
+            IntOrText::Text(text) => text.parse().ok(),
+        });
+        Self {
+            metadata: ObjectMeta { generation: workload.generation, ..object_meta(&workload.metadata) },
+            spec: DeploymentSpec {
+                replicas: spec.replicas.map(saturating),
+                paused: spec.paused.unwrap_or_default(),
+                min_ready_seconds: spec.min_ready_seconds.map_or(0, saturating),
+                progress_deadline_seconds: spec.progress_deadline_seconds,
+                selector: label_selector(&spec.selector),
+                strategy: Strategy {
+                    type_: non_empty(&spec.strategy.type_),
+                    rolling_update: spec.strategy.rolling_update.as_ref().map(RollingUpdate::from),
+                },
+                template: Template::from(&spec.template),
+            },
+            status: DeploymentStatus {
+                observed_generation,
+                replicas: status.replicas,
+                updated_replicas: status.updated_replicas,
+                available_replicas: status.available_replicas,
+                conditions: status.conditions.iter().map(ConditionWithMessage::from).collect(),
+            },
+        }
+    }
+}
+
+impl From<&Workload> for ReplicaSetSubset {
+    fn from(set: &Workload) -> Self {
+        let ReplicationControllerSubset { metadata, spec } = set.into();
+        let conditions = set.status.conditions.iter().map(ConditionWithMessage::from).collect();
+        Self { metadata, spec, status: ReplicaSetStatus { conditions } }
+    }
+}
+
+impl From<&Workload> for ReplicationControllerSubset {
+    fn from(Workload { metadata, spec, .. }: &Workload) -> Self {
+        let spec = ReplicaSetSpec { replicas: spec.replicas.map(saturating), template: Template::from(&spec.template) };
+        Self { metadata: object_meta(metadata), spec }
+    }
+}
+
+impl From<&Workload> for StatefulSetSubset {
+    fn from(set: &Workload) -> Self {
+        Self { metadata: object_meta(&set.metadata) }
+    }
+}
+
+impl From<&Scaler> for AutoscalerSubset {
+    fn from(scaler: &Scaler) -> Self {
+        Self { metadata: object_meta(&scaler.metadata), spec: scaler.spec.clone() }
+    }
+}
+
+/// The input retains too little of a template for a fingerprint, so all templates have the same one.
+impl From<&WorkloadTemplate> for Template {
+    fn from(WorkloadTemplate { metadata, spec, .. }: &WorkloadTemplate) -> Self {
+        let spec = if let TemplateBody::Handover(spec) = spec { HandoverSpec::clone(spec) } else { <_>::default() };
+        let metadata = TemplateMeta { annotations: metadata.annotations.clone(), labels: metadata.labels.clone() };
+        Self { metadata, spec, release: 0 }
+    }
+}
+
+impl From<&belay_objects::RollingUpdate> for RollingUpdate {
+    fn from(update: &belay_objects::RollingUpdate) -> Self {
+        let bound = |bound: &IntOrText| match bound {
+            IntOrText::Int(count) => IntOrString::Int(*count),
+            IntOrText::Text(text) => IntOrString::String(text.clone()),
+        };
+        Self {
+            max_surge: update.max_surge.as_ref().map(bound),
+            max_unavailable: update.max_unavailable.as_ref().map(bound),
+        }
+    }
+}
+
+impl From<&WorkloadCondition> for ConditionWithMessage {
+    fn from(WorkloadCondition { type_, status, reason }: &WorkloadCondition) -> Self {
+        Self { type_: type_.clone(), status: status.clone(), reason: non_empty(reason), message: None }
+    }
+}
+
+/// Returns a policy as a watch would receive it, so that the API's type validates its values and adds its defaults.
+pub fn handover_policy(policy: &HandoverPolicy) -> DeserializeGuard<belay_api::HandoverPolicy> {
+    let converted = serde_json::to_value(policy).and_then(serde_json::from_value);
+    let invalid =
+        |error: serde_json::Error| InvalidObject { error: error.to_string(), metadata: object_meta(&policy.metadata) };
+    DeserializeGuard(converted.map_err(invalid))
+}
+
+/// Returns `None` for an invalid selector.
+pub fn selector(selector: &LabelSelector) -> Option<Selector> {
+    Selector::try_from(label_selector(selector)).ok()
+}
+
+fn label_selector(selector: &LabelSelector) -> api::LabelSelector {
+    let requirement = |one: &Expression| api::LabelSelectorRequirement {
+        key: one.key.clone(),
+        operator: one.operator.clone(),
+        values: (!one.values.is_empty()).then(|| one.values.clone()),
+    };
+    api::LabelSelector {
+        match_labels: Some(selector.match_labels.clone()),
+        match_expressions: Some(selector.match_expressions.iter().map(requirement).collect()),
+    }
+}
+
+fn saturating(count: u32) -> i32 {
+    i32::try_from(count).unwrap_or(i32::MAX)
 }
 
 impl ReplicaSetSubset {
@@ -50,7 +175,8 @@ fn non_empty(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| text.to_owned())
 }
 
-fn metadata(meta: &Meta) -> ObjectMeta {
+/// Returns the metadata in the type of the API.
+pub fn object_meta(meta: &Meta) -> ObjectMeta {
     ObjectMeta {
         namespace: non_empty(&meta.namespace),
         name: non_empty(&meta.name),

@@ -1,8 +1,10 @@
 use jiff::SignedDuration;
 
 use super::*;
+use crate::cost::Readiness;
 use crate::cost::testing::pod;
 use crate::testing::{START, after};
+use crate::view::PodPhase;
 
 type Mutation = fn(&mut CostPod);
 

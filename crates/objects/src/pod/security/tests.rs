@@ -29,3 +29,17 @@ fn violation_has_the_least_strict_level_that_rejects_the_pod() {
         assert_eq!(spec.security_violation().map(|(level, _)| level), expected, "{pointer}");
     }
 }
+
+#[test]
+fn windows_pod_is_exempt_only_from_the_linux_checks() {
+    let table = [
+        ("windows", json!({"runAsNonRoot": true}), None),
+        ("windows", json!({}), Some("does not set runAsNonRoot to true")),
+        ("linux", json!({"runAsNonRoot": true}), Some("does not set allowPrivilegeEscalation to false")),
+    ];
+    for (os, context, expected) in table {
+        let spec = json!({"os": {"name": os}, "securityContext": context, "containers": [{"name": "main"}]});
+        let spec: PodSpec = serde_json::from_value(spec).unwrap();
+        assert_eq!(spec.security_violation().map(|(_, cause)| cause), expected, "{os} {context}");
+    }
+}

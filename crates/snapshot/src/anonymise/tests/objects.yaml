@@ -26,6 +26,7 @@
   metadata:
     name: acme
     namespace: kube-system
+    labels: {belay.dev/detached: "true"}
     ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: acme, uid: acme, controller: true}]
   spec:
     nodeSelector: {kubernetes.io/os: linux}
@@ -45,6 +46,9 @@
       ports: [{hostPort: 80, hostIP: 0.0.0.0, protocol: UDP}]
       restartPolicyRules: [{action: RestartAllContainers}]
       securityContext: {capabilities: {add: [CHOWN], drop: [ALL]}, seccompProfile: {type: Unconfined}}
+      lifecycle: {preStop: {exec: {command: [acme]}}}
+      readinessProbe: {exec: {command: [acme]}}
+    os: {name: windows}
     priorityClassName: system-node-critical
     restartPolicy: Never
     schedulingGates: [{name: acme}]
@@ -96,10 +100,19 @@
   spec:
     selector: *selector
     strategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 25%}}
-    template: {spec: {tolerations: [{operator: Exists, tolerationSeconds: 1}], containers: [{readinessProbe: {}}]}}
+    template:
+      metadata: {labels: {k8s-app: kube-dns}}
+      spec:
+        tolerations: [{operator: Exists, tolerationSeconds: 1}]
+        affinity:
+          podAffinity:
+            requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: kubernetes.io/hostname, labelSelector: *selector}]
+        containers:
+        - {name: acme, ports: [{name: acme}], readinessProbe: {}, lifecycle: {preStop: {sleep: {seconds: 5}}},
+           livenessProbe: {initialDelaySeconds: 1, periodSeconds: 1, successThreshold: 1, failureThreshold: 1}}
 - {apiVersion: apps/v1, kind: ReplicaSet, metadata: *meta, status: {conditions: *conditions}}
 - {apiVersion: apps/v1, kind: StatefulSet, metadata: *meta, status: {updateRevision: acme},
-   spec: {podManagementPolicy: Parallel, template: {spec: {overhead: *resources}}}}
+   spec: {podManagementPolicy: Parallel, updateStrategy: {type: OnDelete}, template: {spec: {overhead: *resources}}}}
 - {apiVersion: v1, kind: ReplicationController, metadata: *meta, spec: {replicas: 1}}
 - {apiVersion: argoproj.io/v1alpha1, kind: Rollout, metadata: *meta, status: {observedGeneration: "2", stableRS: acme}}
 - {apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: *meta,

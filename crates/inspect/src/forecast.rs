@@ -1,0 +1,289 @@
+//! Prepares the input of `belay forecast`: the scheduling model, and the facts about workloads, pods and holds.
+
+pub mod busy;
+mod claims;
+mod control_plane;
+mod controllers;
+mod defects;
+mod evictor;
+mod handovers;
+mod indexes;
+pub mod installation;
+pub(crate) mod manifests;
+mod pinned;
+mod services;
+mod terminations;
+#[cfg(test)]
+mod tests;
+pub(crate) mod warnings;
+mod webhooks;
+mod workloads;
+
+use std::collections::{BTreeSet, HashMap};
+
+use belay_core::PodPhase;
+use belay_decide::policy::evictor_matches;
+use belay_forecast::{BelayState, BusyHold, EvictionClient, Facts, PodFacts, Storage, Termination};
+use belay_objects::{Object, Pod};
+use belay_plan_types::Warning;
+use belay_simulate::Builder;
+use belay_snapshot::{BusyVerdict, Cluster, PART_OF_LABEL, Related};
+use jiff::Timestamp;
+
+use self::claims::Claims;
+use self::control_plane::ControlPlanes;
+use self::controllers::Controllers;
+use self::defects::Defects;
+use self::handovers::Handovers;
+use self::indexes::PodIndex;
+use self::installation::Installation;
+use self::pinned::PinnedPods;
+use self::services::Services;
+use self::terminations::Terminations;
+use self::webhooks::Webhooks;
+use self::workloads::Workloads;
+use crate::input::{Input, add_warnings};
+
+/// The default of `terminationGracePeriodSeconds`.
+const DEFAULT_GRACE_SECONDS: u32 = 30;
+
+/// A pod that became ready later than this after its start has probably failed a probe since.
+const MAX_STARTUP_SECONDS: u32 = 30 * 60;
+
+/// A pod that is `Pending` for longer than this is treated as stuck, for example on an image pull or a volume mount.
+const MAX_PENDING_SECONDS: i64 = 5 * 60;
+
+/// A cluster that is ready for a forecast.
+pub struct ForecastInput {
+    pub input: Input,
+    pub facts: Facts,
+}
+
+impl ForecastInput {
+    /// Prepares a cluster that was read with its related objects. `client` is `None` for an outage, which has no holds.
+    /// `at` overrides the time of the input.
+    pub fn from_cluster(
+        cluster: Cluster,
+        installation: Installation,
+        client: Option<EvictionClient>,
+        at: Option<Timestamp>,
+    ) -> anyhow::Result<Self> {
+        let mut builder = FactsBuilder::new(&cluster.related, installation, client);
+        let mut input =
+            Input::with_builder(Builder::for_evictions(), cluster, &mut |object| builder.add_object(object))?;
+        input.now = at.unwrap_or(input.now);
+        for pod in std::mem::take(&mut builder.finalizing) {
+            input.builder.add_object(Object::Pod(Box::new(pod)));
+        }
+        let is_time_known = at.is_some() || input.about.header.as_ref().is_some_and(|header| header.taken_at.is_some());
+        let mut facts = builder.finish(input.now, is_time_known);
+        // The same snapshots lack both.
+        facts.lacks_managers = input.about.lacks_security_contexts;
+        facts.warnings.extend(warnings::anonymised(&input.about));
+        add_warnings(&mut facts.warnings, input.about.input_warnings());
+        Ok(Self { input, facts })
+    }
+}
+
+/// Collects facts from objects as they are passed to the scheduling model, so that no pod object is retained.
+struct FactsBuilder {
+    installation: Installation,
+    workloads: Workloads,
+    claims: Claims,
+    control_planes: ControlPlanes,
+    terminations: Terminations,
+    webhooks: Webhooks,
+    handovers: Handovers,
+    pinned: PinnedPods,
+    busy_pods: Vec<BusyVerdict>,
+    /// Whether a pod without a `preStop` hook in the input really has none.
+    shows_hooks: bool,
+    pods: Vec<PodFacts>,
+    /// The finished pods that a finalizer holds. They have the phase `Running`, so that the model includes them.
+    finalizing: Vec<Pod>,
+    /// The position and start time of each `Pending` pod.
+    pending_since: Vec<(PodIndex, Timestamp)>,
+    defects: Defects,
+    warnings: Vec<Warning>,
+}
+
+impl FactsBuilder {
+    fn new(related: &Related, mut installation: Installation, client: Option<EvictionClient>) -> Self {
+        // Holds do not apply to an outage.
+        let mut handovers = client.map(|_| Handovers::new(related));
+        let controllers = Controllers::new(related, &mut |kind, workload| {
+            if let Some(handovers) = &mut handovers {
+                handovers.add_workload(kind, workload);
+            }
+        });
+        let handovers = handovers.unwrap_or_default();
+        let webhooks = Webhooks::new(related);
+        let workloads = Workloads::new(controllers, Services::new(related));
+        let mut warnings = warnings::missing_input(related, &installation);
+        if let Some(client) = client
+            && installation.state != BelayState::NotInstalled
+        {
+            warnings.extend(warnings::unknown_holds(related, &installation));
+            let ignored = installation.settings.rules.ignore_evictors.iter().chain(handovers.ignored_evictors());
+            let entries: BTreeSet<&str> = ignored.map(String::as_str).collect();
+            match evictor::user_name(client, &entries) {
+                Some(user) => installation.evictor = user,
+                None => warnings.extend(evictor::unmatched_entries(&entries)),
+            }
+        }
+        let shows_hooks = !related.has_old_snapshot;
+        let busy_pods = related.header.busy_pods.clone().unwrap_or_default();
+        Self {
+            installation,
+            workloads,
+            claims: Claims::default(),
+            control_planes: ControlPlanes::default(),
+            terminations: Terminations::default(),
+            webhooks,
+            handovers,
+            pinned: PinnedPods::default(),
+            busy_pods,
+            shows_hooks,
+            pods: Vec::new(),
+            finalizing: Vec::new(),
+            pending_since: Vec::new(),
+            defects: Defects::default(),
+            warnings,
+        }
+    }
+
+    fn add_object(&mut self, object: &Object) {
+        self.defects.add_object(object);
+        self.claims.add_object(object);
+        match object {
+            Object::Pod(pod) if !PodPhase::parse(Some(&pod.status.phase)).is_finished() => self.add_pod(pod),
+            // The kubelet sets a final phase once the containers have stopped, but a drain still waits for the pod.
+            Object::Pod(pod) if terminations::is_finalizing(pod) => {
+                let mut pod = Pod::clone(pod);
+                "Running".clone_into(&mut pod.status.phase);
+                self.add_pod(&pod);
+                self.finalizing.push(pod);
+            }
+            Object::Namespace(namespace) => {
+                self.installation.add_namespace(&namespace.metadata);
+                self.webhooks.add_namespace(&namespace.metadata);
+            }
+            Object::Node(node) => {
+                self.control_planes.add_node(node);
+                self.terminations.add_node(node);
+            }
+            Object::PersistentVolume(volume) => self.pinned.add_volume(volume),
+            Object::DaemonSet(set) => self.workloads.add_daemon_set(&set.metadata),
+            Object::PodDisruptionBudget(budget) => self.workloads.add_budget(budget),
+            _ => {}
+        }
+    }
+
+    fn add_pod(&mut self, pod: &Pod) {
+        let (position, tracked) = self.workloads.add_pod(pod);
+        let ready = pod.status.conditions.iter().find(|one| one.type_ == "Ready" && one.status == "True");
+        let startup =
+            ready.and_then(|ready| Some(ready.last_transition_time?.duration_since(pod.status.last_start_time()?)));
+        let grace = pod.spec.termination_grace_period_seconds;
+        let mut empty_dirs = pod.spec.volumes.iter().filter_map(|volume| volume.empty_dir.as_ref());
+        // Belay delays its own shutdown without a hook.
+        let is_belay = pod.metadata.label(PART_OF_LABEL.0) == Some(PART_OF_LABEL.1);
+        let facts = PodFacts {
+            name: pod.metadata.name.clone(),
+            workload: position.0,
+            is_ready: ready.is_some(),
+            is_pending: pod.status.phase == "Pending",
+            is_starting: false,
+            is_terminating: pod.metadata.deletion_timestamp.is_some(),
+            grace_seconds: grace.map_or(DEFAULT_GRACE_SECONDS, saturating_seconds),
+            startup_seconds: startup
+                .and_then(|startup| u32::try_from(startup.as_secs()).ok())
+                .filter(|seconds| *seconds <= MAX_STARTUP_SECONDS),
+            has_local_data: empty_dirs.any(|dir| dir.medium != "Memory"),
+            storage: Storage::None,
+            termination: Termination::Normal,
+            lacks_pre_stop: self.shows_hooks
+                && tracked.workload.has_service()
+                && !is_belay
+                && tracked.lacks_pre_stop(pod),
+            busy: None,
+            handover: None,
+            pinned: None,
+        };
+        let index = PodIndex(self.pods.len());
+        if facts.is_pending
+            && let Some(since) = pod.status.start_time.or(pod.metadata.creation_timestamp)
+        {
+            self.pending_since.push((index, since));
+        }
+        self.claims.add_pod(pod, index, position, &tracked.workload);
+        self.control_planes.add_pod(pod);
+        self.terminations.add_pod(pod, index);
+        self.webhooks.add_pod(&pod.metadata, position, &tracked.services);
+        self.handovers.add_pod(pod, index, &facts, &tracked.workload);
+        if self.installation.state != BelayState::NotInstalled {
+            self.pinned.add_pod(pod, index);
+        }
+        self.pods.push(facts);
+    }
+
+    /// Unless `is_time_known`, the input can be older than `now`.
+    fn finish(self, now: Timestamp, is_time_known: bool) -> Facts {
+        let Self {
+            installation,
+            mut workloads,
+            claims,
+            control_planes,
+            terminations,
+            webhooks,
+            handovers,
+            pinned,
+            busy_pods,
+            mut pods,
+            pending_since,
+            defects,
+            mut warnings,
+            ..
+        } = self;
+        for (position, since) in pending_since {
+            pods[position.0].is_starting = now.duration_since(since).as_secs() <= MAX_PENDING_SECONDS;
+        }
+        warnings.extend(defects.into_warnings());
+        warnings.extend(warnings::missing_pods(workloads.without_pods()));
+        warnings.extend(workloads.parse_accepted());
+        let workloads = workloads.finish();
+        warnings.extend(warnings::inferred_replicas(&workloads));
+        let control_plane = control_planes.finish();
+        let mut facts =
+            Facts { belay: installation.state, workloads, pods, warnings, control_plane, ..Facts::default() };
+        claims.apply(&mut facts);
+        terminations.apply(now, is_time_known, &mut facts);
+        webhooks.apply(&mut facts);
+        handovers.decide(&installation, &claims, now, &mut facts);
+        // The verdicts are those for an unknown client.
+        let is_ignored = evictor_matches(&installation.settings.rules.ignore_evictors, &installation.evictor);
+        if installation.state != BelayState::NotInstalled && !is_ignored {
+            add_busy_holds(&busy_pods, &installation, &mut facts);
+        }
+        pinned.apply(&installation, &claims, &handovers, now, &mut facts);
+        facts
+    }
+}
+
+fn add_busy_holds(verdicts: &[BusyVerdict], installation: &Installation, facts: &mut Facts) {
+    let held = verdicts.iter().filter(|verdict| !installation.settings.rules.excludes(&verdict.namespace));
+    let mut by_namespace: HashMap<&str, HashMap<&str, &BusyVerdict>> = HashMap::new();
+    for verdict in held {
+        by_namespace.entry(verdict.namespace.as_str()).or_default().insert(verdict.name.as_str(), verdict);
+    }
+    for pod in &mut facts.pods {
+        let workload = facts.workloads.get(pod.workload);
+        let verdict =
+            workload.and_then(|workload| by_namespace.get(workload.namespace.as_str())?.get(pod.name.as_str()));
+        pod.busy = verdict.map(|verdict| BusyHold { rule: verdict.rule.clone(), limit_seconds: verdict.limit_seconds });
+    }
+}
+
+fn saturating_seconds(seconds: i64) -> u32 {
+    u32::try_from(seconds.max(0)).unwrap_or(u32::MAX)
+}

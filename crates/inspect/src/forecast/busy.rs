@@ -1,0 +1,118 @@
+//! Evaluates busy rules against the live cluster. A rule can read any field of any object, so a snapshot stores only
+//! the verdicts.
+
+use belay_api::config::RuleSelector;
+use belay_cluster::client::describe;
+use belay_cluster::clock::Clock;
+use belay_cluster::live::busy_rule::facts;
+use belay_cluster::live::pods::LiveReader;
+use belay_cluster::project;
+use belay_cluster::settings::Settings;
+use belay_cluster::watch::discovery::{Resources, look_up};
+use belay_decide::busy::eviction::ReadSource;
+use belay_decide::busy::{BusyPod, Rule};
+use belay_decide::view::hold::HoldReason;
+use belay_snapshot::{BusyVerdict, ForecastHeader, Unread};
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{DynamicObject, ListParams};
+use kube::core::ApiResource;
+use kube::{Api, Client, ResourceExt as _};
+
+use super::installation::Installation;
+use super::saturating_seconds;
+use crate::eviction;
+use crate::paging::list_selected;
+
+/// The number of pods whose owners and linked pods are read concurrently.
+const CONCURRENT_PODS: usize = 8;
+
+/// The `kind` under which a failure is recorded.
+const UNREAD_KIND: &str = "BusyRule";
+
+/// Records the pods that busy rules hold, and the first read error of each rule.
+pub async fn record_verdicts(client: &Client, installation: &Installation, header: &mut ForecastHeader) {
+    if !installation.has_busy_rules() {
+        return;
+    }
+    // Parsing the configuration has already compiled the rules once.
+    let (rules, selectors) = installation.config.busy_hints.compile().unwrap_or_default();
+    let mut verdicts = Vec::new();
+    for (position, rule) in rules.iter().enumerate() {
+        let selection = Selection { selectors: &selectors, position, settings: &installation.settings };
+        if let Err(problem) = evaluate_rule(client, rule, &selection, &mut verdicts).await {
+            let message = format!("rule {}: {problem}", rule.spec.name);
+            header.unread.push(Unread { kind: UNREAD_KIND.to_owned(), message });
+        }
+    }
+    header.busy_pods = Some(verdicts);
+}
+
+/// The pods that one rule governs.
+struct Selection<'a> {
+    /// The selectors of all rules. The first rule that selects a pod applies to it.
+    selectors: &'a [RuleSelector],
+    position: usize,
+    settings: &'a Settings,
+}
+
+impl Selection<'_> {
+    async fn list(&self, client: &Client, rule: &Rule) -> kube::Result<Vec<BusyPod>> {
+        let Some(own) = self.selectors.get(self.position) else { return Ok(Vec::new()) };
+        let api: Api<DynamicObject> = Api::all_with(client.clone(), &ApiResource::erase::<Pod>(&()));
+        let params = ListParams::default().labels(&own.selector.to_string());
+        let objects = list_selected(&api, &params).await?;
+        let governed = objects.iter().filter(|object| {
+            let namespace = object.namespace().unwrap_or_default();
+            let first = self.selectors.iter().position(|selector| selector.matches(&namespace, object.labels()));
+            first == Some(self.position) && !self.settings.rules.excludes(&namespace)
+        });
+        let pods = governed.map(|object| project::busy::pod(object, rule, Clock::wall()));
+        Ok(pods.filter(|pod| !pod.is_finished()).collect())
+    }
+}
+
+/// Adds the rule's verdicts. If a pod's inputs cannot be read, continues with the other pods and returns the error.
+async fn evaluate_rule(
+    client: &Client,
+    rule: &Rule,
+    selection: &Selection<'_>,
+    verdicts: &mut Vec<BusyVerdict>,
+) -> Result<(), String> {
+    let pods = selection.list(client, rule).await.map_err(|error| describe(&error))?;
+    let resources = Resources::default();
+    for kind in rule.owner_kinds() {
+        resources.set(kind, look_up(client, kind).await.map_err(|error| describe(&error))?);
+    }
+    let reader = LiveReader::new(client.clone(), resources);
+    let mut first_error = None;
+    for batch in pods.chunks(CONCURRENT_PODS) {
+        for result in join_all(batch.iter().map(|pod| evaluate_pod(&reader, rule, pod, selection.settings))).await {
+            match result {
+                Ok(verdict) => verdicts.extend(verdict),
+                Err(problem) => first_error = first_error.or(Some(problem)),
+            }
+        }
+    }
+    first_error.map_or(Ok(()), Err)
+}
+
+async fn evaluate_pod(
+    reader: &LiveReader,
+    rule: &Rule,
+    pod: &BusyPod,
+    settings: &Settings,
+) -> Result<Option<BusyVerdict>, String> {
+    let now = Clock::wall();
+    let live = reader.read(rule, pod, now).await?;
+    let busy = facts(rule, live.state_inputs(rule), &[], ReadSource::Live);
+    let outcome = eviction::predict(&pod.namespace, &pod.name, "", settings, Some(&busy), None, now);
+    // An idle pod is held only briefly, until its owner is deleted.
+    let hold = outcome.record.filter(|hold| matches!(hold.reason, HoldReason::Busy));
+    Ok(hold.map(|hold| BusyVerdict {
+        namespace: pod.namespace.to_string(),
+        name: pod.name.to_string(),
+        rule: rule.spec.name.clone(),
+        limit_seconds: saturating_seconds(hold.deadline.duration_since(now).as_secs()),
+    }))
+}

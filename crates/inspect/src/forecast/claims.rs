@@ -1,0 +1,127 @@
+//! Determines where the data of each pod is, and which workloads would share a volume that only one node can mount.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use belay_cluster::project::{self, Claim};
+use belay_cluster::watch::subset::ClaimSubset;
+use belay_forecast::{Facts, Storage, Workload};
+use belay_objects::{Object, Pod};
+
+use super::indexes::{PodIndex, WorkloadIndex};
+
+struct BoundClaim {
+    claim: Claim,
+    /// The name of its PersistentVolume, or empty.
+    volume: String,
+}
+
+struct Volume {
+    storage: Storage,
+    /// The CSI driver, or empty.
+    driver: String,
+}
+
+/// A pod with a claim or a `hostPath` volume.
+struct User {
+    pod: PodIndex,
+    claims: Vec<String>,
+    has_host_path: bool,
+}
+
+/// The PersistentVolumeClaims and their volumes, and the pods that use them.
+#[derive(Default)]
+pub(super) struct Claims {
+    /// By namespace, then by name.
+    by_name: HashMap<String, HashMap<String, BoundClaim>>,
+    /// The PersistentVolumes by name.
+    volumes: HashMap<String, Volume>,
+    /// The CSI drivers whose volumes are mounted without an attachment.
+    unattached_drivers: HashSet<String>,
+    /// The claims that every replica would mount.
+    shared: BTreeMap<WorkloadIndex, Vec<String>>,
+    users: Vec<User>,
+}
+
+impl Claims {
+    pub(super) fn add_object(&mut self, object: &Object) {
+        match object {
+            Object::PersistentVolumeClaim(claim) => {
+                let bound = BoundClaim {
+                    claim: project::claim(&ClaimSubset::from(&**claim)),
+                    volume: claim.spec.volume_name.clone(),
+                };
+                self.by_name
+                    .entry(claim.metadata.namespace.clone())
+                    .or_default()
+                    .insert(claim.metadata.name.clone(), bound);
+            }
+            Object::PersistentVolume(volume) => {
+                let spec = &volume.spec;
+                let is_local = spec.local.is_some() || spec.host_path.is_some();
+                let is_attached = spec.csi.is_some() || spec.aws_elastic_block_store.is_some();
+                let remote = if is_attached { Storage::Attached } else { Storage::Shared };
+                let driver = spec.csi.as_ref().map(|csi| csi.driver.clone()).unwrap_or_default();
+                let storage = if is_local { Storage::Local } else { remote };
+                self.volumes.insert(volume.metadata.name.clone(), Volume { storage, driver });
+            }
+            Object::CsiDriver(driver) if driver.spec.attach_required == Some(false) => {
+                self.unattached_drivers.insert(driver.metadata.name.clone());
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn add_pod(&mut self, pod: &Pod, index: PodIndex, position: WorkloadIndex, workload: &Workload) {
+        let claims = pod.spec.volumes.iter().filter_map(|volume| volume.persistent_volume_claim.as_ref());
+        let names: Vec<String> = claims.map(|claim| claim.claim_name.clone()).collect();
+        // The claims from `volumeClaimTemplates` end with the pod's name.
+        let is_shared = |name: &&String| !workload.is_stateful_set() || !name.ends_with(pod.metadata.name.as_str());
+        self.shared.entry(position).or_insert_with(|| names.iter().filter(is_shared).cloned().collect());
+        let has_host_path = pod.spec.volumes.iter().any(|volume| volume.host_path.is_some());
+        if has_host_path || !names.is_empty() {
+            self.users.push(User { pod: index, claims: names, has_host_path });
+        }
+    }
+
+    fn find(&self, namespace: &str, name: &str) -> Option<&BoundClaim> {
+        self.by_name.get(namespace)?.get(name)
+    }
+
+    pub(super) fn get(&self, namespace: &str, name: &str) -> Option<&Claim> {
+        self.find(namespace, name).map(|bound| &bound.claim)
+    }
+
+    /// Returns the name of the PersistentVolume that a claim is bound to.
+    pub(super) fn volume_name(&self, namespace: &str, name: &str) -> Option<&str> {
+        self.find(namespace, name).map(|bound| bound.volume.as_str())
+    }
+
+    /// Sets [`Workload::exclusive_claim`] and [`belay_forecast::PodFacts::storage`].
+    pub(super) fn apply(&self, facts: &mut Facts) {
+        for (position, names) in &self.shared {
+            let workload = &mut facts.workloads[position.0];
+            let is_exclusive = |name: &&String| self.get(&workload.namespace, name).is_some_and(|one| one.is_exclusive);
+            workload.exclusive_claim = names.iter().find(is_exclusive).cloned();
+        }
+        for User { pod, claims: names, has_host_path } in &self.users {
+            let pod = &mut facts.pods[pod.0];
+            let claims = names.iter().map(|name| self.storage(&facts.workloads[pod.workload].namespace, name));
+            pod.storage = claims.chain(has_host_path.then_some(Storage::HostPath)).max().unwrap_or_default();
+        }
+    }
+
+    fn storage(&self, namespace: &str, name: &str) -> Storage {
+        let Some(BoundClaim { claim, volume }) = self.find(namespace, name) else {
+            return Storage::Shared;
+        };
+        match self.volumes.get(volume) {
+            Some(Volume { storage: Storage::Attached, driver })
+                if !claim.is_exclusive || self.unattached_drivers.contains(driver) =>
+            {
+                Storage::Shared
+            }
+            Some(volume) => volume.storage,
+            None => Storage::Shared,
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Determines whether Belay takes part in the drains, and with which configuration.
+
+use std::path::Path;
+
+use belay_api::config::{Config, ConfigError};
+use belay_cluster::cache::index::is_ignored;
+use belay_cluster::settings::Settings;
+use belay_cluster::watch::subset::selector;
+use belay_decide::probe::EVICTION_ENTRY;
+use belay_forecast::BelayState;
+use belay_objects::{LabelSelector, Meta, Present};
+use belay_plan_types::{Warning, WarningReason};
+use belay_snapshot::{Cluster, RelatedKind, read_to_string};
+use kube::core::{Selector, SelectorExt as _};
+use serde::Deserialize;
+
+/// The installed or assumed Belay. If there is none, the default configuration is used to suggest opt-ins.
+#[derive(Clone)]
+pub struct Installation {
+    pub state: BelayState,
+    pub namespace: String,
+    pub config: Box<Config>,
+    pub settings: Settings,
+    /// The user name of the eviction client, or empty if it is unknown.
+    pub(super) evictor: String,
+    /// The namespaces for which the API server calls the webhook. `None` selects all.
+    namespace_selector: Option<Selector>,
+    /// What is assumed about the installation, because the input does not show it.
+    pub warnings: Vec<Warning>,
+}
+
+/// The Helm values below `admission`, from which the chart renders the webhook.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct AdmissionValues {
+    namespace_selector: Option<LabelSelector>,
+    eviction: Option<EvictionValues>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct EvictionValues {
+    match_conditions: Option<Vec<Present>>,
+}
+
+/// Loads the file for `--config`.
+pub fn load_config(path: &Path) -> anyhow::Result<Box<Config>> {
+    Ok(parse_config(path, &read_to_string(path)?)?)
+}
+
+pub(super) fn parse_config(path: &Path, text: &str) -> Result<Box<Config>, ConfigError> {
+    Config::parse_values(path, text).map(Box::new)
+}
+
+impl Installation {
+    /// Finds Belay in the cluster. `assumed` replaces its configuration. `namespace` applies if Belay is not found.
+    pub fn find(cluster: &Cluster, assumed: Option<Box<Config>>, namespace: &str) -> anyhow::Result<Self> {
+        let configurations = cluster.related.webhook_configurations(RelatedKind::ValidatingWebhookConfiguration);
+        let webhook = configurations.flat_map(|one| one.webhooks).find(|webhook| webhook.name == EVICTION_ENTRY);
+        let is_installed = webhook.is_some();
+        let webhook = webhook.unwrap_or_default();
+        let namespace = webhook.client_config.service.as_ref().map_or(namespace, |service| &service.namespace);
+        let default = || parse_config(Path::new("default"), "");
+        let mut assumptions = Vec::new();
+        let (state, config) = match assumed {
+            Some(config) => (BelayState::Assumed, config),
+            None if !is_installed => (BelayState::NotInstalled, default()?),
+            None => match installed_config(cluster, namespace) {
+                Ok(config) => (BelayState::Installed, config),
+                Err(problem) => {
+                    assumptions.push(format!(
+                        "Belay is installed, but {problem}. The result assumes the default configuration. Use \
+                         --config to specify another."
+                    ));
+                    (BelayState::Installed, default()?)
+                }
+            },
+        };
+        let (namespace_selector, conditions) = match &config.admission {
+            Some(values) => {
+                let AdmissionValues { namespace_selector, eviction } =
+                    Deserialize::deserialize(values).unwrap_or_default();
+                (namespace_selector, eviction.and_then(|eviction| eviction.match_conditions).unwrap_or_default())
+            }
+            None => (webhook.namespace_selector, webhook.match_conditions),
+        };
+        if !conditions.is_empty() {
+            let message = "Belay's webhook has matchConditions. The result assumes that every eviction matches them.";
+            assumptions.push(message.to_owned());
+        }
+        Ok(Self {
+            state,
+            namespace: namespace.to_owned(),
+            settings: Settings::from_config(&config, namespace),
+            config,
+            evictor: String::new(),
+            namespace_selector: namespace_selector.as_ref().and_then(selector),
+            warnings: assumptions.into_iter().map(|text| Warning::new(WarningReason::AssumedSetting, text)).collect(),
+        })
+    }
+
+    /// Excludes a namespace if it has opted out, or if the API server does not call the webhook for it.
+    pub fn add_namespace(&mut self, namespace: &Meta) {
+        let labels = &namespace.labels;
+        if is_ignored(labels) || self.namespace_selector.as_ref().is_some_and(|selector| !selector.matches(labels)) {
+            self.settings.rules.excluded_namespaces.push(namespace.name.clone());
+        }
+    }
+
+    /// Returns whether busy rules can hold evictions.
+    pub(super) fn has_busy_rules(&self) -> bool {
+        self.state != BelayState::NotInstalled && self.config.busy_hints.enabled
+    }
+}
+
+/// Parses the ConfigMap in the input. If there are several, prefers the one in `namespace`.
+fn installed_config(cluster: &Cluster, namespace: &str) -> Result<Box<Config>, String> {
+    let configurations = &cluster.info.configurations;
+    let Some(selected) = configurations.iter().find(|one| one.namespace == namespace).or(configurations.first()) else {
+        return Err(format!("its ConfigMap in namespace {namespace} was not read (check --belay-namespace)"));
+    };
+    let name = format!("in ConfigMap {}/{}", selected.namespace, selected.name);
+    parse_config(Path::new(&name), &selected.text).map_err(|error| format!("it has an {error}"))
+}

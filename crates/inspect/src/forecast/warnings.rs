@@ -1,0 +1,100 @@
+//! The warnings about input that only a forecast needs.
+
+use belay_forecast::{BelayState, Workload, WorkloadKind};
+use belay_plan_types::{Warning, WarningReason};
+use belay_snapshot::{InputInfo, Related, RelatedKind};
+
+use super::installation::Installation;
+
+fn partial(message: impl Into<String>) -> Warning {
+    Warning::new(WarningReason::PartialInput, message)
+}
+
+/// Returns the warnings about the related objects that the input lacks.
+pub(crate) fn missing_input(related: &Related, installation: &Installation) -> Vec<Warning> {
+    let mut warnings = Vec::new();
+    if related.has_old_snapshot {
+        warnings.push(partial(
+            "The snapshot is from an older version of Belay, so it has no workloads, Services, webhook configurations \
+             or preStop hooks, and does not show whether Belay is installed. Run `belay snapshot` again.",
+        ));
+    } else {
+        if related.lacks_security_contexts {
+            warnings.push(partial(
+                "The snapshot is from an older version of Belay, so it has no finalizers, security contexts or webhook \
+                 rules, and does not show who manages a workload. Run `belay snapshot` again.",
+            ));
+        }
+        if !related.has_read(RelatedKind::Service) {
+            warnings.push(partial("The input has no Services, so preStop hooks and webhook backends are not checked."));
+        }
+        if installation.state == BelayState::NotInstalled
+            && !related.has_read(RelatedKind::ValidatingWebhookConfiguration)
+        {
+            warnings.push(partial(
+                "The input has no ValidatingWebhookConfigurations, so Belay is treated as not installed. If it is \
+                 installed, use --config.",
+            ));
+        }
+    }
+    let unread = &related.header.unread;
+    if let Some(first) = unread.first() {
+        let message = format!(
+            "Some input could not be read, so holds and findings may be missing. The first error is for {}: {}.",
+            first.kind, first.message
+        );
+        warnings.push(partial(message).with_objects(unread.iter().map(|one| one.kind.as_str())));
+    }
+    warnings
+}
+
+/// Returns the warnings about what decides a hold, but is not in the input or is not simulated.
+pub(super) fn unknown_holds(related: &Related, installation: &Installation) -> Vec<Warning> {
+    let mut warnings = installation.warnings.clone();
+    let holds: Vec<String> = related.hold_names().collect();
+    if let Some(first) = holds.first() {
+        let message = format!(
+            "EvictionHolds are in progress, such as {first}. The forecast starts each hold again with its full \
+             timeout, so a real hold can end earlier."
+        );
+        warnings.push(Warning::new(WarningReason::AssumedSetting, message).with_objects(holds));
+    }
+    if installation.has_busy_rules() && related.header.busy_pods.is_none() {
+        warnings.push(partial(
+            "Busy rules cannot be evaluated on this input, so all pods are treated as idle. Run `belay forecast` or \
+             `belay snapshot` against the cluster.",
+        ));
+    }
+    warnings
+}
+
+/// Returns the warning about built-in controllers that are not in the input. Custom controllers are never read.
+pub(super) fn inferred_replicas(workloads: &[Workload]) -> Option<Warning> {
+    let is_missing =
+        |workload: &&Workload| workload.is_inferred && !matches!(workload.kind, WorkloadKind::Other { .. });
+    let missing = workloads.iter().filter(is_missing);
+    let names: Vec<String> = missing.map(|workload| format!("{}/{}", workload.namespace, workload.name)).collect();
+    let first = names.first()?;
+    let message = format!(
+        "The input lacks the controllers of some pods, such as {first}, so their replica counts are inferred from the \
+         pods, and no handover is forecast for them."
+    );
+    Some(partial(message).with_objects(names))
+}
+
+/// Returns the warning about controllers without pods, such as those of a manifest.
+pub(super) fn missing_pods(controllers: Vec<String>) -> Option<Warning> {
+    let first = controllers.first()?;
+    let message = format!("Some workloads, such as {first}, have no pods in the input, so the forecast omits them.");
+    Some(partial(message).with_objects(controllers))
+}
+
+/// Returns the warning for an anonymized snapshot.
+pub(crate) fn anonymised(about: &InputInfo) -> Option<Warning> {
+    about.header.as_ref().is_some_and(|header| header.anonymised).then(|| {
+        partial(
+            "The snapshot is anonymized, so ignoreEvictors is not applied, and the PodDisruptionBudgets of \
+             operators may not be recognized.",
+        )
+    })
+}

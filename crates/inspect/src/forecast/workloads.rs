@@ -1,0 +1,194 @@
+//! Groups pods into workloads by their owner chain, and determines each workload's replica count.
+
+use std::collections::{BTreeMap, HashMap};
+
+use belay_cluster::watch::subset::selector;
+use belay_core::annotations::{ACCEPT_FINDINGS, MIRROR};
+use belay_core::eviction::Controller;
+use belay_core::labels::APP_NAME;
+use belay_core::managers::{Manager, ManagerKind};
+use belay_forecast::{FindingReason, Workload, WorkloadKind};
+use belay_objects::{Meta, Pod, PodDisruptionBudget, ReplicaSetOwners, ServiceRef, WorkloadRef};
+use belay_plan_types::{Warning, WarningReason};
+use kube::core::{Selector, SelectorExt as _};
+
+use super::controllers::{Controllers, Key, Spec};
+use super::indexes::WorkloadIndex;
+use super::services::Services;
+
+/// The labels of the cluster's DNS pods, from kubeadm and the managed providers, and from CoreDNS's chart.
+const DNS_LABELS: [(&str, &str); 3] = [("k8s-app", "kube-dns"), ("k8s-app", "coredns"), (APP_NAME, "coredns")];
+
+/// A workload whose pods are being counted.
+pub(super) struct Tracked {
+    pub(super) workload: Workload,
+    /// The Services that select the workload's first pod.
+    pub(super) services: Vec<ServiceRef>,
+    /// The labels of the first pod, if the controller is of a custom kind.
+    custom_labels: Option<BTreeMap<String, String>>,
+    /// The values of `belay.dev/accept-findings` on the controller and on the first pod.
+    accepted: Vec<String>,
+    /// The names of the containers in the controller's template, if they are known.
+    containers: Vec<String>,
+}
+
+impl Tracked {
+    /// Applies the webhook's rule to a pod. The webhook reads the template, so injected sidecars do not count.
+    pub(super) fn lacks_pre_stop(&self, pod: &Pod) -> bool {
+        let is_declared = |name: &str| self.containers.iter().any(|declared| declared == name);
+        let is_known = pod.spec.containers.iter().any(|container| is_declared(&container.name));
+        pod.spec.lacks_pre_stop_delay(|name| !is_known || is_declared(name))
+    }
+}
+
+/// The workloads of the pods that were added.
+pub(super) struct Workloads {
+    services: Services,
+    specs: HashMap<Key, Spec>,
+    set_owners: ReplicaSetOwners,
+    positions: HashMap<Key, usize>,
+    tracked: Vec<Tracked>,
+    /// The selectors of the budgets that report `SyncFailed`, by namespace.
+    failed_budgets: HashMap<String, Vec<Selector>>,
+    /// The DaemonSets that accept findings, with the annotation.
+    accepting_daemon_sets: Vec<(Key, String)>,
+}
+
+impl Workloads {
+    pub(super) fn new(Controllers { specs, set_owners }: Controllers, services: Services) -> Self {
+        Self {
+            services,
+            specs,
+            set_owners,
+            positions: HashMap::new(),
+            tracked: Vec::new(),
+            failed_budgets: HashMap::new(),
+            accepting_daemon_sets: Vec::new(),
+        }
+    }
+
+    /// Counts the pod, and returns its workload with the workload's position.
+    pub(super) fn add_pod(&mut self, pod: &Pod) -> (WorkloadIndex, &Tracked) {
+        let key = self.top_controller(&pod.metadata);
+        let position = self.positions.get(&key).copied().unwrap_or(self.tracked.len());
+        if position == self.tracked.len() {
+            let first = self.track(&key, &pod.metadata);
+            self.tracked.push(first);
+            self.positions.insert(key, position);
+        }
+        let tracked = &mut self.tracked[position];
+        // A detached pod has already been replaced.
+        let is_replica =
+            pod.metadata.deletion_timestamp.is_none() && pod.metadata.pod_controller() != Controller::Detached;
+        if tracked.workload.is_inferred && is_replica {
+            tracked.workload.replicas = tracked.workload.replicas.map(|count| count + 1);
+        }
+        (WorkloadIndex(position), &*tracked)
+    }
+
+    fn top_controller(&self, pod: &Meta) -> Key {
+        let own = |kind| WorkloadRef { group: "", kind, name: &pod.name };
+        let workload =
+            if pod.annotation(MIRROR).is_some() { Some(own("Node")) } else { self.set_owners.workload_of(pod) };
+        Key::new(&pod.namespace, workload.unwrap_or_else(|| own("")))
+    }
+
+    fn track(&self, key: &Key, first_pod: &Meta) -> Tracked {
+        let spec = self.specs.get(key);
+        let kind = key.workload_kind(spec);
+        let has_scale =
+            !matches!(kind, WorkloadKind::Job | WorkloadKind::DaemonSet | WorkloadKind::Static | WorkloadKind::Pod);
+        let services = self.services.selecting(first_pod);
+        // The input has no custom controllers, but their pods show the namespace and often the labels.
+        let of_pod = || Manager::find(&key.namespace, |label| first_pod.label(label), None);
+        let manager = spec
+            .and_then(|spec| spec.manager.clone())
+            .or_else(|| of_pod().filter(|it| spec.is_none() || it.kind == ManagerKind::Platform));
+        let custom_labels = matches!(kind, WorkloadKind::Other { .. }).then(|| first_pod.labels.clone());
+        let workload = Workload {
+            kind,
+            namespace: key.namespace.clone(),
+            name: key.name.clone(),
+            // An inferred count starts at zero, and grows with each pod.
+            replicas: has_scale.then(|| spec.map_or(0, |spec| spec.replicas)),
+            is_inferred: has_scale && spec.is_none(),
+            min_ready_seconds: spec.map_or(0, |spec| spec.min_ready_seconds),
+            manager,
+            services: services.iter().map(|service| service.name.name.clone()).collect(),
+            local_load_balancer: services.iter().find(|it| it.is_local_load_balancer).map(|it| it.name.name.clone()),
+            is_cluster_dns: DNS_LABELS.iter().any(|(label, value)| first_pod.label(label) == Some(value)),
+            is_recreated: spec.is_some_and(|spec| spec.is_recreated),
+            ..Workload::default()
+        };
+        let accepted = [spec.and_then(|spec| spec.accepted.as_deref()), first_pod.annotation(ACCEPT_FINDINGS)];
+        Tracked {
+            workload,
+            accepted: accepted.into_iter().flatten().map(str::to_owned).collect(),
+            services: services.iter().map(|service| service.name.clone()).collect(),
+            custom_labels,
+            containers: spec.map(|spec| spec.containers.clone()).unwrap_or_default(),
+        }
+    }
+
+    /// Records a budget that Kubernetes cannot count, which shows that a custom controller has no scale subresource.
+    pub(super) fn add_budget(&mut self, budget: &PodDisruptionBudget) {
+        if budget.has_failed_to_sync()
+            && let Some(selector) = budget.spec.selector.as_ref().and_then(selector)
+        {
+            self.failed_budgets.entry(budget.metadata.namespace.clone()).or_default().push(selector);
+        }
+    }
+
+    pub(super) fn add_daemon_set(&mut self, set: &Meta) {
+        let key = Key::new(&set.namespace, WorkloadRef { group: "apps", kind: "DaemonSet", name: &set.name });
+        self.accepting_daemon_sets.extend(set.annotation(ACCEPT_FINDINGS).map(|value| (key, value.to_owned())));
+    }
+
+    /// Sets [`Workload::accepted`]. Returns a warning if an annotation has an unknown reason.
+    pub(super) fn parse_accepted(&mut self) -> Option<Warning> {
+        for (key, value) in std::mem::take(&mut self.accepting_daemon_sets) {
+            if let Some(position) = self.positions.get(&key) {
+                self.tracked[*position].accepted.push(value);
+            }
+        }
+        let mut unknown = BTreeMap::new();
+        for Tracked { workload, accepted, .. } in &mut self.tracked {
+            for word in accepted.iter().flat_map(|value| value.split(',')).flat_map(str::split_whitespace) {
+                match FindingReason::parse(word) {
+                    Some(reason) => workload.accepted.push(reason),
+                    None => {
+                        unknown.insert(format!("{}/{}", workload.namespace, workload.name), word);
+                    }
+                }
+            }
+        }
+        let (name, word) = unknown.first_key_value()?;
+        let message = format!(
+            "The annotation {ACCEPT_FINDINGS} of {name} has the unknown reason {word:?}. Use the reasons of findings, such as NoReplicaLeft,LocalDataLost."
+        );
+        Some(Warning::new(WarningReason::UnusedSetting, message).with_objects(unknown.into_keys()))
+    }
+
+    /// Returns the sorted names of the controllers that specify replicas, but have no pods.
+    pub(super) fn without_pods(&self) -> Vec<String> {
+        let is_missing = |(key, spec): &(&Key, &Spec)| spec.replicas != 0 && !self.positions.contains_key(key);
+        let missing = self.specs.iter().filter(is_missing);
+        let mut names: Vec<String> = missing.map(|(key, _)| format!("{}/{}", key.namespace, key.name)).collect();
+        names.sort_unstable();
+        names
+    }
+
+    /// Returns the workloads in the order of their positions.
+    pub(super) fn finish(self) -> Vec<Workload> {
+        let Self { tracked, failed_budgets, .. } = self;
+        let complete = |Tracked { workload, custom_labels, .. }: Tracked| {
+            let mut selectors = failed_budgets.get(&workload.namespace).into_iter().flatten();
+            if custom_labels.is_some_and(|labels| selectors.any(|selector| selector.matches(&labels))) {
+                Workload { replicas: None, is_inferred: false, ..workload }
+            } else {
+                workload
+            }
+        };
+        tracked.into_iter().map(complete).collect()
+    }
+}

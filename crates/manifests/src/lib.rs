@@ -1,0 +1,196 @@
+//! Reads manifests and computes the pods that applying them would create.
+//!
+//! Manifests are read like cluster dumps, except that objects can lack a namespace or name, status is ignored, and
+//! unknown fields and kinds are reported.
+
+mod dependencies;
+mod expand;
+mod fields;
+mod limits;
+mod manifest_object;
+mod objects;
+mod operators;
+mod overlay;
+mod replicas;
+#[cfg(test)]
+mod tests;
+mod warnings;
+mod workload;
+
+use std::collections::{BTreeMap, HashMap};
+
+use belay_objects::{DaemonSet, FitQuery, Kind, Object, Pod, QueriedWorkload, RelatedKind};
+use belay_plan_types::Warning;
+use belay_snapshot::parsing::{ManifestFiles, ManifestSource};
+use belay_snapshot::{ReadError, Source};
+use thiserror::Error;
+
+use self::dependencies::MissingClaim;
+use self::manifest_object::{Content, Manifest, ManifestId};
+use self::objects::{Key, key, reset_to_created};
+
+pub use self::objects::NewObjects;
+pub use self::overlay::{Overlay, OverlayError};
+
+/// Manifests that were read.
+#[derive(Debug)]
+pub struct Manifests {
+    items: Vec<Manifest>,
+    /// The sources in which no object can create pods.
+    without_pods: Vec<String>,
+    /// The warnings about the skipped entries of directories.
+    warnings: Vec<Warning>,
+}
+
+/// The objects that applying the manifests would create.
+#[derive(Debug, Default)]
+pub struct Applied {
+    /// Pods, before admission.
+    pub pods: Vec<Pod>,
+    /// Messages that do not affect the result, such as about workloads that create no pods.
+    pub remarks: Vec<String>,
+    /// Kinds that were not counted, unknown fields, and other facts that make the result less certain.
+    pub warnings: Vec<Warning>,
+    /// DaemonSets, whose pods depend on the nodes.
+    daemon_sets: Vec<DaemonSet>,
+    workloads: Vec<QueriedWorkload>,
+    /// All other objects that the simulation reads.
+    objects: NewObjects,
+    /// The claims and claim templates that are not known to exist, but that an operator may create.
+    missing_claims: BTreeMap<Key, MissingClaim>,
+    /// The manifest and the workload of each pod. Set for an [`Overlay`], in which pods also have their real names.
+    owners: Option<Vec<(ManifestId, ManifestId)>>,
+}
+
+/// An error for manifests that exceed the simulation's limits.
+#[derive(Debug, Error)]
+pub enum LimitExceeded {
+    /// Too many pods.
+    #[error(
+        "with {workload}, the manifests have {pods} pods, and Belay can simulate at most {}; reduce the number of replicas \
+         in the file",
+        limits::MAX_MANIFEST_PODS
+    )]
+    Pods {
+        /// The workload that exceeded the limit.
+        workload: String,
+        /// The total number of pods, including that workload's.
+        pods: u64,
+    },
+    /// The pods are too large in total.
+    #[error(
+        "{0} brings the total size of the manifests' pods above the limit of {mebibytes} MiB; reduce the number of \
+         replicas in the file",
+        mebibytes = limits::MAX_MANIFEST_POD_BYTES >> 20
+    )]
+    Bytes(String),
+}
+
+impl Manifests {
+    /// Reads all sources.
+    ///
+    /// # Errors
+    /// Fails if a source cannot be read or does not contain valid objects.
+    pub fn read(sources: &[Source]) -> Result<Self, ReadError> {
+        ManifestFiles::read(sources, false).map(Self::from_files)
+    }
+
+    /// Like [`Self::read`], but also reads the kinds that only a forecast needs.
+    ///
+    /// # Errors
+    /// Fails if a source cannot be read or does not contain valid objects.
+    pub fn read_with_related(sources: &[Source]) -> Result<Self, ReadError> {
+        ManifestFiles::read(sources, true).map(Self::from_files)
+    }
+
+    fn from_files(ManifestFiles { sources, warnings }: ManifestFiles<Manifest>) -> Self {
+        let mut all = Self { items: Vec::new(), without_pods: Vec::new(), warnings };
+        for ManifestSource { name, objects } in sources {
+            if !objects.iter().any(may_create_pods) {
+                all.without_pods.push(name);
+            }
+            all.items.extend(objects);
+        }
+        all
+    }
+
+    /// Reads manifests from a reader. `name` identifies the input in errors.
+    ///
+    /// # Errors
+    /// Fails if the input does not contain valid objects.
+    pub fn from_reader(name: &str, text: impl std::io::Read) -> Result<Self, ReadError> {
+        Ok(Self { items: ManifestFiles::read_stream(name, text)?, without_pods: Vec::new(), warnings: Vec::new() })
+    }
+
+    /// Returns the objects that the manifests would create, with `namespace` as the default. The last duplicate wins.
+    ///
+    /// # Errors
+    /// Fails if the pods exceed the limit on their number or total size.
+    pub fn apply(self, namespace: &str) -> Result<Applied, LimitExceeded> {
+        let manifests = deduplicate(self.items, namespace);
+        let remarks = self.without_pods.iter().map(|name| format!("{name} contains no pods or workloads")).collect();
+        let mut applied = Applied { remarks, ..Applied::default() };
+        expand::add_manifests(&mut applied, &manifests)?;
+        applied.warnings.extend(self.warnings);
+        Ok(applied)
+    }
+}
+
+/// Sets the default namespace, and keeps the last version of each object.
+fn deduplicate(items: Vec<Manifest>, namespace: &str) -> Vec<Manifest> {
+    let mut manifests: Vec<Manifest> = Vec::new();
+    let mut indexes = HashMap::new();
+    for mut manifest in items {
+        set_namespace(&mut manifest, namespace);
+        let next_index = manifests.len();
+        let index =
+            if manifest.is_generated { next_index } else { *indexes.entry(manifest.id.clone()).or_insert(next_index) };
+        match manifests.get_mut(index) {
+            Some(earlier) => *earlier = manifest,
+            None => manifests.push(manifest),
+        }
+    }
+    manifests
+}
+
+fn may_create_pods(manifest: &Manifest) -> bool {
+    matches!(manifest.content, Content::Workload(_) | Content::Uncounted(_) | Content::Object(Object::DaemonSet(_)))
+}
+
+fn set_namespace(manifest: &mut Manifest, default: &str) {
+    let id = &mut manifest.id;
+    match &mut manifest.content {
+        Content::Object(object) => {
+            reset_to_created(object, default);
+            id.namespace.clone_from(&object.metadata().namespace);
+        }
+        // The scope of an unknown kind is not known, but this prefix is a convention.
+        Content::Uncounted(_) if id.kind.starts_with("Cluster") && id.kind != "Cluster" => {}
+        Content::Related if id.related_kind().is_some_and(RelatedKind::is_webhook_configuration) => {
+            id.namespace.clear();
+        }
+        _ if id.namespace.is_empty() => default.clone_into(&mut id.namespace),
+        _ => {}
+    }
+}
+
+impl Applied {
+    /// Takes an object of the cluster into account. Call it for all of them before [`Applied::into_query`].
+    pub fn merge_existing(&mut self, existing: &Object) {
+        self.objects.merge_existing(existing);
+        if !self.missing_claims.is_empty() && existing.kind() != Kind::Pod {
+            self.missing_claims.remove(&key(existing));
+        }
+    }
+
+    /// Returns the query for the manifests' pods, and the objects that the caller must add to the cluster.
+    pub fn into_query(self) -> (FitQuery, NewObjects) {
+        let Self { pods, daemon_sets, mut workloads, objects, missing_claims, .. } = self;
+        for MissingClaim { because, users } in missing_claims.into_values() {
+            for index in users {
+                workloads[index].unknown_because.get_or_insert_with(|| because.clone());
+            }
+        }
+        (FitQuery { pods, daemon_sets, workloads, has_manifests: true, ..FitQuery::default() }, objects)
+    }
+}

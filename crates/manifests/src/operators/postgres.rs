@@ -1,0 +1,85 @@
+//! CloudNativePG. Its pods are built in `pkg/specs/pods.go`.
+
+use belay_core::labels::{CNPG_CLUSTER, CNPG_POD_ROLE, HOSTNAME};
+use belay_objects::{
+    Affinity, ContainerResources, LabelSelector, NodeAffinity, PersistentVolumeClaimSpec, PodAffinity, PodTerm,
+    PreferredPodTerm,
+};
+use k8s_openapi::api::core::v1 as api;
+
+use super::Scope;
+use crate::fields::{Field, InvalidField};
+use crate::workload::{Template, container};
+
+pub(super) const INSTANCE_LABEL: (&str, &str) = (CNPG_POD_ROLE, "instance");
+
+pub(super) fn instance(scope: &Scope<'_>) -> Result<Template, InvalidField> {
+    let (spec, placement) = (&scope.spec, scope.spec.get("affinity"));
+    let mut template =
+        Template::read_spec_fields(spec, &["priorityClassName", "schedulerName", "topologySpreadConstraints"])?;
+    template.merge(Template::read_spec_fields(&placement, &["nodeSelector", "tolerations"])?);
+    template.spec.affinity = affinity(&placement, scope.name)?;
+    let resources = spec.get("resources").read::<api::ResourceRequirements, ContainerResources>()?;
+    template.spec.containers.push(container("postgres", resources));
+    template.add_metadata(&spec.get("inheritedMetadata"))?;
+
+    let mut volumes = vec![("pgdata".to_owned(), spec.get("storage")), ("wal".to_owned(), spec.get("walStorage"))];
+    for tablespace in spec.get("tablespaces").items()? {
+        volumes.push((format!("tbs-{}", tablespace.get("name").text()?), tablespace.get("storage")));
+    }
+    for (name, storage) in volumes.into_iter().filter(|(_, storage)| storage.is_set()) {
+        template.add_ephemeral_volume(name, claim_spec(&storage)?);
+    }
+    Ok(template)
+}
+
+/// Returns the user's affinity, and the anti-affinity between the instances, which is preferred by default.
+fn affinity(placement: &Field<'_>, cluster_name: &str) -> Result<Affinity, InvalidField> {
+    let node_affinity = placement.get("nodeAffinity").read::<api::NodeAffinity, NodeAffinity>()?;
+    let pod_affinity = placement.get("additionalPodAffinity").read::<api::PodAffinity, PodAffinity>()?;
+    let mut pod_anti_affinity =
+        placement.get("additionalPodAntiAffinity").read::<api::PodAntiAffinity, PodAffinity>()?;
+    if placement.get("enablePodAntiAffinity").parse::<bool>()? != Some(false) {
+        let labels = [(CNPG_CLUSTER, cluster_name), INSTANCE_LABEL];
+        let match_labels = labels.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let key = Some(placement.get("topologyKey").text()?).filter(|key| !key.is_empty());
+        let term = PodTerm {
+            label_selector: Some(LabelSelector { match_labels, ..LabelSelector::default() }),
+            topology_key: key.unwrap_or_else(|| HOSTNAME.to_owned()),
+            ..PodTerm::default()
+        };
+        if placement.get("podAntiAffinityType").text()? == "required" {
+            pod_anti_affinity.required.push(term);
+        } else {
+            pod_anti_affinity.preferred.push(PreferredPodTerm { weight: 100, pod_affinity_term: term });
+        }
+    }
+    Ok(Affinity { node_affinity, pod_affinity, pod_anti_affinity })
+}
+
+/// Returns the claim for a storage configuration, whose `size` and `storageClass` override its `pvcTemplate`.
+fn claim_spec(storage: &Field<'_>) -> Result<PersistentVolumeClaimSpec, InvalidField> {
+    let mut spec = storage.get("pvcTemplate").read::<api::PersistentVolumeClaimSpec, PersistentVolumeClaimSpec>()?;
+    if let Some(size) = storage.get("size").parse()? {
+        spec.resources.requests.insert("storage".to_owned(), size);
+    }
+    let class = storage.get("storageClass").text()?;
+    if !class.is_empty() {
+        spec.storage_class_name = Some(class);
+    }
+    if spec.access_modes.is_empty() {
+        spec.access_modes.push("ReadWriteOnce".to_owned());
+    }
+    Ok(spec)
+}
+
+/// Returns a Pooler's pod. Its template is optional, and can omit the main container.
+pub(super) fn pooler(scope: &Scope<'_>) -> Result<Template, InvalidField> {
+    const MAIN: &str = "pgbouncer";
+    let mut template = Template::read_embedded(&scope.spec.get("template"), &[])?;
+    if template.spec.containers.iter().all(|existing| existing.name != MAIN) {
+        template.spec.containers.push(container(MAIN, ContainerResources::default()));
+    }
+    template.labels.insert(CNPG_CLUSTER.to_owned(), scope.spec.get("cluster.name").text()?);
+    Ok(template)
+}

@@ -1,0 +1,50 @@
+//! Decides whether a manifest changes a workload, an autoscaler, a Service, a webhook configuration or a policy.
+
+use belay_objects::{RelatedObject, TemplateBody};
+use serde::Serialize;
+use serde_json::Value;
+
+/// Returns whether `new` specifies a field that `old` lacks or has with another value, or has another selector.
+pub(super) fn is_redefined(old: &RelatedObject, new: &RelatedObject) -> bool {
+    match (old, new) {
+        (RelatedObject::Workload(old), RelatedObject::Workload(new)) => {
+            let mut specified = new.spec.clone();
+            // These fields are compared with the running pods instead, because older snapshots omit parts of them.
+            if let TemplateBody::Handover(spec) = &mut specified.template.spec {
+                spec.containers.clear();
+                spec.volumes.clear();
+                spec.affinity.pod_affinity = <_>::default();
+            }
+            old.spec.selector != new.spec.selector || differs(&old.spec, &specified)
+        }
+        (RelatedObject::Scaler(old), RelatedObject::Scaler(new)) => differs(&old.spec, &new.spec),
+        (RelatedObject::Service(old), RelatedObject::Service(new)) => {
+            old.spec.selector != new.spec.selector || differs(&old.spec, &new.spec)
+        }
+        (RelatedObject::WebhookConfiguration(old), RelatedObject::WebhookConfiguration(new)) => {
+            differs(&old.webhooks, &new.webhooks)
+        }
+        (RelatedObject::Policy(old), RelatedObject::Policy(new)) => {
+            old.spec.selector != new.spec.selector || differs(&old.spec, &new.spec)
+        }
+        _ => false,
+    }
+}
+
+/// Compares the serialized forms, which omit the fields that are unset.
+fn differs<T: Serialize>(old: &T, new: &T) -> bool {
+    let [old, new] = [old, new].map(|value| serde_json::to_value(value).unwrap_or_default());
+    !contains(&old, &new)
+}
+
+/// Returns whether `old` has every field of `new`. Other fields of `old` can be defaults.
+fn contains(old: &Value, new: &Value) -> bool {
+    match (old, new) {
+        (_, Value::Object(fields)) => fields.iter().all(|(key, field)| contains(&old[key], field)),
+        (Value::Array(old), Value::Array(new)) => {
+            old.len() == new.len() && old.iter().zip(new).all(|(old, new)| contains(old, new))
+        }
+        (Value::Null, Value::Array(new)) => new.is_empty(),
+        _ => old == new,
+    }
+}

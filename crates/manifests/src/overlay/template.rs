@@ -1,0 +1,87 @@
+//! Decides whether a running pod is from a manifest's template, in the fields that Belay reads.
+//!
+//! The input does not have the templates of running pods, so the comparison ignores what Kubernetes adds to a pod. If it
+//! finds a difference that does not exist, the pod is replaced on its own node, which rarely changes a finding.
+
+use belay_core::annotations::{DELETION_COST, REPLACEMENT_FINISHED};
+use belay_core::labels::{REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
+use belay_core::taints::{NOT_READY, UNREACHABLE};
+use belay_objects::{Container, Hook, Meta, Pod, PodSpec, Volume};
+
+/// The labels whose value identifies a pod's template.
+pub(super) const REVISION_LABELS: [&str; 3] = [TEMPLATE_HASH_LABEL, ROLLOUT_HASH_LABEL, REVISION_HASH];
+
+/// The prefixes of other labels that are added to pods.
+const ADDED_LABELS: [&str; 4] =
+    ["apps.kubernetes.io/", "belay.dev/", "statefulset.kubernetes.io/", "topology.kubernetes.io/"];
+
+/// The taints that the DefaultTolerationSeconds admission plugin tolerates.
+const ADDED_TOLERATIONS: [&str; 2] = [NOT_READY, UNREACHABLE];
+
+pub(super) fn is_controller_label(key: &str) -> bool {
+    REVISION_LABELS.contains(&key) || ADDED_LABELS.iter().any(|prefix| key.starts_with(prefix))
+}
+
+pub(super) fn is_same(running: &Pod, desired: &Pod) -> bool {
+    running.spec.security_violation() == desired.spec.security_violation()
+        && has_same_pre_stop_delay(&running.spec, &desired.spec)
+        && (desired.spec.node_name.is_empty() || desired.spec.node_name == running.spec.node_name)
+        && normalized(running) == normalized(desired)
+}
+
+/// An older snapshot does not show whether a hook sleeps.
+fn has_same_pre_stop_delay(running: &PodSpec, desired: &PodSpec) -> bool {
+    running.containers.iter().any(|container| container.lifecycle.pre_stop.is_some_and(|hook| hook.sleeps.is_none()))
+        || running.lacks_pre_stop_delay(|_| true) == desired.lacks_pre_stop_delay(|_| true)
+}
+
+/// Compares only what an operator copies from its custom resource, because Belay does not know the rest of its template.
+pub(super) fn is_same_for_operator(running: &Pod, desired: &Pod) -> bool {
+    let (running, desired) = (&running.spec, &desired.spec);
+    let has_requests = |wanted: &Container| {
+        wanted.resources.requests.is_empty()
+            || running
+                .containers
+                .iter()
+                .all(|one| one.name != wanted.name || one.resources.requests == wanted.resources.requests)
+    };
+    running.node_selector == desired.node_selector && desired.containers.iter().all(has_requests)
+}
+
+/// Returns whether a running pod has a container that the template lacks.
+pub(super) fn has_extra_container(running: &PodSpec, desired: &PodSpec) -> bool {
+    running.containers.len() + running.init_containers.len() > desired.containers.len() + desired.init_containers.len()
+}
+
+fn normalized(pod: &Pod) -> (Meta, PodSpec) {
+    let mut meta =
+        Meta { labels: pod.metadata.labels.clone(), annotations: pod.metadata.annotations.clone(), ..Meta::default() };
+    meta.labels.retain(|key, _| !is_controller_label(key));
+    meta.annotations.0.retain(|key, _| key != DELETION_COST && key != REPLACEMENT_FINISHED);
+    let mut spec = PodSpec {
+        node_name: String::new(),
+        overhead: <_>::default(),
+        priority: 0,
+        preemption_policy: String::new(),
+        scheduler_name: pod.spec.other_scheduler().to_owned(),
+        restart_policy: String::new(),
+        security_context: None,
+        os: None,
+        termination_grace_period_seconds: pod.spec.termination_grace_period_seconds.filter(|seconds| *seconds != 30),
+        ..pod.spec.clone()
+    };
+    spec.tolerations.retain(|toleration| !ADDED_TOLERATIONS.contains(&&*toleration.key));
+    spec.volumes.retain(|volume| *volume != Volume { name: volume.name.clone(), ..Volume::default() });
+    spec.volumes.sort_by(|a, b| a.name.cmp(&b.name));
+    for list in [&mut spec.containers, &mut spec.init_containers] {
+        list.sort_by(|a, b| a.name.cmp(&b.name));
+    }
+    for container in spec.containers.iter_mut().chain(&mut spec.init_containers) {
+        let Container { mut resources, mut ports, restart_policy, mut lifecycle, .. } = std::mem::take(container);
+        lifecycle.pre_stop = lifecycle.pre_stop.map(|_| Hook::default());
+        resources.requests.retain(|name, amount| resources.limits.get(name) != Some(amount));
+        ports.retain(|port| port.host_port != 0 || spec.host_network);
+        *container = Container { resources, ports, restart_policy, lifecycle, ..Container::default() };
+    }
+    (meta, spec)
+}

@@ -1,0 +1,137 @@
+//! Builds a workload's pods and PersistentVolumeClaims as the Kubernetes controllers and operators would.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+use belay_core::labels::{JOB_COMPLETION_INDEX, REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
+use belay_objects::{Meta, PersistentVolumeClaim, Pod, PvcVolumeSource, Volume};
+
+use crate::manifest_object::ManifestId;
+use crate::workload::{PodSet, Template, WorkloadKind};
+
+/// A builder for the pods of one pod set.
+pub(super) struct ReplicaBuilder<'a> {
+    id: &'a ManifestId,
+    set: &'a PodSet,
+    template: &'a Template,
+    /// A substitute for the revision hash or Job UID. No running pod has it, so spread constraints with
+    /// `matchLabelKeys` count only the new pods.
+    revision: u64,
+    /// Bytes of one pod with its claims, as JSON.
+    pub(super) size: u64,
+}
+
+/// The 0-based position of a pod: the copy of the controller, and the pod's index in that controller.
+#[derive(Clone, Copy)]
+pub(super) struct Position {
+    pub(super) copy: u64,
+    pub(super) index: u64,
+}
+
+impl<'a> ReplicaBuilder<'a> {
+    /// Creates a builder. `set_index` distinguishes pod sets that have the same template.
+    pub(super) fn new(id: &'a ManifestId, set: &'a PodSet, template: &'a Template, set_index: usize) -> Self {
+        let claims = (&template.ephemeral, &template.claim_templates, &template.shared_claims);
+        let names = (&id.namespace, &id.name, &set.role);
+        let json = serde_json::to_vec(&(names, &template.labels, &template.spec, claims)).unwrap_or_default();
+        let mut hasher = DefaultHasher::new();
+        (set_index, &json).hash(&mut hasher);
+        Self { id, set, template, revision: hasher.finish(), size: json.len() as u64 }
+    }
+
+    /// Builds a pod with this name, and its PersistentVolumeClaims.
+    pub(super) fn replica(&self, position: Position, name: &str) -> (Pod, Vec<PersistentVolumeClaim>) {
+        let (template, namespace) = (self.template, &self.id.namespace);
+        let metadata = Meta {
+            name: name.to_owned(),
+            namespace: namespace.clone(),
+            labels: self.labels(position),
+            annotations: template.annotations.clone(),
+            ..Meta::default()
+        };
+        let mut pod = Pod { metadata, spec: template.spec.clone(), ..Pod::default() };
+        let claim_from = |source: &PersistentVolumeClaim, name: String| PersistentVolumeClaim {
+            metadata: Meta { name, namespace: namespace.clone(), ..Meta::default() },
+            ..source.clone()
+        };
+        let ephemeral =
+            template.ephemeral.iter().map(|claim| claim_from(claim, format!("{name}-{}", claim.metadata.name)));
+        let shared = template.shared_claims.iter().map(|claim| claim_from(claim, claim.metadata.name.clone()));
+        let mut claims: Vec<_> = ephemeral.chain(shared).collect();
+        // These claims are named by ordinal, so a claim from an earlier pod is reused (`updateStorage` in
+        // `pkg/controller/statefulset/stateful_set_utils.go` in Kubernetes).
+        for claim_template in &template.claim_templates {
+            let claim_name = format!("{}-{}", claim_template.metadata.name, self.ordinal_name(position));
+            claims.push(claim_from(claim_template, claim_name.clone()));
+            pod.spec.volumes.retain(|volume| volume.name != claim_template.metadata.name);
+            pod.spec.volumes.push(Volume {
+                name: claim_template.metadata.name.clone(),
+                persistent_volume_claim: Some(PvcVolumeSource { claim_name }),
+                ..Volume::default()
+            });
+        }
+        (pod, claims)
+    }
+
+    /// Returns the name that the pod would have in the cluster, unless that is random.
+    pub(super) fn real_name(&self, position: Position) -> Option<String> {
+        match self.set.controller {
+            WorkloadKind::StatefulSet => Some(self.ordinal_name(position)),
+            WorkloadKind::Pod if !self.set.name.is_empty() => Some(self.expand(self.set.name, position)),
+            _ => None,
+        }
+    }
+
+    /// Returns the workload that a pod belongs to. That is the manifest's object, unless an operator creates a workload.
+    pub(super) fn workload(&self, position: Position) -> ManifestId {
+        match self.set.controller {
+            WorkloadKind::Pod => self.id.clone(),
+            kind => ManifestId::new(kind.group_and_kind(), &self.id.namespace, &self.expand(self.set.name, position)),
+        }
+    }
+
+    /// Returns the name of a StatefulSet's pod.
+    fn ordinal_name(&self, position: Position) -> String {
+        format!("{}-{}", self.expand(self.set.name, position), self.set.first_ordinal + position.index)
+    }
+
+    /// Replaces the placeholders that [`PodSet`] describes.
+    fn expand(&self, pattern: &str, Position { copy, index }: Position) -> String {
+        pattern
+            .replace("{shard}", if copy == 0 { "" } else { "-shard-{copy}" })
+            .replace("{copy}", &copy.to_string())
+            .replace("{ordinal}", &(self.set.first_ordinal + index).to_string())
+            .replace("{revision}", &format!("{:016x}", self.revision.wrapping_add(copy)))
+            .replace("{role}", self.set.role.as_deref().unwrap_or_default())
+            .replacen("{name}", &self.id.name, 1)
+    }
+
+    /// Returns the template's labels plus those that the operator and the controller add.
+    fn labels(&self, position: Position) -> BTreeMap<String, String> {
+        let expand = |pattern: &str| self.expand(pattern, position);
+        let (name, revision) = (expand(self.set.name), expand("{revision}"));
+        let mut added = match self.set.controller {
+            WorkloadKind::Pod | WorkloadKind::ReplicaSet | WorkloadKind::ReplicationController => Vec::new(),
+            WorkloadKind::Deployment => vec![(TEMPLATE_HASH_LABEL, revision)],
+            WorkloadKind::Rollout => vec![(ROLLOUT_HASH_LABEL, revision)],
+            WorkloadKind::StatefulSet => vec![
+                (REVISION_HASH, format!("{name}-{revision}")),
+                ("statefulset.kubernetes.io/pod-name", self.ordinal_name(position)),
+                ("apps.kubernetes.io/pod-index", expand("{ordinal}")),
+            ],
+            WorkloadKind::Job | WorkloadKind::CronJob => vec![
+                ("batch.kubernetes.io/job-name", name.clone()),
+                ("job-name", name),
+                ("batch.kubernetes.io/controller-uid", revision.clone()),
+                ("controller-uid", revision),
+            ],
+        };
+        if self.set.is_indexed {
+            added.push((JOB_COMPLETION_INDEX, expand("{ordinal}")));
+        }
+        added.extend(self.set.labels.iter().map(|&(key, pattern)| (key, expand(pattern))));
+        let mut labels = self.template.labels.clone();
+        labels.extend(added.into_iter().map(|(key, value)| (key.to_owned(), value)));
+        labels
+    }
+}

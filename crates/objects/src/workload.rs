@@ -1,0 +1,174 @@
+//! Deployments, Rollouts, ReplicaSets, StatefulSets and ReplicationControllers.
+
+mod full_meta;
+mod read;
+mod template;
+#[cfg(test)]
+mod tests;
+
+use serde::{Deserialize, Serialize, Serializer};
+
+pub(crate) use self::full_meta::FullMeta;
+pub use self::full_meta::SETTINGS;
+pub use self::template::{
+    HandoverSpec, Named, Probe, TemplateBody, TemplateContainer, TemplateVolume, WorkloadTemplate, WorkloadTemplateMeta,
+};
+use crate::meta::Meta;
+use crate::pod::PodSpec;
+use crate::pod_affinity::LabelSelector;
+use crate::policy::IntOrText;
+use crate::{is_default, or_default};
+
+/// A controller with a replica count and a pod template. The fields that its kind lacks have their defaults.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Workload {
+    pub metadata: Meta,
+    /// `metadata.generation`.
+    pub generation: Option<i64>,
+    /// The [`SETTINGS`] that came from a manifest. Applying a manifest without them removes them, unlike those from
+    /// `kubectl annotate`.
+    pub applied_annotations: Vec<String>,
+    pub spec: WorkloadSpec,
+    pub status: WorkloadStatus,
+}
+
+/// A StatefulSet's latest template, from which not all pods were created yet.
+#[derive(Clone, Copy, Debug)]
+pub struct PendingUpdate<'a> {
+    /// The value of the label `controller-revision-hash` on the pods from this template.
+    pub revision: &'a str,
+    /// A pod with a lower ordinal keeps its revision (`newVersionedStatefulSetPod` in `pkg/controller/statefulset`).
+    pub partition: u64,
+    pub spec: &'a PodSpec,
+}
+
+impl Workload {
+    /// Returns the desired number of pods.
+    pub fn replicas(&self) -> u32 {
+        self.spec.replicas.unwrap_or(1)
+    }
+
+    /// Returns the unfinished update of a StatefulSet, or `None` if there is none or its template is unknown.
+    pub fn pending_update(&self) -> Option<PendingUpdate<'_>> {
+        let TemplateBody::Updated(spec) = &self.spec.template.spec else { return None };
+        let partition = self.spec.update_strategy.rolling_update.as_ref().and_then(|update| update.partition);
+        let update = PendingUpdate { revision: &self.status.update_revision, partition: partition.unwrap_or(0), spec };
+        (!spec.containers.is_empty()).then_some(update)
+    }
+}
+
+impl Serialize for Workload {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        #[serde(rename_all = "camelCase")]
+        struct StoredMeta<'a> {
+            #[serde(flatten)]
+            metadata: &'a Meta,
+            #[serde(skip_serializing_if = "is_default")]
+            generation: Option<i64>,
+            #[serde(skip_serializing_if = "<[_]>::is_empty")]
+            applied_annotations: &'a [String],
+        }
+        #[derive(Serialize)]
+        struct Stored<'a> {
+            metadata: StoredMeta<'a>,
+            spec: &'a WorkloadSpec,
+            status: &'a WorkloadStatus,
+        }
+        let Self { metadata, generation, applied_annotations, spec, status } = self;
+        let metadata = StoredMeta { metadata, generation: *generation, applied_annotations };
+        Stored { metadata, spec, status }.serialize(serializer)
+    }
+}
+
+/// `spec` of a workload. The parameter is the form of the pod template, which differs while it is being read.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[serde(bound(serialize = "T: Serialize + Default + PartialEq", deserialize = "T: Deserialize<'de> + Default"))]
+pub struct WorkloadSpec<T = WorkloadTemplate> {
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub replicas: Option<u32>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub min_ready_seconds: Option<u32>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub paused: Option<bool>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub progress_deadline_seconds: Option<i32>,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub selector: LabelSelector,
+    /// The strategy of a Deployment or a Rollout.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub strategy: Strategy,
+    /// The strategy of a StatefulSet.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub update_strategy: Strategy,
+    /// Empty means `OrderedReady`.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub pod_management_policy: String,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub template: T,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Strategy {
+    /// Empty means `RollingUpdate`.
+    #[serde(default, rename = "type", deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub type_: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rolling_update: Option<RollingUpdate>,
+    /// `None` for a blue-green Rollout.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub canary: Option<RollingUpdate>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RollingUpdate {
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub max_surge: Option<IntOrText>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub max_unavailable: Option<IntOrText>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub partition: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct WorkloadStatus {
+    /// A string in a Rollout.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub observed_generation: Option<IntOrText>,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub replicas: i32,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub updated_replicas: i32,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub available_replicas: i32,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub conditions: Vec<WorkloadCondition>,
+    /// The template hash of a Rollout's last completed revision.
+    #[serde(default, rename = "stableRS", deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub stable_hash: String,
+    /// The hash of a Rollout's current template.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub current_pod_hash: String,
+    /// Empty unless a StatefulSet has an unfinished update.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub update_revision: String,
+    /// Only shows whether there is an update, so it is not stored.
+    #[serde(default, deserialize_with = "or_default", skip_serializing)]
+    pub current_revision: String,
+}
+
+/// One of a workload's `status.conditions`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct WorkloadCondition {
+    #[serde(default, rename = "type", deserialize_with = "or_default")]
+    pub type_: String,
+    #[serde(default, deserialize_with = "or_default")]
+    pub status: String,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub reason: String,
+}

@@ -1,0 +1,165 @@
+//! The pod template of a workload.
+
+use std::collections::BTreeMap;
+
+use belay_core::annotations::RESTART;
+use belay_core::pre_stop;
+use serde::{Deserialize, Deserializer, Serialize};
+
+use crate::meta::RetainedKeys;
+use crate::pod::{Lifecycle, PodSpec, Present, PvcVolumeSource, Toleration};
+use crate::pod_affinity::{Affinity, SpreadConstraint};
+use crate::{is_default, or_default};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct WorkloadTemplate {
+    #[serde(skip_serializing_if = "is_default")]
+    pub metadata: WorkloadTemplateMeta,
+    /// The containers and init containers. Any others in a pod were injected. `None` if they are unknown.
+    #[serde(skip_serializing_if = "is_default")]
+    pub containers: Option<Vec<Named>>,
+    /// The volumes, or `None` if they are unknown.
+    #[serde(skip_serializing_if = "is_default")]
+    pub volumes: Option<Vec<Named>>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub spec: TemplateBody,
+}
+
+impl WorkloadTemplate {
+    /// Returns whether the template is known to have no container with this name.
+    pub fn lacks_container(&self, name: &str) -> bool {
+        lacks(self.containers.as_deref(), name)
+    }
+
+    /// Returns whether the template is known to have no volume with this name.
+    pub fn lacks_volume(&self, name: &str) -> bool {
+        lacks(self.volumes.as_deref(), name)
+    }
+}
+
+fn lacks(items: Option<&[Named]>, name: &str) -> bool {
+    items.is_some_and(|items| items.iter().all(|item| item.name != name))
+}
+
+/// A container or a volume of which only the name matters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Named {
+    #[serde(default, deserialize_with = "or_default")]
+    pub name: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct WorkloadTemplateMeta {
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub labels: BTreeMap<String, String>,
+    /// Only [`RESTART`].
+    #[serde(default, deserialize_with = "restart_annotation", skip_serializing_if = "is_default")]
+    pub annotations: BTreeMap<String, String>,
+}
+
+fn restart_annotation<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
+    struct Retained(BTreeMap<String, String>);
+    impl<'de> Deserialize<'de> for Retained {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            deserializer.deserialize_map(RetainedKeys(&[RESTART])).map(Self)
+        }
+    }
+    Ok(Option::<Retained>::deserialize(deserializer)?.map(|retained| retained.0).unwrap_or_default())
+}
+
+/// What is retained of a template's `spec`. In most cases the running pods show the rest.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+pub enum TemplateBody {
+    #[default]
+    Omitted,
+    /// For a Deployment or a Rollout.
+    Handover(Box<HandoverSpec>),
+    /// For a StatefulSet with an unfinished update.
+    Updated(Box<PodSpec>),
+}
+
+/// The fields of a pod spec that affect a handover. The webhook reads them from the API, and a snapshot stores them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct HandoverSpec {
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub node_name: String,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub node_selector: BTreeMap<String, String>,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub affinity: Affinity,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub tolerations: Vec<Toleration>,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub topology_spread_constraints: Vec<SpreadConstraint>,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub containers: Vec<TemplateContainer>,
+    #[serde(default, deserialize_with = "or_default", skip_serializing)]
+    pub(super) init_containers: Vec<Named>,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub volumes: Vec<TemplateVolume>,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub readiness_gates: Vec<Present>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub termination_grace_period_seconds: Option<i64>,
+}
+
+impl HandoverSpec {
+    /// Returns whether a serving container can stop as soon as the pod is deleted.
+    pub fn lacks_pre_stop_delay(&self) -> bool {
+        let containers = self.containers.iter();
+        pre_stop::lacks_delay(
+            containers.map(|it| it.lifecycle.stop(!it.ports.is_empty() || it.readiness_probe.is_some())),
+        )
+    }
+
+    /// Returns the names of the PersistentVolumeClaims that the pod mounts.
+    pub fn claims(&self) -> impl Iterator<Item = &str> {
+        self.volumes.iter().filter_map(|volume| Some(&*volume.persistent_volume_claim.as_ref()?.claim_name))
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TemplateContainer {
+    /// Reading moves it to [`WorkloadTemplate::containers`].
+    #[serde(default, deserialize_with = "or_default", skip_serializing)]
+    pub(super) name: String,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub lifecycle: Lifecycle,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub ports: Vec<Present>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub readiness_probe: Option<Probe>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub liveness_probe: Option<Probe>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub startup_probe: Option<Probe>,
+}
+
+/// The timing of a probe.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Probe {
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub initial_delay_seconds: Option<i32>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub period_seconds: Option<i32>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub success_threshold: Option<i32>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failure_threshold: Option<i32>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TemplateVolume {
+    /// Reading moves it to [`WorkloadTemplate::volumes`].
+    #[serde(default, deserialize_with = "or_default", skip_serializing)]
+    pub(super) name: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub persistent_volume_claim: Option<PvcVolumeSource>,
+}
