@@ -76,7 +76,7 @@ fn cache(size: Size) -> Objects {
 
 /// Plans as the controller does. Returns whether any node can be removed.
 fn finds_command(objects: &Objects) -> bool {
-    let mut builder = Builder::default();
+    let mut builder = Builder::for_evictions();
     objects.all().into_iter().filter_map(|entry| entry.object().ok()).for_each(|object| builder.add_object(object));
     let (options, plan_options) = (Options::default(), PlanOptions::default());
     let (cluster, started) = (builder.clone().finish(now(), options.clone()), Instant::now());

@@ -10,19 +10,20 @@ use belay_cluster::testing::{ApiServer, Reply};
 use belay_forecast::{
     Drain, EvictionClient, FindingReason, Forecast, NodeSelection, Outage, PodForecast, Query, Severity,
 };
-use belay_plan_types::{PlanOptions, Reason, WarningReason};
+use belay_plan_types::{PlanOptions, Reason};
+use belay_simulate::{Builder, NotRecreated, Recreation, recreation_of};
 use belay_snapshot::{Cluster, Progress, Source};
 use belay_testing::TempDir;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use self::cases::{Case, NAMESPACE, NODE, POD};
-use crate::explain::Explainer;
-use crate::forecast::ForecastInput;
-use crate::forecast::installation::Installation;
-use crate::input::Input;
+use belay_inspect::explain::Explainer;
+use belay_inspect::forecast::ForecastInput;
+use belay_inspect::forecast::installation::Installation;
+use belay_inspect::input::Input;
 
-const CASES: usize = 400;
+const CASES: usize = 500;
 
 /// What a command reports about the pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,9 +54,35 @@ impl Dump {
         Cluster::read_with_related(std::slice::from_ref(&self.0), &Progress::default()).unwrap()
     }
 
+    fn input(&self) -> Input {
+        Input::with_builder(Builder::for_evictions(), self.read(), &mut |_| {}).unwrap()
+    }
+
+    /// Returns the variant of the pod's [`Recreation`]. The match fails to compile if a variant is added.
+    fn recreation(&self) -> Option<String> {
+        Some(match recreation_of(self.input().builder, NAMESPACE, POD)? {
+            Recreation::Rejected(rejection) => format!("Rejected({:?})", rejection.reason),
+            other @ (Recreation::Recreated
+            | Recreation::Updated { .. }
+            | Recreation::AlreadyReplaced
+            | Recreation::NotRecreated(
+                NotRecreated::BelongsToNode | NotRecreated::Unmanaged | NotRecreated::Task | NotRecreated::Ended,
+            )
+            | Recreation::Unknown) => format!("{other:?}"),
+        })
+    }
+
+    /// Returns the field `recreation` of `belay explain pod --from`.
+    async fn explained_recreation(&self) -> Value {
+        let cluster = self.read();
+        let installation = Installation::find(&cluster, None, "belay-system").unwrap();
+        let report = Explainer::from_dump(cluster, installation).unwrap().pod(NAMESPACE, POD).await.unwrap();
+        serde_json::to_value(report).unwrap()["recreation"].take()
+    }
+
     /// Returns the verdict of `belay plan`, and why the node remains.
     fn plan(&self) -> (Verdict, Option<Reason>) {
-        let Input { builder, now, options, .. } = Input::from_cluster(self.read(), &mut |_| {}).unwrap();
+        let Input { builder, now, options, .. } = self.input();
         let plan_options = PlanOptions::default();
         let plan = belay_planner::plan(&builder.clone().finish(now, options.clone()), &plan_options, &mut || true);
         if let Some(excluded) = plan.excluded.iter().find(|excluded| excluded.node == NODE) {
@@ -64,9 +91,7 @@ impl Dump {
         let savings = belay_planner::savings(builder, now, &options, &plan_options, &mut || true);
         let [step] = &savings.target.steps[..] else { panic!("the plan does not remove the node: {savings:#?}") };
         let pod = format!("{NAMESPACE}/{POD}");
-        let is_unmanaged =
-            savings.warnings.iter().any(|one| one.reason == WarningReason::UnmanagedPods && one.objects.contains(&pod));
-        (Verdict::new(false, step.moves.iter().any(|one| one.pod == pod) && !is_unmanaged), None)
+        (Verdict::new(false, step.moves.iter().any(|one| one.pod == pod)), None)
     }
 
     fn forecast(&self, query: &Query) -> Forecast {
@@ -108,21 +133,40 @@ fn explained(report: &Value, client: EvictionClient) -> Option<Verdict> {
     Some(Verdict::new(prediction["verdict"] == "Stays", report["recreation"]["elsewhere"] == true))
 }
 
-/// Serves the pod and the budgets of the current case.
-fn serve(objects: &[Value], request_line: &str) -> Reply {
-    if request_line.ends_with(&format!("/pods/{POD}")) {
-        Reply::Json(objects.iter().find(|object| object["metadata"]["name"] == POD).unwrap().clone())
-    } else if request_line.ends_with("/poddisruptionbudgets") {
-        let items: Vec<_> = objects.iter().filter(|object| object["kind"] == "PodDisruptionBudget").collect();
-        Reply::Json(json!({"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items}))
-    } else {
-        Reply::Status(404, "not found")
+/// Serves the objects of the current case, except its nodes.
+fn serve(case: &Case, request_line: &str) -> Reply {
+    let path = request_line.split('?').next().unwrap();
+    if case.hides_classes() && path.contains("/priorityclasses") {
+        return Reply::Status(403, "forbidden");
     }
+    let kinds = [
+        ("Pod", "pods"),
+        ("PodDisruptionBudget", "poddisruptionbudgets"),
+        ("Namespace", "namespaces"),
+        ("PriorityClass", "priorityclasses"),
+        ("ResourceQuota", "resourcequotas"),
+        ("LimitRange", "limitranges"),
+        ("StatefulSet", "statefulsets"),
+    ];
+    for (kind, plural) in kinds {
+        let mut items = case.objects().into_iter().filter(|object| object["kind"] == kind);
+        if path.ends_with(&format!("/{plural}")) {
+            let items: Vec<Value> = items.collect();
+            return Reply::Json(json!({"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items}));
+        }
+        let is_requested =
+            |object: &Value| path.ends_with(&format!("/{plural}/{}", object["metadata"]["name"].as_str().unwrap()));
+        if let Some(object) = items.find(is_requested) {
+            return Reply::Json(object);
+        }
+    }
+    Reply::Status(404, "not found")
 }
 
 #[tokio::test]
 async fn commands_agree_on_whether_a_pod_is_evicted_and_recreated() {
-    let current = Arc::new(Mutex::new(Vec::new()));
+    let cases = Case::generate(CASES);
+    let current = Arc::new(Mutex::new(cases[0].clone()));
     let served = Arc::clone(&current);
     let api = ApiServer::start(move |request| serve(&served.lock(), &request.method_and_path)).await;
     let directory = TempDir::new();
@@ -132,16 +176,19 @@ async fn commands_agree_on_whether_a_pod_is_evicted_and_recreated() {
 
     let mut differences = Vec::new();
     let mut reached = BTreeSet::new();
-    for case in Case::generate(CASES) {
-        let objects = case.objects();
-        let dump = Dump(Source::from(directory.write("cluster.json", &json!(objects).to_string())));
-        *current.lock() = objects;
+    for case in cases {
+        let dump = Dump(Source::from(directory.write("cluster.json", &json!(case.objects()).to_string())));
+        *current.lock() = case.clone();
         let report = serde_json::to_value(explainer.pod(NAMESPACE, POD).await.unwrap()).unwrap();
 
         // A plan follows Karpenter's rules.
         let (planned, reason) = dump.plan();
-        // It also keeps a storage node, which Karpenter would remove together with the pod.
-        let followed = if reason == Some(Reason::Dedicated) { Verdict::NotRecreated } else { planned };
+        // It also keeps nodes that Karpenter would remove.
+        let followed = match reason {
+            Some(Reason::Dedicated | Reason::NotRecreated | Reason::ReplacementRejected) => Verdict::NotRecreated,
+            Some(Reason::TemplateChanged) => Verdict::Recreated,
+            _ => planned,
+        };
         if Some(followed) != explained(&report, karpenter) {
             differences.push(format!("plan: {planned:?}, explain: {:?}, {case:?}", explained(&report, karpenter)));
         }
@@ -153,6 +200,11 @@ async fn commands_agree_on_whether_a_pod_is_evicted_and_recreated() {
                     .push(format!("{}: forecast: {forecast:?}, explain: {explained:?}, {case:?}", client.flag()));
             }
             reached.insert(format!("forecast {forecast:?} {reason:?}"));
+        }
+        reached.extend(dump.recreation().map(|variant| format!("pod {variant}")));
+        let from_dump = dump.explained_recreation().await;
+        if report["recreation"] != from_dump {
+            differences.push(format!("live: {}, dump: {from_dump}, {case:?}", report["recreation"]));
         }
         if report["recreation"]["elsewhere"] != dump.is_recreated_after_outage() {
             differences.push(format!("the outage forecast contradicts {}, {case:?}", report["recreation"]));
@@ -170,9 +222,24 @@ async fn commands_agree_on_whether_a_pod_is_evicted_and_recreated() {
         "forecast Recreated None",
         "plan Blocks Some(Dedicated)",
         "plan Blocks Some(DoNotDisrupt)",
+        "plan Blocks Some(NotRecreated)",
         "plan Blocks Some(PodDisruptionBudget)",
+        "plan Blocks Some(ReplacementRejected)",
+        "plan Blocks Some(TemplateChanged)",
         "plan NotRecreated None",
         "plan Recreated None",
+        "pod AlreadyReplaced",
+        "pod NotRecreated(BelongsToNode)",
+        "pod NotRecreated(Ended)",
+        "pod NotRecreated(Task)",
+        "pod NotRecreated(Unmanaged)",
+        "pod Recreated",
+        "pod Rejected(Plugin(PriorityClass))",
+        "pod Rejected(Plugin(ResourceQuota))",
+        "pod Rejected(PodSecurity)",
+        "pod Unknown",
+        "pod Updated { needs_more: false, has_failed: false }",
+        "pod Updated { needs_more: true, has_failed: false }",
     ];
     assert_eq!(Vec::from_iter(reached), expected, "the cases must reach every verdict, and no other");
 }

@@ -26,7 +26,15 @@ const PENDING_POD_REASONS: [Reason; 5] = [
 ];
 
 /// Reasons of the target's node verdicts and of Belay's own rules. Karpenter's code has no counterpart for them.
-const TARGET_REASONS: [Reason; 4] = [Reason::Dedicated, Reason::DisruptionBudget, Reason::MinSize, Reason::NotSearched];
+const TARGET_REASONS: [Reason; 7] = [
+    Reason::NotRecreated,
+    Reason::ReplacementRejected,
+    Reason::TemplateChanged,
+    Reason::Dedicated,
+    Reason::DisruptionBudget,
+    Reason::MinSize,
+    Reason::NotSearched,
+];
 
 /// A run continues after a disagreement, up to this many.
 const MAX_DISAGREEMENTS: usize = 20;

@@ -8,5 +8,6 @@ pub mod pinned;
 pub mod pods;
 mod policies;
 pub mod probe;
+pub mod recreation;
 pub mod schemas;
 pub mod snapshot;

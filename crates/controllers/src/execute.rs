@@ -8,6 +8,7 @@ mod choose;
 mod clearance;
 mod drain;
 mod observe;
+mod replacements;
 mod unscheduled;
 mod validate;
 

@@ -4,6 +4,7 @@
 //! | Question | Answer |
 //! |---|---|
 //! | Who recreates the pod, when, and from which template? | [`Controller::replacement`] |
+//! | Does the replacement pass admission? | `belay_simulate::Recreation` |
 //! | Does the pod belong to its node? | [`Controller::belongs_to_node`] |
 //! | Does a client request its eviction, or does an annotation block that? | [`PodState::treatment`] |
 //! | Do PodDisruptionBudgets block the eviction? | [`PodState::budget_denial`] |

@@ -18,7 +18,7 @@ use crate::report::{Finding, Forecast, ForecastResult, NodeResult};
 use crate::run::{Afterward, Run};
 use crate::{fixes, harm, node_pools, rollout};
 
-/// Forecasts the drains or outages of a query. `builder` must be from [`Builder::for_drains`].
+/// Forecasts the drains or outages of a query. `builder` must be from [`Builder::for_evictions`].
 ///
 /// Fails if the query specifies an unknown node, pool or zone, has an invalid selector, or selects no node.
 pub fn forecast(

@@ -152,13 +152,7 @@ pub struct PodFacts {
     pub has_local_data: bool,
     pub storage: Storage,
     pub termination: Termination,
-    /// The pod runs a task for a custom controller, which is not assumed to run it again.
-    pub is_task: bool,
-    /// Why Pod Security admission rejects the pod's replacement, as a clause.
-    pub security_violation: Option<String>,
-    /// Set if the pod's replacement is created from a newer template.
-    pub update: Option<Update>,
-    /// A Service selects the pod, and no container has a `preStop` hook. False if the input does not show hooks.
+    /// A Service selects the pod, and a serving container has no `preStop` sleep. False if the input does not show hooks.
     pub lacks_pre_stop: bool,
     /// Set if a busy rule holds the pod's eviction.
     pub busy: Option<BusyHold>,
@@ -203,15 +197,6 @@ impl Termination {
     pub fn is_stuck(&self) -> bool {
         !matches!(self, Self::Normal | Self::Finalizer(_))
     }
-}
-
-/// A StatefulSet's template that differs from the one of a pod.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Update {
-    /// The name of a pending pod in the model that has the new template and the old pod's volumes.
-    pub pod: String,
-    /// The StatefulSet has pods from the new template, and none of them is ready.
-    pub has_failed: bool,
 }
 
 /// The webhook's decision to hold a busy pod.

@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 
 use belay_core::eviction::Controller;
 use belay_core::operators::{Operator, Requirement, spans_deployments};
+use belay_core::quorum;
 use belay_simulate::drain::{Budget, BudgetCounts, BudgetIndex, Model, PodIndex, Scale};
 
 use belay_simulate::fit::Setback;
+use belay_simulate::{NotRecreated, Recreation};
 
 use crate::facts::{ControlPlane, Facts, PodFacts, Webhook, Workload, WorkloadKind};
-use crate::report::{BelayState, FindingReason, ReadyPods};
+use crate::report::{BelayState, FindingReason, PodOutcome, ReadyPods};
 
 /// The assumed startup time if no pod of the workload shows one.
 const DEFAULT_STARTUP_SECONDS: u32 = 10;
@@ -125,7 +127,27 @@ impl<'a> Inventory<'a> {
 
     /// Returns whether a controller replaces the pod on another node.
     pub(crate) fn is_replaced(&self, pod: PodIndex) -> bool {
-        self.controller(pod).replacement().is_some() && !self.pod(pod).is_task
+        match self.model.recreation(pod) {
+            // The run decides when admission accepts the replacement, because quotas and webhooks change during it.
+            Recreation::Recreated
+            | Recreation::Updated { .. }
+            | Recreation::Rejected(_)
+            | Recreation::Unknown
+            | Recreation::NotRecreated(NotRecreated::Ended) => true,
+            Recreation::AlreadyReplaced
+            | Recreation::NotRecreated(NotRecreated::BelongsToNode | NotRecreated::Unmanaged | NotRecreated::Task) => {
+                false
+            }
+        }
+    }
+
+    /// Returns the outcome of a pod that is not [replaced](Self::is_replaced) after its removal.
+    pub(crate) fn outcome_without_replacement(&self, pod: PodIndex) -> PodOutcome {
+        if *self.model.recreation(pod) == Recreation::AlreadyReplaced {
+            PodOutcome::HandedOver
+        } else {
+            PodOutcome::Lost
+        }
     }
 
     /// Returns whether the pod's controller creates it only once all lower ordinals are ready.
@@ -137,12 +159,12 @@ impl<'a> Inventory<'a> {
     pub(crate) fn becomes_ready(&self, pod: PodIndex) -> bool {
         let facts = self.pod(pod);
         (facts.is_ready || facts.is_pending || facts.is_terminating)
-            && !facts.update.as_ref().is_some_and(|update| update.has_failed)
+            && !self.model.update(pod).is_some_and(|update| update.has_failed)
     }
 
     /// Returns the pending pod that stands for the newer template of the pod's replacement, if there is one.
     pub(crate) fn updated(&self, pod: PodIndex) -> Option<PodIndex> {
-        self.model.find_pod(&self.workload_of(pod).namespace, &self.pod(pod).update.as_ref()?.pod)
+        self.model.update(pod).map(|update| update.pod)
     }
 
     /// Returns the number of pods that the workload should have.
@@ -152,8 +174,8 @@ impl<'a> Inventory<'a> {
 
     /// Returns the majority of a StatefulSet of three or more pods, which may need it as a quorum.
     pub(crate) fn majority(&self, workload: usize) -> Option<u32> {
-        let desired = self.desired_pods(workload);
-        (desired >= 3 && self.workloads[workload].is_stateful_set()).then_some(desired / 2 + 1)
+        let majority = quorum::majority(self.desired_pods(workload) as usize)?;
+        self.workloads[workload].is_stateful_set().then_some(majority as u32)
     }
 
     /// Returns how many ready pods a workload's budget guarantees, if a drain can evict several of its pods together.

@@ -29,8 +29,7 @@ pub use belay_decide::evictors::{EvictionClient, format_duration as duration};
 pub use belay_simulate::drain::NotFound;
 pub use engine::forecast;
 pub use facts::{
-    BusyHold, ControlPlane, Facts, Handover, OPT_IN, PodFacts, Storage, Termination, Update, Webhook, Workload,
-    WorkloadKind,
+    BusyHold, ControlPlane, Facts, Handover, OPT_IN, PodFacts, Storage, Termination, Webhook, Workload, WorkloadKind,
 };
 pub use query::{Drain, NodeSelection, Outage, OutageScope, Query};
 pub use report::{

@@ -25,7 +25,7 @@ pub(crate) const TEMPLATE_CHANGED: &str = "The pod is recreated from the Statefu
 pub(crate) const SPREAD_COUNTS_LOST_NODES: &str = "The required topology spread counts the failed Nodes for as long as \
     they exist. The replacement pods remain Pending until those Nodes are deleted.";
 pub(crate) const LOCAL_DATA_LOST: &str = "The data in the pod's emptyDir volumes is deleted.";
-pub(crate) const NO_PRE_STOP: &str = "A Service selects the pod, and no container has a preStop hook. Requests can \
+pub(crate) const NO_PRE_STOP: &str = "A Service selects the pod, and a serving container has no preStop sleep. Requests can \
                                       fail until the pod's endpoint is removed.";
 pub(crate) const LOWER_ORDINAL: &str =
     "The StatefulSet creates no replacement pod, because a pod with a lower ordinal is not ready.";

@@ -55,6 +55,8 @@ pub(crate) struct Run<'a> {
     has_assumed_deletion: bool,
     /// The current outage scenario leaves nothing that could create a pod.
     is_control_plane_lost: bool,
+    /// While an outage removes its pods one at a time, the workloads that lose all of their ready pods.
+    lost_workloads: BTreeSet<usize>,
     denied: Denials,
     /// For each workload, the second until which its handovers make progress.
     progress: Vec<u64>,
@@ -97,6 +99,7 @@ impl<'a> Run<'a> {
             is_racing: false,
             has_assumed_deletion: false,
             is_control_plane_lost: false,
+            lost_workloads: BTreeSet::new(),
             denied: Denials::default(),
             progress: vec![0; inventory.workloads.len()],
             terminating: HashSet::new(),

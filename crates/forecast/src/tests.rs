@@ -48,7 +48,7 @@ struct Cluster {
 impl Cluster {
     /// Creates the nodes `n1`, `n2` and so on. `n1` and `n2` are in zone `a`, and the others are in zone `b`.
     fn new(nodes: usize) -> Self {
-        let mut cluster = Self { builder: Builder::for_drains(), facts: Facts::default(), pod_overrides: None };
+        let mut cluster = Self { builder: Builder::for_evictions(), facts: Facts::default(), pod_overrides: None };
         for number in 1..=nodes {
             let (name, zone) = (format!("n{number}"), if number <= 2 { "a" } else { "b" });
             let node = json!({

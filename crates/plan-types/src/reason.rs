@@ -109,6 +109,15 @@ reasons! {
     MinSize,
     /// The node exists for a DaemonSet pod, a static pod or the data on its disks, as an ingress or storage node does.
     Dedicated,
+    /// Nothing would recreate a pod on another node: it has no controller, runs a task for a custom controller, belongs to a
+    /// custom DaemonSet, or is detached by a handover.
+    NotRecreated,
+    /// The API server would reject a pod's replacement, for example because of a deleted PriorityClass, a ResourceQuota or
+    /// Pod Security.
+    ReplacementRejected,
+    /// A StatefulSet would recreate a pod from a newer template that requests more, has other constraints, or has no ready
+    /// pod.
+    TemplateChanged,
     /// The node was not evaluated, because the search timed out, `--node-pool` omits its pool, or the input is unusable.
     NotSearched,
     /// The pod's requests or limits are invalid, such as a negative request or a request above its limit.

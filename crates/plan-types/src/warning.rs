@@ -52,6 +52,10 @@ pub enum WarningReason {
     NoRequests,
     /// Pods that would be evicted have no controller, so nothing recreates them.
     UnmanagedPods,
+    /// Pods that would be evicted run a Job or another task, which loses its progress.
+    InterruptedTasks,
+    /// Karpenter's search would evict pods whose replacement is rejected, or is from a newer template.
+    PodsMayNotReturn,
     /// A node is NotReady, stuck deleting, or has not initialized. For `fit`, a starting node is treated as started.
     NodeNotReady,
     /// The plan removes a storage node, or all nodes of a node group, a taint or a DaemonSet. Or it leaves a single node

@@ -38,10 +38,11 @@ use std::sync::Arc;
 
 use belay_objects::{
     DaemonSet, Event, InputContext, InputSource, InstanceType, KarpenterMetrics, Kind, Node, NodeClaim, NodePool,
-    Object, Pod, PodCondition, PodDisruptionBudget, Resources,
+    Object, Pod, PodCondition, PodDisruptionBudget, Resources, SecurityLevel,
 };
 
 use crate::model::expression::{Labels, labels};
+use crate::model::recreation::Recreation;
 use crate::model::shape::{Requests, Shape};
 use crate::model::{Resource, WELL_KNOWN_RESOURCES};
 use crate::names::{Name, Names};
@@ -50,8 +51,8 @@ use admission::Admission;
 use pod::PodEntry;
 use volumes::Storage;
 
-pub use admission::rejects_another_pod;
 pub(crate) use admission::{Quotas, Replacement, Replacements};
+pub use admission::{recreation_of, rejects_another_pod};
 pub(crate) use finish::Purpose;
 pub(crate) use fit_targets::{Target, Targets};
 pub use fit_targets::{WorkloadClaim, WorkloadRequests};
@@ -87,6 +88,8 @@ pub struct Builder {
     /// The `PodScheduled` conditions that are false, by namespace and name.
     unscheduled: HashMap<(Name, Name), PodCondition>,
     shapes: Vec<Arc<Shape>>,
+    /// Set by [`Self::review_replacements`].
+    recreations: Arc<[Recreation]>,
     shape_indexes: HashMap<Arc<Shape>, u32>,
     types: Vec<InstanceType>,
     pricing: prices::Pricing,
@@ -117,6 +120,9 @@ impl Builder {
             Object::Node(node) => drop(self.nodes.insert(name, *node)),
             Object::Pod(pod) => self.add_pod(&pod),
             Object::Namespace(namespace) => {
+                let level = SecurityLevel::enforced_in(&namespace.metadata);
+                self.admission.security_levels.remove(&name);
+                self.admission.security_levels.extend(level.map(|level| (name.clone(), level)));
                 let labels = labels(&mut self.names, &namespace.metadata.labels);
                 let name = self.names.intern(&name);
                 self.namespaces.insert(name, labels);
@@ -166,6 +172,7 @@ impl Builder {
     pub fn set_context(&mut self, context: InputContext) {
         self.read_kinds.extend(context.read_kinds);
         self.source = context.source;
+        self.admission.lacks_security_contexts = context.lacks_security_contexts;
         self.metrics = context.karpenter_metrics;
         self.autoscaler_status = context.autoscaler_status;
         self.group_priorities = context.group_priorities;
@@ -205,10 +212,10 @@ impl Builder {
 
     fn add_pod(&mut self, pod: &Pod) {
         self.autoscaler_pods.observe(pod);
-        let entry = self.entry(pod);
+        let mut entry = self.entry(pod);
         let key = (self.names.intern(&pod.metadata.namespace), self.names.intern(&pod.metadata.name));
-        if let Some(templates) = self.admission.templates.as_mut().filter(|_| entry.is_some()) {
-            templates.add(key, pod);
+        if let (Some(entry), Some(templates)) = (&mut entry, &mut self.admission.templates) {
+            entry.template = Some(Arc::make_mut(templates).add(pod));
         }
         match pod.status.conditions.iter().find(|condition| condition.is_unscheduled()) {
             Some(condition) => drop(self.unscheduled.insert(key, condition.clone())),

@@ -15,14 +15,15 @@ mod targets;
 mod tests;
 mod warnings;
 
-pub use admission::{Admission, RejectedBy, Rejection};
+pub use admission::Admission;
 pub use budget::{Budget, BudgetCounts, Scale};
 pub use drift::{ClosedPool, Closure};
 pub use index::{BudgetIndex, NodeIndex, PodIndex};
-pub use model::Model;
+pub use model::{Model, Update};
 pub use state::{Placed, Refusal, State};
 
 pub use crate::scheduler::Obstacle;
 pub use targets::{Targets, check_selector};
 
+pub use crate::model::recreation::{RejectedBy, Rejection};
 pub use crate::not_found::NotFound;

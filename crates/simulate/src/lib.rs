@@ -36,6 +36,7 @@ pub mod template;
 pub mod testing;
 pub mod unread;
 
-pub use builder::Builder;
+pub use builder::{Builder, recreation_of};
 pub use model::Cluster;
+pub use model::recreation::{NotRecreated, Recreation, RejectedBy, Rejection};
 pub use picture::{Amounts, NodePicture, PodPicture};

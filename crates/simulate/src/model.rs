@@ -19,6 +19,7 @@ pub mod pod_budget;
 mod pool;
 pub mod prices;
 pub mod provider_labels;
+pub(crate) mod recreation;
 pub mod requirement;
 mod selection;
 pub(crate) mod selector_index;
@@ -37,11 +38,12 @@ use crate::ids::{Id, IdVec, NodeId, PodId, PoolId};
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 use offers::Offers;
+use recreation::Recreation;
 use shape::Shape;
 use topology::Topology;
 use volumes::Volumes;
 
-pub use node::{Health, NOMINATION_WINDOW, Node, UNSCHEDULABLE};
+pub use node::{Health, NOMINATION_WINDOW, Node};
 pub use pod::{FitTarget, Pod};
 pub use pool::{Policy, Pool, PoolKind};
 pub(crate) use selection::Selection;
@@ -80,6 +82,8 @@ pub struct Cluster {
     /// The names that the controllers of the pods would give them, if known. Indexed by [`Pod::target`].
     pub(crate) real_names: Vec<Option<String>>,
     pub shapes: Vec<Arc<Shape>>,
+    /// The result of each replacement's admission, indexed by [`Pod::template`].
+    pub(crate) recreations: Arc<[Recreation]>,
     pub selection: Selection,
     /// Sorted by name.
     pub pools: IdVec<PoolId, Pool>,
@@ -119,6 +123,12 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Returns what follows the eviction of a pod. A pod that needs admission is [`Recreation::Unknown`] unless the
+    /// builder was from `Builder::for_evictions`.
+    pub fn recreation(&self, pod: &Pod) -> &Recreation {
+        recreation::recreation(pod.eviction, pod.template, &self.recreations)
+    }
+
     /// Returns Karpenter's `RescheduleDisruptionCost` (`pkg/utils/disruption/disruption.go`). An empty node costs 1.
     pub fn disruption_cost(&self, node: &Node) -> f64 {
         let pods = node.pods.iter().map(|pod| &self.pods[*pod]);

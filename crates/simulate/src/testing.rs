@@ -214,7 +214,7 @@ impl Scene {
     }
 
     pub fn builder(&self) -> Builder {
-        let mut builder = Builder::default();
+        let mut builder = Builder::for_evictions();
         builder.instance_types(self.types.clone());
         builder.karpenter_metrics(self.metrics.clone());
         for object in &self.objects {

@@ -15,12 +15,16 @@ pub(super) const NODE: &str = "n1";
 const CREATED: &str = "2020-01-01T00:00:00Z";
 
 /// The API version and kind of the pod's owner, and whether it is the controller.
-const OWNERS: [Option<(&str, &str, bool)>; 12] = [
+const OWNERS: [Option<(&str, &str, bool)>; 16] = [
     None,
     Some(("v1", "ConfigMap", false)),
     Some(("v1", "Node", true)),
     Some(("v1", "ReplicationController", true)),
     Some(("apps/v1", "ReplicaSet", true)),
+    Some(("apps/v1", "ReplicaSet", true)),
+    Some(("apps/v1", "Deployment", true)),
+    Some(("apps/v1", "StatefulSet", true)),
+    Some(("apps/v1", "StatefulSet", true)),
     Some(("apps/v1", "StatefulSet", true)),
     Some(("apps/v1", "DaemonSet", true)),
     Some(("batch/v1", "Job", true)),
@@ -51,6 +55,19 @@ enum Marker {
     DisruptionToleration,
 }
 
+/// What can keep the pod from returning as it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Obstacle {
+    DeletedClass,
+    /// The pod has a PriorityClass, and that kind cannot be read.
+    UnreadClass,
+    Quota,
+    PodSecurity,
+    Task,
+    /// A StatefulSet has a newer template, which requests this much CPU.
+    NewerTemplate(&'static str),
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Budget {
     name: &'static str,
@@ -65,6 +82,7 @@ pub(super) struct Case {
     stage: Stage,
     markers: Vec<Marker>,
     budgets: Vec<Budget>,
+    obstacle: Option<Obstacle>,
     client_flag: &'static str,
 }
 
@@ -90,8 +108,24 @@ impl Case {
             .prop_map(|(name, min_available, policy)| Budget { name, min_available, policy });
         let budgets = prop_oneof![1 => vec(budget.clone(), 0), 4 => vec(budget.clone(), 1), 1 => vec(budget, 2)];
         let client = select(EvictionClient::all().map(EvictionClient::flag).collect::<Vec<_>>());
-        let case = (select(&OWNERS[..]), stage, vec(marker, 0..=2), budgets, client).prop_map(
-            |(owner, stage, markers, budgets, client_flag)| Self { owner, stage, markers, budgets, client_flag },
+        let obstacle = proptest::option::of(select(vec![
+            Obstacle::DeletedClass,
+            Obstacle::UnreadClass,
+            Obstacle::Quota,
+            Obstacle::PodSecurity,
+            Obstacle::Task,
+            Obstacle::NewerTemplate("100m"),
+            Obstacle::NewerTemplate("200m"),
+        ]));
+        let case = (select(&OWNERS[..]), stage, vec(marker, 0..=2), budgets, obstacle, client).prop_map(
+            |(owner, stage, markers, budgets, obstacle, client_flag)| Self {
+                owner,
+                stage,
+                markers,
+                budgets,
+                obstacle,
+                client_flag,
+            },
         );
         let mut runner = TestRunner::deterministic();
         (0..count).map(|_| case.new_tree(&mut runner).unwrap().current()).collect()
@@ -100,6 +134,11 @@ impl Case {
     /// Returns a client to compare in addition to Karpenter.
     pub(super) fn client(&self) -> EvictionClient {
         EvictionClient::from_flag(self.client_flag).unwrap()
+    }
+
+    /// Returns whether the API server denies reading PriorityClasses.
+    pub(super) fn hides_classes(&self) -> bool {
+        self.obstacle == Some(Obstacle::UnreadClass)
     }
 
     pub(super) fn objects(&self) -> Vec<Value> {
@@ -111,7 +150,25 @@ impl Case {
         let other = pod("web-0", NODE, Some(("apps/v1", "ReplicaSet", true)));
         let mut objects = vec![pool, node(NODE), destination, other, self.pod(), pod("db-1", "n2", self.owner)];
         objects.extend(self.budgets.iter().enumerate().map(|(index, budget)| self.budget(index, *budget)));
+        objects.extend(self.obstacle_object());
         objects
+    }
+
+    fn obstacle_object(&self) -> Option<Value> {
+        let metadata = json!({"namespace": NAMESPACE, "name": "db", "uid": "db"});
+        match self.obstacle? {
+            Obstacle::DeletedClass => Some(json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass",
+                "metadata": {"name": "other"}, "value": 1})),
+            Obstacle::Quota => Some(json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": metadata,
+                "spec": {"hard": {"pods": "0"}, "scopes": ["Terminating"]}, "status": {"used": {"pods": "1"}}})),
+            Obstacle::PodSecurity => Some(json!({"apiVersion": "v1", "kind": "Namespace",
+                "metadata": {"name": NAMESPACE, "labels": {"pod-security.kubernetes.io/enforce": "baseline"}}})),
+            Obstacle::NewerTemplate(cpu) => Some(json!({"apiVersion": "apps/v1", "kind": "StatefulSet",
+                "metadata": metadata, "status": {"replicas": 2, "currentRevision": "old", "updateRevision": "new"},
+                "spec": {"replicas": 2, "selector": {"matchLabels": {"app": "db"}},
+                    "template": {"spec": {"containers": [{"name": "main", "resources": {"requests": {"cpu": cpu}}}]}}}})),
+            Obstacle::UnreadClass | Obstacle::Task => None,
+        }
     }
 
     fn pod(&self) -> Value {
@@ -133,7 +190,14 @@ impl Case {
                 json!({"spec": {"tolerations": [{"key": "karpenter.sh/disrupted", "operator": "Exists"}]}})
             }
         });
-        markers.chain([stage]).fold(pod(POD, NODE, self.owner), |pod, patch| merged(pod, &patch))
+        let obstacle = self.obstacle.map(|obstacle| match obstacle {
+            Obstacle::DeletedClass | Obstacle::UnreadClass => json!({"spec": {"priorityClassName": "high"}}),
+            Obstacle::Quota => json!({"spec": {"activeDeadlineSeconds": 60}}),
+            Obstacle::PodSecurity => json!({"spec": {"hostPID": true}}),
+            Obstacle::Task => json!({"spec": {"restartPolicy": "Never"}}),
+            Obstacle::NewerTemplate(_) => json!({"metadata": {"labels": {"controller-revision-hash": "old"}}}),
+        });
+        markers.chain([stage]).chain(obstacle).fold(pod(POD, NODE, self.owner), |pod, patch| merged(pod, &patch))
     }
 
     /// Returns a budget with the status that the disruption controller would compute.

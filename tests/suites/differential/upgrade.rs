@@ -1,13 +1,14 @@
 //! Runs the two upgrades of a case, and measures them.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use belay_e2e::node_agent::IDLE_IMAGE;
 use belay_e2e::world::{Cluster, Namespace};
 use futures::future::try_join_all;
-use k8s_openapi::api::core::v1::{Namespace as NamespaceObject, Pod};
+use k8s_openapi::api::core::v1::{Namespace as NamespaceObject, Node, Pod};
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
@@ -87,9 +88,35 @@ pub(super) struct Pair {
 pub(super) async fn run_pair(cluster: &Cluster, case: &Case) -> anyhow::Result<Pair> {
     let plain = scene::namespace(cluster, &format!("plain-{}", case.name)).await?;
     let protected = scene::namespace(cluster, &format!("belay-{}", case.name)).await?;
-    let pair = Box::pin(run_in(case, &plain, &protected)).await;
+    let pair = Box::pin(run_in(case, &plain, &protected));
+    let pair = if case.workloads.iter().any(|workload| workload.has(Trait::PodAffinity)) {
+        let spare = scene::namespace(cluster, &format!("spare-{}", case.name)).await?;
+        let pair = tokio::select! {
+            pair = pair => pair,
+            Err(error) = wake_scheduler(&spare) => Err(error),
+        };
+        spare.clean_up().await;
+        pair
+    } else {
+        pair.await
+    };
     tokio::join!(plain.clean_up(), protected.clean_up());
     pair
+}
+
+/// Cordons and uncordons an unused node forever.
+///
+/// kube-scheduler does not retry a pod when the last pod that its affinity selects is deleted, but does when any node is
+/// uncordoned. Without this, an upgrade would profit from the other cases only if it ran while they did.
+async fn wake_scheduler(ns: &Namespace) -> anyhow::Result<Infallible> {
+    let (name, nodes) = (ns.nodes(1).await?.remove(0), Api::<Node>::all(ns.client()));
+    let (mut interval, mut is_cordoned) = (tokio::time::interval(Duration::from_secs(1)), false);
+    loop {
+        interval.tick().await;
+        is_cordoned = !is_cordoned;
+        let patch = Patch::Merge(json!({"spec": {"unschedulable": is_cordoned}}));
+        nodes.patch(&name, &PatchParams::default(), &patch).await?;
+    }
 }
 
 async fn run_in(case: &Case, plain: &Namespace, protected: &Namespace) -> anyhow::Result<Pair> {

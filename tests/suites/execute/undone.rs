@@ -19,13 +19,19 @@ fn canceled_command_keeps_its_nodes_and_leaves_nothing_behind() {
         let _karpenter = Karpenter::start(&cluster, &[]).await?;
         let executed_pools = [ns];
         let (belay, (pool, web)) = tokio::try_join!(install(&cluster, &executed_pools), singleton(ns))?;
-        let pod = web.only_pod().await?;
+        create_priority_class(ns).await?;
+        let class = json!({"spec": {"template": {"spec": {"priorityClassName": ns.name()}}}});
+        patch(ns, "deployment", "web", &class).await?;
+        ns.kubectl(["rollout", "status", "deployment/web", "--timeout=2m"]).ok().await?;
+        let pod = ns.eventually("the old pod is gone", PATIENCE, async || web.only_pod().await).await?;
         open(ns).await?;
 
         let mut withdrawal_notes = vec![cancel_by_failed_replacement(ns, &belay).await?];
         withdrawal_notes.push(cancel_by_annotation(ns, &belay, &pod.node, &withdrawal_notes).await?);
         withdrawal_notes.push(cancel_by_new_pod(ns, &belay, &pod.node, &withdrawal_notes).await?);
         withdrawal_notes.push(cancel_by_unreadable_pool(ns, &belay, &withdrawal_notes).await?);
+        withdrawal_notes.push(cancel_by_deleted_class(ns, &belay, &pod.node, &withdrawal_notes).await?);
+        withdrawal_notes.push(cancel_by_quota(ns, &belay, &withdrawal_notes).await?);
         cancel_by_budget(ns, &belay, &withdrawal_notes).await?;
 
         kill_the_leader(ns, &belay).await?;
@@ -100,8 +106,9 @@ async fn cancel_by_new_pod(
     let container = json!({"name": "main", "image": "idle", "resources": {"requests": {"cpu": "3"}}});
     let mut spec: PodSpec = serde_json::from_value(json!({"nodeName": node, "containers": [container]}))?;
     ns.pin(&mut spec);
-    ns.apply(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "large"}, "spec": spec}).to_string())
-        .await?;
+    // Without the annotation, the pod would block the command because nothing recreates it.
+    let metadata = json!({"name": "large", "annotations": {"cluster-autoscaler.kubernetes.io/safe-to-evict": "true"}});
+    ns.apply(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}).to_string()).await?;
     start_nodes(ns).await?;
     let withdrawal = wait_for_withdrawal(ns, earlier_notes).await?;
     ensure!(withdrawal.contains("(NoPlace)") && withdrawal.contains("/large"), "{withdrawal}");
@@ -141,6 +148,47 @@ async fn cancel_by_unreadable_pool(ns: &Namespace, belay: &Belay, earlier_notes:
         patch_status(json!([{"op": "replace", "path": "/status/conditions", "value": conditions}])).await
     })
     .await?;
+    Ok(note)
+}
+
+async fn create_priority_class(ns: &Namespace) -> anyhow::Result<()> {
+    ns.kubectl(["create", "priorityclass", ns.name(), "--value=1"]).ok().await.map(drop)
+}
+
+async fn cancel_by_deleted_class(
+    ns: &Namespace,
+    belay: &Belay,
+    node: &str,
+    earlier_notes: &[String],
+) -> anyhow::Result<String> {
+    kill_the_leader(ns, belay).await?;
+    wait_for_launching(ns).await?;
+    ns.kubectl(["delete", "priorityclass", ns.name()]).ok().await?;
+    start_nodes(ns).await?;
+    let cause = format!("PriorityClass {} does not exist", ns.name());
+    let withdrawal = wait_for_withdrawal(ns, earlier_notes).await?;
+    ensure!(withdrawal.contains("(NoCandidate)") && withdrawal.contains(&cause), "{withdrawal}");
+    ns.eventually("the plan keeps the node, and says why", PATIENCE, async || {
+        let status = status(ns).await?;
+        let verdict = status["nodes"].as_array().into_iter().flatten().find(|one| one["name"] == node);
+        let is_explained = |one: &Value| one["reason"] == "ReplacementRejected" && one.to_string().contains(&cause);
+        ensure!(verdict.is_some_and(is_explained), "{status:#}");
+        ensure_nothing_is_left(ns).await
+    })
+    .await?;
+    create_priority_class(ns).await?;
+    Ok(withdrawal)
+}
+
+/// The planner's cache has no ResourceQuotas, so only the live read of the validation finds this one.
+async fn cancel_by_quota(ns: &Namespace, belay: &Belay, earlier_notes: &[String]) -> anyhow::Result<String> {
+    kill_the_leader(ns, belay).await?;
+    wait_for_launching(ns).await?;
+    ns.kubectl(["create", "quota", "lowered", "--hard=cpu=100m"]).ok().await?;
+    start_nodes(ns).await?;
+    let note = wait_for_withdrawal(ns, earlier_notes).await?;
+    ensure!(note.contains("(NoCandidate)") && note.contains("ResourceQuota lowered"), "{note}");
+    ns.kubectl(["delete", "quota", "lowered"]).ok().await?;
     Ok(note)
 }
 

@@ -29,7 +29,10 @@ pub(crate) async fn group_with_label(ns: &Namespace, count: usize, label: &str) 
         let container = json!({"name": "main", "image": "idle", "resources": {"requests": {"cpu": "100m"}}});
         let mut spec: PodSpec = serde_json::from_value(json!({"nodeName": node, "containers": [container]}))?;
         ns.pin(&mut spec);
-        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": format!("on-{node}")}, "spec": spec});
+        // Without the annotation, a pod that has no controller would keep its node.
+        let annotations = json!({"cluster-autoscaler.kubernetes.io/safe-to-evict": "true"});
+        let metadata = json!({"name": format!("on-{node}"), "annotations": annotations});
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec});
         ns.apply(&pod.to_string()).await?;
     }
     Ok(nodes)

@@ -8,6 +8,7 @@ mod entry;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use belay_objects::{Kind, Object};
@@ -76,6 +77,13 @@ impl Objects {
 
     pub fn of_kind(&self, kind: Kind) -> Vec<Entry> {
         self.kinds.lock().get(&kind).into_iter().flatten().cloned().collect()
+    }
+
+    /// Returns the objects of a namespaced kind whose `NAMESPACE/NAME` starts with `prefix`.
+    pub fn with_prefix(&self, kind: Kind, prefix: &str) -> Vec<Entry> {
+        let kinds = self.kinds.lock();
+        let from_prefix = kinds.get(&kind).map(|all| all.range::<str, _>((Bound::Included(prefix), Bound::Unbounded)));
+        from_prefix.into_iter().flatten().take_while(|entry| entry.name().starts_with(prefix)).cloned().collect()
     }
 
     /// Returns whether the cache has any object of this kind.

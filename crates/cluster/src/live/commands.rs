@@ -7,7 +7,7 @@ mod tests;
 use belay_api::ConsolidationPlan;
 use belay_core::annotations::REPLACEMENT_FINISHED;
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
-use belay_core::eviction::Marker;
+use belay_core::eviction::{Controller, Marker};
 use belay_core::labels::{EXCLUDE_FROM_LOAD_BALANCERS, EXCLUDED_BY_BELAY, REPLACEMENT};
 use belay_core::taints::CONSOLIDATING;
 use belay_decide::consolidation::{NodeClaimView, NodeView, ObservedState, PodView};
@@ -45,7 +45,7 @@ pub fn recorded_state(plan: Option<&ConsolidationPlan>, id: Option<&str>) -> Obs
 pub fn pod_view(pod: &objects::Pod) -> PodView {
     let objects::Meta { namespace, name, uid, resource_version, .. } = pod.metadata.clone();
     let state = pod.eviction_state();
-    let workload = pod.metadata.workload().map(|(kind, name)| format!("{kind}/{name}"));
+    let workload = pod.metadata.workload().filter(|_| !pod.is_task()).map(|it| format!("{}/{}", it.kind, it.name));
     PodView {
         object: ObjectRef { namespace, name, uid, resource_version },
         is_steerable: workload.is_some() && is_steerable(pod),
@@ -162,17 +162,13 @@ pub fn is_evictable(pod: &objects::Pod) -> bool {
     !pod.eviction_state().tolerates_disruption
 }
 
-/// Returns whether a DaemonSet of any API group, such as OpenKruise's, owns the pod. Drains evict such a pod, but it is no
-/// reason to keep a new node.
-fn runs_on_every_node(pod: &ObjectMeta) -> bool {
-    pod.owner_references.iter().flatten().any(|owner| owner.kind == "DaemonSet")
-}
-
 /// Sets `has_pods` on each replacement node.
 pub async fn check_replacement_pods(client: &Client, state: &mut ObservedState) -> Result<(), ApplyError> {
     for node in &mut state.nodes {
         if state.claims.iter().any(|claim| claim.is_replacement && claim.provider_id == node.provider_id) {
-            node.has_pods = !live_pods(client, &node.name).await?.iter().all(runs_on_every_node);
+            // Drains evict the pod of a custom DaemonSet, but it is no reason to keep a new node.
+            let pods = live_pods(client, &node.name).await?;
+            node.has_pods = pods.iter().any(|pod| pod_controller(pod) != Controller::CustomDaemonSet);
         }
     }
     Ok(())

@@ -14,6 +14,7 @@ use belay_simulate::Cluster;
 
 use super::Controller;
 use super::observe::{node_of, other_steps, pod_moves, sources};
+use super::replacements::LiveObjects;
 use super::validate::requirements;
 use crate::plan::Model;
 
@@ -36,11 +37,22 @@ impl Controller {
         let except_nodes = claims_in_backoff.iter().filter_map(|claim| node_of(&self.planner, claim)).collect();
         let busy_pools: Vec<String> = running.iter().flat_map(|one| one.node_pools.iter().cloned()).collect();
         let others = other_steps(&self.planner, running).await;
+        // A validation can have failed because of these objects. The search must then select other nodes.
+        let retried = rotation.claims_to_retry(Clock::wall());
+        let retried: Vec<String> =
+            retried.iter().filter_map(|claim| node_of(&self.planner, claim)).filter(|node| !node.is_empty()).collect();
+        let live = LiveObjects::read(&self.shared.client, &retried).await;
+        let live =
+            live.inspect_err(|error| tracing::warn!(%error, "failed to check whether pods would return")).ok()?;
+        let observer = live.clone();
         let edit = move |object: &mut Object| {
             others.apply(object);
+            observer.observe(object);
             true
         };
-        let job = move |Model { builder, now, options: model_options }: Model, has_time: &mut dyn FnMut() -> bool| {
+        let job = move |model: Model, has_time: &mut dyn FnMut() -> bool| {
+            let Model { mut builder, now, options: model_options } = model;
+            live.add_to(&mut builder);
             let cluster = builder.clone().finish(now, model_options.clone());
             let plan_options = PlanOptions { except_nodes, ..options() };
             let mut refused = refused(&cluster, &plan_options.execute_node_pools);

@@ -11,14 +11,14 @@ use belay_simulate::builder::Builder;
 use jiff::Timestamp;
 
 use super::Controller;
-use super::observe::{lacks_stateful_pod, read_cache};
+use super::observe::read_cache;
+use super::replacements::unreplaced_workload;
 use super::validate::withdrawal;
 use crate::plan::Planner;
 
 /// The times in a command's [`ObservedState`]. A new leader starts them again.
 #[derive(Default)]
 pub(super) struct Progress {
-    moved_since: Option<Timestamp>,
     paused_since: Option<Timestamp>,
 }
 
@@ -34,8 +34,8 @@ impl Controller {
             observed.pods.extend(self.unscheduled.list().unwrap_or_default());
             return Ok(());
         };
-        let has_moved =
-            execution.remaining(&observed.pods).next().is_none() && !lacks_stateful_pod(&self.planner, execution);
+        observed.unreplaced = unreplaced_workload(&self.shared.client, &self.planner, execution, &observed.pods).await;
+        let has_moved = execution.remaining(&observed.pods).next().is_none() && observed.unreplaced.is_none();
         // The deletion of the nodes must not depend on a watch, which can lag or fail.
         observed.pods.extend(match self.unscheduled.list().filter(|_| !has_moved) {
             Some(pods) => pods,
@@ -48,8 +48,7 @@ impl Controller {
         }
         let is_paused = matches!(observed.clearance, Clearance::Paused(_));
         progress.paused_since = is_paused.then(|| progress.paused_since.unwrap_or_else(Clock::wall));
-        progress.moved_since = has_moved.then(|| progress.moved_since.unwrap_or_else(Clock::wall));
-        (observed.moved_since, observed.paused_since) = (progress.moved_since, progress.paused_since);
+        observed.paused_since = progress.paused_since;
         Ok(())
     }
 }

@@ -71,7 +71,8 @@ async fn observe_command(
         add_replacement(client, &replacement.node_claim, observed).await?;
     }
     let now = Clock::wall();
-    if command.step == Step::Evicting {
+    let has_live_source = command.sources.iter().any(|source| observed.is_live(source));
+    if command.step == Step::Evicting || (command.step == Step::Deleting && has_live_source) {
         observed.pods.extend(pods_on_sources(planner, command).await);
     }
     let may_end = command.step == Step::Withdrawing || (command.step == Step::Deleting && !observed.is_draining(now));
@@ -89,11 +90,6 @@ pub(super) async fn pods_on_sources(planner: &Planner, command: &Execution) -> V
         pods.filter(|pod| command.sources.iter().any(|source| source.node == pod.node)).collect()
     };
     read_cache(read).await
-}
-
-/// Returns whether a StatefulSet has not recreated a moved pod yet, as happens until the previous pod is ready.
-pub(super) fn lacks_stateful_pod(planner: &Planner, command: &Execution) -> bool {
-    command.moves.iter().any(|one| one.workload.starts_with("StatefulSet/") && pod(planner, &one.pod).is_none())
 }
 
 /// Adds the workload to each pair of a pod and its destination. Keeps as many evictable pods as fit in the command's share of the

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use belay_cluster::apply::{ApplyError, with_timeout};
 use belay_cluster::client::{node_claims, node_pools};
+use belay_core::labels::KARPENTER_INITIALIZED;
 use belay_decide::consolidation::{
     Execution, NodeClaimRequirements, Reason, Replacement, Validated, ValidationRequest, ValidationResult, Withdrawal,
     node_claim,
@@ -21,6 +22,7 @@ use serde_json::json;
 use super::Controller;
 use super::basis::ValidationInputs;
 use super::observe::{node_of, other_steps, pod_moves};
+use super::replacements::LiveObjects;
 use crate::plan::Model;
 
 /// What the simulation of a valid command found.
@@ -53,13 +55,17 @@ impl Controller {
         let (shared_request, inputs) = (Arc::new(request.clone()), Arc::<Mutex<ValidationInputs>>::default());
         let (edited_request, recorded_inputs) = (Arc::clone(&shared_request), Arc::clone(&inputs));
         let others = other_steps(&self.planner, others).await;
+        let live = LiveObjects::read(&self.shared.client, &request.nodes).await?;
+        let observer = live.clone();
         let edit = move |object: &mut Object| {
             recorded_inputs.lock().record(&edited_request, object);
             disregard_taint(object, &edited_request.nodes);
             others.apply(object);
+            observer.observe(object);
             true
         };
-        let job = move |model: Model, _: &mut dyn FnMut() -> bool| {
+        let job = move |mut model: Model, _: &mut dyn FnMut() -> bool| {
+            live.add_to(&mut model.builder);
             let cluster = model.builder.finish(model.now, model.options);
             // A starting API server briefly denies all requests. If the denials persist, the step times out.
             unread_for_commands(&cluster).is_none().then(|| simulate(&cluster, &options(), &shared_request))
@@ -91,7 +97,7 @@ impl Controller {
     /// Returns whether the cache shows this NodeClaim's node as initialized.
     fn is_initialized(&self, claim: &str) -> bool {
         let node = node_of(&self.planner, claim).and_then(|node| self.planner.object(Kind::Node, &node));
-        node.is_some_and(|node| node.metadata().label("karpenter.sh/initialized") == Some("true"))
+        node.is_some_and(|node| node.metadata().label(KARPENTER_INITIALIZED) == Some("true"))
     }
 
     /// Builds the replacement NodeClaims from live objects, because the cache keeps only the fields that plans need.

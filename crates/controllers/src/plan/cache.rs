@@ -12,7 +12,7 @@ use belay_cluster::watch::discovery::{Resources, WatchedKind, follow};
 use belay_cluster::watch::{Health, Sink, Watches};
 use belay_decide::view::GroupKind;
 use belay_objects::{InstanceType, KarpenterMetrics, Kind};
-use belay_snapshot::{Header, InputInfo, Unread, instance_types, karpenter_metrics};
+use belay_snapshot::{Header, InputInfo, Unread, karpenter_metrics};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::DynamicObject;
 use kube::runtime::watcher;
@@ -214,7 +214,7 @@ fn parse_instance_types(name: &str, map: &ConfigMap) -> InstanceTypesResult {
     let [text] = texts[..] else {
         return Err(format!("{name} has {} keys in data; it needs exactly one, listing instance types", texts.len()));
     };
-    let types = instance_types::from_text(name, text).map_err(|error| error.to_string())?;
+    let types = belay_prices::from_text(name, text).map_err(|error| error.to_string())?;
     Ok(types.into_iter().map(Into::into).collect())
 }
 

@@ -113,7 +113,7 @@ impl Planner {
         let work = move || {
             let mut running = Job::new(job_guard, cancelled, config.deadline);
             lower_thread_priority(NICENESS);
-            let mut builder = Builder::default();
+            let mut builder = Builder::for_evictions();
             builder.instance_types(types);
             let unreadable = add_objects(&mut builder, entries, &about, edit);
             builder.set_context(about.context());
@@ -145,6 +145,12 @@ impl Planner {
     /// Returns all cached objects of a kind, sorted by name.
     pub fn objects(&self, kind: Kind) -> Vec<Object> {
         let entries = self.0.cache.load().as_ref().map(|cache| cache.0.objects.of_kind(kind));
+        entries.iter().flatten().filter_map(|entry| entry.object().ok()).collect()
+    }
+
+    /// Returns the cached pods whose `NAMESPACE/NAME` starts with `prefix`.
+    pub fn pods_with_prefix(&self, prefix: &str) -> Vec<Object> {
+        let entries = self.0.cache.load().as_ref().map(|cache| cache.0.objects.with_prefix(Kind::Pod, prefix));
         entries.iter().flatten().filter_map(|entry| entry.object().ok()).collect()
     }
 

@@ -21,10 +21,14 @@ pub enum Controller {
     /// The kubelet, for a static pod.
     Kubelet,
     DaemonSet,
+    /// A DaemonSet of another API group, such as OpenKruise's. Drains evict its pod, and Karpenter expects it to move.
+    CustomDaemonSet,
     /// An operator that runs the pod for one specific node.
     NodeOperator(Operator),
     /// A ReplicaSet or a ReplicationController.
     ReplicaSet,
+    /// A Deployment, which controls a pod directly only while a handover has detached it from its ReplicaSet.
+    Detached,
     StatefulSet,
     Job,
     /// Any other controller. It is assumed to recreate its pods.
@@ -82,6 +86,8 @@ impl Controller {
             ("", "Node") => Self::Kubelet,
             ("apps" | "extensions", "DaemonSet") => Self::DaemonSet,
             ("apps", "ReplicaSet") | ("", "ReplicationController") => Self::ReplicaSet,
+            (_, "DaemonSet") => Self::CustomDaemonSet,
+            ("apps", "Deployment") => Self::Detached,
             ("apps", "StatefulSet") => Self::StatefulSet,
             ("batch", "Job") => Self::Job,
             (group, kind) => Operator::from_node_pod_owner(group, kind).map_or(Self::Custom, Self::NodeOperator),
@@ -92,7 +98,12 @@ impl Controller {
     pub fn replacement(self) -> Option<Replacement> {
         let replacement = |timing, template| Some(Replacement { timing, template });
         match self {
-            Self::None | Self::Kubelet | Self::DaemonSet | Self::NodeOperator(_) => None,
+            Self::None
+            | Self::Kubelet
+            | Self::DaemonSet
+            | Self::CustomDaemonSet
+            | Self::NodeOperator(_)
+            | Self::Detached => None,
             Self::ReplicaSet => replacement(Timing::Immediately, Template::Same),
             Self::Job => replacement(Timing::AfterTermination, Template::Same),
             Self::StatefulSet | Self::Custom => replacement(Timing::AfterTermination, Template::Current),

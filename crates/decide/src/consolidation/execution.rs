@@ -127,13 +127,14 @@ pub enum Reason {
     /// A node's NodePool is no longer in `consolidation.executeNodePools`, or no longer has the disruption budget that
     /// stops Karpenter from consolidating it.
     NotHandedOver,
-    /// A node is no longer a candidate for removal, or another client is removing it.
+    /// A node is no longer a candidate for removal, for example because one of its pods would not return, or another
+    /// client is removing it.
     NoCandidate,
     /// The NodePool disruption budgets do not allow the removal, because they changed or other nodes are being
     /// disrupted.
     NoBudget,
     /// A pod on the nodes cannot be rescheduled. The pod may have arrived after the command started. This reason also
-    /// applies if the replacement of an evicted pod has no node after 1 minute.
+    /// applies if the replacement of an evicted pod has no node after 1 minute, or does not exist after 10 minutes.
     NoPlace,
     /// A replacement node would now come from another NodePool, or is not needed. This reason also applies if a
     /// launched node has drifted, or if the launched nodes are not cheaper.

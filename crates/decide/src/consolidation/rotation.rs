@@ -83,6 +83,12 @@ impl PoolRotation {
         }
     }
 
+    /// Returns the NodeClaims of withdrawn commands whose backoff has recently expired.
+    pub fn claims_to_retry(&self, now: Timestamp) -> Vec<String> {
+        let is_due = |until: Timestamp| until <= now && now.duration_since(until) < RESET_AFTER;
+        self.nodes.0.iter().filter(|(_, (_, until))| is_due(*until)).map(|(name, _)| name.clone()).collect()
+    }
+
     fn back_off_from_replacements(&mut self, execution: &Execution, now: Timestamp) {
         let pools: BTreeSet<&String> = execution.replacements.iter().map(|one| &one.node_pool).collect();
         for pool in pools {

@@ -43,9 +43,6 @@ const PLACEMENT_TIMEOUT: SignedDuration = SignedDuration::from_mins(1);
 /// A pause is short, because the nodes receive no traffic from load balancers in the meantime.
 const MAX_PAUSE: SignedDuration = SignedDuration::from_mins(1);
 
-/// Some controllers create a replacement pod only after the old pod is deleted.
-const RECREATION_DELAY: SignedDuration = SignedDuration::from_secs(2);
-
 /// A blocked drain must not delay other commands forever. The drain continues, and counts against disruption budgets.
 pub(super) const DRAIN_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 
@@ -260,8 +257,10 @@ impl Command<'_> {
                 format!("replacement pod {namespace}/{name} has no node after {PLACEMENT_TIMEOUT:#}; check its Events");
             return Err(Reason::NoPlace.because(message));
         }
-        let may_be_recreated = self.execution.step == Step::Evicting
-            && observed.moved_since.is_none_or(|at| now.duration_since(at) < RECREATION_DELAY);
+        if let Some(workload) = observed.unreplaced.as_ref().filter(|_| is_late) {
+            let message = format!("{workload} has no replacement for an evicted pod; check its Events");
+            return Err(Reason::NoPlace.because(message));
+        }
         match &observed.clearance {
             Clearance::Revoked(withdrawal) => Err(withdrawal.clone()),
             Clearance::Paused(message)
@@ -270,7 +269,7 @@ impl Command<'_> {
                 Err(Reason::NoBudget.because(message))
             }
             Clearance::Paused(_) => Ok(true),
-            Clearance::Granted => Ok(oldest.is_some() || (may_be_recreated && self.input.steers && !is_late)),
+            Clearance::Granted => Ok(oldest.is_some() || observed.unreplaced.is_some()),
         }
     }
 

@@ -19,8 +19,8 @@ pub struct ObservedState {
     /// The command's pods that are still on its nodes, and the pods without a node. When the command ends, also the
     /// pods with a nominated node.
     pub pods: Vec<PodView>,
-    /// When the leader first saw that all moved pods had left, and that those of StatefulSets exist again.
-    pub moved_since: Option<Timestamp>,
+    /// A workload that lacks a replacement for an evicted pod, as `NAMESPACE/KIND/NAME`.
+    pub unreplaced: Option<String>,
     /// When the leader first saw the current [`Clearance::Paused`].
     pub paused_since: Option<Timestamp>,
     pub clearance: Clearance,
@@ -42,7 +42,7 @@ pub enum Clearance {
 pub struct PodView {
     pub object: ObjectRef,
     /// `KIND/NAME` of the controller that replaces the pod. All revisions of a Deployment have the same value. Empty
-    /// if the pod has no controller.
+    /// if no controller is assumed to recreate the pod.
     pub workload: String,
     /// Whether it is safe to deny the pod's binding and to nominate a node.
     pub is_steerable: bool,

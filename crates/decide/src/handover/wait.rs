@@ -171,7 +171,8 @@ fn rejection(
         return Some(Unsupported::RolloutFailed.advice());
     }
     // The scheduler ignores such an affinity only if no pod matches it (`interpodaffinity/filtering.go`).
-    if workload.deployment.template.has_self_affinity && handover.awaited.pod().is_some_and(|pod| pod.unschedulable) {
+    let has_no_node = |pod: &PodView| pod.unschedulable && !pod.startup.underway().is_some_and(|it| it.is_nominated);
+    if workload.deployment.template.has_self_affinity && handover.awaited.pod().is_some_and(has_no_node) {
         return Some(status.ending_message("the replacement pod has a required pod affinity that selects this pod"));
     }
     let until = later(status.write_rejected_at?, REJECTED_WAIT);

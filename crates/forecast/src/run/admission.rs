@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use belay_simulate::Recreation;
 use belay_simulate::drain::{PodIndex, RejectedBy, Rejection};
 
 use super::Run;
@@ -50,23 +51,18 @@ impl<'a> Run<'a> {
         self.rejection_before_quota(pod).or_else(|| self.admission.dry_run(pod))
     }
 
-    /// None of these rejections is certain. Pod Security can have exemptions, a terminating backend can still respond,
-    /// and a template lacks the changes of mutating webhooks.
-    fn rejection_before_quota(&mut self, pod: PodIndex) -> Option<Rejection> {
+    /// Runs the steps that `Admission` does not. A terminating backend can still respond, so a webhook is not certain.
+    fn rejection_before_quota(&self, pod: PodIndex) -> Option<Rejection> {
         let inventory = self.inventory;
-        let uncertain = |reason, message| Some(Rejection { reason, message, is_certain: false });
-        if let Some(violation) = &inventory.pod(pod).security_violation {
-            return uncertain(RejectedBy::PodSecurity, violation.clone());
+        if let Recreation::Rejected(rejection @ Rejection { reason: RejectedBy::PodSecurity, .. }) =
+            inventory.model.recreation(pod)
+        {
+            return Some(rejection.clone());
         }
         let mut webhooks = inventory.workload_of(pod).creation_webhooks.iter().map(|index| &inventory.webhooks[*index]);
-        if let Some(down) = webhooks.find(|webhook| self.has_failed(webhook)) {
-            return uncertain(
-                RejectedBy::Webhook,
-                format!("admission webhook {} fails closed and has no ready pod", down.name),
-            );
-        }
-        let rejection = self.admission.dry_run(inventory.updated(pod)?)?;
-        uncertain(rejection.reason, rejection.message)
+        let down = webhooks.find(|webhook| self.has_failed(webhook))?;
+        let message = format!("admission webhook {} fails closed and has no ready pod", down.name);
+        Some(Rejection { reason: RejectedBy::Webhook, message, is_certain: false })
     }
 
     /// Lets all rejected pods try again.

@@ -3,7 +3,7 @@
 //! Each scenario starts from the current state, and places the replacements by priority. The control plane's members
 //! are the static pods `etcd` and `kube-apiserver`, or otherwise the nodes with a control plane label.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use belay_simulate::drain::{Admission, NodeIndex, Obstacle, PodIndex};
 
@@ -25,6 +25,8 @@ impl Run<'_> {
         for node in nodes {
             self.state.delete_node(*node);
         }
+        // The nodes fail together, so a webhook's backend that is removed later must not admit an earlier replacement.
+        self.lost_workloads = self.without_other_ready_pods(&pods);
         for pod in pods.iter().copied() {
             match self.replica(pod).terminating_on {
                 Some(node) => {
@@ -34,6 +36,7 @@ impl Run<'_> {
                 None => self.remove(pod, Cause::NodeDeleted),
             }
         }
+        self.lost_workloads.clear();
         // The pods that were removed before a budget was violated also contribute to that.
         self.report_pods(&pods, FindingReason::BelowBudget, |run, pod| {
             run.shortages.contains_key(&run.key(pod, FindingReason::BelowBudget))
@@ -59,6 +62,19 @@ impl Run<'_> {
         }
         self.now = 0;
         self.fast_clock = FastClock::default();
+    }
+
+    /// Returns the workloads whose ready pods are all among `pods`.
+    fn without_other_ready_pods(&self, pods: &[PodIndex]) -> BTreeSet<usize> {
+        let mut ready: BTreeMap<usize, u32> = BTreeMap::new();
+        for pod in pods.iter().filter(|pod| self.replica(**pod).is_ready) {
+            *ready.entry(self.inventory.pod(*pod).workload).or_default() += 1;
+        }
+        ready
+            .into_iter()
+            .filter(|(workload, count)| *count >= self.health.ready_pods(*workload))
+            .map(|(workload, _)| workload)
+            .collect()
     }
 
     /// Records an uncertain occurrence for each removed pod to which it `applies`.

@@ -35,7 +35,7 @@ impl Run<'_> {
         if !inventory.is_replaced(pod) {
             self.update_row(self.replica(pod).row, |row, _| {
                 if row.outcome != PodOutcome::Blocked {
-                    row.outcome = PodOutcome::Lost;
+                    row.outcome = inventory.outcome_without_replacement(pod);
                 }
             });
         }
@@ -89,7 +89,7 @@ impl Run<'_> {
         self.replica_mut(pod).removal = Some(Removal { node, second, cause, is_certain: true, row });
         self.update_row(row, |row, seconds| row.evicted_seconds = Some(seconds));
         if !self.inventory.is_replaced(pod) {
-            self.set_outcome(pod, PodOutcome::Lost);
+            self.set_outcome(pod, self.inventory.outcome_without_replacement(pod));
         }
     }
 

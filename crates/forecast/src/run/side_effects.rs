@@ -2,6 +2,7 @@
 
 use belay_core::eviction::Controller;
 use belay_simulate::drain::{NodeIndex, PodIndex};
+use belay_simulate::{NotRecreated, Recreation};
 
 use super::Run;
 use super::drain::ActiveDrain;
@@ -22,7 +23,8 @@ impl Run<'_> {
         let is_job_over = facts.busy.is_some()
             && is_drain
             && !(cause == Cause::Forced && matches!(self.denied.get(pod), None | Some(Denial::Busy)));
-        let is_running_job = (controller == Controller::Job || facts.is_task) && !facts.is_pending && !is_job_over;
+        let is_task = *inventory.model.recreation(pod) == Recreation::NotRecreated(NotRecreated::Task);
+        let is_running_job = (controller == Controller::Job || is_task) && !facts.is_pending && !is_job_over;
         let drain = self.drains.get(&node).filter(|_| is_drain);
         let erases_node = is_real && drain.is_some_and(|drain| drain.erases_node);
         let waits_until_empty = drain.is_some_and(|drain| drain.rollout.waits_until_empty);
@@ -32,7 +34,7 @@ impl Run<'_> {
                 FindingReason::NodeDataLost,
                 erases_node && facts.storage == Storage::HostPath && inventory.is_replaced(pod),
             ),
-            (FindingReason::TemplateChanged, facts.update.is_some()),
+            (FindingReason::TemplateChanged, inventory.updated(pod).is_some()),
             (FindingReason::LocalTrafficPolicy, is_serving && inventory.workload_of(pod).local_load_balancer.is_some()),
         ];
         for (reason, _) in uncertain_effects.into_iter().filter(|(_, applies)| *applies) {

@@ -13,8 +13,8 @@ use crate::{fixes, messages};
 impl Run<'_> {
     /// Returns whether the API server rejects the requests for a webhook, because no backend is ready.
     pub(super) fn has_failed(&self, webhook: &Webhook) -> bool {
-        let mut backends = webhook.backends.iter();
-        webhook.fails_closed && !webhook.backends.is_empty() && backends.all(|it| self.health.ready_pods(*it) == 0)
+        let is_down = |backend: &usize| self.health.ready_pods(*backend) == 0 || self.lost_workloads.contains(backend);
+        webhook.fails_closed && !webhook.backends.is_empty() && webhook.backends.iter().all(is_down)
     }
 
     /// Fails the drain if the pod's eviction is sent to a webhook that has failed.

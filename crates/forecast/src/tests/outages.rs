@@ -45,3 +45,23 @@ fn unknown_name_is_an_error() {
         assert!(Cluster::new(1).run(&outage(scope, &["missing"])).unwrap_err().0.contains("missing"));
     }
 }
+
+#[test]
+fn webhook_that_loses_all_backends_rejects_their_replacements() {
+    // The nodes of the webhook's pods, whether it admits its own pods, and the result.
+    for (nodes, admits_itself, expected) in
+        [([1, 1], true, Degraded), ([1, 1], false, Recovers), ([1, 2], true, Recovers)]
+    {
+        let cluster =
+            Cluster::new(3).workload(crate::WorkloadKind::Deployment, "hook", &nodes).web(&[1, 2]).with(|facts| {
+                let name = "hook.example.com".to_owned();
+                facts.workloads[0].fail_closed_webhooks = vec![name.clone()];
+                facts.workloads[0].creation_webhooks = Vec::from_iter(admits_itself.then_some(0));
+                facts.workloads[1].creation_webhooks = vec![0];
+                facts.webhooks =
+                    vec![crate::Webhook { name, backends: vec![0], fails_closed: true, names_evictions: false }];
+            });
+        let forecast = cluster.run(&outage(OutageScope::Node, &["n1"])).unwrap();
+        assert_eq!(forecast.nodes[0].result, expected, "{nodes:?} {admits_itself}");
+    }
+}

@@ -35,8 +35,11 @@ impl Recreation {
         };
         let (elsewhere, reason, message) = match verdict {
             Verdict::Recreated => (true, "Recreated", own_template()),
-            Verdict::Updated { needs_more: false } => (true, "Updated", created("a newer template")),
-            Verdict::Updated { needs_more: true } => {
+            Verdict::Updated { has_failed: true, .. } => {
+                (true, "Updated", created("a newer template, of which no pod is ready"))
+            }
+            Verdict::Updated { needs_more: false, .. } => (true, "Updated", created("a newer template")),
+            Verdict::Updated { needs_more: true, .. } => {
                 (true, "Updated", created("a newer template that requests more or has other constraints"))
             }
             Verdict::Unknown => {

@@ -52,6 +52,12 @@ impl Blocker {
         Self { message: format!("after {event}, {}", self.message), ..self }
     }
 
+    /// Returns whether the blocker is a rule about the node or its pods that only Belay has.
+    pub(crate) fn is_unknown_to_karpenter(&self) -> bool {
+        use Reason::{Dedicated, NotRecreated, ReplacementRejected, TemplateChanged};
+        matches!(self.reason, Dedicated | NotRecreated | ReplacementRejected | TemplateChanged)
+    }
+
     /// Returns whether the blocker is a disruption budget or a minimum size.
     pub(crate) fn is_limit(&self) -> bool {
         matches!(self.reason, Reason::DisruptionBudget | Reason::MinSize)

@@ -16,6 +16,7 @@ use belay_simulate::model::{Cluster, Node, Pod, Policy, Pool, PoolKind};
 use belay_simulate::names::Name;
 
 use super::blocker::{Blocker, BlockingObject};
+use super::recreation;
 use crate::candidate::Candidate;
 
 /// All nodes, split into candidates and excluded nodes.
@@ -47,7 +48,8 @@ pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
         let blocker = disruption_blocker(cluster, node).or_else(|| busy_pod_exclusion(cluster, node, &busy_pods));
         let dedicated =
             cluster.dedicated.get(cluster.text(node.name)).map(|message| Blocker::new(Reason::Dedicated, message));
-        let blocker = first_reason(blocker.into_iter().chain(dedicated));
+        let not_returning = recreation::of_node(cluster, options, node);
+        let blocker = first_reason(blocker.into_iter().chain(dedicated).chain(not_returning));
         match exclusion(cluster, node, pool, candidate.disruption, options.search) {
             Some(empty) if empty.reason == Reason::Empty => {
                 let blocker = blocker.or_else(|| consolidate_after_exclusion(cluster, node, pool?));

@@ -44,8 +44,8 @@ pub(super) fn verdicts(
         let Some(why) = kept.get(cluster.node_name(id)).filter(|why| why.reason != Reason::NotSearched) else {
             continue;
         };
-        // Karpenter knows neither of these rules.
-        if why.fix == Some(Fix::LowerMinSavings) || why.reason == Reason::Dedicated {
+        // Karpenter knows none of these rules.
+        if why.fix == Some(Fix::LowerMinSavings) || why.is_unknown_to_karpenter() {
             removed.push(id);
             continue;
         }
@@ -68,7 +68,7 @@ pub(super) fn verdicts(
             // While nodes are within `consolidateAfter`, they accept no pods, so a simulation would not show the outcome.
             let needs_simulation = !cluster.nodes[node].is_settling && !best_prefix.contains(&node);
             let at_the_end = remaining.map(|nodes| nodes.get(cluster.node_name(node)));
-            let at_the_end = at_the_end.filter(|kept| kept.is_none_or(|why| why.reason != Reason::Dedicated));
+            let at_the_end = at_the_end.filter(|kept| kept.is_none_or(|why| !why.is_unknown_to_karpenter()));
             let is_uncertain = needs_simulation && at_the_end.is_none_or(|kept| kept.is_some());
             if is_uncertain && limit.is_none() && !has_time() {
                 verdicts.insert(node, AutoscalerVerdict::timed_out("Karpenter"));

@@ -2,6 +2,7 @@ mod dedicated;
 mod exhaustive;
 mod operators;
 mod order;
+mod recreation;
 mod redundancy;
 
 use std::collections::BTreeMap;
@@ -200,7 +201,6 @@ fn thin_input_gets_a_warning() {
             2,
         ),
         (in_both(json!({"spec": {"containers": [{"name": "main"}]}})), WarningReason::NoRequests, "1 of 1 pod", 1),
-        (in_both(json!({"metadata": {"ownerReferences": []}})), WarningReason::UnmanagedPods, "no controller", 1),
     ];
     for (scene, reason, expected, after) in cases {
         let savings = run(&scene);

@@ -1,6 +1,6 @@
 //! Warnings about thin input, broken nodes and the side effects of the steps.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use belay_core::eviction::Controller;
 use belay_core::wording::{abbreviated_list, counted};
@@ -10,6 +10,7 @@ use belay_simulate::assessment::{Answer, assess, unusable_input};
 use belay_simulate::ids::PodId;
 use belay_simulate::model::health::utc;
 use belay_simulate::model::{Cluster, Node, Pod, Resource};
+use belay_simulate::{NotRecreated, Recreation};
 
 use crate::blockers::diagnosis::unmatched_options;
 use crate::budget::{BudgetQuery, Horizon, UNDERUTILIZED, next_start_if_inactive};
@@ -43,7 +44,7 @@ pub(super) fn all(cluster: &Cluster, options: &PlanOptions, steps: &[Step], is_f
     warnings
 }
 
-/// Warns about evicted pods whose size is unknown, or that nothing recreates.
+/// Warns about evicted pods whose size is unknown, or that may not return.
 fn moved_pods(cluster: &Cluster, steps: &[Step]) -> Vec<Warning> {
     let removed: HashSet<&str> = steps.iter().flat_map(|step| &step.nodes).map(String::as_str).collect();
     let nodes = cluster.nodes.iter().filter(|node| removed.contains(cluster.text(node.name)));
@@ -62,19 +63,35 @@ fn moved_pods(cluster: &Cluster, steps: &[Step]) -> Vec<Warning> {
         let requests = &cluster.shape(pod).requests;
         Resource::CPU_AND_MEMORY.iter().any(|wanted| requests.iter().all(|(resource, _)| resource != wanted))
     };
-    let warnings = [
-        warning(
-            WarningReason::NoRequests,
-            &lacks_request,
-            "no CPU request or no memory request, so the plan may overfill nodes",
-        ),
-        warning(
-            WarningReason::UnmanagedPods,
-            &Pod::is_unmanaged_and_movable,
-            "no controller and would not be recreated",
-        ),
-    ];
-    warnings.into_iter().flatten().chain(node_bound_pods(cluster, &removed)).collect()
+    let unsized_pods = "no CPU request or no memory request, so the plan may overfill nodes";
+    let unsized_pods = warning(WarningReason::NoRequests, &lacks_request, unsized_pods);
+    let risks: BTreeSet<_> = moved.iter().filter_map(|pod| risk(cluster, &cluster.pods[*pod])).collect();
+    let risks = risks.into_iter().filter_map(|one| warning(one.0, &|pod| risk(cluster, pod) == Some(one), one.1));
+    unsized_pods.into_iter().chain(risks).chain(node_bound_pods(cluster, &removed)).collect()
+}
+
+/// Returns the warning about the eviction of a pod, with the text that follows "has".
+fn risk(cluster: &Cluster, pod: &Pod) -> Option<(WarningReason, &'static str)> {
+    let task = (WarningReason::InterruptedTasks, "a task that the eviction interrupts");
+    match cluster.recreation(pod) {
+        Recreation::Recreated | Recreation::Updated { needs_more: false, has_failed: false } => {
+            (pod.eviction.controller == Controller::Job).then_some(task)
+        }
+        Recreation::AlreadyReplaced | Recreation::NotRecreated(NotRecreated::BelongsToNode | NotRecreated::Ended) => {
+            None
+        }
+        Recreation::NotRecreated(NotRecreated::Task) => Some(task),
+        Recreation::NotRecreated(NotRecreated::Unmanaged) => {
+            Some((WarningReason::UnmanagedPods, "no controller and would not be recreated"))
+        }
+        Recreation::Updated { .. } | Recreation::Rejected(_) => {
+            Some((WarningReason::PodsMayNotReturn, "a replacement that is rejected or has a newer template"))
+        }
+        Recreation::Unknown => Some((
+            WarningReason::AssumedSetting,
+            "a PriorityClass or RuntimeClass that is not in the input. The plan assumes that it exists",
+        )),
+    }
 }
 
 /// Warns about removed nodes that an operator uses, for example to store data.

@@ -44,6 +44,9 @@ fn is_pinned(node: &NodeVerdict) -> bool {
         Devices,
         VolumeAffinity,
         VolumeNotFound,
+        Reason::NotRecreated,
+        Reason::ReplacementRejected,
+        Reason::TemplateChanged,
     ];
     node.is_underused && node.reason.is_some_and(|reason| pins.contains(&reason))
 }
@@ -95,6 +98,9 @@ fn phrase(reason: Reason) -> &'static str {
         | Reason::PoolLimits => "kept by a NodePool's settings",
         Reason::DoNotDisrupt => "kept by an annotation or a busy pod",
         Reason::PodDisruptionBudget => "kept by a disruption budget",
+        Reason::NotRecreated | Reason::ReplacementRejected | Reason::TemplateChanged => {
+            "kept by a pod that may not return"
+        }
         Reason::Dedicated => "dedicated to a service or to storage",
         Reason::VolumeAffinity | Reason::VolumeLimits | Reason::VolumeNotFound => "needed for volumes",
         Reason::Devices | Reason::ClaimNotFound => "needed for devices",

@@ -6,13 +6,16 @@ mod existing_usage;
 mod limit_ranges;
 mod quota;
 mod replacements;
+mod updates;
 mod usage;
 mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use belay_objects::{
     Container, Kind, LimitRange, Meta, Object, PodSpec, PriorityClass, ResourceQuota, Resources, RuntimeClass,
+    SecurityLevel,
 };
 use belay_plan_types::Reason;
 
@@ -23,6 +26,7 @@ use usage::Usage;
 
 pub use quota::rejects_another_pod;
 pub(crate) use quota::{Creation, Quotas};
+pub use replacements::recreation_of;
 pub(crate) use replacements::{Replacement, Replacements};
 
 /// The objects that admission plugins read.
@@ -40,8 +44,12 @@ pub(super) struct Admission {
     pub(super) unverified: BTreeSet<(Kind, String)>,
     /// Whether a new pod uses each claim that does not exist yet, by kind, namespace and name.
     new_claims: BTreeMap<(Kind, String, String), bool>,
-    /// The templates of the existing pods. Only a forecast needs them.
-    pub(super) templates: Option<Templates>,
+    /// The Pod Security level of each namespace that enforces one.
+    pub(super) security_levels: BTreeMap<String, SecurityLevel>,
+    /// A pod without a security context in the input can still have one.
+    pub(super) lacks_security_contexts: bool,
+    /// The templates of the existing pods, until they are reviewed. Shared, because a plan copies the builder.
+    pub(super) templates: Option<Arc<Templates>>,
 }
 
 impl Admission {

@@ -53,6 +53,7 @@ impl Builder {
         now: Timestamp,
         mut options: Options,
     ) -> (Cluster, PredictorInput) {
+        self.review_replacements();
         let mut sources = self.sources();
         self.infer_groups(&mut sources, &options);
         self.autoscaler_pods.complete(&mut options, self.pools.values());
@@ -118,6 +119,7 @@ impl Builder {
             pods_of_unknown_nodes: unfinished_pod_count - pods.len(),
             pods,
             shapes,
+            recreations: self.recreations,
             selection,
             pools,
             topology: topology::Topology::default(),
@@ -361,6 +363,7 @@ impl Builder {
             namespace: pod.namespace,
             name: pod.name,
             shape: pod.shape,
+            template: pod.template,
             node: node_ids.get(&pod.node).copied(),
             eviction,
             is_terminating: eviction.is_terminating,

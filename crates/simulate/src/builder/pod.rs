@@ -1,6 +1,6 @@
 //! Reads a Pod object into the entry that the builder stores until all objects are read.
 
-use belay_core::annotations::DELETION_COST;
+use belay_core::annotations::{DELETION_COST, DISRUPTION_COST};
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::eviction::{Controller, PodState};
 use belay_objects as objects;
@@ -21,6 +21,7 @@ pub(super) struct PodEntry {
     pub(super) uid: Name,
     pub(super) node: Name,
     pub(super) shape: u32,
+    pub(super) template: Option<u32>,
     pub(super) created: Option<Timestamp>,
     pub(super) started: Option<Timestamp>,
     pub(super) eviction: PodState,
@@ -55,6 +56,7 @@ impl PodEntry {
             uid: Name::NONE,
             node: Name::NONE,
             shape,
+            template: None,
             created: None,
             started: None,
             eviction: PodState::pending(controller),
@@ -99,9 +101,10 @@ impl PodEntry {
             scheduler_name: intern(spec.other_scheduler()),
             nominated_node: intern(&status.nominated_node_name),
             owner: owner.map_or(Name::NONE, |owner| intern(&owner.name)),
-            workload: meta.workload().map_or(Name::NONE, |(_, name)| intern(name)),
+            workload: meta.workload().map_or(Name::NONE, |workload| intern(workload.name)),
             do_not_disrupt: meta.annotation(DO_NOT_DISRUPT).map_or(Name::NONE, &mut intern),
             shape,
+            template: None,
             created: meta.creation_timestamp,
             started: status.start_time,
             eviction,
@@ -137,7 +140,7 @@ pub(super) fn volume_claim_name(meta: &objects::Meta, volume: &objects::Volume) 
 }
 
 fn eviction_cost(meta: &objects::Meta, priority: i32) -> f64 {
-    let cost_annotations = ["karpenter.sh/disruption-cost", DELETION_COST];
+    let cost_annotations = [DISRUPTION_COST, DELETION_COST];
     let annotated_text = cost_annotations.iter().find_map(|key| meta.annotation(key));
     let annotated_cost = annotated_text.and_then(|cost| cost.parse::<i32>().ok()).unwrap_or(0);
     let cost = 1.0 + f64::from(annotated_cost) / f64::from(1 << 27) + f64::from(priority) / f64::from(1 << 25);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use belay_core::PodPhase;
 use belay_core::eviction::{Controller, PodState};
-use belay_core::labels::HOSTNAME;
+use belay_core::labels::{HOSTNAME, KARPENTER_INITIALIZED, KARPENTER_REGISTERED};
 use belay_objects as objects;
 use belay_objects::{Condition, Meta, NodeClaim, Options, Quantity, Resources};
 use belay_plan_types::PriceSource;
@@ -67,6 +67,7 @@ pub struct Projection {
 impl Projection {
     /// Returns the projection and the model of the unchanged cluster.
     pub fn new(mut builder: Builder, now: Timestamp, options: Options) -> (Self, Cluster) {
+        builder.review_replacements();
         let (cluster, input) = builder.clone().finish_for(Purpose::Plan, now, options);
         let priced = cluster.nodes.iter().filter_map(|node| Some((node.name, node.price.zip(node.price_source)?)));
         let by_node = priced.map(|(name, price)| (cluster.text(name).to_owned(), price)).collect();
@@ -151,8 +152,7 @@ impl Builder {
         };
         let is_true = |type_: &str| Condition { type_: type_.into(), status: "True".into(), ..Condition::default() };
         let mut labels = launch.labels.clone();
-        let lifecycle =
-            [(HOSTNAME, &**name), ("karpenter.sh/registered", "true"), ("karpenter.sh/initialized", "true")];
+        let lifecycle = [(HOSTNAME, &**name), (KARPENTER_REGISTERED, "true"), (KARPENTER_INITIALIZED, "true")];
         labels.extend(lifecycle.map(|(key, value)| (key.to_owned(), value.to_owned())));
         dependent_labels::add_to(cluster, &mut labels);
         let pool = cluster.pools[launch.pool].object.as_ref();

@@ -2,30 +2,12 @@
 
 use std::collections::{HashMap, HashSet};
 
-use belay_plan_types::{Reason, ReasonDetail};
+use belay_plan_types::Reason;
 
 use super::index::PodIndex;
 use super::model::Model;
 use crate::builder::{Quotas, Replacement};
-
-/// Why the API server rejects a replacement pod.
-#[derive(Clone, Debug)]
-pub struct Rejection {
-    pub reason: RejectedBy,
-    pub message: String,
-    /// The result depends neither on a race for quota nor on fields that the pod's template may not have.
-    pub is_certain: bool,
-}
-
-/// The admission step that rejects a pod.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RejectedBy {
-    /// One of the plugins that [`Admission`] runs.
-    Plugin(Reason),
-    PodSecurity,
-    /// A webhook that fails closed and has no ready backend.
-    Webhook,
-}
+use crate::model::recreation::{RejectedBy, Rejection};
 
 /// The API server's admission during a drain or an outage. It is independent of where pods run.
 #[derive(Debug)]
@@ -78,16 +60,12 @@ impl<'a> Admission<'a> {
 
     fn count(&mut self, pod: PodIndex) -> Result<Option<(usize, &'a Replacement)>, Rejection> {
         let Some((index, template)) = self.template(pod) else { return Ok(None) };
-        let Err(ReasonDetail { reason, message }) = self.quotas.create(&template.new) else {
-            return Ok(Some((index, template)));
-        };
-        let is_certain = match reason {
-            Reason::ResourceQuota => self.creators.get(template.new.namespace()).is_none_or(|one| *one == Some(index)),
-            // The pod's resources can be the defaults of an earlier LimitRange.
-            Reason::LimitRange => false,
-            _ => true,
-        };
-        Err(Rejection { reason: RejectedBy::Plugin(reason), message, is_certain })
+        let Err(detail) = self.quotas.create(&template.new) else { return Ok(Some((index, template))) };
+        let mut rejection = template.rejection(detail);
+        // The pods of several templates race for a quota.
+        rejection.is_certain &= rejection.reason != RejectedBy::Plugin(Reason::ResourceQuota)
+            || self.creators.get(template.new.namespace()).is_none_or(|one| *one == Some(index));
+        Err(rejection)
     }
 
     /// Returns a pod's template, and loads the quotas of its namespace.

@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 
 use belay_core::eviction::PodState;
-use belay_objects::{Node, Options};
+use belay_core::taints::UNSCHEDULABLE;
+use belay_objects::{Node, Object, Options};
 use belay_plan_types::Warning;
 use jiff::{SignedDuration, Timestamp};
 
@@ -13,7 +14,8 @@ use super::targets::{Targets, select};
 use crate::assessment::{Answer, Assessment, assess};
 use crate::builder::{Builder, Purpose, Replacements};
 use crate::ids::NodeId;
-use crate::model::{Cluster, Pod, Taint, UNSCHEDULABLE};
+use crate::model::recreation::Recreation;
+use crate::model::{Cluster, Pod, Taint};
 use crate::names::Name;
 use crate::not_found::NotFound;
 use crate::scheduler::InitialState;
@@ -35,10 +37,19 @@ pub struct Model {
     zones: HashMap<NodeId, String>,
 }
 
+/// A StatefulSet's template that is newer than the one of a pod.
+#[derive(Clone, Copy, Debug)]
+pub struct Update {
+    /// A pending pod in the model that has the new template and the old pod's volumes.
+    pub pod: PodIndex,
+    /// The StatefulSet has pods from the new template, and none of them is ready.
+    pub has_failed: bool,
+}
+
 impl Model {
     /// Builds the model. With `surge`, adds a surge node for each target, which is absent until it joins.
     ///
-    /// Replacement pods pass admission only if the builder is from [`Builder::for_drains`].
+    /// Replacement pods pass admission only if the builder is from [`Builder::for_evictions`].
     ///
     /// Fails for an unknown name, for an invalid selector, and if no node is selected.
     pub fn new(
@@ -55,6 +66,9 @@ impl Model {
         let zones: Vec<(String, String)> = builder.node_objects().iter().filter_map(zone_of).collect();
         let cordoned = builder.take_cordons();
         let replacements = builder.review_replacements();
+        for update in replacements.templates.iter().filter_map(|template| template.update.as_ref()) {
+            builder.add_object(Object::from(update.pod.clone()));
+        }
         let pairs = if surge { builder.add_surge_nodes(&selected, now) } else { Vec::new() };
         let (mut cluster, _) = builder.finish_for(Purpose::Fit, now, options);
         // The surge nodes are still marked as deleted, so they are not assessed.
@@ -174,8 +188,19 @@ impl Model {
 
     /// Returns a number that is equal for pods whose replacements admission treats alike.
     pub fn template_of(&self, pod: PodIndex) -> Option<usize> {
-        let pod = &self.cluster.pods[pod.id()];
-        self.replacements.by_pod.get(&(pod.namespace, pod.name)).copied()
+        self.cluster.pods[pod.id()].template.map(|template| template as usize)
+    }
+
+    /// Returns what follows the eviction of a pod, given the quotas of the input.
+    pub fn recreation(&self, pod: PodIndex) -> &Recreation {
+        self.cluster.recreation(&self.cluster.pods[pod.id()])
+    }
+
+    /// Returns the newer template from which a StatefulSet would recreate the pod, if there is one.
+    pub fn update(&self, pod: PodIndex) -> Option<Update> {
+        let update = self.replacements.templates[self.template_of(pod)?].update.as_ref()?;
+        let pod = self.find_pod(&update.pod.metadata.namespace, &update.pod.metadata.name)?;
+        Some(Update { pod, has_failed: update.has_failed })
     }
 
     pub fn priority(&self, pod: PodIndex) -> i32 {

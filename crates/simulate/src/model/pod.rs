@@ -16,6 +16,8 @@ pub struct Pod {
     pub namespace: Name,
     pub name: Name,
     pub shape: u32,
+    /// Equal for the pods whose replacements admission treats alike. `None` if admission was not reviewed.
+    pub(crate) template: Option<u32>,
     /// `None` until the pod is bound.
     pub node: Option<NodeId>,
     /// Decides whether the pod is evicted and recreated. The flags below cache its answers for the searches.
@@ -73,11 +75,6 @@ pub struct Pod {
 }
 
 impl Pod {
-    /// Returns whether the pod would be lost with its node, because no controller recreates it.
-    pub fn is_unmanaged_and_movable(&self) -> bool {
-        self.eviction.controller == Controller::None && self.is_movable
-    }
-
     pub fn is_daemon(&self) -> bool {
         self.eviction.controller == Controller::DaemonSet
     }

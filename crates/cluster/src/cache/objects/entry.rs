@@ -110,11 +110,6 @@ fn strip_unused_fields(pod: &mut Pod) {
     }
     // Only a forecast reads the remaining fields.
     pod.metadata.finalizers = Vec::new();
-    pod.spec.restart_policy = String::new();
-    pod.spec.security_context = None;
-    for container in pod.spec.containers.iter_mut().chain(&mut pod.spec.init_containers) {
-        container.security_context = None;
-    }
     for status in pod.status.container_statuses.iter_mut().chain(&mut pod.status.init_container_statuses) {
         (status.restart_count, status.state) = (0, belay_objects::ContainerState::default());
     }

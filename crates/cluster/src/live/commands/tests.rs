@@ -26,16 +26,6 @@ fn workload_is_the_same_for_all_revisions_and_only_some_pods_are_steerable() {
 }
 
 #[test]
-fn daemon_set_of_any_api_group_runs_on_every_node() {
-    let table = [("apps.kruise.io/v1alpha1", "DaemonSet", true), ("apps.kruise.io/v1alpha1", "CloneSet", false)];
-    for (api_version, kind, expected) in table {
-        let owner = json!({"apiVersion": api_version, "kind": kind, "name": "agent", "uid": "1"});
-        let pod = serde_json::from_value(json!({"ownerReferences": [owner]})).unwrap();
-        assert_eq!(runs_on_every_node(&pod), expected, "{kind}");
-    }
-}
-
-#[test]
 fn pod_that_tolerates_karpenters_taint_is_not_evicted() {
     let table = [
         (json!({"operator": "Exists"}), false),

@@ -3,7 +3,7 @@ use super::*;
 #[test]
 fn pod_is_classified_by_its_owners() {
     let longhorn = Controller::NodeOperator(Operator::Longhorn);
-    let table: [(&[_], _); 13] = [
+    let table: [(&[_], _); 15] = [
         (&[], Controller::None),
         (&[("v1", "ConfigMap", false)], Controller::None),
         (&[("apps/v1", "ReplicaSet", false)], Controller::None),
@@ -13,6 +13,8 @@ fn pod_is_classified_by_its_owners() {
         (&[("batch/v1", "Job", true)], Controller::Job),
         (&[("batch.volcano.sh/v1alpha1", "Job", true)], Controller::Custom),
         (&[("apps/v1", "DaemonSet", true)], Controller::DaemonSet),
+        (&[("apps.kruise.io/v1alpha1", "DaemonSet", true)], Controller::CustomDaemonSet),
+        (&[("apps/v1", "Deployment", true)], Controller::Detached),
         (&[("v1", "Node", true)], Controller::Kubelet),
         (&[("longhorn.io/v1beta2", "InstanceManager", true)], longhorn),
         (&[("longhorn.io/v1beta1", "InstanceManager", false)], longhorn),

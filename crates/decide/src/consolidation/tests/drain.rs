@@ -34,6 +34,24 @@ fn describe(actions: &[Action]) -> String {
 }
 
 #[test]
+fn each_evicted_pod_needs_its_own_replacement() {
+    let (execution, old) = evicting(3);
+    assert_eq!(execution.evicted(&old), []);
+    let [evicted] = execution.evicted(&old[2..])[..] else { panic!("the pods have one workload") };
+    assert_eq!(evicted.count, 2);
+    let new = |name| pod(name, "d0", at(1));
+    let table = [
+        (vec![old[2].clone()], Some(1)),
+        (vec![old[2].clone(), new("a")], Some(2)),
+        (vec![new("a"), PodView { is_terminating: true, ..new("b") }], Some(1)),
+        (vec![new("a"), pod("b", "", at(0))], None),
+    ];
+    for (pods, expected) in table {
+        assert_eq!(execution.shortfall(&evicted, &pods).map(|shortfall| shortfall.pods), expected, "{pods:?}");
+    }
+}
+
+#[test]
 fn evictions_are_paced_and_denied_pods_do_not_starve_others() {
     let (execution, mut pods) = evicting(14);
     (pods[1].is_terminating, pods[2].do_not_disrupt) = (true, true);
@@ -127,23 +145,17 @@ fn evicting_step_waits_withdraws_or_deletes() {
     let mut claim = super::world::claim("c1", "n1");
     claim.object.uid = "u1".into();
     let (plan, execution) = (Some(super::world::object("cluster")), Some(execution));
-    let empty = ObservedState {
-        plan,
-        execution,
-        nodes: vec![node],
-        claims: vec![claim],
-        moved_since: Some(at(1)),
-        ..ObservedState::default()
-    };
+    let empty = ObservedState { plan, execution, nodes: vec![node], claims: vec![claim], ..ObservedState::default() };
     let with = |pod| ObservedState { pods: vec![pod], ..empty.clone() };
     let unsteered = with(PodView { is_steerable: false, ..pod("a", "", at(1)) });
+    let unreplaced = ObservedState { unreplaced: Some("shop/Deployment/web".into()), ..empty.clone() };
     let paused =
         ObservedState { clearance: Clearance::Paused("in use".into()), paused_since: Some(at(10)), ..empty.clone() };
     let table = [
         (&with(PodView { do_not_disrupt: true, ..old[0].clone() }), 1, "NoCandidate: pod shop/p0"),
-        (&ObservedState { moved_since: None, ..empty.clone() }, 600, "Wait"),
-        (&empty, 2, "Wait"),
-        (&empty, 3, "Deleting"),
+        (&unreplaced, 600, "Wait"),
+        (&unreplaced, 601, "NoPlace: shop/Deployment/web has no replacement"),
+        (&empty, 1, "Deleting"),
         (&unsteered, 60, "Wait"),
         (&unsteered, 61, "NoPlace: replacement pod shop/a"),
         (&with(pod("a", "", at(590))), 601, "Wait"),

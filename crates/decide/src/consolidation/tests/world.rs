@@ -329,7 +329,6 @@ impl World {
             Action::Evict(_) if self.fault == Fault::EvictionsDenied => return false,
             Action::Evict(object) => {
                 self.api.pods.retain(|pod| pod.object != object);
-                self.api.moved_since = Some(self.now());
                 self.api.pods.push(pod(&format!("after-{}", object.name), "", self.now()));
             }
             Action::Nominate { pod, node } => self.nominate(&pod, node),

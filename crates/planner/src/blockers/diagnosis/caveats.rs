@@ -8,15 +8,18 @@ use belay_objects::{KubernetesVersion, Setting};
 use belay_plan_types::{PlanOptions, ZoneBudget};
 use belay_simulate::model::{Cluster, Node, provider_labels};
 use belay_simulate::new_node::too_few_known_types;
+use belay_simulate::{NotRecreated, Recreation};
 
 use crate::command::Command;
 use crate::context::PlanContext;
+
+const UNMANAGED: Recreation = Recreation::NotRecreated(NotRecreated::Unmanaged);
 
 /// Warns about evicted pods that no controller would recreate.
 pub(super) fn unowned_pods(context: &PlanContext<'_>, commands: &[Command]) -> Option<String> {
     let pods = commands.iter().flat_map(|command| &command.fit.moves).map(|(pod, _)| *pod);
     let mut names: Vec<String> = pods
-        .filter(|pod| context.cluster.pods[*pod].is_unmanaged_and_movable())
+        .filter(|pod| *context.cluster.recreation(&context.cluster.pods[*pod]) == UNMANAGED)
         .map(|pod| context.cluster.pod_name(pod))
         .collect();
     names.sort_unstable();

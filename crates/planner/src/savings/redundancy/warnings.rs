@@ -78,7 +78,8 @@ fn majorities(before: &Replicas, after: &Cluster, later: &Replicas) -> Option<Wa
     let keeps_quorum = |pods: &[(PodId, NodeId)]| {
         let mut nodes: Vec<NodeId> = pods.iter().map(|(_, node)| *node).collect();
         nodes.sort_unstable();
-        nodes.chunk_by(PartialEq::eq).all(|together| 2 * together.len() < pods.len())
+        let mut remaining = nodes.chunk_by(PartialEq::eq).map(|together| pods.len() - together.len());
+        belay_core::quorum::majority(pods.len()).is_some_and(|majority| remaining.all(|left| left >= majority))
     };
     let exposed = later.0.iter().filter(|(workload, pods)| {
         after.pods[pods[0].0].eviction.controller == Controller::StatefulSet

@@ -2,56 +2,73 @@
 //!
 //! An existing pod stands for its controller's template, which the input does not have in full.
 
-use std::collections::{BTreeSet, HashMap};
+#[cfg(test)]
+mod tests;
 
-use belay_objects::{Affinity, Container, Meta, Pod, PodSpec};
-use belay_plan_types::Warning;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use belay_objects::{Affinity, Container, Meta, Pod, PodSpec, SecurityLevel, Workload};
+use belay_plan_types::{Reason, ReasonDetail, Warning};
 
 use super::quota::{Creation, Quotas};
+use super::updates::{NewerPod, Updates};
 use super::usage::has_cross_namespace_affinity;
 use super::{Admission, apply_defaults};
 use crate::builder::Builder;
-use crate::names::Name;
+use crate::model::recreation::{NotRecreated, Recreation, RejectedBy, Rejection, recreation};
 
 /// The fields of the existing pods that admission reads. Equal pods of one owner share an entry.
 #[derive(Clone, Debug, Default)]
 pub(in crate::builder) struct Templates {
-    /// Each with its namespace.
-    specs: Vec<(String, PodSpec)>,
-    /// An index into `specs`, by namespace and name.
-    by_pod: HashMap<(Name, Name), usize>,
+    entries: Vec<Template>,
     /// The entry of each owner's latest pod, by the owner's name.
-    by_owner: HashMap<String, usize>,
+    by_owner: HashMap<String, u32>,
+    updates: Updates,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct Template {
+    namespace: String,
+    /// Only the fields that [`reduced`] retains.
+    spec: PodSpec,
+    is_task: bool,
+    /// The least strict Pod Security level that rejects the pod, and the cause.
+    violation: Option<(SecurityLevel, &'static str)>,
+    update: Option<Box<NewerPod>>,
 }
 
 impl Templates {
-    pub(in crate::builder) fn add(&mut self, key: (Name, Name), pod: &Pod) {
-        let Some(owner) = pod.metadata.owner_references.first() else {
-            self.by_pod.insert(key, self.specs.len());
-            self.specs.push(template_of(pod));
-            return;
+    /// Returns the index of the pod's entry.
+    pub(in crate::builder) fn add(&mut self, pod: &Pod) -> u32 {
+        let update = self.updates.add_pod(pod).map(Box::new);
+        let template = Template {
+            namespace: pod.metadata.namespace.clone(),
+            spec: reduced(&pod.spec),
+            is_task: pod.is_task(),
+            violation: update.as_ref().map_or_else(|| pod.spec.security_violation(), |newer| newer.violation),
+            update,
         };
-        let template = template_of(pod);
-        let known = self.by_owner.get(&owner.name).copied().filter(|index| self.specs[*index] == template);
-        let index = known.unwrap_or_else(|| {
-            self.by_owner.insert(owner.name.clone(), self.specs.len());
-            self.specs.push(template);
-            self.specs.len() - 1
-        });
-        self.by_pod.insert(key, index);
+        let owner = pod.metadata.owner_references.first().map(|owner| &owner.name);
+        let latest = owner.and_then(|owner| self.by_owner.get(owner)).copied();
+        latest.filter(|index| self.entries[*index as usize] == template).unwrap_or_else(|| {
+            let index = self.entries.len() as u32;
+            self.by_owner.extend(owner.map(|owner| (owner.clone(), index)));
+            self.entries.push(template);
+            index
+        })
     }
 }
 
 /// Omits the priority and the preemption policy, which admission computes again.
-fn template_of(pod: &Pod) -> (String, PodSpec) {
-    let spec = &pod.spec;
+fn reduced(spec: &PodSpec) -> PodSpec {
     let reduced = |container: &Container| Container {
         name: container.name.clone(),
         resources: container.resources.clone(),
         restart_policy: container.restart_policy.clone(),
         ..Container::default()
     };
-    let template = PodSpec {
+    PodSpec {
         containers: spec.containers.iter().map(reduced).collect(),
         init_containers: spec.init_containers.iter().map(reduced).collect(),
         resources: spec.resources.clone(),
@@ -62,8 +79,7 @@ fn template_of(pod: &Pod) -> (String, PodSpec) {
         active_deadline_seconds: spec.active_deadline_seconds,
         affinity: if has_cross_namespace_affinity(spec) { spec.affinity.clone() } else { Affinity::default() },
         ..PodSpec::default()
-    };
-    (pod.metadata.namespace.clone(), template)
+    }
 }
 
 /// An existing pod and its replacement, which can get other defaults.
@@ -71,43 +87,118 @@ fn template_of(pod: &Pod) -> (String, PodSpec) {
 pub(crate) struct Replacement {
     pub(crate) existing: Creation,
     pub(crate) new: Creation,
+    pub(crate) update: Option<Box<Update>>,
+}
+
+/// The replacement of a pod whose StatefulSet has a newer template.
+#[derive(Debug)]
+pub(crate) struct Update {
+    /// A pending pod with the newer template and the old pod's volumes.
+    pub(crate) pod: Pod,
+    /// The StatefulSet has pods from that template, and none of them is ready.
+    pub(crate) has_failed: bool,
+}
+
+impl Replacement {
+    pub(crate) fn rejection(&self, ReasonDetail { reason, message }: ReasonDetail) -> Rejection {
+        // A pod's resources can be the defaults of an earlier LimitRange, and a template lacks the changes of webhooks.
+        let is_certain = reason != Reason::LimitRange && self.update.is_none();
+        Rejection { reason: RejectedBy::Plugin(reason), message, is_certain }
+    }
+
+    /// Returns why the replacement is rejected once the existing pod is gone.
+    fn rejection_after_deletion(&self, current: &Quotas) -> Option<Rejection> {
+        let mut quotas = Quotas::default();
+        quotas.load(current, self.new.namespace());
+        quotas.release(&self.existing, 1);
+        quotas.create(&self.new).err().map(|detail| self.rejection(detail))
+    }
 }
 
 /// The requests that would replace the existing pods, and the quotas before any of them.
 #[derive(Debug, Default)]
 pub(crate) struct Replacements {
+    /// Indexed by [`crate::model::Pod::template`].
     pub(crate) templates: Vec<Replacement>,
-    /// An index into `templates`, by namespace and name.
-    pub(crate) by_pod: HashMap<(Name, Name), usize>,
     pub(crate) quotas: Quotas,
     pub(crate) warnings: Vec<Warning>,
 }
 
 impl Builder {
     /// Creates a builder that also retains what the admission of replacement pods reads.
-    pub fn for_drains() -> Self {
-        let admission = Admission { templates: Some(Templates::default()), ..Admission::default() };
+    pub fn for_evictions() -> Self {
+        let admission = Admission { templates: Some(Arc::default()), ..Admission::default() };
         Self { admission, ..Self::default() }
     }
 
-    /// Reviews the replacement of each pod. Call this before adding or removing pods.
-    pub(crate) fn review_replacements(&mut self) -> Replacements {
-        let Templates { specs, by_pod, .. } = self.admission.templates.take().unwrap_or_default();
-        let namespaces: BTreeSet<&str> = specs.iter().map(|(namespace, _)| namespace.as_str()).collect();
-        let (quotas, warnings) = self.current_quotas(&namespaces);
-        let templates = specs.into_iter().map(|(namespace, spec)| self.review_replacement(namespace, spec)).collect();
-        Replacements { templates, by_pod, quotas, warnings }
+    /// Adds a StatefulSet. Its template applies to the pods that are added afterwards.
+    pub fn add_stateful_set(&mut self, set: &Workload) {
+        if let Some(templates) = &mut self.admission.templates {
+            Arc::make_mut(templates).updates.add_set(set);
+        }
     }
 
-    fn review_replacement(&mut self, namespace: String, mut spec: PodSpec) -> Replacement {
-        let meta = Meta { namespace, ..Meta::default() };
+    /// Reviews the replacement of each pod, and frees the templates. Call this before adding or removing pods. A second
+    /// call changes nothing, and returns no replacements.
+    pub(crate) fn review_replacements(&mut self) -> Replacements {
+        let Some(all) = self.admission.templates.take() else { return Replacements::default() };
+        let namespaces: BTreeSet<&str> = all.entries.iter().map(|template| template.namespace.as_str()).collect();
+        let (quotas, warnings) = self.current_quotas(&namespaces);
+        let review = |template: &Template| {
+            let unverified = std::mem::take(&mut self.admission.unverified);
+            let replacement = self.review_replacement(template, &all.updates);
+            let is_verified = self.admission.unverified.is_empty();
+            self.admission.unverified.extend(unverified);
+            let rejection = self.security_rejection(template).or_else(|| replacement.rejection_after_deletion(&quotas));
+            let has_failed = replacement.update.as_ref().is_some_and(|update| update.has_failed);
+            let verdict = match (rejection, &template.update) {
+                _ if template.is_task => Recreation::NotRecreated(NotRecreated::Task),
+                (Some(rejection), _) => Recreation::Rejected(rejection),
+                (None, Some(newer)) if newer.needs_more || has_failed || is_verified => {
+                    Recreation::Updated { needs_more: newer.needs_more, has_failed }
+                }
+                (None, None) if is_verified => Recreation::Recreated,
+                (None, _) => Recreation::Unknown,
+            };
+            (replacement, verdict)
+        };
+        let (templates, recreations): (Vec<_>, Vec<_>) = all.entries.iter().map(review).unzip();
+        self.recreations = recreations.into();
+        Replacements { templates, quotas, warnings }
+    }
+
+    fn review_replacement(&mut self, template: &Template, updates: &Updates) -> Replacement {
+        let meta = Meta { namespace: template.namespace.clone(), ..Meta::default() };
+        let mut spec = template.spec.clone();
         apply_defaults(&mut spec);
         let existing = self.creation(&meta, &spec);
+        let update = template.update.as_ref().map(|newer| {
+            spec = reduced(&newer.pod.spec);
+            Box::new(Update { pod: newer.pod.clone(), has_failed: updates.has_failed(&newer.pod.metadata) })
+        });
         // Admission sets the overhead. If the RuntimeClass is not in the input, assume that it has not changed.
         if spec.runtime_class_name.is_empty() || self.admission.runtime_classes.contains_key(&spec.runtime_class_name) {
             spec.overhead.clear();
         }
-        // The API server has already validated the same fields of the existing pod.
-        Replacement { existing, new: self.review_validated_pod(&meta, &mut spec, None) }
+        // The API server has already validated the same fields of the existing pod or of the StatefulSet.
+        Replacement { existing, new: self.review_validated_pod(&meta, &mut spec, None), update }
     }
+
+    /// The result is never certain, because the API server's configuration can exempt the pod.
+    fn security_rejection(&self, Template { namespace, violation, .. }: &Template) -> Option<Rejection> {
+        // Only the restricted level rejects a pod for a missing field.
+        let (level, cause) = violation
+            .filter(|(level, _)| !self.admission.lacks_security_contexts || *level == SecurityLevel::Baseline)?;
+        let enforced = self.admission.security_levels.get(namespace).filter(|enforced| **enforced >= level)?.as_str();
+        let message = format!("namespace {namespace} enforces the Pod Security level {enforced}, and the pod {cause}");
+        Some(Rejection { reason: RejectedBy::PodSecurity, message, is_certain: false })
+    }
+}
+
+/// Returns what follows the eviction of a pod. Returns `None` if the builder lacks the pod, or the pod has finished.
+pub fn recreation_of(mut builder: Builder, namespace: &str, name: &str) -> Option<Recreation> {
+    let index = builder.pod_index(namespace, name)?;
+    builder.review_replacements();
+    let pod = &builder.pods[index];
+    Some(recreation(pod.eviction, pod.template, &builder.recreations).clone())
 }

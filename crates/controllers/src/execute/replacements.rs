@@ -1,0 +1,99 @@
+//! Checks that the pods of a command return: before their eviction, and after it.
+
+use std::sync::Arc;
+
+use belay_cluster::apply::ApplyError;
+use belay_cluster::live::commands::pod_view;
+use belay_cluster::live::recreation::{ReplacementInputs, desired_pods, replacement_inputs};
+use belay_core::PodPhase;
+use belay_decide::consolidation::{Evicted, Execution, PodView, Shortfall};
+use belay_objects::{Object, Workload};
+use belay_simulate::Builder;
+use jiff::Timestamp;
+use kube::Client;
+use parking_lot::Mutex;
+
+use super::observe::read_cache;
+use crate::plan::Planner;
+
+/// The API server shortens the prefix of a generated name to 58 characters.
+const SHARED_PREFIX_LENGTH: usize = 58;
+
+/// Live objects that the planner's cache lacks, for one simulation. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct LiveObjects {
+    inputs: Arc<ReplacementInputs>,
+    /// The cached pods of the StatefulSets.
+    stateful_pods: Arc<Mutex<Vec<Object>>>,
+}
+
+impl LiveObjects {
+    /// Reads the objects for the pods on these nodes.
+    pub(super) async fn read(client: &Client, nodes: &[String]) -> Result<Self, ApplyError> {
+        Ok(Self { inputs: Arc::new(replacement_inputs(client, nodes).await?), stateful_pods: Arc::default() })
+    }
+
+    /// Call this for each cached object that is added to the builder.
+    pub(super) fn observe(&self, object: &Object) {
+        let Object::Pod(pod) = object else { return };
+        let is_owner = |set: &Workload| pod.metadata.owner_references.iter().any(|one| one.uid == set.metadata.uid);
+        if self.inputs.stateful_sets.iter().any(is_owner) {
+            self.stateful_pods.lock().push(object.clone());
+        }
+    }
+
+    pub(super) fn add_to(&self, builder: &mut Builder) {
+        for set in &self.inputs.stateful_sets {
+            builder.add_stateful_set(set);
+        }
+        // A StatefulSet applies only to the pods that are added after it.
+        let pods = std::mem::take(&mut *self.stateful_pods.lock());
+        for object in self.inputs.quotas.iter().cloned().map(Object::from).chain(pods) {
+            builder.add_object(object);
+        }
+    }
+}
+
+/// Returns the first workload that is not known to have a replacement for each evicted pod, as `NAMESPACE/KIND/NAME`.
+/// `on_sources` has the pods that are still on the command's nodes.
+pub(super) async fn unreplaced_workload(
+    client: &Client,
+    planner: &Planner,
+    execution: &Execution,
+    on_sources: &[PodView],
+) -> Option<String> {
+    for evicted in execution.evicted(on_sources) {
+        let Evicted { namespace, workload, .. } = evicted;
+        let pods = pods_of(planner, namespace, workload, execution.evicting_since).await;
+        let Some(Shortfall { pods }) = execution.shortfall(&evicted, &pods) else { continue };
+        // The workload can have been scaled down in the meantime. An error must not stop the command's timeouts.
+        let desired = desired_pods(client, namespace, workload).await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "failed to check whether a workload was scaled down; waiting for its replacement pods");
+            None
+        });
+        if desired.is_none_or(|desired| pods < desired) {
+            return Some(format!("{namespace}/{workload}"));
+        }
+    }
+    None
+}
+
+/// Returns the workload's cached pods that have not finished, and those that were created `since` and have succeeded. A
+/// cache that lags can only delay the command.
+async fn pods_of(planner: &Planner, namespace: &str, workload: &str, since: Option<Timestamp>) -> Vec<PodView> {
+    let (kind, name) = workload.split_once('/').unwrap_or_default();
+    // Only the pods of a built-in controller are known to start with its name.
+    let name = if matches!(kind, "Deployment" | "ReplicaSet" | "StatefulSet") { name } else { "" };
+    let prefix = format!("{namespace}/{}", name.get(..SHARED_PREFIX_LENGTH).unwrap_or(name));
+    let (planner, workload) = (planner.clone(), workload.to_owned());
+    let read = move || {
+        let pods = planner.pods_with_prefix(&prefix).into_iter().filter_map(|object| {
+            let Object::Pod(pod) = object else { return None };
+            let phase = PodPhase::parse(Some(&pod.status.phase));
+            let is_done = phase == PodPhase::Succeeded && pod.metadata.creation_timestamp >= since;
+            (!phase.is_finished() || is_done).then(|| pod_view(&pod))
+        });
+        pods.filter(|pod| pod.workload == workload).collect()
+    };
+    read_cache(read).await
+}

@@ -1,0 +1,69 @@
+//! Keeps a node unless each of its pods is known to return. Neither Karpenter nor Cluster Autoscaler checks admission.
+
+use belay_core::annotations::{SAFE_TO_EVICT, SafeToEvict};
+use belay_plan_types::{PlanOptions, Reason, Search};
+use belay_simulate::ids::PodId;
+use belay_simulate::model::{Cluster, Node};
+use belay_simulate::{NotRecreated, Recreation};
+
+use super::blocker::{Blocker, BlockingObject};
+
+/// Returns one blocker for each pod of the node that may not return.
+pub(super) fn of_node(cluster: &Cluster, options: &PlanOptions, node: &Node) -> Vec<Blocker> {
+    // This search is the model of Karpenter.
+    if options.search == Search::Prefixes && !options.is_executed {
+        return Vec::new();
+    }
+    let moved = node.pods.iter().filter(|pod| cluster.pods[**pod].is_movable);
+    let mut blockers: Vec<Blocker> = moved.filter_map(|pod| of_pod(cluster, *pod, options.is_executed)).collect();
+    blockers.sort_by(|one, other| (one.reason, &one.message).cmp(&(other.reason, &other.message)));
+    blockers
+}
+
+fn of_pod(cluster: &Cluster, id: PodId, is_executed: bool) -> Option<Blocker> {
+    let pod = &cluster.pods[id];
+    let blocker = |reason, problem: &str| {
+        let pod = BlockingObject::Pod(cluster.pod_name(id));
+        Blocker::new(reason, format!("{pod} {problem}")).by(pod)
+    };
+    let may_be_lost = pod.eviction.safe_to_evict == Some(SafeToEvict::True);
+    let allow = || format!("set {SAFE_TO_EVICT}: \"true\" if the pod can be lost");
+    match cluster.recreation(pod) {
+        Recreation::Recreated
+        | Recreation::Updated { needs_more: false, has_failed: false }
+        | Recreation::NotRecreated(NotRecreated::Ended) => None,
+        // A warning of the plan names these pods.
+        Recreation::NotRecreated(NotRecreated::Unmanaged | NotRecreated::Task) if may_be_lost => None,
+        Recreation::Unknown => is_executed.then(|| {
+            let problem = "may not be admitted again, because Belay cannot read its PriorityClass or RuntimeClass";
+            blocker(Reason::ReplacementRejected, problem)
+        }),
+        Recreation::Rejected(rejection) => {
+            let problem = format!("would not return, because its replacement is rejected: {}", rejection.message);
+            Some(blocker(Reason::ReplacementRejected, &problem))
+        }
+        Recreation::Updated { has_failed: true, .. } => {
+            let problem = "would be recreated from a newer template, of which no pod is ready";
+            Some(blocker(Reason::TemplateChanged, problem).fix("Finish or undo the update of the pod's StatefulSet"))
+        }
+        Recreation::Updated { needs_more: true, .. } => {
+            let problem = "would be recreated from a newer template, which requests more or has other constraints";
+            Some(blocker(Reason::TemplateChanged, problem).fix("Finish the update of the pod's StatefulSet"))
+        }
+        Recreation::AlreadyReplaced => {
+            Some(blocker(Reason::NotRecreated, "is detached, and remains until its handover has ended"))
+        }
+        Recreation::NotRecreated(NotRecreated::Unmanaged) => {
+            let fix = format!("Run the pod in a Deployment or Job, or {}", allow());
+            Some(blocker(Reason::NotRecreated, "has no controller, so nothing would recreate it").fix(fix))
+        }
+        Recreation::NotRecreated(NotRecreated::Task) => {
+            let fix = format!("Wait until the task has ended, or {}", allow());
+            Some(blocker(Reason::NotRecreated, "runs a task that its controller may not start again").fix(fix))
+        }
+        Recreation::NotRecreated(NotRecreated::BelongsToNode) => {
+            let problem = "belongs to a custom DaemonSet, whose pods an autoscaler does not treat as node agents";
+            Some(blocker(Reason::NotRecreated, problem))
+        }
+    }
+}
