@@ -98,6 +98,21 @@ objects! {
     DeviceTaintRule(DeviceTaintRule) = "DeviceTaintRule" of "resource.k8s.io",
 }
 
+impl Object {
+    /// Returns the object as compact JSON. Like [`Kind::read_json`], this function is compiled once, and with this
+    /// crate's optimizations.
+    ///
+    /// # Errors
+    /// Fails only if Belay has a bug.
+    #[inline(never)]
+    pub fn to_json(&self) -> serde_json::Result<String> {
+        // Most objects fit, so the buffer does not grow.
+        let mut json = Vec::with_capacity(4096);
+        serde_json::to_writer(&mut json, self)?;
+        String::from_utf8(json).map_err(serde::ser::Error::custom)
+    }
+}
+
 impl Kind {
     /// Reads an object of this kind. Unlike [`DeserializeSeed::deserialize`], this function is not generic, so the
     /// deserializers of all kinds are compiled once, and not in every crate that reads JSON.

@@ -100,12 +100,12 @@ impl Scale {
     fn milli(self, whole: &str, fraction: &str) -> i64 {
         // Further digits are beyond the supported precision.
         let fraction = &fraction[..fraction.len().min(18)];
-        let digits = format!("{whole}{fraction}");
-        let digits = digits.trim_start_matches('0');
-        if digits.is_empty() {
-            return 0;
-        }
-        let Ok(value) = digits.parse::<u128>() else { return i64::MAX };
+        let append = |value: u128, digit: u8| value.checked_mul(10)?.checked_add(u128::from(digit - b'0'));
+        let value = match whole.bytes().chain(fraction.bytes()).try_fold(0, append) {
+            Some(0) => return 0,
+            Some(value) => value,
+            None => return i64::MAX,
+        };
         let decimal_places = i32::try_from(fraction.len()).unwrap_or(0);
         let (factor, power) = match self {
             Self::Binary(bits) => (1_u128 << bits, 3 - decimal_places),

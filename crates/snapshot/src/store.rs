@@ -44,9 +44,6 @@ impl<K> Default for Store<K> {
 /// Separator between namespace and name. It sorts before any valid character, so keys sort by namespace, then name.
 const SEPARATOR: char = '\0';
 
-/// Initial buffer size in bytes, which is enough for most objects.
-const INITIAL_CAPACITY: usize = 4096;
-
 /// A stored object.
 #[derive(Clone, Debug)]
 pub(super) struct Entry<K = Kind> {
@@ -73,10 +70,8 @@ impl Entry {
                 object.kind().name()
             )));
         }
-        let mut json = Vec::with_capacity(INITIAL_CAPACITY);
-        let written = serde_json::to_writer(&mut json, object).map_err(|error| error.to_string());
-        let json = written.and_then(|()| String::from_utf8(json).map_err(|error| error.to_string()));
-        let entry = Self::new(object.kind(), json.map_err(Cause::Malformed)?, &metadata.namespace, &metadata.name);
+        let json = object.to_json().map_err(|error| Cause::Malformed(error.to_string()))?;
+        let entry = Self::new(object.kind(), json, &metadata.namespace, &metadata.name);
         let devices = if let Object::ResourceSlice(slice) = object { slice.spec.devices.len() } else { 0 };
         Ok(Self { devices, ..entry.with_recency(metadata.creation_timestamp, &metadata.resource_version) })
     }

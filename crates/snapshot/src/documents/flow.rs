@@ -1,7 +1,10 @@
 //! Splits JSON and flow-style YAML into objects, by finding where each value ends.
 
+mod scan;
+
 use memchr::memmem;
 
+use self::scan::Scan;
 use super::collector::{Collector, ListReader};
 use crate::error::{Cause, LineError};
 use crate::kinds::TypeMeta;
@@ -166,66 +169,13 @@ fn indented_end(text: &mut Text<'_>, indent: usize) -> Result<Option<usize>, Cau
 
 /// Returns the end offset of the value that starts at `offset`.
 fn value_end(text: &mut Text<'_>, offset: usize) -> Result<usize, LineError> {
-    let mut scan = Scan { offset, depth: 0, state: State::Begin };
+    let mut scan = Scan::new(offset);
     loop {
         if scan.run(text.rest()) {
             return Ok(scan.offset);
         }
         if !text.read_more().map_err(|cause| LineError::at(text.line_at(offset), cause))? {
-            return if scan.state == State::Word { Ok(scan.offset) } else { Err(truncated_error(text, scan.offset)) };
+            return if scan.is_in_word() { Ok(scan.offset) } else { Err(truncated_error(text, scan.offset)) };
         }
-    }
-}
-
-/// The state of a resumable scan for the end of a value.
-struct Scan {
-    offset: usize,
-    depth: usize,
-    state: State,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
-    Begin,
-    /// In a number, a word, or a key without quotes.
-    Word,
-    /// Between the parts of a list or an object.
-    Between,
-    /// In quotes.
-    Text,
-    /// After a backslash in quotes.
-    Escape,
-}
-
-impl Scan {
-    /// Continues the scan. Returns `true` at the end of the value.
-    fn run(&mut self, bytes: &[u8]) -> bool {
-        while let Some(byte) = bytes.get(self.offset) {
-            match (self.state, byte) {
-                (State::Escape, _) | (State::Begin | State::Between, b'"') => self.state = State::Text,
-                (State::Text, b'\\') => self.state = State::Escape,
-                (State::Text, b'"') if self.depth == 0 => {
-                    self.offset += 1;
-                    return true;
-                }
-                (State::Text, b'"') => self.state = State::Between,
-                (State::Word, b',' | b']' | b'}' | b':' | b' ' | b'\t' | b'\r' | b'\n') => return true,
-                (State::Begin | State::Between, b'{' | b'[') => {
-                    self.depth += 1;
-                    self.state = State::Between;
-                }
-                (State::Begin, _) => self.state = State::Word,
-                (State::Between, b'}' | b']') => {
-                    self.depth -= 1;
-                    if self.depth == 0 {
-                        self.offset += 1;
-                        return true;
-                    }
-                }
-                (State::Text | State::Word | State::Between, _) => {}
-            }
-            self.offset += 1;
-        }
-        false
     }
 }
