@@ -83,14 +83,15 @@ pub struct Builder {
     /// The feature gates that the cluster's objects use. Set when the first new object is added.
     used_gates: Option<feature_gates::UsedGates>,
     nominations: Vec<Event>,
-    pods: Vec<PodEntry>,
+    /// Shared between the copies of the builder, until a copy changes the pod.
+    pods: Vec<Arc<PodEntry>>,
     pod_indexes: HashMap<(Name, Name), usize>,
     /// The `PodScheduled` conditions that are false, by namespace and name.
     unscheduled: HashMap<(Name, Name), PodCondition>,
     shapes: Vec<Arc<Shape>>,
     /// Set by [`Self::review_replacements`].
     recreations: Arc<[Recreation]>,
-    shape_indexes: HashMap<Arc<Shape>, u32>,
+    shape_indexes: HashMap<Arc<Shape>, u32, foldhash::fast::RandomState>,
     types: Vec<InstanceType>,
     pricing: prices::Pricing,
     /// Set if the objects are a [`Projection`], whose instance types are already complete.
@@ -222,11 +223,11 @@ impl Builder {
             None => drop(self.unscheduled.remove(&key)),
         }
         match (self.pod_indexes.get(&key), entry) {
-            (Some(index), Some(entry)) => self.pods[*index] = entry,
-            (Some(index), None) => self.pods[*index].is_gone = true,
+            (Some(index), Some(entry)) => self.pods[*index] = Arc::new(entry),
+            (Some(index), None) => Arc::make_mut(&mut self.pods[*index]).is_gone = true,
             (None, Some(entry)) => {
                 self.pod_indexes.insert(key, self.pods.len());
-                self.pods.push(entry);
+                self.pods.push(Arc::new(entry));
             }
             (None, None) => {}
         }

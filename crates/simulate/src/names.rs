@@ -1,5 +1,8 @@
 //! String interning. Each name, label and value is stored once and compared as an integer.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -17,22 +20,34 @@ impl Name {
     }
 }
 
-/// The interned strings of a cluster.
+/// The interned strings of a cluster. Cheap to clone, because a plan keeps several models with almost the same strings.
 #[derive(Clone, Debug, Default)]
 pub struct Names {
+    /// The strings from before the first clone.
+    shared: Arc<Table>,
+    /// The later strings, whose names follow those of `shared`.
+    own: Table,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Table {
     by_text: HashMap<Arc<str>, Name, foldhash::fast::RandomState>,
     texts: Vec<Arc<str>>,
 }
 
 impl Names {
     pub(crate) fn intern(&mut self, text: &str) -> Name {
-        if let Some(known) = self.by_text.get(text) {
-            return *known;
+        if let Some(known) = self.find(text) {
+            return known;
         }
-        let name = Name(self.texts.len() as u32);
+        let name = Name((self.shared.texts.len() + self.own.texts.len()) as u32);
+        let table = match Arc::get_mut(&mut self.shared) {
+            Some(unshared) if self.own.texts.is_empty() => unshared,
+            _ => &mut self.own,
+        };
         let text: Arc<str> = text.into();
-        self.texts.push(Arc::clone(&text));
-        self.by_text.insert(text, name);
+        table.texts.push(Arc::clone(&text));
+        table.by_text.insert(text, name);
         name
     }
 
@@ -43,16 +58,17 @@ impl Names {
 
     /// Looks up a string without interning it.
     pub fn find(&self, text: &str) -> Option<Name> {
-        self.by_text.get(text).copied()
+        self.shared.by_text.get(text).or_else(|| self.own.by_text.get(text)).copied()
     }
 
     /// Returns all interned strings.
     pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
-        self.texts.iter().map(|text| &**text)
+        self.shared.texts.iter().chain(&self.own.texts).map(|text| &**text)
     }
 
     /// Returns the string, which is empty for [`Name::NONE`].
     pub fn text(&self, name: Name) -> &str {
-        self.texts.get(name.0 as usize).map_or("", |text| text)
+        let (index, shared) = (name.0 as usize, &self.shared.texts);
+        shared.get(index).or_else(|| self.own.texts.get(index - shared.len())).map_or("", |text| text)
     }
 }

@@ -100,7 +100,7 @@ impl Builder {
     }
 
     fn newest(&self, pods: impl Iterator<Item = usize>) -> Option<&PodEntry> {
-        pods.map(|pod| &self.pods[pod]).max_by_key(|pod| (pod.created, self.names.text(pod.name)))
+        pods.map(|pod| &*self.pods[pod]).max_by_key(|pod| (pod.created, self.names.text(pod.name)))
     }
 
     fn daemon(&mut self, (namespace, name): (Name, Name), set: DaemonSet, pods: &[usize]) -> Daemon {

@@ -1,6 +1,7 @@
 //! Prepares the objects for a drain simulation, in which cordons, budgets and the set of nodes change.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use belay_core::duration;
 use belay_core::eviction::PodState;
@@ -120,7 +121,7 @@ impl Builder {
                 ..PodEntry::pending(pod.namespace, pod.name, pod.shape, pod.eviction.controller)
             })
         });
-        let mut copies: Vec<PodEntry> = copies.collect();
+        let mut copies: Vec<_> = copies.map(Arc::new).collect();
         self.pods.append(&mut copies);
     }
 }

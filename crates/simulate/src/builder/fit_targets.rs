@@ -4,6 +4,7 @@ mod targets;
 mod workloads;
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 use belay_core::eviction::Controller;
 use belay_objects as objects;
@@ -82,7 +83,7 @@ impl Builder {
     }
 
     fn select_existing_pod(&mut self, index: usize, targets: &mut Targets) {
-        let pod = &mut self.pods[index];
+        let pod = Arc::make_mut(&mut self.pods[index]);
         let name = Some(self.names.text(pod.name).to_owned());
         let unscheduled = self.unscheduled.get(&(pod.namespace, pod.name)).cloned();
         pod.fit_target = FitTarget::Yes;
@@ -101,7 +102,7 @@ impl Builder {
         }
         pin_to_node_name(&mut pod.spec);
         if let Some(entry) = self.entry(&pod) {
-            self.pods.push(PodEntry { fit_target: FitTarget::Yes, target: Some(target), ..entry });
+            self.pods.push(Arc::new(PodEntry { fit_target: FitTarget::Yes, target: Some(target), ..entry }));
         }
     }
 
@@ -146,7 +147,7 @@ impl Builder {
 
     /// Removes a pod and its generated ResourceClaims.
     pub(super) fn remove_pod(&mut self, index: usize) {
-        let pod = &mut self.pods[index];
+        let pod = Arc::make_mut(&mut self.pods[index]);
         pod.is_gone = true;
         for generated in pod.claim_names.iter().filter(|claim| claim.for_replacement_pod() != Some(**claim)) {
             let [namespace, name] = [pod.namespace, generated.claim].map(|name| self.names.text(name).to_owned());
@@ -177,7 +178,7 @@ impl Builder {
                 if pod.node.is_some() { Some(pod.node) } else { pinned_node.copied() },
             ));
             if !pod.node.is_some() && !pod.eviction.is_terminating && pod.fit_target == FitTarget::No {
-                pod.fit_target = FitTarget::Silently;
+                Arc::make_mut(pod).fit_target = FitTarget::Silently;
             }
         }
         for daemon in daemons.iter().filter(|daemon| !daemon.is_inferred) {
@@ -193,7 +194,7 @@ impl Builder {
                 } else {
                     (daemon.name, FitTarget::Silently)
                 };
-                self.pods.push(PodEntry {
+                self.pods.push(Arc::new(PodEntry {
                     owner: daemon.name,
                     priority: daemon.priority,
                     claim_names: daemon.claim_names.clone(),
@@ -203,7 +204,7 @@ impl Builder {
                     scheduler_name: target.map_or(Name::NONE, |set| set.scheduler_name),
                     may_preempt: target.is_none_or(|set| set.may_preempt),
                     ..PodEntry::pending(daemon.namespace, name, daemon.shape, Controller::DaemonSet)
-                });
+                }));
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Nodes that Karpenter or kube-scheduler has nominated for pending pods.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use jiff::Timestamp;
 
@@ -22,7 +23,7 @@ impl Builder {
             let Some(node) = nodes.iter_mut().find(|node| node.name == pod.nominated_node && !node.is_deleting) else {
                 continue;
             };
-            pod.node = node.name;
+            Arc::make_mut(pod).node = node.name;
             let name = format!("{}/{}", self.names.text(pod.namespace), self.names.text(pod.name));
             // Report the first name, so that the result does not depend on the order of the pods.
             if node.nominated_for.is_none_or(|other| self.names.text(other) > name.as_str()) {

@@ -1,6 +1,7 @@
 //! Builds the table of PodDisruptionBudgets.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use belay_core::PodPhase;
 use belay_core::eviction::Readiness;
@@ -16,7 +17,7 @@ use crate::model::selector_index::SelectorIndex;
 
 impl Builder {
     /// Matches the budgets with all shapes, and explains those that are exhausted.
-    pub(super) fn pod_budgets(&mut self, pods: &[PodEntry]) -> PodBudgets {
+    pub(super) fn pod_budgets(&mut self, pods: &[Arc<PodEntry>]) -> PodBudgets {
         let mut all = Vec::with_capacity(self.budgets.len());
         let (mut selectors, mut by_label) = (Vec::with_capacity(self.budgets.len()), SelectorIndex::new(&self.shapes));
         for (index, object) in self.budgets.values().enumerate() {
@@ -48,7 +49,7 @@ impl Builder {
         budgets
     }
 
-    fn explain_budgets(&self, budgets: &mut PodBudgets, pods: &[PodEntry]) {
+    fn explain_budgets(&self, budgets: &mut PodBudgets, pods: &[Arc<PodEntry>]) {
         // The number of pods of each exhausted budget, and the names of the unready ones.
         let mut selected: BTreeMap<usize, (u32, Vec<String>)> = BTreeMap::new();
         for pod in pods.iter().filter(|pod| !pod.eviction.is_terminating) {

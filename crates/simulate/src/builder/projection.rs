@@ -112,7 +112,7 @@ impl Projection {
         for (pod, to) in &changes.moved {
             let (pod, to) = (&cluster.pods[*pod], builder.names.intern(to));
             if let Some(index) = builder.pod_indexes.get(&(pod.namespace, pod.name)) {
-                let entry = &mut builder.pods[*index];
+                let entry = Arc::make_mut(&mut builder.pods[*index]);
                 entry.node = to;
                 entry.eviction.is_terminating = false;
                 entry.eviction.phase = PodPhase::Running;
@@ -140,7 +140,9 @@ impl Builder {
         let provider_ids: HashSet<String> = removed.map(|node| node.spec.provider_id).collect();
         self.claims.retain(|_, claim| !provider_ids.contains(&claim.status.provider_id));
         let names: HashSet<Name> = nodes.iter().map(|node| cluster.nodes[*node].name).collect();
-        self.pods.iter_mut().for_each(|pod| pod.is_gone |= names.contains(&pod.node));
+        for pod in self.pods.iter_mut().filter(|pod| names.contains(&pod.node)) {
+            Arc::make_mut(pod).is_gone = true;
+        }
     }
 
     /// Adds an initialized Karpenter node with its NodeClaim and its DaemonSet pods.
@@ -180,14 +182,14 @@ impl Builder {
         for daemon in &launch.daemons {
             let pod = self.names.intern(&format!("{}-{name}", cluster.text(daemon.name)));
             let entry = PodEntry::pending(daemon.namespace, pod, daemon.shape, Controller::DaemonSet);
-            self.pods.push(PodEntry {
+            self.pods.push(Arc::new(PodEntry {
                 node,
                 owner: daemon.name,
                 workload: daemon.name,
                 priority: daemon.priority,
                 eviction: PodState::running(Controller::DaemonSet),
                 ..entry
-            });
+            }));
         }
     }
 }
