@@ -37,7 +37,7 @@ pub use execute::{
     unread_for_commands, validate,
 };
 pub use execute_pools::{RefusedPool, pools_without_replacements, refused_pools};
-pub use moment::next_change_time;
+pub use moment::{next_budget_change, next_change_time};
 pub use node_claim::NodeClaimNeeds;
 pub use plan::plan;
 pub use savings::savings;

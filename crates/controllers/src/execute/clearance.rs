@@ -1,15 +1,15 @@
 //! Observes what can stop a command after its evictions have started: budgets, and pods without a node.
 
+mod evaluation;
+
 use belay_cluster::apply::ApplyError;
 use belay_cluster::clock::Clock;
 use belay_cluster::live::commands::unscheduled_pods;
 use belay_decide::consolidation::{Clearance, Execution, ObservedState, Step};
-use belay_objects::{Kind, Options};
 use belay_plan_types::PlanOptions;
-use belay_planner::{disregard_taint, eviction_pause};
-use belay_simulate::builder::Builder;
 use jiff::Timestamp;
 
+pub(super) use self::evaluation::Evaluation;
 use super::Controller;
 use super::observe::read_cache;
 use super::replacements::unreplaced_workload;
@@ -20,6 +20,7 @@ use crate::plan::Planner;
 #[derive(Default)]
 pub(super) struct Progress {
     paused_since: Option<Timestamp>,
+    evaluation: Option<Evaluation>,
 }
 
 impl Controller {
@@ -41,8 +42,8 @@ impl Controller {
             Some(pods) => pods,
             None => unscheduled_pods(&self.shared.client).await?,
         });
-        observed.clearance = clearance(&self.planner, &self.options, execution).await;
         let progress = self.evicting.entry(execution.id().to_owned()).or_default();
+        observed.clearance = clearance(&self.planner, &self.options, execution, &mut progress.evaluation).await;
         if let (None, Clearance::Paused(why)) = (progress.paused_since, &observed.clearance) {
             tracing::info!(nodes = ?execution.nodes(), why, "pausing the evictions of a consolidation");
         }
@@ -53,27 +54,21 @@ impl Controller {
     }
 }
 
-/// Builds a model without pods. It does not use the planner's thread, on which a search could delay it.
-pub(super) async fn clearance(planner: &Planner, options: &PlanOptions, execution: &Execution) -> Clearance {
-    let (planner, options, nodes) = (planner.clone(), options.clone(), execution.nodes());
+/// Returns whether the NodePools allow the command now, and updates its `last` evaluation. It does not use the planner's
+/// thread, on which a search could delay it.
+pub(super) async fn clearance(
+    planner: &Planner,
+    options: &PlanOptions,
+    execution: &Execution,
+    last: &mut Option<Evaluation>,
+) -> Clearance {
+    let (planner, options, nodes, previous) = (planner.clone(), options.clone(), execution.nodes(), last.take());
     let read = move || {
-        let mut builder = Builder::default();
-        // The NodePools are read last, so that their budgets are as recent as possible.
-        for kind in [Kind::Node, Kind::NodeClaim, Kind::NodePool] {
-            let objects = planner.objects(kind);
-            // A starting API server can briefly deny a kind, or not serve it.
-            objects.first()?;
-            builder.mark_read(kind);
-            for mut object in objects {
-                disregard_taint(&mut object, &nodes);
-                builder.add_object(object);
-            }
-        }
-        planner
-            .is_synced()
-            .then(|| eviction_pause(&builder.finish(Clock::wall(), Options::default()), &options, &nodes))
+        Evaluation::current(previous, &|kind| planner.entries(kind), &Clock::wall, &options, nodes)
+            .filter(|_| planner.is_synced())
     };
-    match read_cache(read).await {
+    *last = read_cache(read).await;
+    match last.as_ref().map(|evaluation| evaluation.pause.clone()) {
         Some(Ok(pause)) => pause.map_or(Clearance::Granted, Clearance::Paused),
         Some(Err(invalid)) => Clearance::Revoked(withdrawal(invalid)),
         None => {

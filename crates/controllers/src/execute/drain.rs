@@ -10,7 +10,7 @@ use belay_objects::Kind;
 use belay_plan_types::PlanOptions;
 use tokio::sync::watch;
 
-use super::clearance::clearance;
+use super::clearance::{Evaluation, clearance};
 use super::observe::{node, pods_on_sources};
 use super::unscheduled::UnscheduledPods;
 use crate::Shared;
@@ -29,7 +29,7 @@ pub(super) async fn run(
 ) {
     while running.wait_for(|executions| !steering(shared, executions).is_empty()).await.is_ok() {
         let work = async {
-            let mut drains = BTreeMap::<String, Drain>::new();
+            let mut drains = BTreeMap::new();
             loop {
                 let executions = steering(shared, &running.borrow());
                 if executions.is_empty() {
@@ -55,7 +55,7 @@ async fn poll(
     options: &PlanOptions,
     unscheduled: &UnscheduledPods,
     executions: &[Execution],
-    drains: &mut BTreeMap<String, Drain>,
+    drains: &mut BTreeMap<String, (Drain, Option<Evaluation>)>,
 ) {
     let mut pods = Vec::new();
     for execution in executions {
@@ -65,11 +65,12 @@ async fn poll(
     pods.extend(unscheduled);
     for execution in executions {
         let now = Clock::wall();
-        let drain = drains.entry(execution.id().to_owned()).or_insert_with(|| Drain::new(execution, &pods, now));
+        let (drain, evaluation) =
+            drains.entry(execution.id().to_owned()).or_insert_with(|| (Drain::new(execution, &pods, now), None));
         let nominations = drain.nominations(execution, &pods, now);
         let evict = async {
             if drain.has_evictions(execution, &pods, now) {
-                let clearance = clearance(planner, options, execution).await;
+                let clearance = clearance(planner, options, execution, evaluation).await;
                 if !is_canceled(planner, execution, &pods) {
                     perform_all(shared, &drain.evictions(execution, &pods, &clearance, Clock::wall())).await;
                 }

@@ -144,8 +144,12 @@ impl Planner {
 
     /// Returns all cached objects of a kind, sorted by name.
     pub fn objects(&self, kind: Kind) -> Vec<Object> {
-        let entries = self.0.cache.load().as_ref().map(|cache| cache.0.objects.of_kind(kind));
-        entries.iter().flatten().filter_map(|entry| entry.object().ok()).collect()
+        self.entries(kind).iter().filter_map(|entry| entry.object().ok()).collect()
+    }
+
+    /// Like [`Planner::objects`], but does not parse the objects.
+    pub(crate) fn entries(&self, kind: Kind) -> Vec<Entry> {
+        self.0.cache.load().as_ref().map(|cache| cache.0.objects.of_kind(kind)).unwrap_or_default()
     }
 
     /// Returns the cached pods whose `NAMESPACE/NAME` starts with `prefix`.

@@ -42,12 +42,12 @@ impl Entry {
             Object::Pod(pod) => {
                 strip_unused_fields(pod);
                 let per_pod = serde_json::to_string(&take_per_pod_fields(pod));
-                match serde_json::to_string(pod) {
+                match object.to_json() {
                     Ok(remaining) => (per_pod, Some(share(&remaining))),
                     Err(error) => (Err(error), None),
                 }
             }
-            other => (serde_json::to_string(other), None),
+            other => (other.to_json(), None),
         };
         // Copy the string, because shrinking it in place may not free the excess capacity.
         let own_json = own_json.map(|json| json.as_str().into()).map_err(|error| error.to_string().into());
@@ -86,8 +86,9 @@ impl Entry {
     }
 
     /// Returns whether the entries are equal in every field that the planner reads.
-    pub(super) fn is_equivalent(&self, other: &Self) -> bool {
-        self == other && self.0.own_json == other.0.own_json && self.0.shared_json == other.0.shared_json
+    pub fn is_equivalent(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+            || (self == other && self.0.own_json == other.0.own_json && self.0.shared_json == other.0.shared_json)
     }
 }
 
