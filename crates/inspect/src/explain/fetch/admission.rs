@@ -51,7 +51,9 @@ impl Fetcher<'_> {
             self.add_unread(what, error);
         }
         match recreation(builder, &pod.metadata) {
-            Recreation::Recreated | Recreation::Updated { needs_more: false } if !errors.is_empty() => {
+            Recreation::Recreated | Recreation::Updated { needs_more: false, has_failed: false }
+                if !errors.is_empty() =>
+            {
                 Recreation::Unknown
             }
             verdict => verdict,
