@@ -29,8 +29,8 @@ use crate::support::number_from_env;
 /// container's backoff.
 const CI_SEEDS: [u64; 2] = [7, 17];
 
-/// The number of concurrent cases. Most of them are waiting at any time, so two cores are enough.
-const CONCURRENCY: usize = 24;
+/// The number of concurrent cases. Most of them are waiting at any time, but 15 overload the API server on two cores.
+const CONCURRENCY: usize = 7;
 
 #[test]
 fn upgrade_with_belay_is_never_worse() -> anyhow::Result<()> {
