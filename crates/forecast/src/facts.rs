@@ -210,7 +210,6 @@ pub struct BusyHold {
 
 /// The webhook's decision to hold a pod until its replacement is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Handover {
     /// How the replacement is created.
     pub mode: Mode,
@@ -220,8 +219,6 @@ pub struct Handover {
     pub ends_if_blocked: bool,
     /// The replacement's topology spread does not count the held pod.
     pub is_excluded_from_spread: bool,
-    /// The replacement must run on a node that already has a pod like the held one.
-    pub has_self_affinity: bool,
     /// The time from the first eviction request to the hold's deadline.
     pub limit_seconds: u32,
     /// The strategy is `Recreate`, so the pod terminates before its replacement starts.

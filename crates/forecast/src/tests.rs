@@ -34,7 +34,6 @@ const SCALE: Handover = Handover {
     stops_first: false,
     ends_if_blocked: true,
     is_excluded_from_spread: true,
-    has_self_affinity: false,
 };
 
 #[derive(Clone)]

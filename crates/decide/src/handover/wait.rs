@@ -30,8 +30,7 @@ pub const CONTROLLER_GRACE: SignedDuration = SignedDuration::from_secs(30);
 pub struct Evidence {
     /// The policy has `onBlocked: Wait`.
     pub policy_waits: bool,
-    /// No replacement can start while the pod is held: it has been rejected for [`REJECTED_WAIT`], the rollout has
-    /// failed, or its pod affinity selects the held pod.
+    /// No replacement can be created: it has been rejected for [`REJECTED_WAIT`], or the rollout has failed.
     pub is_rejected: bool,
     /// The replacement, or a handover ahead of this one, makes progress.
     pub makes_progress: bool,
@@ -47,7 +46,7 @@ pub struct Evidence {
 
 /// Returns why a hold continues, or `None` if it must be released.
 pub fn reason(evidence: &Evidence) -> Option<WaitReason> {
-    // Even the last pod is released after a rejection, because its eviction can be what removes the obstacle.
+    // Even the last pod is released after a rejection, because its eviction can be what frees the quota.
     let can_help = !evidence.is_rejected;
     let protects_last_pod = evidence.is_last_pod && !evidence.has_replacement_started && !evidence.is_neighbor_stranded;
     let reasons = [
@@ -156,7 +155,7 @@ pub(super) fn reconcile(input: &Input<'_>, workload: &Workload<'_>, settings: &S
     }
 }
 
-/// Returns why no replacement can start, if that is certain or has lasted long enough.
+/// Returns why no replacement can be created, if that has lasted long enough.
 fn rejection(
     input: &Input<'_>,
     handover: &Handover<'_>,
@@ -169,11 +168,6 @@ fn rejection(
     if workload.supported(settings) == Err(Unsupported::RolloutFailed) && workload.deployment.record_for(hold).is_none()
     {
         return Some(Unsupported::RolloutFailed.advice());
-    }
-    // The scheduler ignores such an affinity only if no pod matches it (`interpodaffinity/filtering.go`).
-    let has_no_node = |pod: &PodView| pod.unschedulable && !pod.startup.underway().is_some_and(|it| it.is_nominated);
-    if workload.deployment.template.has_self_affinity && handover.awaited.pod().is_some_and(has_no_node) {
-        return Some(status.ending_message("the replacement pod has a required pod affinity that selects this pod"));
     }
     let until = later(status.write_rejected_at?, REJECTED_WAIT);
     if input.now < until {

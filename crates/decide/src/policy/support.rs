@@ -1,6 +1,6 @@
 //! Checks whether a handover method can work for a workload.
 
-use super::settings::Settings;
+use super::settings::{OnBlocked, Settings};
 use super::unsupported::Unsupported;
 use crate::view::hold::Mode;
 use crate::view::{AutoscalerView, DeploymentView, Strategy, WorkloadKind};
@@ -21,6 +21,9 @@ pub fn supported(
     // With Recreate, the old pod terminates first, and the hold only ensures that two copies never run.
     let runs_alongside = deployment.strategy != Strategy::Recreate;
     let is_disabled = settings.disabled.contains(&settings.mode);
+    // The scheduler ignores such an affinity only if no pod matches it (`interpodaffinity/filtering.go`). Belay does not
+    // see whether other workloads have matching pods, so a policy can ask for the attempt.
+    let must_join_old_pod = deployment.template.has_self_affinity && settings.on_blocked != OnBlocked::Wait;
     match settings.mode {
         Mode::Restart | Mode::Detach if is_rollout => Err(Unsupported::RolloutNeedsScale),
         Mode::Restart if is_disabled => Err(Unsupported::RestartDisabled),
@@ -29,6 +32,7 @@ pub fn supported(
         Mode::Scale if is_rollout && deployment.paused => Err(Unsupported::RolloutInProgress),
         _ if runs_alongside && exclusive_claim.is_some() => Err(Unsupported::ReadWriteOnceVolume),
         _ if runs_alongside && deployment.template.is_pinned_to_node => Err(Unsupported::PinnedToNode),
+        _ if runs_alongside && must_join_old_pod => Err(Unsupported::SelfAffinity),
         Mode::Detach if runs_alongside => Ok(()),
         Mode::Detach => Err(Unsupported::Recreate),
         _ if deployment.has_failed_rollout => Err(Unsupported::RolloutFailed),

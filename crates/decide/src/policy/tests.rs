@@ -173,6 +173,24 @@ fn auto_selects_the_mode_from_the_replica_count() {
 }
 
 #[test]
+fn workload_with_an_affinity_to_itself_is_unsupported_unless_the_policy_waits() {
+    let mut workload = deployment("shop", "web");
+    workload.template.has_self_affinity = true;
+    for mode in [Mode::Restart, Mode::Scale, Mode::Detach] {
+        for (on_blocked, expected) in [(OnBlocked::Release, Err(Unsupported::SelfAffinity)), (OnBlocked::Wait, Ok(()))]
+        {
+            assert_eq!(
+                supported(&workload, &Settings { on_blocked, ..with_mode(mode) }, None, None),
+                expected,
+                "{mode:?}"
+            );
+        }
+    }
+    workload.strategy = Strategy::Recreate;
+    assert_eq!(supported(&workload, &with_mode(Mode::Restart), None, None), Ok(()));
+}
+
+#[test]
 fn workload_whose_replacement_cannot_start_is_unsupported_unless_it_uses_recreate() {
     for mode in [Mode::Restart, Mode::Scale] {
         let mut workload = deployment("shop", "web");

@@ -43,6 +43,9 @@ pub enum Unsupported {
     /// The pod template specifies one node by name, so a replacement pod cannot start anywhere else. Remove the
     /// `nodeName`, node selector or node affinity.
     PinnedToNode,
+    /// A required pod affinity by hostname selects the workload's own pods, so a replacement pod must join the old pod.
+    /// Make the affinity preferred. If it also selects pods on other nodes, set `onBlocked: Wait`.
+    SelfAffinity,
 }
 
 impl Unsupported {
@@ -70,6 +73,7 @@ impl Unsupported {
             Self::RolloutInProgress => "RolloutInProgress",
             Self::ReadWriteOnceVolume => "ReadWriteOnceVolume",
             Self::PinnedToNode => "PinnedToNode",
+            Self::SelfAffinity => "SelfAffinity",
         }
     }
 
@@ -118,6 +122,9 @@ impl Unsupported {
                 .to_owned(),
             Self::PinnedToNode => "the pod template pins the pods to one node, so a replacement pod cannot start \
                  anywhere else; remove its nodeName, or its node selector or affinity for that node"
+                .to_owned(),
+            Self::SelfAffinity => "a required pod affinity keeps a replacement pod on the old pod's node; make the \
+                 affinity preferred, or set onBlocked: Wait if it also selects pods on other nodes"
                 .to_owned(),
             Self::AutoscalerPaused => "the Deployment's autoscaler is paused, so no surge pod can be added; \
                  remove its autoscaling.keda.sh/paused or paused-replicas annotation"

@@ -29,8 +29,9 @@ impl Run<'_> {
     }
 
     pub(super) fn release_if_rejected(&mut self, pod: PodIndex) {
+        let lacks_replacement = matches!(self.denied.get(pod), Some(Denial::Handover { surge: None, .. }));
         let would_continue = || wait::reason(&Evidence { is_rejected: true, ..self.evidence(pod) }).is_some();
-        if !self.lacks_replacement(pod) || !self.has_surge_slot(pod) || would_continue() {
+        if !lacks_replacement || !self.has_surge_slot(pod) || would_continue() {
             return;
         }
         if self.create_pod(pod).is_ok() {
@@ -155,11 +156,7 @@ impl Run<'_> {
         self.denied.among(self.inventory.members(workload), |pod| self.inventory.pod(pod).workload == workload)
     }
 
-    pub(super) fn lacks_replacement(&self, pod: PodIndex) -> bool {
-        matches!(self.denied.get(pod), Some(Denial::Handover { surge: None, .. }))
-    }
-
-    pub(super) fn has_surge_slot(&self, pod: PodIndex) -> bool {
+    fn has_surge_slot(&self, pod: PodIndex) -> bool {
         let facts = self.inventory.pod(pod);
         let Some(handover) = facts.handover.filter(|handover| handover.mode != Mode::Restart) else { return true };
         let denials = self.denials_of(facts.workload).into_iter();

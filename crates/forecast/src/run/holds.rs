@@ -68,15 +68,14 @@ impl Run<'_> {
     pub(super) fn evidence(&self, pod: PodIndex) -> Evidence {
         let facts = self.inventory.pod(pod);
         let makes_progress = self.now < self.progresses_until(pod);
-        let has_self_affinity = facts.handover.is_some_and(|handover| handover.has_self_affinity);
         Evidence {
-            is_rejected: has_self_affinity && self.lacks_replacement(pod) && self.has_surge_slot(pod),
             policy_waits: facts.handover.is_some_and(|handover| !handover.ends_if_blocked),
             makes_progress,
             budget_denies: self.is_denied_by_budgets(pod),
             is_last_pod: self.health.ready_pods(facts.workload) <= 1,
             has_replacement_started: matches!(self.denied.get(pod), Some(Denial::Handover { surge: Some(_), .. })),
             is_neighbor_stranded: !makes_progress && self.neighbor_stranded_at(pod).is_some_and(|at| at <= self.now),
+            ..Evidence::default()
         }
     }
 

@@ -53,14 +53,6 @@ fn handover_without_a_node_ends_after_a_minute_except_for_the_last_pod() {
 }
 
 #[test]
-fn last_pod_is_released_immediately_if_its_unschedulable_replacement_must_join_it() {
-    for (nodes, expected) in [(1, (Pending, Some(0), None)), (2, (HandedOver, Some(10), Some(10)))] {
-        let cluster = protect(Cluster::new(nodes).web(&[1]), Handover { has_self_affinity: true, ..SCALE });
-        assert_eq!(rows(&cluster.drain(&["n1"])), [expected]);
-    }
-}
-
-#[test]
 fn last_pod_is_released_a_minute_after_a_neighbor_became_unschedulable() {
     // A StatefulSet creates its replacement only after the old pod's 30 s of termination.
     let table = [(WorkloadKind::Deployment, true, 60), (PARALLEL, true, 90), (PARALLEL, false, 600)];

@@ -239,7 +239,6 @@ fn handover(index: &Index, installation: &Installation, pod: &PodView, now: Time
             surge_replicas: u32::try_from(concurrent).unwrap_or(1),
             ends_if_blocked: policy.on_blocked == OnBlocked::Release,
             is_excluded_from_spread: policy.can_mark_pods(),
-            has_self_affinity: workload.deployment.template.has_self_affinity,
             limit_seconds: policy.readiness_deadline_seconds,
             stops_first: workload.deployment.strategy == Strategy::Recreate,
         })

@@ -458,15 +458,14 @@ fn only_the_serving_containers_of_the_template_need_a_sleep() {
 
 #[test]
 fn self_affinity_of_the_template_survives_anonymization() {
-    for (selected, expected) in [("web", true), ("cache", false)] {
+    for (selected, is_held) in [("web", false), ("cache", true)] {
         let term =
             json!({"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"team": selected}}});
         let affinity = json!({"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}});
         let template = json!({"metadata": {"labels": {"team": "web"}}, "spec": {"affinity": affinity}});
         let objects = [web(&json!({"template": template}), Some("Restart")), vec![belay()]].concat();
         for input in [cluster(&objects), anonymized(&objects)] {
-            let handover = facts_of(input, None).pods[0].handover.unwrap();
-            assert_eq!(handover.has_self_affinity, expected, "{selected}");
+            assert_eq!(facts_of(input, None).pods[0].handover.is_some(), is_held, "{selected}");
         }
     }
 }

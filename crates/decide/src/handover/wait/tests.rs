@@ -80,25 +80,6 @@ fn unschedulable_replacement_releases_all_but_the_last_pod_if_nothing_can_help()
 }
 
 #[test]
-fn pod_is_released_immediately_if_its_replacement_is_unschedulable_and_must_join_it() {
-    let table = [
-        (true, true, OnBlocked::Release, Some(Outcome::Failed)),
-        (true, true, OnBlocked::Wait, None),
-        (true, false, OnBlocked::Release, None),
-        (false, true, OnBlocked::Release, None),
-    ];
-    for (has_self_affinity, is_unschedulable, on_blocked, expected) in table {
-        let mut scene = unschedulable(1);
-        scene.deployment.template.has_self_affinity = has_self_affinity;
-        scene.named("new-0").unschedulable = is_unschedulable;
-        scene.settings().on_blocked = on_blocked;
-        scene.settle_with(None, Some(Outlook { is_node_being_added: true, ..NO_HELP }));
-        assert_eq!(outcomes(&scene), [expected], "{has_self_affinity} {is_unschedulable} {on_blocked:?}");
-        assert_eq!(scene.holds[0].status.message.contains("pod affinity"), expected.is_some());
-    }
-}
-
-#[test]
 fn last_pod_is_released_once_another_pod_is_available() {
     let mut scene = unschedulable(3).with(|scene| scene.now = after(60));
     scene.settle_with(None, Some(NO_HELP));
