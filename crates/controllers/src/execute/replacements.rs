@@ -9,7 +9,6 @@ use belay_core::PodPhase;
 use belay_decide::consolidation::{Evicted, Execution, PodView, Shortfall};
 use belay_objects::{Object, Workload};
 use belay_simulate::Builder;
-use jiff::Timestamp;
 use kube::Client;
 use parking_lot::Mutex;
 
@@ -64,8 +63,8 @@ pub(super) async fn unreplaced_workload(
 ) -> Option<String> {
     for evicted in execution.evicted(on_sources) {
         let Evicted { namespace, workload, .. } = evicted;
-        let pods = pods_of(planner, namespace, workload, execution.evicting_since).await;
-        let Some(Shortfall { pods }) = execution.shortfall(&evicted, &pods) else { continue };
+        let WorkloadPods { unfinished, succeeded } = pods_of(planner, namespace, workload).await;
+        let Some(Shortfall { pods }) = execution.shortfall(&evicted, &unfinished, &succeeded) else { continue };
         // The workload can have been scaled down in the meantime. An error must not stop the command's timeouts.
         let desired = desired_pods(client, namespace, workload).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "failed to check whether a workload was scaled down; waiting for its replacement pods");
@@ -78,22 +77,31 @@ pub(super) async fn unreplaced_workload(
     None
 }
 
-/// Returns the workload's cached pods that have not finished, and those that were created `since` and have succeeded. A
-/// cache that lags can only delay the command.
-async fn pods_of(planner: &Planner, namespace: &str, workload: &str, since: Option<Timestamp>) -> Vec<PodView> {
+#[derive(Default)]
+struct WorkloadPods {
+    unfinished: Vec<PodView>,
+    succeeded: Vec<PodView>,
+}
+
+/// Returns the workload's cached pods. A cache that lags can only delay the command.
+async fn pods_of(planner: &Planner, namespace: &str, workload: &str) -> WorkloadPods {
     let (kind, name) = workload.split_once('/').unwrap_or_default();
     // Only the pods of a built-in controller are known to start with its name.
     let name = if matches!(kind, "Deployment" | "ReplicaSet" | "StatefulSet") { name } else { "" };
     let prefix = format!("{namespace}/{}", name.get(..SHARED_PREFIX_LENGTH).unwrap_or(name));
     let (planner, workload) = (planner.clone(), workload.to_owned());
     let read = move || {
-        let pods = planner.pods_with_prefix(&prefix).into_iter().filter_map(|object| {
-            let Object::Pod(pod) = object else { return None };
-            let phase = PodPhase::parse(Some(&pod.status.phase));
-            let is_done = phase == PodPhase::Succeeded && pod.metadata.creation_timestamp >= since;
-            (!phase.is_finished() || is_done).then(|| pod_view(&pod))
-        });
-        pods.filter(|pod| pod.workload == workload).collect()
+        let mut pods = WorkloadPods::default();
+        for object in planner.pods_with_prefix(&prefix) {
+            let Object::Pod(pod) = object else { continue };
+            let view = Some(pod_view(&pod)).filter(|view| view.workload == workload);
+            match PodPhase::parse(Some(&pod.status.phase)) {
+                PodPhase::Succeeded => pods.succeeded.extend(view),
+                phase if phase.is_finished() => {}
+                _ => pods.unfinished.extend(view),
+            }
+        }
+        pods
     };
     read_cache(read).await
 }

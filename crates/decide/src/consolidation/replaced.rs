@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Execution, PodView};
 
-/// The pods of one workload that have left a command's nodes.
+/// The pods of one workload that are terminating or have left a command's nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Evicted<'a> {
     pub namespace: &'a str,
@@ -16,14 +16,15 @@ pub struct Evicted<'a> {
 /// A workload that has fewer new pods than evicted ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shortfall {
-    /// The workload's pods that are not terminating.
+    /// The workload's pods that are neither terminating nor finished.
     pub pods: usize,
 }
 
 impl Execution {
-    /// Returns the workloads of the moved pods that are not among the `pods` on the command's nodes.
+    /// Returns the workloads of the moved pods that no longer run. `pods` are those on the command's nodes.
     pub fn evicted(&self, pods: &[PodView]) -> Vec<Evicted<'_>> {
-        let remaining: BTreeSet<usize> = self.remaining(pods).map(|(index, _)| index).collect();
+        let remaining: BTreeSet<usize> =
+            self.remaining(pods).filter(|(_, pod)| !pod.is_terminating).map(|(index, _)| index).collect();
         let mut counts: BTreeMap<(&str, &str), usize> = BTreeMap::new();
         for (index, one) in self.moves.iter().enumerate() {
             if !remaining.contains(&index) && !one.workload.is_empty() {
@@ -33,9 +34,10 @@ impl Execution {
         counts.into_iter().map(|((namespace, workload), count)| Evicted { namespace, workload, count }).collect()
     }
 
-    /// Returns `None` if the workload's `pods` include a replacement for each evicted pod.
-    pub fn shortfall(&self, evicted: &Evicted<'_>, pods: &[PodView]) -> Option<Shortfall> {
-        let new = pods.iter().filter(|pod| self.is_replacement_pod(pod));
+    /// Returns `None` if each evicted pod has a replacement among the workload's unfinished `pods`, or one that has
+    /// `succeeded`.
+    pub fn shortfall(&self, evicted: &Evicted<'_>, pods: &[PodView], succeeded: &[PodView]) -> Option<Shortfall> {
+        let new = pods.iter().chain(succeeded).filter(|pod| self.is_replacement_pod(pod));
         (new.count() < evicted.count).then(|| Shortfall { pods: pods.iter().filter(|pod| !pod.is_terminating).count() })
     }
 }

@@ -47,7 +47,24 @@ fn each_evicted_pod_needs_its_own_replacement() {
         (vec![new("a"), pod("b", "", at(0))], None),
     ];
     for (pods, expected) in table {
-        assert_eq!(execution.shortfall(&evicted, &pods).map(|shortfall| shortfall.pods), expected, "{pods:?}");
+        assert_eq!(execution.shortfall(&evicted, &pods, &[]).map(|shortfall| shortfall.pods), expected, "{pods:?}");
+    }
+}
+
+#[test]
+fn terminating_pod_needs_a_replacement() {
+    let (execution, mut old) = evicting(2);
+    old[0].is_terminating = true;
+    assert!(matches!(execution.evicted(&old)[..], [Evicted { count: 1, .. }]));
+}
+
+#[test]
+fn succeeded_pod_replaces_one_evicted_pod_and_is_not_running() {
+    let (execution, _) = evicting(2);
+    let evicted = execution.evicted(&[])[0];
+    for (created, expected) in [([1, 1], None), ([1, -1], Some(Shortfall { pods: 0 }))] {
+        let succeeded = created.map(|second| pod("done", "d0", at(second)));
+        assert_eq!(execution.shortfall(&evicted, &[], &succeeded), expected, "{created:?}");
     }
 }
 
