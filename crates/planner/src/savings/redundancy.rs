@@ -51,11 +51,11 @@ fn workload(pod: &Pod) -> Option<Workload> {
     let is_replica =
         matches!(pod.eviction.controller, Controller::ReplicaSet | Controller::StatefulSet | Controller::Custom);
     let is_ready = !pod.drain.is_unready && !pod.drain.is_finished && !pod.is_terminating;
-    (is_replica && is_ready && pod.workload.is_some()).then_some((
-        pod.namespace,
-        pod.workload,
-        pod.drain.controller_kind,
-    ))
+    (is_replica && is_ready && pod.workload.is_some()).then(|| workload_key(pod))
+}
+
+fn workload_key(pod: &Pod) -> Workload {
+    (pod.namespace, pod.workload, pod.drain.controller_kind)
 }
 
 /// Returns whether the pods run in several domains, such as nodes or zones.

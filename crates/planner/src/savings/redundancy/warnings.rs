@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::eviction::Controller;
+use belay_core::quorum;
 use belay_core::wording::{abbreviated_list, counted, plural};
 use belay_plan_types::{Warning, WarningReason};
 use belay_simulate::ids::{NodeId, PodId};
 use belay_simulate::model::{Cluster, Node, PoolKind};
 
-use super::{Replicas, Workload, spans};
+use super::{Replicas, Workload, spans, workload_key};
 use crate::candidate::is_worker;
 
 /// Compares the cluster `now` with the cluster `after` the last step. `before` has the replicas of `now`.
@@ -75,23 +76,26 @@ fn workloads(
 
 /// Warns about StatefulSets that remain on several nodes, but would no longer keep a quorum if one of them fails.
 fn majorities(before: &Replicas, after: &Cluster, later: &Replicas) -> Option<Warning> {
-    let keeps_quorum = |pods: &[(PodId, NodeId)]| {
+    let mut members: BTreeMap<Workload, usize> = BTreeMap::new();
+    for pod in after.pods.iter().filter(|pod| pod.eviction.controller == Controller::StatefulSet) {
+        *members.entry(workload_key(pod)).or_default() += 1;
+    }
+    let keeps_quorum = |pods: &[(PodId, NodeId)], majority: usize| {
         let mut nodes: Vec<NodeId> = pods.iter().map(|(_, node)| *node).collect();
         nodes.sort_unstable();
-        let mut remaining = nodes.chunk_by(PartialEq::eq).map(|together| pods.len() - together.len());
-        belay_core::quorum::majority(pods.len()).is_some_and(|majority| remaining.all(|left| left >= majority))
+        nodes.chunk_by(PartialEq::eq).all(|together| pods.len() - together.len() >= majority)
     };
     let exposed = later.0.iter().filter(|(workload, pods)| {
-        after.pods[pods[0].0].eviction.controller == Controller::StatefulSet
-            && spans(pods, Some)
-            && !keeps_quorum(pods)
-            && before.0.get(workload).is_some_and(|pods| keeps_quorum(pods))
+        let Some(majority) = members.get(workload).copied().and_then(quorum::majority) else { return false };
+        spans(pods, Some)
+            && !keeps_quorum(pods, majority)
+            && before.0.get(workload).is_some_and(|pods| keeps_quorum(pods, majority))
     });
     let mut objects: Vec<String> = exposed.map(|(workload, _)| name(after, workload)).collect();
     objects.sort_unstable();
     objects.first()?;
     let message = format!(
-        "One node would run at least half of the pods of {}, so its failure could break a quorum: {}.",
+        "The failure of one node would leave {} without a majority of ready pods, which could break a quorum: {}.",
         counted(objects.len(), "StatefulSet"),
         abbreviated_list(&objects)
     );

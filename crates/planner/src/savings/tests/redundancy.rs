@@ -89,16 +89,20 @@ fn schedulable_control_plane_is_not_a_single_point_of_failure() {
 
 #[test]
 fn stateful_set_that_loses_its_quorum_with_one_node_is_named() {
-    for (kind, expected) in [("StatefulSet", &["shop/db"][..]), ("ReplicaSet", &[])] {
+    // The kind, the number of ready pods, and the number of pending ones. Two pods fit on a node.
+    let table = [
+        ("StatefulSet", 3, 0, &["shop/db"][..]),
+        ("ReplicaSet", 3, 0, &[]),
+        ("StatefulSet", 5, 0, &[]),
+        ("StatefulSet", 5, 1, &["shop/db"]),
+    ];
+    for (kind, ready, pending, expected) in table {
         let owner = json!({"apiVersion": "apps/v1", "kind": kind, "name": "db", "controller": true});
-        let scene = (0..3).fold(cluster(&[&[], &[], &[]]), |scene, number| {
-            scene.pod(
-                &format!("db-{number}"),
-                &format!("n{number}"),
-                "2",
-                &json!({"metadata": {"ownerReferences": [owner]}}),
-            )
+        let owned = json!({"metadata": {"ownerReferences": [owner]}});
+        let scene = (0..ready).fold(cluster(&vec![&[][..]; ready]), |scene, number| {
+            scene.pod(&format!("db-{number}"), &format!("n{number}"), "2", &owned)
         });
-        assert_eq!(named(&run(&scene), WarningReason::LostRedundancy), expected, "{kind}");
+        let savings = run(&scene.pending("member", pending, "2", &owned));
+        assert_eq!(named(&savings, WarningReason::LostRedundancy), expected, "{kind} {ready} {pending}");
     }
 }
