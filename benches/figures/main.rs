@@ -3,6 +3,7 @@
 
 mod api;
 mod baseline;
+mod budgets;
 mod cli;
 mod cluster;
 mod costs;
@@ -44,7 +45,7 @@ fn main() -> ExitCode {
             _ => {}
         }
     }
-    let parts: [(&str, Measure); 9] = [
+    let parts: [(&str, Measure); 11] = [
         ("load", load::measure),
         ("waits", waits::measure),
         ("costs", costs::measure),
@@ -52,6 +53,8 @@ fn main() -> ExitCode {
         ("ready", ready::measure),
         ("memory", memory::measure),
         ("planner", planner::measure),
+        ("budgets", budgets::measure),
+        ("read", shapes::measure_reading),
         ("forecast", forecast::measure),
         ("shapes", shapes::measure),
     ];

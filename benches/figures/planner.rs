@@ -21,7 +21,13 @@ pub(crate) const CHILD: &str = "plan-beside-caches";
 const POOLS: usize = 9;
 
 /// Pod counts, each with the memory limit for the whole process in MiB.
-const TARGETS: [(usize, f64); 2] = [(10_000, 64.0), (50_000, 128.0)];
+const TARGETS: [(usize, f64); 2] = [(10_000, 64.0), (CHART_PODS, 128.0)];
+
+/// The chart's default memory limit of 256 MiB is for this many pods.
+const CHART_PODS: usize = 50_000;
+
+/// In MiB. It leaves a margin for the controller's API client and its other control loops.
+const CHART_TARGET: f64 = 200.0;
 
 /// A search reaches its peak memory within this time.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -31,6 +37,9 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
         let Resident { after, peak, .. } = memory::run(CHILD, pods)?;
         table.at_most(&format!("all caches, including the planner's, with {pods} pods"), after, limit, "MiB");
         table.at_most(&format!("peak memory while listing and planning {pods} pods"), peak, limit, "MiB");
+        if pods == CHART_PODS {
+            table.at_most("… to stay well below the chart's memory limit", peak, CHART_TARGET, "MiB");
+        }
     }
     Ok(())
 }

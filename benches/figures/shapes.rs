@@ -1,6 +1,6 @@
-//! Measures `belay plan` on clusters whose shape is expensive to plan.
+//! Measures reading and `belay plan` on clusters whose shape is expensive to plan.
 //!
-//! The clusters have no pending pods, so `belay fit` only reads them. Its time is the unit of the comparisons.
+//! The clusters have no pending pods, so `belay fit` only reads them.
 
 mod dump;
 
@@ -8,34 +8,43 @@ use anyhow::ensure;
 
 use crate::cli::{self, Run};
 use crate::process::TempDir;
-use crate::table::Table;
+use crate::table::{Table, Turns};
 use dump::Shape;
 
 const READ: &str = "fit --from dump.json";
 const PLAN: &str = "plan --from dump.json --prices prices.csv";
 
-/// Each shape, its description, and the most that a plan of 500 nodes may take as a multiple of reading them.
+/// Each shape, its description, and the most that a plan of 500 nodes may take as a multiple of jq's time.
 const SHAPES: [(Shape, &str, Option<f64>); 4] = [
-    (Shape::Plain, "in three node groups", Some(5.0)),
-    (Shape::Types, "with 900 instance types", Some(10.0)),
-    (Shape::Spread, "with zone spread and anti-affinity", Some(6.0)),
+    (Shape::Plain, "in three node groups", Some(3.75)),
+    (Shape::Types, "with 900 instance types", Some(7.5)),
+    (Shape::Spread, "with zone spread and anti-affinity", Some(4.5)),
     (Shape::Budgets, "with a budget for every 3 pods", None),
 ];
 
 const RUNS: usize = 5;
 const DEADLINE_SECONDS: f64 = 3.0;
 
+pub(crate) fn measure_reading(table: &mut Table) -> anyhow::Result<()> {
+    let directory = TempDir::new("read")?;
+    dump::write(&directory, Shape::Spread, 2000)?;
+    let label = "reading 2000 nodes with zone spread and anti-affinity: CPU time, compared with jq";
+    table.at_most(label, ratio_to_jq(&directory, READ)?, 0.6, "times");
+    Ok(())
+}
+
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     let (small, large) = (TempDir::new("small")?, TempDir::new("large")?);
     for (shape, name, limit) in SHAPES {
         dump::write(&small, shape, 500)?;
         if let Some(limit) = limit {
-            let label = format!("belay plan of 500 nodes {name}: CPU time, compared with reading them");
-            table.at_most(&label, ratio((&small, PLAN), (&small, READ))?, limit, "times");
+            let label = format!("belay plan of 500 nodes {name}: CPU time, compared with jq");
+            table.at_most(&label, ratio_to_jq(&small, PLAN)?, limit, "times");
         } else {
             dump::write(&large, shape, 2000)?;
             let label = format!("reading 2000 nodes {name}: CPU time, compared with 500");
-            table.at_most(&label, ratio((&large, READ), (&small, READ))?, 5.0, "times");
+            let growth = ratio(|| cli::run(large.path(), READ), || cli::run(small.path(), READ))?;
+            table.at_most(&label, growth, 5.0, "times");
         }
         dump::write(&large, shape, 5000)?;
         let Run { elapsed, peak, output, .. } = cli::run(large.path(), &format!("{PLAN} -o json"))?;
@@ -50,11 +59,11 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn ratio_to_jq(directory: &TempDir, args: &str) -> anyhow::Result<f64> {
+    ratio(|| cli::run(directory.path(), args), || cli::run_jq(directory.path()))
+}
+
 /// Runs two commands alternately, and returns the median ratio of their CPU times.
-fn ratio(one: (&TempDir, &str), other: (&TempDir, &str)) -> anyhow::Result<f64> {
-    let seconds =
-        |(directory, args): (&TempDir, &str)| cli::run(directory.path(), args).map(|run| run.cpu_time.as_secs_f64());
-    let mut ratios = (0..RUNS).map(|_| Ok(seconds(one)? / seconds(other)?)).collect::<anyhow::Result<Vec<f64>>>()?;
-    ratios.sort_by(f64::total_cmp);
-    Ok(ratios[RUNS / 2])
+fn ratio(one: impl Fn() -> anyhow::Result<Run>, other: impl Fn() -> anyhow::Result<Run>) -> anyhow::Result<f64> {
+    Ok(Turns::take(RUNS, one, other)?.map(|run| run.cpu_time.as_secs_f64()).ratio())
 }

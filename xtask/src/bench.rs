@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: measures a build with the `dist` profile, and prints the results with their targets.
+//! `cargo xtask bench`: measures a build with optimizations, and prints the results with their targets.
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,18 +13,18 @@ use crate::workspace;
 /// The markers around the table in contributing/benchmarks.md.
 const MARKS: [&str; 2] = ["<!-- figures: cargo xtask bench --write -->\n", "<!-- end of figures -->"];
 
-/// The profile of the image and the release archives.
-const PROFILE: &str = "--profile=dist";
-
 /// The arguments of `bench`.
 #[derive(Args)]
 pub(crate) struct BenchArgs {
     /// Run only these benchmarks. `execute` takes about three hours, and runs only if you specify it.
     #[arg(value_parser = [
-        "load", "waits", "costs", "baseline", "ready", "memory", "planner", "forecast", "shapes", "plan", "savings",
-        "devices", "advise", EXECUTE,
+        "load", "waits", "costs", "baseline", "ready", "memory", "planner", "budgets", "read", "forecast", "shapes",
+        "plan", "savings", "devices", "advise", EXECUTE,
     ])]
     parts: Vec<String>,
+    /// The build to measure. The image and the release archives use `dist`, and `cargo install` uses `release`.
+    #[arg(long, default_value = "dist", value_parser = ["dist", "release"], conflicts_with = "write")]
+    profile: String,
     /// Update the table in contributing/benchmarks.md. Use an otherwise idle machine.
     #[arg(long, conflicts_with = "parts")]
     write: bool,
@@ -55,10 +55,11 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
         if is_selected("baseline") {
             peers.push(("BELAY_BASELINE_FIGURES", baseline()?));
         }
-        table.push_str(&measure("belay", "figures", &figure_parts, &peers)?);
+        table.push_str(&measure(&args.profile, "belay", "figures", &figure_parts, &peers)?);
     }
     for part in STANDALONE.iter().filter(|part| args.parts.is_empty() || standalone.contains(part)) {
-        let lines = measure(if *part == "advise" { "belay-e2e" } else { "belay-oracles" }, part, &[], &[])?;
+        let package = if *part == "advise" { "belay-e2e" } else { "belay-oracles" };
+        let lines = measure(&args.profile, package, part, &[], &[])?;
         // Keep only the first table's header.
         let header_lines = if table.is_empty() { 0 } else { 2 };
         table.extend(lines.split_inclusive('\n').skip(header_lines));
@@ -68,7 +69,7 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
         write(&table)?;
     }
     if runs_execute {
-        compare_with_karpenter(&args.execute_args)?;
+        compare_with_karpenter(&args.profile, &args.execute_args)?;
     }
     let failed = failed_rows(&table);
     ensure!(failed.is_empty(), "these targets were missed or not measured:\n{}", failed.join("\n"));
@@ -76,9 +77,11 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
 }
 
 /// Runs the benchmark `execute`, which exits with code 1 if it misses a target.
-fn compare_with_karpenter(args: &[String]) -> anyhow::Result<()> {
+fn compare_with_karpenter(profile: &str, args: &[String]) -> anyhow::Result<()> {
     let mut command = workspace::cargo();
-    command.args(["bench", "--quiet", PROFILE, "--package", "belay-e2e", "--bench", EXECUTE, "--"]).args(args);
+    command
+        .args(["bench", "--quiet", "--profile", profile, "--package", "belay-e2e", "--bench", EXECUTE, "--"])
+        .args(args);
     let status = command.status().context("cannot run cargo")?;
     ensure!(status.success(), "the benchmark {EXECUTE} failed or missed a target ({status})");
     Ok(())
@@ -113,10 +116,16 @@ fn baseline() -> anyhow::Result<PathBuf> {
 }
 
 /// Runs a benchmark and returns its table. `peers` are environment variables with the paths of binaries to compare with.
-fn measure(package: &str, bench: &str, parts: &[&str], peers: &[(&str, PathBuf)]) -> anyhow::Result<String> {
+fn measure(
+    profile: &str,
+    package: &str,
+    bench: &str,
+    parts: &[&str],
+    peers: &[(&str, PathBuf)],
+) -> anyhow::Result<String> {
     let mut command = workspace::cargo();
     command.envs(peers.iter().cloned());
-    command.args(["bench", "--quiet", PROFILE, "--package", package, "--bench", bench, "--"]).args(parts);
+    command.args(["bench", "--quiet", "--profile", profile, "--package", package, "--bench", bench, "--"]).args(parts);
     let output = command.stderr(Stdio::inherit()).output().context("cannot run cargo")?;
     ensure!(output.status.success(), "the benchmark {bench} failed ({})", output.status);
     String::from_utf8(output.stdout).context("the benchmark's output is not UTF-8")

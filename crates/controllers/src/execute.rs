@@ -36,6 +36,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::choose::Choice;
+pub use self::clearance::Evaluation;
 use self::unscheduled::UnscheduledPods;
 use super::Shared;
 use super::busy_pods::BusyPods;

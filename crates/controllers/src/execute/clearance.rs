@@ -9,14 +9,14 @@ use belay_decide::consolidation::{Clearance, Execution, ObservedState, Step};
 use belay_plan_types::PlanOptions;
 use jiff::Timestamp;
 
-pub(super) use self::evaluation::Evaluation;
+pub use self::evaluation::Evaluation;
 use super::Controller;
 use super::observe::read_cache;
 use super::replacements::unreplaced_workload;
 use super::validate::withdrawal;
 use crate::plan::Planner;
 
-/// The times in a command's [`ObservedState`]. A new leader starts them again.
+/// What the leader remembers about a command's evictions. A new leader starts without it.
 #[derive(Default)]
 pub(super) struct Progress {
     paused_since: Option<Timestamp>,

@@ -18,8 +18,9 @@ use jiff::Timestamp;
 const KINDS: [Kind; 3] = [Kind::Node, Kind::NodeClaim, Kind::NodePool];
 
 /// The result of [`eviction_pause`], and what it was computed from.
-pub(crate) struct Evaluation {
-    pub(super) pause: Result<Option<String>, InvalidCommand>,
+pub struct Evaluation {
+    /// Why the evictions must pause, or why the command is no longer valid.
+    pub pause: Result<Option<String>, InvalidCommand>,
     nodes: Vec<String>,
     /// The objects of each of the [`KINDS`].
     entries: [Vec<Entry>; 3],
@@ -30,7 +31,7 @@ pub(crate) struct Evaluation {
 impl Evaluation {
     /// Returns the `previous` evaluation if it is still valid, and otherwise a new one. `options` must not change.
     /// Returns `None` if a kind has no objects, because a starting API server can briefly deny a kind, or not serve it.
-    pub(super) fn current(
+    pub fn current(
         previous: Option<Self>,
         read: &dyn Fn(Kind) -> Vec<Entry>,
         clock: &dyn Fn() -> Timestamp,
