@@ -239,6 +239,7 @@ async fn commands_agree_on_whether_a_pod_is_evicted_and_recreated() {
         "pod Rejected(PodSecurity)",
         "pod Unknown",
         "pod Updated { needs_more: false, has_failed: false }",
+        "pod Updated { needs_more: false, has_failed: true }",
         "pod Updated { needs_more: true, has_failed: false }",
     ];
     assert_eq!(Vec::from_iter(reached), expected, "the cases must reach every verdict, and no other");

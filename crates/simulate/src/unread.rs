@@ -22,7 +22,7 @@ type Row = (Kind, bool, &'static str);
 /// Returns the missing kinds that affect the result.
 pub fn unread(cluster: &Cluster, query: QueryKind) -> Vec<Unread> {
     let query_rows = match query {
-        QueryKind::Plan => plan_rows(cluster),
+        QueryKind::Plan => [plan_rows(cluster), drain_rows(cluster)].concat(),
         QueryKind::Fit | QueryKind::Template => new_node_rows(cluster),
         QueryKind::Drain => drain_rows(cluster),
     };
@@ -73,6 +73,7 @@ fn drain_rows(cluster: &Cluster) -> Vec<Row> {
     vec![
         if_failed(Kind::ResourceQuota, "replacement pods are not checked against ResourceQuotas"),
         if_failed(Kind::LimitRange, "replacement pods are not checked against LimitRanges"),
+        if_failed(Kind::Namespace, "replacement pods are not checked against Pod Security levels"),
         if_failed(Kind::PriorityClass, "the PriorityClass of each replacement pod is assumed to exist"),
         if_failed(Kind::RuntimeClass, "the RuntimeClass of each replacement pod is assumed to exist"),
     ]

@@ -66,6 +66,8 @@ enum Obstacle {
     Task,
     /// A StatefulSet has a newer template, which requests this much CPU.
     NewerTemplate(&'static str),
+    /// A StatefulSet has a newer template, whose only pod is not ready.
+    FailedUpdate,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -116,6 +118,7 @@ impl Case {
             Obstacle::Task,
             Obstacle::NewerTemplate("100m"),
             Obstacle::NewerTemplate("200m"),
+            Obstacle::FailedUpdate,
         ]));
         let case = (select(&OWNERS[..]), stage, vec(marker, 0..=2), budgets, obstacle, client).prop_map(
             |(owner, stage, markers, budgets, obstacle, client_flag)| Self {
@@ -151,11 +154,23 @@ impl Case {
         let mut objects = vec![pool, node(NODE), destination, other, self.pod(), pod("db-1", "n2", self.owner)];
         objects.extend(self.budgets.iter().enumerate().map(|(index, budget)| self.budget(index, *budget)));
         objects.extend(self.obstacle_object());
+        if self.obstacle == Some(Obstacle::FailedUpdate) {
+            // No budget selects this pod.
+            let failed = json!({"metadata": {"labels": {"app": null, "controller-revision-hash": "new"}},
+                "status": {"conditions": [{"type": "Ready", "status": "False"}]}});
+            objects.push(merged(pod("db-2", "n2", self.owner), &failed));
+        }
         objects
     }
 
     fn obstacle_object(&self) -> Option<Value> {
         let metadata = json!({"namespace": NAMESPACE, "name": "db", "uid": "db"});
+        let updated_set = |cpu: &str| {
+            json!({"apiVersion": "apps/v1", "kind": "StatefulSet",
+                "metadata": metadata, "status": {"replicas": 2, "currentRevision": "old", "updateRevision": "new"},
+                "spec": {"replicas": 2, "selector": {"matchLabels": {"app": "db"}},
+                    "template": {"spec": {"containers": [{"name": "main", "resources": {"requests": {"cpu": cpu}}}]}}}})
+        };
         match self.obstacle? {
             Obstacle::DeletedClass => Some(json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass",
                 "metadata": {"name": "other"}, "value": 1})),
@@ -163,10 +178,8 @@ impl Case {
                 "spec": {"hard": {"pods": "0"}, "scopes": ["Terminating"]}, "status": {"used": {"pods": "1"}}})),
             Obstacle::PodSecurity => Some(json!({"apiVersion": "v1", "kind": "Namespace",
                 "metadata": {"name": NAMESPACE, "labels": {"pod-security.kubernetes.io/enforce": "baseline"}}})),
-            Obstacle::NewerTemplate(cpu) => Some(json!({"apiVersion": "apps/v1", "kind": "StatefulSet",
-                "metadata": metadata, "status": {"replicas": 2, "currentRevision": "old", "updateRevision": "new"},
-                "spec": {"replicas": 2, "selector": {"matchLabels": {"app": "db"}},
-                    "template": {"spec": {"containers": [{"name": "main", "resources": {"requests": {"cpu": cpu}}}]}}}})),
+            Obstacle::NewerTemplate(cpu) => Some(updated_set(cpu)),
+            Obstacle::FailedUpdate => Some(updated_set("100m")),
             Obstacle::UnreadClass | Obstacle::Task => None,
         }
     }
@@ -195,7 +208,9 @@ impl Case {
             Obstacle::Quota => json!({"spec": {"activeDeadlineSeconds": 60}}),
             Obstacle::PodSecurity => json!({"spec": {"hostPID": true}}),
             Obstacle::Task => json!({"spec": {"restartPolicy": "Never"}}),
-            Obstacle::NewerTemplate(_) => json!({"metadata": {"labels": {"controller-revision-hash": "old"}}}),
+            Obstacle::NewerTemplate(_) | Obstacle::FailedUpdate => {
+                json!({"metadata": {"labels": {"controller-revision-hash": "old"}}})
+            }
         });
         markers.chain([stage]).chain(obstacle).fold(pod(POD, NODE, self.owner), |pod, patch| merged(pod, &patch))
     }

@@ -120,7 +120,10 @@ impl Workload {
     /// Removes what only a handover reads, and the template unless pods can be from an older one.
     fn drop_handover_fields(&mut self, kind: RelatedKind) {
         let (spec, status) = (&mut self.spec, take(&mut self.status));
-        let is_updating = !status.update_revision.is_empty() && status.current_revision != status.update_revision;
+        // After an update is reverted, the revisions are equal, although pods can still be from the reverted template.
+        let has_other_pods =
+            status.current_revision != status.update_revision || status.updated_replicas < status.replicas;
+        let is_updating = !status.update_revision.is_empty() && has_other_pods;
         (self.generation, spec.selector) = (None, <_>::default());
         if kind == RelatedKind::ReplicaSet {
             let metadata = WorkloadTemplateMeta { labels: <_>::default(), ..take(&mut spec.template.metadata) };

@@ -35,11 +35,13 @@ fn of_pod(cluster: &Cluster, id: PodId, is_executed: bool) -> Option<Blocker> {
         // A warning of the plan names these pods.
         Recreation::NotRecreated(NotRecreated::Unmanaged | NotRecreated::Task) if may_be_lost => None,
         Recreation::Unknown => is_executed.then(|| {
-            let problem = "may not be admitted again, because Belay cannot read its PriorityClass or RuntimeClass";
+            let problem = "may not be admitted again, because Belay cannot read an object that admission checks";
             blocker(Reason::ReplacementRejected, problem)
         }),
         Recreation::Rejected(rejection) => {
-            let problem = format!("would not return, because its replacement is rejected: {}", rejection.message);
+            let verb = if rejection.is_certain { "would" } else { "may" };
+            let problem =
+                format!("{verb} not return, because its replacement {verb} be rejected: {}", rejection.message);
             Some(blocker(Reason::ReplacementRejected, &problem))
         }
         Recreation::Updated { has_failed: true, .. } => {

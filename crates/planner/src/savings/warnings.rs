@@ -89,7 +89,8 @@ fn risk(cluster: &Cluster, pod: &Pod) -> Option<(WarningReason, &'static str)> {
         }
         Recreation::Unknown => Some((
             WarningReason::AssumedSetting,
-            "a PriorityClass or RuntimeClass that is not in the input. The plan assumes that it exists",
+            "a replacement whose admission depends on objects that are not in the input, such as a PriorityClass. \
+             The plan assumes that it is admitted",
         )),
     }
 }

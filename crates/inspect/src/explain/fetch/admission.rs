@@ -2,6 +2,7 @@
 
 use belay_cluster::watch::discovery::look_up;
 use belay_core::eviction::Controller;
+use belay_core::labels::REVISION_HASH;
 use belay_decide::view::GroupKind;
 use belay_objects::{
     Kind, LimitRange, Namespace, Object, Pod, PriorityClass, ResourceClaimTemplate, ResourceQuota, RuntimeClass,
@@ -10,10 +11,12 @@ use belay_objects::{
 use belay_simulate::{Builder, Recreation};
 use belay_snapshot::RelatedKind;
 use kube::Api;
+use kube::api::ListParams;
 use serde::de::DeserializeOwned;
 
-use super::{Fetcher, get, list_as, v1_resource};
+use super::{Fetcher, get, list_as, read, v1_resource};
 use crate::explain::observed::recreation;
+use crate::paging::list_selected;
 
 /// The results of the requests.
 struct Reads {
@@ -71,8 +74,8 @@ impl Fetcher<'_> {
         reads.add(Kind::LimitRange, "LimitRanges", list_as::<LimitRange>(&self.api(Kind::LimitRange)).await);
         let set = self.stateful_set(pod, reads).await;
         // During an update, the replacement has the classes and claims of the newer template.
-        let newer = set.as_ref().and_then(Workload::pending_update).map(|update| update.spec);
-        let specs = [Some(&pod.spec), newer];
+        let update = set.as_ref().and_then(Workload::pending_update);
+        let specs = [Some(&pod.spec), update.map(|update| update.spec)];
         for spec in specs.into_iter().flatten() {
             self.read_class::<PriorityClass>(Kind::PriorityClass, &spec.priority_class_name, reads).await;
             self.read_class::<RuntimeClass>(Kind::RuntimeClass, &spec.runtime_class_name, reads).await;
@@ -87,6 +90,15 @@ impl Fetcher<'_> {
         if let Some(set) = &set {
             reads.builder.add_stateful_set(set);
         }
+        if let Some(update) = update {
+            reads.add(Kind::Pod, "the updated pods of the StatefulSet", self.pods_of_revision(update.revision).await);
+        }
+    }
+
+    /// These pods show whether an update has failed.
+    async fn pods_of_revision(&self, revision: &str) -> kube::Result<Vec<Pod>> {
+        let selection = ListParams::default().labels(&format!("{REVISION_HASH}={revision}"));
+        list_selected(&self.api(Kind::Pod), &selection).await?.iter().map(read).collect()
     }
 
     async fn read_class<T: DeserializeOwned + Into<Object>>(&self, kind: Kind, name: &str, reads: &mut Reads) {

@@ -8,7 +8,7 @@ mod tests;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use belay_objects::{Affinity, Container, Meta, Pod, PodSpec, SecurityLevel, Workload};
+use belay_objects::{Affinity, Container, Kind, Meta, Pod, PodSpec, SecurityLevel, Workload};
 use belay_plan_types::{Reason, ReasonDetail, Warning};
 
 use super::quota::{Creation, Quotas};
@@ -144,10 +144,14 @@ impl Builder {
         let Some(all) = self.admission.templates.take() else { return Replacements::default() };
         let namespaces: BTreeSet<&str> = all.entries.iter().map(|template| template.namespace.as_str()).collect();
         let (quotas, warnings) = self.current_quotas(&namespaces);
+        // A pod does not show whether objects of these kinds apply to it.
+        let lacks_kind = [Kind::ResourceQuota, Kind::LimitRange, Kind::Namespace]
+            .into_iter()
+            .any(|kind| self.source.list_error(kind).is_some());
         let review = |template: &Template| {
             let unverified = std::mem::take(&mut self.admission.unverified);
             let replacement = self.review_replacement(template, &all.updates);
-            let is_verified = self.admission.unverified.is_empty();
+            let is_verified = self.admission.unverified.is_empty() && !lacks_kind;
             self.admission.unverified.extend(unverified);
             let rejection = self.security_rejection(template).or_else(|| replacement.rejection_after_deletion(&quotas));
             let has_failed = replacement.update.as_ref().is_some_and(|update| update.has_failed);

@@ -70,7 +70,7 @@ impl Updates {
             spec: PodSpec { volumes: claims.cloned().collect(), node_name: String::new(), ..latest.spec.clone() },
             status: PodStatus { phase: "Pending".to_owned(), ..PodStatus::default() },
         };
-        let needs_more = !needs_no_more(&pod.spec, &new.spec);
+        let needs_more = !needs_no_more(&pod.spec, &latest.spec);
         Some(NewerPod { pod: new, needs_more, violation: latest.spec.security_violation() })
     }
 
@@ -96,7 +96,10 @@ fn needs_no_more(old: &PodSpec, new: &PodSpec) -> bool {
         })
     };
     let mut own_tolerations = old.tolerations.iter().filter(|one| !one.key.starts_with(NODE_CONDITION_TAINTS));
+    let mut claims = new.volumes.iter().filter(|one| one.persistent_volume_claim.is_some() || one.ephemeral.is_some());
     containers(new).all(is_covered)
+        && claims.all(|one| old.volumes.contains(one))
+        && new.other_scheduler() == old.other_scheduler()
         && own_tolerations.all(|one| new.tolerations.contains(one))
         && new.node_selector.iter().all(|(key, value)| old.node_selector.get(key) == Some(value))
         && new.resources == old.resources

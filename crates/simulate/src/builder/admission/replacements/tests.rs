@@ -1,7 +1,8 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::testing::object_of;
+use crate::testing::{now, object_of};
+use crate::unread::{QueryKind, unread};
 
 fn pod(owner: &str, spec: &Value) -> Value {
     let (api_version, kind) = owner.rsplit_once('/').unwrap();
@@ -66,6 +67,24 @@ fn pod_returns_only_if_a_controller_recreates_it_and_admission_accepts_it() {
 }
 
 #[test]
+fn failed_list_of_a_kind_that_admission_reads_makes_the_result_unknown() {
+    let table = [
+        (Kind::ResourceQuota, Recreation::Unknown),
+        (Kind::LimitRange, Recreation::Unknown),
+        (Kind::Namespace, Recreation::Unknown),
+        (Kind::PriorityClass, Recreation::Recreated),
+    ];
+    for (kind, expected) in table {
+        let mut builder = Builder::for_evictions();
+        builder.source.failed_lists.push((kind, "forbidden".into()));
+        builder.add_object(object_of(&pod("apps/v1/ReplicaSet", &json!({}))));
+        let unread = unread(&builder.clone().finish(now(), <_>::default()), QueryKind::Plan);
+        assert!(unread.iter().any(|one| one.kind == kind.name()), "{unread:?}");
+        assert_eq!(recreation_of(builder, "shop", "db-1"), Some(expected), "{kind:?}");
+    }
+}
+
+#[test]
 fn newer_template_needs_more_unless_it_fits_wherever_the_pod_fits() {
     let with = |key: &str, value: Value| {
         let mut spec = containers("1");
@@ -75,8 +94,14 @@ fn newer_template_needs_more_unless_it_fits_wherever_the_pod_fits() {
     let (more, same) =
         ("Updated { needs_more: true, has_failed: false }", "Updated { needs_more: false, has_failed: false }");
     let default_toleration = json!({"tolerations": [{"key": "node.kubernetes.io/unreachable"}]});
+    let claim = |name: &str| with("volumes", json!([{"name": "data", "persistentVolumeClaim": {"claimName": name}}]));
     let table = [
         (json!({}), containers("1"), 0, same),
+        (claim("data"), claim("data"), 0, same),
+        (claim("data"), containers("1"), 0, same),
+        (claim("data"), claim("other"), 0, more),
+        (json!({}), with("schedulerName", json!("default-scheduler")), 0, same),
+        (json!({}), with("schedulerName", json!("other")), 0, more),
         (json!({}), containers("500m"), 0, same),
         (default_toleration, containers("1"), 0, same),
         (json!({}), containers("2"), 1, more),
@@ -102,6 +127,14 @@ fn updated_set(spec: &Value, partition: u32) -> Value {
     json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"namespace": "shop", "name": "db"},
         "spec": {"template": {"spec": spec}, "updateStrategy": {"rollingUpdate": {"partition": partition}}},
         "status": {"currentRevision": "old", "updateRevision": "new"}})
+}
+
+#[test]
+fn pod_of_a_reverted_update_is_recreated_from_the_current_template() {
+    let mut set = updated_set(&containers("2"), 0);
+    set["status"] = json!({"currentRevision": "new", "updateRevision": "new", "replicas": 2, "updatedReplicas": 1});
+    let found = verdict(Some(set), &[pod("apps/v1/StatefulSet", &json!({}))]);
+    assert_eq!(found, "Updated { needs_more: true, has_failed: false }");
 }
 
 #[test]
