@@ -1244,6 +1244,8 @@ spec:
                       - StorageCapacity
                       - NoRequests
                       - UnmanagedPods
+                      - InterruptedTasks
+                      - PodsMayNotReturn
                       - NodeNotReady
                       - LostRedundancy
                       - ReducedRedundancy
