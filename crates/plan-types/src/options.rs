@@ -30,6 +30,8 @@ pub struct PlanOptions {
     /// old nodes also count toward their NodePool's limits, because Karpenter does not know that they are leaving.
     /// With the full search, nodes within their `consolidateAfter` period receive pods.
     pub is_executed: bool,
+    /// Whether [`Search::Prefixes`] runs as one strategy of the full search, and not as the model of Karpenter.
+    pub is_part_of_full_search: bool,
     /// Whether replacement nodes are disallowed.
     pub only_deletes: bool,
     /// The lane to search first, because the previous search timed out.

@@ -11,7 +11,7 @@ use super::blocker::{Blocker, BlockingObject};
 /// Returns one blocker for each pod of the node that may not return.
 pub(super) fn of_node(cluster: &Cluster, options: &PlanOptions, node: &Node) -> Vec<Blocker> {
     // This search is the model of Karpenter.
-    if options.search == Search::Prefixes && !options.is_executed {
+    if options.search == Search::Prefixes && !options.is_executed && !options.is_part_of_full_search {
         return Vec::new();
     }
     let moved = node.pods.iter().filter(|pod| cluster.pods[**pod].is_movable);

@@ -87,7 +87,7 @@ impl Start<'_> {
             best = self.challenge(best, options, Optimizer::AfterCommands, has_time);
         }
         if options.min_savings == MinSavings::default() && has_time() {
-            let prefixes = PlanOptions { search: Search::Prefixes, ..options.clone() };
+            let prefixes = PlanOptions { search: Search::Prefixes, is_part_of_full_search: true, ..options.clone() };
             let karpenter = self.run(self.model(), &prefixes, Optimizer::Never, has_time);
             if karpenter.cost() < best.cost() - EPSILON {
                 best = karpenter;
