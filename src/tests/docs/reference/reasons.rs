@@ -22,7 +22,7 @@ const OTHER_LITERALS: [&str; 7] = [
     "ResourceQuotas",
     // Values that Kubernetes and other tools define.
     "Canceled DeletionCandidateOfClusterAutoscaler False Interrupted NotIn Preempt PreemptionScheduled True",
-    "DoesNotExist DrainInProgress MaintenancePlanned",
+    "Consolidatable DoesNotExist DrainInProgress MaintenancePlanned",
     // Metric labels.
     "Activate Certificates Damaged Held NotMade Ok PatchBundles Publish UnscheduledPod Unreadable Unusable Waiting Withdrawn",
     // Node groups of the ranking, values of the handover annotation, and words in messages.

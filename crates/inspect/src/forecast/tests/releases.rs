@@ -1,12 +1,13 @@
-//! Forecasts snapshots that released versions wrote from `releases/dump.json`. Never edit or regenerate them.
+//! Reads snapshots that released versions wrote from `releases/dump.json`. Never edit or regenerate them.
 //!
 //! | File | Binary | Command |
 //! |---|---|---|
+//! | `0.2.0.json` | commit `c7fbec59` | `belay snapshot --from dump.json` |
 //! | `0.3.0.json` | commit `8eace780` | `belay snapshot --from dump.json` |
 //! | `0.3.0-anonymized.json` | commit `8eace780` | `belay snapshot --anonymize --from dump.json` |
 
 use belay_forecast::{Drain, NodeSelection, Query};
-use belay_plan_types::WarningReason;
+use belay_plan_types::{PlanOptions, Reason, WarningReason};
 
 use super::*;
 
@@ -19,7 +20,11 @@ const REPORTED: [&str; 5] = [
     "WebhookLosesBackends Deployment/shop/api",
 ];
 
-/// Only the sidecar of `api` has a hook, which version 0.3.0 accepted.
+/// What versions 0.2.0 and 0.3.0 report for the snapshot of 0.2.0, which has no StatefulSet templates.
+const REPORTED_WITHOUT_TEMPLATES: [&str; 3] =
+    ["NoPreStop Rollout/shop/cart", "NoReplicaLeft StatefulSet/shop/db", "WebhookLosesBackends Deployment/shop/api"];
+
+/// Only the sidecar of `api` has a hook, which both versions accepted.
 const CORRECTIONS: [&str; 1] = ["NoPreStop Deployment/shop/api"];
 
 fn findings(text: &str) -> Vec<String> {
@@ -36,11 +41,12 @@ fn findings(text: &str) -> Vec<String> {
 #[test]
 fn snapshots_of_releases_give_the_same_findings_apart_from_corrections() {
     let table = [
-        ("dump", include_str!("releases/dump.json"), true),
-        ("0.3.0", include_str!("releases/0.3.0.json"), true),
-        ("0.3.0, anonymized", include_str!("releases/0.3.0-anonymized.json"), false),
+        ("dump", include_str!("releases/dump.json"), &REPORTED[..], true),
+        ("0.2.0", include_str!("releases/0.2.0.json"), &REPORTED_WITHOUT_TEMPLATES, true),
+        ("0.3.0", include_str!("releases/0.3.0.json"), &REPORTED, true),
+        ("0.3.0, anonymized", include_str!("releases/0.3.0-anonymized.json"), &REPORTED, false),
     ];
-    for (name, text, has_names) in table {
+    for (name, text, reported, has_names) in table {
         let comparable = |findings: Vec<&str>| {
             let parts = if has_names { usize::MAX } else { 1 };
             let mut findings: Vec<String> =
@@ -49,7 +55,23 @@ fn snapshots_of_releases_give_the_same_findings_apart_from_corrections() {
             findings
         };
         let actual = findings(text);
-        let expected = REPORTED.into_iter().chain(CORRECTIONS).collect();
+        let expected = reported.iter().copied().chain(CORRECTIONS).collect();
         assert_eq!(comparable(actual.iter().map(String::as_str).collect()), comparable(expected), "{name}");
+    }
+}
+
+/// Both versions propose to remove `node-a`. That is corrected if the snapshot shows the newer template of `db`.
+#[test]
+fn snapshots_of_releases_give_the_same_plan_apart_from_corrections() {
+    let table = [
+        (include_str!("releases/0.2.0.json"), Ok(vec!["node-a".to_owned()])),
+        (include_str!("releases/0.3.0.json"), Err(Reason::TemplateChanged)),
+    ];
+    for (text, expected) in table {
+        let input = Input::with_builder(Builder::for_evictions(), read(text), &mut |_| {}).unwrap();
+        let cluster = input.builder.finish(input.now, input.options);
+        let plan = belay_planner::plan(&cluster, &PlanOptions::default(), &mut || true);
+        let excluded = || plan.excluded.iter().find(|one| one.node == "node-a").unwrap().reason;
+        assert_eq!(plan.command.as_ref().map(|command| command.nodes.clone()).ok_or_else(excluded), expected);
     }
 }
