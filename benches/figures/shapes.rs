@@ -12,6 +12,7 @@ use crate::table::{Table, Turns};
 use dump::Shape;
 
 const READ: &str = "fit --from dump.json";
+const FORECAST: &str = "forecast --from dump.json";
 const PLAN: &str = "plan --from dump.json --prices prices.csv";
 
 /// Each shape, its description, and the most that a plan of 500 nodes may take as a multiple of jq's time.
@@ -30,6 +31,7 @@ pub(crate) fn measure_reading(table: &mut Table) -> anyhow::Result<()> {
     dump::write(&directory, Shape::Spread, 2000)?;
     let label = "reading 2000 nodes with zone spread and anti-affinity: CPU time, compared with jq";
     table.at_most(label, ratio_to_jq(&directory, READ)?, 0.6, "times");
+    table.at_most("… belay forecast, including the reading", ratio_to_jq(&directory, FORECAST)?, 1.5, "times");
     Ok(())
 }
 

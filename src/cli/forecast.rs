@@ -24,6 +24,7 @@ use compute::compute;
 const HAS_FINDING: u8 = 4;
 
 pub(super) const HELP: &str = "Examples:
+  belay forecast
   belay forecast node-1 node-2
   belay forecast --node-pool general --evictor eks
   belay forecast --all --parallel 3 --surge 33% --timeout 20m
@@ -81,8 +82,8 @@ fn exit_code(args: &ForecastArgs, forecast: &Forecast) -> anyhow::Result<u8> {
     }
     anyhow::ensure!(
         !forecast.is_input_incomplete,
-        "--fail-on cannot check the input, because a file is truncated or a list of nodes, pods or \
-         PodDisruptionBudgets failed; fix the cause that the forecast's warnings show, and read the cluster again"
+        "--fail-on cannot check the input, because a file is truncated, or some nodes, pods, workloads or \
+         PodDisruptionBudgets were not read; fix the cause that the forecast's warnings show, and read the cluster again"
     );
     Ok(0)
 }

@@ -93,13 +93,14 @@ impl Baseline {
         let is_no_worse = |(severity, fewest)| {
             finding.severity >= severity && (is_per_pod || finding.ready.is_none_or(|ready| ready.fewest >= fewest))
         };
-        if let Some(earlier) = self.get(finding, finding.reason) {
-            return is_no_worse(earlier);
-        }
-        // A forecast omits a shortage that a worse one implies.
-        let worse = &SHORTAGES[..SHORTAGES.iter().position(|reason| *reason == finding.reason).unwrap_or(0)];
-        worse.iter().filter_map(|reason| self.get(finding, *reason)).any(is_no_worse)
-            || (!finding.certain && self.avoided_by_chance(finding))
+        let is_known = if let Some(earlier) = self.get(finding, finding.reason) {
+            is_no_worse(earlier)
+        } else {
+            // A forecast omits a shortage that a worse one implies.
+            let worse = SHORTAGES.into_iter().filter(|reason| reason.implies(finding.reason));
+            worse.filter_map(|reason| self.get(finding, reason)).any(is_no_worse)
+        };
+        is_known || (!finding.certain && self.avoided_by_chance(finding))
     }
 
     /// Returns whether the baseline lacks a shortage only because the workload's pods were on other nodes.

@@ -1,8 +1,8 @@
 //! The settings of an eviction client: its entry in the table of clients, and the overrides of the query.
 
 use belay_core::IntOrPercent;
-use belay_decide::evictors::EvictionClient;
-use belay_simulate::drain::Model;
+use belay_decide::evictors::{Cordons, EvictionClient};
+use belay_simulate::drain::{Model, NodeIndex};
 
 use crate::query::Drain;
 use crate::report::ClientSettings;
@@ -18,6 +18,22 @@ impl From<EvictionClient> for ClientSettings {
             timeout_seconds,
             forces: client.rollout.forces && timeout_seconds.is_some(),
         }
+    }
+}
+
+impl ClientSettings {
+    /// Returns after how many seconds the client removes the remaining pods of a node, or `None` if it never does.
+    pub(crate) fn forced_after(&self, model: &Model, node: NodeIndex) -> Option<u64> {
+        if !self.name.rollout.uses_node_pools {
+            return self.timeout_seconds.filter(|_| self.forces);
+        }
+        let period = model.termination_grace_period(node).map(|period| period.as_secs().max(0).unsigned_abs());
+        self.timeout_seconds.or(period)
+    }
+
+    /// Returns whether the client adds a node in each zone, even if that exceeds [`Self::surge`].
+    pub fn surges_in_each_zone(&self) -> bool {
+        self.surge > 0 && self.name.rollout.cordons == Cordons::AfterSurge
     }
 }
 

@@ -1,22 +1,18 @@
-//! The entry point: builds the model, runs the drains or outage scenarios, and assembles the result.
+//! The entry point: simulates the cluster as it is, and then with the fixes of its findings.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use belay_core::labels::ZONE;
-use belay_decide::evictors::Upgrade;
 use belay_objects::Options;
 use belay_plan_types::{Warning, WarningReason};
 use belay_simulate::Builder;
-use belay_simulate::drain::{Model, NodeIndex, NotFound, Targets};
+use belay_simulate::drain::NotFound;
 use jiff::Timestamp;
 
-use crate::facts::{Facts, Storage};
+use crate::changes::{self, Trial};
+use crate::facts::Facts;
 use crate::inventory::Inventory;
-use crate::messages::workload_name;
-use crate::query::{Drain, NodeSelection, Outage, OutageScope, Query};
-use crate::report::{Finding, Forecast, ForecastResult, NodeResult};
-use crate::run::{Afterward, Run};
-use crate::{fixes, harm, node_pools, rollout};
+use crate::query::Query;
+use crate::report::Forecast;
+use crate::simulation::Simulation;
+use crate::{fixes, harm};
 
 /// Forecasts the drains or outages of a query. `builder` must be from [`Builder::for_evictions`].
 ///
@@ -28,25 +24,21 @@ pub fn forecast(
     mut facts: Facts,
     query: &Query,
 ) -> Result<Forecast, NotFound> {
-    let (has_surge, scale_up) = match query {
-        Query::Drain(drain) => (drain.has_surge(), drain.scale_up),
-        Query::Outage(outage) => (false, outage.scale_up),
-    };
-    let model = Model::new(builder, now, options, targets(query), has_surge)?;
+    let simulation = Simulation { now, options, query };
     let warnings = std::mem::take(&mut facts.warnings);
-    let lacks_managers = facts.lacks_managers;
-    let inventory = Inventory::new(&model, facts);
-    let mut forecast = match query {
-        Query::Drain(drain) => forecast_drains(&inventory, drain),
-        Query::Outage(outage) => forecast_outages(&inventory, outage)?,
-    };
-    for finding in forecast.findings.iter_mut().filter(|_| lacks_managers) {
+    let objects = changes::can_create_pods(&facts, query).then(|| builder.clone());
+    let model = simulation.model(builder)?;
+    let inventory = Inventory::new(&model, facts.clone());
+    let mut forecast = simulation.run(&inventory)?;
+    harm::sort(&mut forecast.findings);
+    let trial = Trial { simulation: &simulation, original: &inventory, facts: &facts, objects };
+    changes::verify(&trial, &mut forecast)?;
+    for finding in forecast.findings.iter_mut().filter(|_| facts.lacks_managers) {
         finding.fix = fixes::without_commands(&finding.fix);
     }
-    harm::sort(&mut forecast.findings);
     forecast.warnings.extend(warnings);
     forecast.warnings.extend(model.warnings());
-    if has_surge || scale_up {
+    if simulation.adds_nodes() {
         let message = "New nodes are assumed to be available, because the input shows neither cloud quota nor \
                        capacity. Durations exclude the time to start surge nodes.";
         forecast.warnings.push(Warning::new(WarningReason::AssumedSetting, message));
@@ -54,145 +46,4 @@ pub fn forecast(
     forecast.warnings.sort();
     forecast.warnings.dedup();
     Ok(forecast)
-}
-
-fn idle_budgets(model: &Model) -> BTreeSet<String> {
-    let idle = model.budgets().iter().filter(|budget| budget.pods.is_empty()).map(|budget| &budget.object.metadata);
-    idle.map(|meta| format!("PodDisruptionBudget/{}/{}", meta.namespace, meta.name)).collect()
-}
-
-fn targets(query: &Query) -> Targets<'_> {
-    match query {
-        Query::Drain(drain) => match &drain.nodes {
-            NodeSelection::Named(names) => Targets::Named(names),
-            NodeSelection::Pools(pools) => Targets::Pools(pools),
-            NodeSelection::Selector(selector) => Targets::Selector(selector),
-            NodeSelection::All => Targets::All,
-        },
-        Query::Outage(outage) if outage.names.is_empty() => Targets::All,
-        Query::Outage(outage) => match outage.scope {
-            OutageScope::Node => Targets::Named(&outage.names),
-            OutageScope::Zone => Targets::Zones(&outage.names),
-        },
-    }
-}
-
-fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain) -> Forecast {
-    let client = drain.settings(inventory.model);
-    let afterward = match drain.nodes {
-        _ if client.surge > 0 && drain.client.rollout.upgrade == Upgrade::Reimage => Afterward::Returns,
-        _ if client.surge > 0 => Afterward::Deleted,
-        NodeSelection::Named(_) => Afterward::Cordoned,
-        _ => Afterward::Returns,
-    };
-    let mut run = Run::new(inventory, drain.scale_up);
-    let (seconds, longest_wait) = run.drain_targets(&client, afterward, matches!(drain.nodes, NodeSelection::Named(_)));
-    let (mut nodes, mut findings) = run.finish(None);
-    let mut warnings = Vec::new();
-    if drain.client.rollout.uses_node_pools {
-        warnings = node_pools::block_nodes(inventory.model, &mut nodes, &mut findings);
-    }
-    if client.surge > 0 && afterward == Afterward::Returns {
-        warnings.extend(zone_of_surge_node(inventory));
-    }
-    let guaranteed = |(index, workload)| inventory.guaranteed_pods(index).map(|pods| (workload_name(workload), pods));
-    let is_blocked = nodes.iter().any(|node| node.result == NodeResult::Blocked);
-    Forecast {
-        result: if is_blocked { ForecastResult::Blocked } else { ForecastResult::Completes },
-        estimated_seconds: (!is_blocked).then_some(seconds),
-        longest_wait,
-        source: String::new(),
-        evictor: Some(client),
-        latent: (0..inventory.workloads.len())
-            .filter_map(|index| rollout::blocked_at_minimum(inventory, index))
-            .collect(),
-        idle_budgets: idle_budgets(inventory.model),
-        removed: None,
-        omitted: Vec::new(),
-        guaranteed: inventory.workloads.iter().enumerate().filter_map(guaranteed).collect(),
-        belay: inventory.belay,
-        nodes,
-        findings,
-        warnings,
-        is_input_incomplete: inventory.model.is_input_incomplete(),
-    }
-}
-
-/// Returns the warning that a pool with several zones can get its surge node in any of them (Azure/AKS#3292).
-fn zone_of_surge_node(inventory: &Inventory<'_>) -> Option<Warning> {
-    let model = inventory.model;
-    let targets: BTreeSet<NodeIndex> = model.targets().iter().copied().collect();
-    let zones: BTreeSet<&str> = targets.iter().filter_map(|node| model.zone(*node)).collect();
-    let attached = inventory.pods().filter(|pod| {
-        inventory.pod(*pod).storage == Storage::Attached
-            && model.initial_node(*pod).is_some_and(|node| targets.contains(&node))
-    });
-    let names: BTreeSet<String> = attached.map(|pod| workload_name(inventory.workload_of(pod))).collect();
-    let first = names.first().filter(|_| zones.len() > 1)?;
-    let message = format!(
-        "The surge node is assumed to be in the zone of the first drained node, but it can be in any zone. A pod with a \
-         zonal volume, such as one of {first}, then needs free capacity in its own zone."
-    );
-    Some(Warning::new(WarningReason::AssumedSetting, message).with_objects(names))
-}
-
-fn forecast_outages(inventory: &Inventory<'_>, outage: &Outage) -> Result<Forecast, NotFound> {
-    let model = inventory.model;
-    let mut run = Run::new(inventory, outage.scale_up);
-    let mut warnings = Vec::new();
-    if !outage.names.is_empty() {
-        let mut seen = BTreeSet::new();
-        let names: Vec<&str> = outage.names.iter().map(String::as_str).filter(|name| seen.insert(*name)).collect();
-        run.lose_nodes(names.join(","), model.targets());
-    } else if outage.scope == OutageScope::Node {
-        for node in model.targets() {
-            let name = run.node_name(*node);
-            run.lose_nodes(name, &[*node]);
-        }
-    } else {
-        let mut zones: BTreeMap<&str, Vec<NodeIndex>> = BTreeMap::new();
-        let mut without_zone = Vec::new();
-        for node in model.targets() {
-            match model.zone(*node) {
-                Some(zone) => zones.entry(zone).or_default().push(*node),
-                None => without_zone.push(run.node_name(*node)),
-            }
-        }
-        if zones.is_empty() {
-            return Err(NotFound(format!("no node has the label {ZONE}; use `--outage node` instead")));
-        }
-        if !without_zone.is_empty() {
-            let message =
-                format!("Nodes without the label {ZONE} are not lost in any scenario ({}).", without_zone.len());
-            warnings.push(Warning::new(WarningReason::PartialInput, message).with_objects(without_zone));
-        }
-        for (zone, nodes) in zones {
-            run.lose_nodes(zone.to_owned(), &nodes);
-        }
-    }
-    let (mut nodes, findings) = run.finish(Some(outage.scope));
-    if findings.iter().any(Finding::is_failed_rollout) {
-        for node in &mut nodes {
-            (node.result, node.estimated_seconds) = (NodeResult::Degraded, None);
-        }
-    }
-    let is_degraded = nodes.iter().any(|node| node.result == NodeResult::Degraded);
-    let result = if is_degraded { ForecastResult::Degraded } else { ForecastResult::Recovers };
-    Ok(Forecast {
-        result,
-        estimated_seconds: None,
-        longest_wait: None,
-        source: String::new(),
-        evictor: None,
-        latent: Vec::new(),
-        idle_budgets: idle_budgets(model),
-        removed: None,
-        omitted: Vec::new(),
-        guaranteed: BTreeMap::new(),
-        belay: inventory.belay,
-        nodes,
-        findings,
-        warnings,
-        is_input_incomplete: model.is_input_incomplete(),
-    })
 }

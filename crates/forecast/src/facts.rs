@@ -1,6 +1,6 @@
 //! The input that scheduling does not need: workloads, readiness, Services and the webhook's decisions.
 
-use belay_core::managers::Manager;
+use belay_core::managers::{Manager, ManagerKind};
 use belay_decide::pinned::Candidate;
 use belay_decide::policy::Mode;
 use belay_plan_types::Warning;
@@ -54,7 +54,6 @@ pub struct ControlPlane {
 }
 
 /// The top-level controller of a set of pods, or a pod without a controller.
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent, and most combinations occur")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Workload {
     pub kind: WorkloadKind,
@@ -65,14 +64,16 @@ pub struct Workload {
     pub replicas: Option<u32>,
     /// The controller is not in the input, so `replicas` is the number of its pods.
     pub is_inferred: bool,
+    /// `spec.selector.matchLabels`. Empty if it is unknown.
+    pub match_labels: Vec<(String, String)>,
     /// `spec.minReadySeconds`. It delays handovers, but not budgets.
     pub min_ready_seconds: u32,
     /// The admission webhooks with `failurePolicy: Fail` whose Service selects the workload's pods.
     pub fail_closed_webhooks: Vec<String>,
     /// A ReadWriteOnce or ReadWriteOncePod claim that every replica would mount. Per-pod claims are excluded.
     pub exclusive_claim: Option<String>,
-    /// The webhook does not hold the workload's pods, but would if its handover annotation were [`OPT_IN`].
-    pub can_opt_in: bool,
+    /// Set if the webhook does not hold the workload's pods, but would if its handover annotation were [`OPT_IN`].
+    pub opt_in: Option<Handover>,
     pub manager: Option<Manager>,
     /// The names of the Services that select the workload's pods.
     pub services: Vec<String>,
@@ -94,6 +95,14 @@ pub struct Workload {
 impl Workload {
     pub fn has_service(&self) -> bool {
         !self.services.is_empty()
+    }
+
+    pub(crate) fn has_manager(&self, kind: ManagerKind) -> bool {
+        self.manager.as_ref().is_some_and(|manager| manager.kind == kind)
+    }
+
+    pub(crate) fn lacks_second_replica(&self) -> bool {
+        self.replicas.is_some_and(|replicas| replicas < 2)
     }
 
     pub fn is_stateful_set(&self) -> bool {
@@ -128,6 +137,20 @@ pub enum WorkloadKind {
     },
 }
 
+impl WorkloadKind {
+    /// Returns kubectl's name for a kind that is known to have a scale subresource.
+    pub(crate) fn resource(&self) -> Option<&'static str> {
+        match self {
+            Self::Deployment => Some("deployment"),
+            Self::Rollout => Some("rollouts.argoproj.io"),
+            Self::StatefulSet { .. } => Some("statefulset"),
+            Self::ReplicaSet => Some("replicaset"),
+            Self::ReplicationController => Some("replicationcontroller"),
+            _ => None,
+        }
+    }
+}
+
 /// The state of one pod at the start of the forecast.
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent, and most combinations occur")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -140,7 +163,7 @@ pub struct PodFacts {
     pub is_ready: bool,
     /// `status.phase` is `Pending`, so the API server ignores budgets when the pod is evicted.
     pub is_pending: bool,
-    /// The pod became `Pending` only recently, so it is assumed to become ready if it has a node.
+    /// The pod was created only recently, so it is assumed to become ready if it has a node.
     pub is_starting: bool,
     /// `metadata.deletionTimestamp` is set.
     pub is_terminating: bool,
@@ -160,6 +183,16 @@ pub struct PodFacts {
     pub handover: Option<Handover>,
     /// Set if the pod can run only on its node, and the webhook evicts it last.
     pub pinned: Option<Candidate>,
+    pub active_hold: Option<ActiveHold>,
+}
+
+/// A handover that has started before the forecast.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ActiveHold {
+    /// The time until its deadline. 0 if the pod is released.
+    pub remaining_seconds: u32,
+    /// The hold has lasted much longer than a startup, so nothing shows when the replacement becomes ready.
+    pub is_late: bool,
 }
 
 /// The persistent data of a pod. If it has several volumes, the last variant that applies counts.

@@ -21,6 +21,13 @@ pub(crate) const SHORTAGES: [FindingReason; 4] = [
     FindingReason::BelowBudget,
 ];
 
+impl FindingReason {
+    /// Returns whether this shortage says more than the other one, which a forecast can therefore omit.
+    pub(crate) fn implies(self, other: Self) -> bool {
+        SHORTAGES.iter().skip_while(|reason| **reason != self).skip(1).any(|reason| *reason == other)
+    }
+}
+
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Default)]
 struct Entry {
@@ -34,10 +41,21 @@ struct Entry {
     budget: Option<BudgetIndex>,
     /// The longest time with too few ready pods.
     down_seconds: u64,
+    /// How often that happened in the simulation.
+    times: u32,
+    /// The lowest number of ready pods in any order of the nodes, if the finding depends on that order.
+    guaranteed: Option<u32>,
     never_recovers: bool,
     /// The downtime lasts until a drained node returns.
     awaits_node: bool,
     is_immediate: bool,
+}
+
+impl Entry {
+    /// The scenarios of an outage are alternatives, so their occurrences do not add up.
+    fn times_in_one_run(&self, outage: Option<OutageScope>) -> u32 {
+        if outage.is_some() { 1 } else { self.times }
+    }
 }
 
 /// The findings of a forecast so far.
@@ -75,6 +93,16 @@ impl Findings {
         self.record(key, key.1.severity(), is_certain).is_immediate = true;
     }
 
+    /// Records a shortage that some order of the `nodes` causes. Call this after the simulation.
+    pub(crate) fn add_possible(&mut self, key: Key, nodes: impl Iterator<Item = NodeIndex>, fewest: u32, seconds: u64) {
+        let entry = self.record(key, key.1.severity(), false);
+        if !entry.is_certain {
+            entry.nodes.extend(nodes);
+            entry.guaranteed = Some(fewest);
+            entry.down_seconds = entry.down_seconds.max(seconds);
+        }
+    }
+
     fn record(&mut self, key: Key, severity: Severity, is_certain: bool) -> &mut Entry {
         let entry = self.entries.entry(key).or_default();
         entry.is_certain |= is_certain;
@@ -99,6 +127,7 @@ impl Findings {
     /// Records how long a workload had too few ready pods. `None` means that this did not end.
     pub(crate) fn add_downtime(&mut self, key: Key, seconds: Option<u64>) {
         let entry = self.entries.entry(key).or_default();
+        entry.times += 1;
         match seconds {
             Some(seconds) => entry.down_seconds = entry.down_seconds.max(seconds),
             None => entry.never_recovers = true,
@@ -131,7 +160,8 @@ impl Findings {
         let mut findings = std::mem::take(&mut self.others);
         for (&(index, reason), entry) in self.entries.iter().filter(|(key, entry)| !self.is_implied(**key, entry)) {
             let workload = &inventory.workloads[index];
-            let ready = ReadyPods { fewest: self.fewest_ready[index], of: inventory.desired_pods(index) };
+            let fewest = self.fewest_ready[index].min(entry.guaranteed.unwrap_or(u32::MAX));
+            let ready = ReadyPods { fewest, of: inventory.desired_pods(index) };
             let (mut message, fix) =
                 entry.text.clone().unwrap_or_else(|| self.final_text(inventory, (index, reason), entry, ready, outage));
             if outage.is_some() && SHORTAGES.contains(&reason) && !entry.never_recovers {
@@ -145,14 +175,16 @@ impl Findings {
             let severity = entry.severity.unwrap_or(reason.severity());
             let of_budget = entry.budget.filter(|_| severity == Severity::Blocked);
             let manager = of_budget.and_then(|budget| inventory.budget(budget).object.metadata.manager());
-            let fix = match (&manager, &workload.manager) {
-                (Some(manager), _) => fixes::through_manager(manager, "budget", fix),
-                (None, Some(manager)) if of_budget.is_none() => fixes::through_manager(manager, "workload", fix),
-                (None, _) => fix,
+            let fix = match of_budget {
+                Some(_) => fixes::through_manager(manager.as_ref(), "budget", fix),
+                None => fixes::through_manager(workload.manager.as_ref(), "workload", fix),
             };
+            let zonal = entry.nodes.iter().filter(|_| outage == Some(OutageScope::Zone));
+            let zones: BTreeSet<&str> = zonal.filter_map(|node| inventory.model.zone(*node)).collect();
             let downtime = (!entry.never_recovers).then_some(entry.down_seconds);
             findings.push(Finding {
                 severity,
+                zones: zones.into_iter().map(str::to_owned).collect(),
                 certain: entry.is_certain,
                 ready: Some(ready),
                 accepted: workload.accepted.contains(&reason),
@@ -160,6 +192,7 @@ impl Findings {
                 managed_by: manager.or_else(|| workload.manager.clone()).map(|manager| manager.name),
                 impact: Impact {
                     is_immediate: entry.is_immediate,
+                    times: entry.times_in_one_run(outage),
                     ..Impact::of_workload(workload, reason, severity, downtime)
                 },
                 ..Finding::new(reason, messages::workload_name(workload), nodes, message, fix)
@@ -170,9 +203,13 @@ impl Findings {
 
     /// Returns whether a shortage follows from a worse one that is no less certain and ends no earlier.
     fn is_implied(&self, (workload, reason): Key, entry: &Entry) -> bool {
-        let Some(position) = SHORTAGES.iter().position(|other| *other == reason) else { return false };
-        let mut worse = SHORTAGES[..position].iter().filter_map(|other| self.entries.get(&(workload, *other)));
-        worse.any(|other| (other.is_certain || !entry.is_certain) && (other.never_recovers || !entry.never_recovers))
+        let lasts_as_long = |other: &Entry| {
+            let is_longer = reason == FindingReason::QuorumLost && entry.down_seconds > other.down_seconds;
+            other.never_recovers || (!entry.never_recovers && !is_longer)
+        };
+        let worse = SHORTAGES.into_iter().filter(|other| other.implies(reason));
+        let mut worse = worse.filter_map(|other| self.entries.get(&(workload, other)));
+        worse.any(|other| (other.is_certain || !entry.is_certain) && lasts_as_long(other))
     }
 
     /// Returns the message and the fix of a finding that was not described when it occurred.
@@ -198,10 +235,7 @@ impl Findings {
                 return (messages::local_traffic_policy(workload), fixes::LOCAL_TRAFFIC_POLICY.to_owned());
             }
             FindingReason::JobInterrupted => {
-                return (
-                    messages::job_interrupted(workload),
-                    fixes::job_interrupted(inventory, workload, outage.is_some()),
-                );
+                return (messages::job_interrupted(workload), fixes::job_interrupted(workload, outage.is_some()));
             }
             // Only shortages remain, whose duration is not known when they start.
             _ => {
@@ -210,6 +244,8 @@ impl Findings {
                     reason,
                     ready,
                     seconds,
+                    times: entry.times_in_one_run(outage),
+                    is_unguarded: entry.guaranteed.is_some(),
                     is_certain: entry.is_certain,
                     awaits_node: entry.awaits_node,
                     budget: entry.budget,

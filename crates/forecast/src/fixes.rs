@@ -1,46 +1,45 @@
-//! The fixes of findings. A fix has commands or YAML, and comments that start with `#`.
+//! The advice of findings: the cause to remove, or the decision to make. It has only comments, which start with `#`.
 //!
-//! A command must be safe to paste. A change that depends on knowing the application, or that the object's manager
-//! would revert or conflict with, is advice in a comment.
+//! A fix that [passes a trial](crate::changes) replaces the advice.
 
 mod availability;
 mod budgets;
-mod replicas;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use availability::{downtime, no_node};
+pub(crate) use availability::{downtime, no_node, risk_of_second_replica, unschedulable};
 use belay_core::eviction::Marker;
 use belay_core::managers::Manager;
 use belay_plan_types::Reason;
 use belay_simulate::drain::{RejectedBy, Rejection};
-pub(crate) use budgets::{USED_BY_PENDING, allows_none, multiple_budgets, used_by_unhealthy};
+pub(crate) use budgets::{MULTIPLE_BUDGETS, USED_BY_PENDING, USED_BY_UNHEALTHY, allows_none};
 
 use crate::facts::{Termination, Workload, WorkloadKind};
-use crate::inventory::Inventory;
 
 /// The text output indents a fix by 6 of its 100 columns.
 const COMMENT_WIDTH: usize = 94;
 
 pub(crate) const LOWER_ORDINAL: &str =
-    "# Repair the pod that is not ready, or recreate the StatefulSet with:\npodManagementPolicy: Parallel";
-pub(crate) const LOCAL_DATA_LOST: &str = "# If the data must survive, replace emptyDir in the volume with:\n\
-                                          persistentVolumeClaim: {claimName: CLAIM_NAME}";
+    "# Repair the pod that is not ready, or recreate the StatefulSet with\n# podManagementPolicy: Parallel.";
+pub(crate) const LOCAL_DATA_LOST: &str =
+    "# If the data must survive, replace the emptyDir volume with a PersistentVolumeClaim.";
 pub(crate) const NODE_DATA_LOST: &str =
     "# If the data must survive, copy it first, or check that the application replicates it.";
-pub(crate) const TOLERATES_CORDON: &str = "# In the pod template, tolerate only the taints that the pod needs:\n\
-                                           tolerations: [{key: TAINT_KEY, operator: Exists}]";
-pub(crate) const NO_PRE_STOP: &str =
-    "# Add to the container in the pod template:\nlifecycle: {preStop: {sleep: {seconds: 5}}}";
+pub(crate) const TOLERATES_CORDON: &str =
+    "# In the pod template, give each toleration the key of a taint that the pod needs.";
+pub(crate) const NO_PRE_STOP: &str = "# Unless the application delays its own shutdown, add to its container:\n\
+     # lifecycle: {preStop: {sleep: {seconds: 5}}}";
 pub(crate) const PREEMPTED: &str = "# Add capacity for the pod that preempts, or give this workload a PriorityClass\n\
                                     # with at least the same priority.";
 pub(crate) const UNMANAGED_POD: &str =
     "# If you need the pod, run it from a Deployment, StatefulSet or Job. Otherwise delete it.";
 pub(crate) const TEMPLATE_CHANGED: &str = "# Finish or revert the StatefulSet's update before the drain.";
 pub(crate) const SPREAD_COUNTS_LOST_NODES: &str =
-    "# Add to the topology spread constraint in the pod template:\nnodeTaintsPolicy: Honor";
-pub(crate) const LOCAL_TRAFFIC_POLICY: &str =
-    "# Let the load balancer target pods, or sleep in preStop until its health check has failed.";
+    "# Set nodeTaintsPolicy: Honor in the topology spread constraint of the pod template.";
+pub(crate) const LOCAL_TRAFFIC_POLICY: &str = "# Let the load balancer target pods, or sleep in preStop until its health check has failed.\n\
+     # Belay detects only the IP targets of AWS. Otherwise use belay.dev/accept-findings afterward.";
+pub(crate) const STRANDED: &str =
+    "# Finish the maintenance and uncordon the node, or add a node that the pod can run on.";
 pub(crate) const EVICTION_WEBHOOK: &str =
     "# To see its response, drain one node with `kubectl drain --dry-run=server`.";
 pub(crate) const FAILED_EVICTION_WEBHOOK: &str =
@@ -69,14 +68,15 @@ pub(crate) fn without_commands(fix: &str) -> String {
 
 /// Returns a name for use in a command. A dump can contain any text, so a name that the API server would reject is
 /// replaced. Quoting would not be enough, because kubectl reads a quoted `--all` as a flag.
-fn safe(name: &str) -> &str {
+pub(crate) fn safe(name: &str) -> &str {
     let is_valid = name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.chars().all(|letter| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '.'));
     if is_valid { name } else { "INVALID_NAME" }
 }
 
 /// Says where to make the change of a fix. `object` is `workload` or `budget`.
-pub(crate) fn through_manager(manager: &Manager, object: &str, fix: String) -> String {
+pub(crate) fn through_manager(manager: Option<&Manager>, object: &str, fix: String) -> String {
+    let Some(manager) = manager else { return fix };
     [comment(&format!("{}.", manager.advice(object))), fix].join("\n")
 }
 
@@ -87,24 +87,20 @@ pub(crate) fn protected(marker: Marker) -> String {
 /// Limits a hold to half of the client's timeout, which leaves time for the pod to terminate.
 pub(crate) fn hold_outlasts(is_busy: bool, timeout: u64) -> String {
     let seconds = timeout / 2;
-    let setting = if is_busy {
-        format!("the busy rule, which interrupts longer jobs:\nmaxBusy: {seconds}s")
+    let (setting, risk) = if is_busy {
+        (format!("maxBusy: {seconds}s in the busy rule"), "interrupts longer jobs")
     } else {
-        format!("the HandoverPolicy or the default policy:\nreadinessDeadlineSeconds: {seconds}")
+        (format!("readinessDeadlineSeconds: {seconds} in the policy"), "ends the handover of a slower pod")
     };
-    format!("# Raise the drain timeout, or set in {setting}")
+    comment(&format!("Raise the drain timeout, or set {setting}, which {risk}."))
 }
 
-pub(crate) fn job_interrupted(inventory: &Inventory<'_>, workload: &Workload, is_outage: bool) -> String {
-    const WAIT: &str = "# Wait for the run before the drain, or protect its pods with a busy rule.";
-    if is_outage {
-        return "# Make the run save its progress, so that a new pod can resume the work.".to_owned();
-    }
-    if workload.kind != WorkloadKind::Job {
-        return WAIT.to_owned();
-    }
-    let (kubectl, namespace, name) = (&inventory.kubectl, safe(&workload.namespace), safe(&workload.name));
-    format!("{WAIT}\n{kubectl} -n {namespace} wait --for=condition=Complete job/{name} --timeout=1h")
+pub(crate) fn job_interrupted(workload: &Workload, is_outage: bool) -> String {
+    comment(match workload.kind {
+        _ if is_outage => "Make the run save its progress, so that a new pod can resume the work.",
+        WorkloadKind::Job => "Wait for the Job before the drain, or protect its pods with the busy rule preset jobs.",
+        _ => "Wait for the run before the drain, or protect its pods with a busy rule.",
+    })
 }
 
 /// Lets a pod finish terminating. Forcing that can run two pods with one identity, so there is no command.

@@ -29,7 +29,7 @@ impl Impact {
             _ => Harm::Other,
         };
         let seconds = downtime.unwrap_or(0);
-        let is_platform = workload.manager.as_ref().is_some_and(|manager| manager.kind == ManagerKind::Platform);
+        let is_platform = workload.has_manager(ManagerKind::Platform);
         let is_short =
             harm == Harm::Other && reason == FindingReason::NoReplicaLeft && seconds <= SHORT_RESTART_SECONDS;
         let fold = match severity {
@@ -38,7 +38,7 @@ impl Impact {
             Severity::Downtime if is_short => Fold::ShortRestart,
             _ => Fold::IfCrowded,
         };
-        Self { harm, seconds, fold, is_immediate: false }
+        Self { harm, seconds, fold, ..Self::default() }
     }
 }
 

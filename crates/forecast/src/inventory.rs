@@ -1,24 +1,32 @@
-//! Joins the facts to the scheduling model. Nothing in this module changes during a forecast.
+//! Joins the facts to the scheduling model. Nothing in this module changes during a simulation.
+
+mod limits;
 
 use std::collections::BTreeSet;
 
-use belay_core::eviction::Controller;
-use belay_core::operators::{Operator, Requirement, spans_deployments};
+use belay_core::eviction::{ClientRules, Controller, PodState, Timing, Treatment};
+use belay_core::operators::{Operator, spans_deployments};
 use belay_core::quorum;
-use belay_simulate::drain::{Budget, BudgetCounts, BudgetIndex, Model, PodIndex, Scale};
-
+use belay_simulate::drain::{BudgetCounts, Model, PodIndex};
 use belay_simulate::fit::Setback;
 use belay_simulate::{NotRecreated, Recreation};
+use jiff::Timestamp;
 
-use crate::facts::{ControlPlane, Facts, PodFacts, Webhook, Workload, WorkloadKind};
-use crate::report::{BelayState, FindingReason, PodOutcome, ReadyPods};
+use crate::budgets::Budgets;
+use crate::facts::{ControlPlane, Facts, PodFacts, Storage, Webhook, Workload, WorkloadKind};
+use crate::report::{BelayState, FindingReason, PodOutcome};
 
 /// The assumed startup time if no pod of the workload shows one.
 const DEFAULT_STARTUP_SECONDS: u32 = 10;
 
+/// How long Belay waits after the replacement is ready, if the pod has no `preStop` hook.
+const NO_PRE_STOP_SECONDS: u32 = 3;
+
 /// The pods, workloads and budgets of a cluster.
 pub(crate) struct Inventory<'a> {
     pub(crate) model: &'a Model,
+    /// Call [`Self::count_budgets`] after a change.
+    pub(crate) budgets: Budgets<'a>,
     pub(crate) belay: BelayState,
     pub(crate) workloads: Vec<Workload>,
     pub(crate) webhooks: Vec<Webhook>,
@@ -35,6 +43,7 @@ pub(crate) struct Inventory<'a> {
     /// The median startup time of each workload.
     startups: Vec<u32>,
     counts: Vec<Option<BudgetCounts>>,
+    sizes: Vec<limits::Size>,
     /// For each budget, the operator that can open it in this cluster.
     operators: Vec<Option<Operator>>,
 }
@@ -60,6 +69,7 @@ impl<'a> Inventory<'a> {
         let (counts, operators) = (Vec::new(), Vec::new());
         let mut inventory = Self {
             model,
+            budgets: Budgets::new(model),
             belay,
             workloads,
             webhooks,
@@ -71,10 +81,10 @@ impl<'a> Inventory<'a> {
             members,
             startups,
             counts,
+            sizes: Vec::new(),
             operators,
         };
-        inventory.counts = model.budgets().iter().map(|budget| budget.counts(&|pod| inventory.scale(pod))).collect();
-        inventory.operators = model.budgets().iter().map(|budget| inventory.active_operator(budget)).collect();
+        inventory.count_budgets();
         inventory
     }
 
@@ -143,11 +153,7 @@ impl<'a> Inventory<'a> {
 
     /// Returns the outcome of a pod that is not [replaced](Self::is_replaced) after its removal.
     pub(crate) fn outcome_without_replacement(&self, pod: PodIndex) -> PodOutcome {
-        if *self.model.recreation(pod) == Recreation::AlreadyReplaced {
-            PodOutcome::HandedOver
-        } else {
-            PodOutcome::Lost
-        }
+        if self.is_detached(pod) { PodOutcome::HandedOver } else { PodOutcome::Lost }
     }
 
     /// Returns whether the pod's controller creates it only once all lower ordinals are ready.
@@ -158,7 +164,7 @@ impl<'a> Inventory<'a> {
     /// Returns false for a pod that runs without being ready, because its replacement is assumed to fail too.
     pub(crate) fn becomes_ready(&self, pod: PodIndex) -> bool {
         let facts = self.pod(pod);
-        (facts.is_ready || facts.is_pending || facts.is_terminating)
+        (facts.is_ready || facts.is_pending || facts.is_starting || facts.is_terminating)
             && !self.model.update(pod).is_some_and(|update| update.has_failed)
     }
 
@@ -178,26 +184,76 @@ impl<'a> Inventory<'a> {
         self.workloads[workload].is_stateful_set().then_some(majority as u32)
     }
 
-    /// Returns how many ready pods a workload's budget guarantees, if a drain can evict several of its pods together.
-    pub(crate) fn guaranteed_pods(&self, workload: usize) -> Option<ReadyPods> {
-        let of = self.desired_pods(workload);
-        let pod = *self.members[workload].first().filter(|pod| self.downtime_reason(**pod).is_some())?;
-        let fewest = match self.model.budgets_of(pod) {
-            _ if self.members[workload].iter().any(|pod| self.pod(*pod).handover.is_some()) => return None,
-            [] => 0,
-            [budget] => {
-                let counts = self.counts(*budget)?;
-                of.saturating_sub(counts.expected.saturating_sub(counts.desired_healthy))
-            }
-            _ => return None,
-        };
-        (of - fewest > 1).then_some(ReadyPods { fewest, of })
+    pub(crate) fn has_volumes(&self, workload: usize) -> bool {
+        self.members[workload].iter().any(|pod| self.pod(*pod).storage != Storage::None)
+    }
+
+    /// Returns whether a replacement on another node must wait for a volume until the pod is gone.
+    pub(crate) fn has_exclusive_volume(&self, pod: PodIndex) -> bool {
+        self.pod(pod).storage == Storage::Attached
+    }
+
+    pub(crate) fn is_created_after_termination(&self, pod: PodIndex) -> bool {
+        self.controller(pod).replacement().is_some_and(|one| one.timing == Timing::AfterTermination)
+    }
+
+    /// Returns whether the pod serves in the input.
+    pub(crate) fn is_healthy(&self, pod: PodIndex) -> bool {
+        self.pod(pod).is_ready && !self.pod(pod).is_terminating
+    }
+
+    /// Returns whether the pod is not ready yet, but is assumed to be soon.
+    pub(crate) fn is_starting(&self, pod: PodIndex) -> bool {
+        let facts = self.pod(pod);
+        facts.is_starting && !facts.is_ready && !facts.is_terminating && self.model.initial_node(pod).is_some()
+    }
+
+    /// Returns whether an eviction loses work that the pod may finish by itself.
+    pub(crate) fn runs_to_completion(&self, pod: PodIndex) -> bool {
+        matches!(self.controller(pod), Controller::Job | Controller::None)
+            || *self.model.recreation(pod) == Recreation::NotRecreated(NotRecreated::Task)
+    }
+
+    pub(crate) fn is_detached(&self, pod: PodIndex) -> bool {
+        *self.model.recreation(pod) == Recreation::AlreadyReplaced
+    }
+
+    /// Returns when the replacement of a detached pod is available, or `None` if the input does not show that.
+    pub(crate) fn wait_for_replacement(&self, pod: PodIndex) -> Option<u64> {
+        let facts = self.pod(pod);
+        let others = || self.members[facts.workload].iter().copied().filter(|other| !self.is_detached(*other));
+        if others().filter(|other| self.is_healthy(*other)).count() >= self.desired_pods(facts.workload) as usize {
+            return Some(0);
+        }
+        let starting = others().find(|other| self.is_starting(*other))?;
+        (!facts.active_hold?.is_late).then(|| self.startup_seconds(starting) + self.availability_delay(pod))
+    }
+
+    /// Returns how long a replacement must be ready before Belay releases the pod.
+    pub(crate) fn availability_delay(&self, pod: PodIndex) -> u64 {
+        let minimum = if self.pod(pod).lacks_pre_stop { NO_PRE_STOP_SECONDS } else { 0 };
+        u64::from(self.workload_of(pod).min_ready_seconds.max(minimum))
+    }
+
+    /// Returns what a client does with the pod in this state.
+    pub(crate) fn treatment(
+        &self,
+        pod: PodIndex,
+        mut state: PodState,
+        rules: ClientRules,
+        now: Timestamp,
+    ) -> Treatment {
+        // A busy rule removes its own annotation when the job ends, and its hold already accounts for that wait.
+        if self.pod(pod).busy.is_some() {
+            state.do_not_disrupt = None;
+        }
+        state.treatment(rules, now)
     }
 
     /// Returns the value of [`crate::Finding::related`].
     pub(crate) fn related_objects(&self, index: usize) -> Vec<String> {
         let Workload { namespace, services, fail_closed_webhooks, creation_webhooks, .. } = &self.workloads[index];
-        let budgets: BTreeSet<_> = self.members[index].iter().flat_map(|pod| self.model.budgets_of(*pod)).collect();
+        let budgets: BTreeSet<_> = self.members[index].iter().flat_map(|pod| self.budgets.of(*pod)).collect();
         let budgets = budgets
             .into_iter()
             .map(|budget| format!("PodDisruptionBudget/{namespace}/{}", self.budget(*budget).object.metadata.name));
@@ -234,65 +290,9 @@ impl<'a> Inventory<'a> {
             WorkloadKind::ReplicaSet | WorkloadKind::Other { .. } => workload.has_service() && self.is_replaced(pod),
             WorkloadKind::Job | WorkloadKind::DaemonSet | WorkloadKind::Static | WorkloadKind::Pod => false,
         };
-        let mut budgets = self.model.budgets_of(pod).iter();
+        let mut budgets = self.budgets.of(pod).iter();
         let is_replica = budgets.any(|budget| spans_deployments(&self.budget(*budget).object.metadata.name));
         (runs_continuously && !is_replica).then_some(FindingReason::NoReplicaLeft)
-    }
-
-    pub(crate) fn budget(&self, budget: BudgetIndex) -> &'a Budget {
-        &self.model.budgets()[budget.0]
-    }
-
-    pub(crate) fn budget_pods(&self, budget: BudgetIndex) -> impl Iterator<Item = PodIndex> {
-        self.budget(budget).pods.iter().copied().filter(|pod| self.has_facts[pod.0])
-    }
-
-    /// Returns `None` if the disruption controller reports `SyncFailed`.
-    pub(crate) fn counts(&self, budget: BudgetIndex) -> Option<BudgetCounts> {
-        self.counts[budget.0]
-    }
-
-    /// Returns whether the budget allows an eviction while `healthy` of its pods are ready.
-    pub(crate) fn allows(&self, budget: BudgetIndex, healthy: u32, is_ready: bool) -> bool {
-        self.budget(budget).allows(self.counts(budget), healthy, is_ready)
-    }
-
-    /// Returns whether the budget's limit is relative to the replica counts of its controllers.
-    pub(crate) fn uses_scale(&self, budget: BudgetIndex) -> bool {
-        self.budget(budget).uses_scale()
-    }
-
-    /// Returns whether the budget's decisions depend on a replica count that is not in the input.
-    pub(crate) fn depends_on_inferred_scale(&self, budget: BudgetIndex) -> bool {
-        self.uses_scale(budget)
-            && !self.budget(budget).object.spec.never_allows_disruption()
-            && self.budget_pods(budget).any(|pod| self.workload_of(pod).is_inferred)
-    }
-
-    /// Returns the operator that opens the pod's only budget.
-    pub(crate) fn operator_of(&self, pod: PodIndex) -> Option<Operator> {
-        match self.model.budgets_of(pod) {
-            [budget] => self.operators[budget.0],
-            _ => None,
-        }
-    }
-
-    fn scale(&self, pod: PodIndex) -> Option<Scale> {
-        let workload = self.has_facts[pod.0].then(|| self.workload_of(pod))?;
-        let scale = Scale { controller: self.pod(pod).workload, replicas: workload.replicas };
-        (workload.kind != WorkloadKind::Pod).then_some(scale)
-    }
-
-    fn active_operator(&self, budget: &Budget) -> Option<Operator> {
-        let has_standby = |primary: &PodIndex| {
-            self.has_facts[primary.0]
-                && self.members(self.pod(*primary).workload).iter().any(|pod| pod != primary && self.pod(*pod).is_ready)
-        };
-        budget.object.operator().filter(|operator| match operator.profile().requirement {
-            Requirement::None | Requirement::ReadyElsewhere => true,
-            Requirement::ReadyStandby => budget.pods.iter().any(has_standby),
-            Requirement::Workload(name) => self.workloads.iter().any(|workload| workload.name.contains(name)),
-        })
     }
 }
 

@@ -7,11 +7,14 @@
 //! [`belay_simulate::drain`] decides where pods fit. This crate adds time: readiness, grace periods, holds and retries.
 
 mod baseline;
+mod budgets;
+mod changes;
 mod clients;
 mod engine;
 mod facts;
 mod findings;
 mod fixes;
+mod guarantee;
 mod harm;
 mod inventory;
 mod messages;
@@ -21,15 +24,18 @@ mod query;
 mod report;
 mod rollout;
 mod run;
+mod simulation;
 #[cfg(test)]
 mod tests;
 
 pub use baseline::Baseline;
 pub use belay_decide::evictors::{EvictionClient, format_duration as duration};
+pub use belay_decide::policy::HANDOVER_ANNOTATION;
 pub use belay_simulate::drain::NotFound;
 pub use engine::forecast;
 pub use facts::{
-    BusyHold, ControlPlane, Facts, Handover, OPT_IN, PodFacts, Storage, Termination, Webhook, Workload, WorkloadKind,
+    ActiveHold, BusyHold, ControlPlane, Facts, Handover, OPT_IN, PodFacts, Storage, Termination, Webhook, Workload,
+    WorkloadKind,
 };
 pub use query::{Drain, NodeSelection, Outage, OutageScope, Query};
 pub use report::{

@@ -18,15 +18,19 @@ pub(crate) const STATEFUL_SET_OUTAGE: &str = " A StatefulSet's pod is not replac
 pub(crate) const VOLUME_DETACH: &str = " This includes 6 min in which Kubernetes does not detach the volume from the lost \
     node, unless the Node has the taint node.kubernetes.io/out-of-service.";
 
-pub(crate) const UNMANAGED_POD: &str = "The pod has no controller, so nothing recreates it.";
+pub(crate) const UNMANAGED_POD: &str =
+    "The pod has no controller, so nothing recreates it. `kubectl drain` stops at it without --force.";
 pub(crate) const NODE_DATA_LOST: &str = "The node is deleted with any data in the pod's local or hostPath volumes.";
 pub(crate) const TEMPLATE_CHANGED: &str = "The pod is recreated from the StatefulSet's newer template, so the drain also \
     deploys that change. The forecast cannot tell whether the new pod becomes ready.";
 pub(crate) const SPREAD_COUNTS_LOST_NODES: &str = "The required topology spread counts the failed Nodes for as long as \
     they exist. The replacement pods remain Pending until those Nodes are deleted.";
-pub(crate) const LOCAL_DATA_LOST: &str = "The data in the pod's emptyDir volumes is deleted.";
+pub(crate) const LOCAL_DATA_LOST: &str = "The data in the pod's emptyDir volumes is deleted. `kubectl drain` stops at \
+    the pod without --delete-emptydir-data.";
 pub(crate) const NO_PRE_STOP: &str = "A Service selects the pod, and a serving container has no preStop sleep. Requests can \
                                       fail until the pod's endpoint is removed.";
+pub(crate) const NEVER_STARTS: &str =
+    " The eviction client checks this before it starts, so neither a handover nor an operator can open the budget.";
 pub(crate) const LOWER_ORDINAL: &str =
     "The StatefulSet creates no replacement pod, because a pod with a lower ordinal is not ready.";
 
@@ -119,6 +123,14 @@ pub(crate) fn preempted(inventory: &Inventory<'_>, preemptor: PodIndex) -> Strin
     )
 }
 
+pub(crate) fn stranded(inventory: &Inventory<'_>, pod: PodIndex, node: &str, ready: u32) -> String {
+    format!(
+        "Pod {} is already Pending, because it needs the cordoned node {node}. {ready} of {} pods are ready.",
+        inventory.pod_name(pod),
+        inventory.desired_pods(inventory.pod(pod).workload)
+    )
+}
+
 pub(crate) fn no_node(refusal: &str) -> String {
     format!("A replacement pod remains Pending: {refusal}.")
 }
@@ -135,7 +147,10 @@ pub(crate) fn hold_outlasts(busy_rule: Option<&str>, limit: u64, timeout: u64) -
 
 pub(crate) fn job_interrupted(workload: &Workload) -> String {
     let consequence = match workload.kind {
-        WorkloadKind::Job => "This counts against the Job's backoffLimit, unless a podFailurePolicy ignores it",
+        WorkloadKind::Job => {
+            "This counts against the Job's backoffLimit, unless a podFailurePolicy ignores it. \
+                              The forecast shows a retry, but a Job that has none left fails permanently"
+        }
         _ => "The run fails, unless its controller is configured to retry",
     };
     format!("A running pod is terminated, and its work is lost. {consequence}.")
@@ -217,6 +232,9 @@ pub(crate) struct Shortage {
     pub(crate) ready: ReadyPods,
     /// `None` if it does not end. It excludes the time in which a drained node is upgraded.
     pub(crate) seconds: Option<u64>,
+    pub(crate) times: u32,
+    /// No budget or handover prevents it.
+    pub(crate) is_unguarded: bool,
     pub(crate) is_certain: bool,
     pub(crate) awaits_node: bool,
     pub(crate) budget: Option<BudgetIndex>,
@@ -236,10 +254,10 @@ impl Shortage {
         } else {
             ""
         };
-        let time = self.seconds.map(|seconds| format!("for at most {}{upgrade}", format_duration(seconds)));
+        let time = self.seconds.map(|seconds| format!("for about {}{upgrade}", format_duration(seconds)));
         let mut message = match (limit, time) {
             (Some(limit), Some(time)) => {
-                format!("The workload falls below {limit}: {fewest} of {of} pods are ready {time}.")
+                format!("The workload falls below {limit}, {time}. As few as {fewest} of {of} pods are ready.")
             }
             (Some(limit), None) => {
                 format!("The workload stays below {limit}. As few as {fewest} of {of} pods are ready.")
@@ -247,7 +265,15 @@ impl Shortage {
             (None, Some(time)) => format!("No pod is ready {time}."),
             (None, None) => "No pod remains ready, and no replacement becomes ready.".to_owned(),
         };
-        if !self.is_certain {
+        if self.times > 1 && self.seconds.is_some() {
+            message =
+                format!("{message} This happens {} times, because pods move to nodes that drain later.", self.times);
+        }
+        if self.is_unguarded && of > 1 {
+            message.push_str(
+                " This depends on the order and speed of the drains, because no budget or handover prevents it.",
+            );
+        } else if !self.is_certain {
             message.push_str(" This depends on timing and scheduling.");
         }
         if fewest == 0

@@ -1,6 +1,7 @@
 //! The question that a forecast answers.
 
 use belay_core::IntOrPercent;
+use belay_core::labels::{HOSTNAME, ZONE};
 use belay_decide::evictors::EvictionClient;
 
 /// What to forecast.
@@ -43,7 +44,17 @@ pub enum OutageScope {
     Zone,
 }
 
-/// The nodes to drain. Named nodes remain cordoned. All others are drained in name order, and return empty.
+impl OutageScope {
+    /// Returns the node label whose values are the failure domains.
+    pub(crate) fn topology_key(self) -> &'static str {
+        match self {
+            Self::Node => HOSTNAME,
+            Self::Zone => ZONE,
+        }
+    }
+}
+
+/// The nodes to drain. Named nodes remain cordoned. All others can be drained in any order, and return empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum NodeSelection {
     /// These nodes, in this order.

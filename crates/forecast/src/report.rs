@@ -32,6 +32,9 @@ pub struct Forecast {
     pub nodes: Vec<NodeForecast>,
     /// One finding per workload and reason, sorted by severity and then by harm.
     pub findings: Vec<Finding>,
+    /// Number of workloads whose `Blocked` and `Downtime` findings a handover would remove. Omitted for an outage.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub preventable: Option<usize>,
     /// The findings that exist only without the manifests of `-f`. Omitted without `-f`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub removed: Option<Vec<Finding>>,
@@ -49,7 +52,7 @@ pub struct Forecast {
     pub idle_budgets: BTreeSet<String>,
     /// Everything that makes the forecast less certain.
     pub warnings: Vec<Warning>,
-    /// A list of nodes, pods or PodDisruptionBudgets failed, or a file is truncated.
+    /// A file is truncated, or some nodes, pods, workloads or PodDisruptionBudgets were not read.
     #[serde(skip)]
     pub is_input_incomplete: bool,
     /// Describes the cluster or the files that were read. Empty if the caller does not set it.
@@ -59,11 +62,15 @@ pub struct Forecast {
 
 /// The pod that a drain waits for longest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
 pub struct LongestWait {
     /// `NAMESPACE/NAME` of the pod.
     pub pod: String,
     /// Seconds from the start of the drain until the pod's grace period ends.
     pub seconds: u64,
+    /// The busy rule that is assumed to hold the pod until its deadline. Omitted if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub busy_rule: Option<String>,
 }
 
 impl Forecast {
@@ -87,12 +94,27 @@ impl Forecast {
             removed.retain(|one| is_selected(&one.workload));
         }
         self.guaranteed.retain(|workload, _| is_selected(workload));
+        self.count_preventable();
+    }
+
+    pub(crate) fn count_preventable(&mut self) {
+        self.preventable = self.preventable.map(|_| count_preventable(&self.findings));
+    }
+
+    /// Like [`Self::preventable`], but omits the accepted findings.
+    pub fn open_preventable(&self) -> usize {
+        count_preventable(self.open_findings())
     }
 
     /// Returns whether a finding that is not accepted has this severity or a worse one.
     pub fn has_finding_at_least(&self, severity: Severity) -> bool {
         self.open_findings().any(|finding| finding.severity <= severity)
     }
+}
+
+fn count_preventable<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> usize {
+    let preventable = findings.into_iter().filter(|finding| finding.impact.is_preventable);
+    preventable.map(|finding| &finding.workload).collect::<BTreeSet<_>>().len()
 }
 
 /// Returns the namespace in a value of [`Finding::workload`].
@@ -230,7 +252,10 @@ pub struct Finding {
     pub workload: String,
     /// Names of the nodes whose drain or loss causes the problem.
     pub nodes: Vec<String>,
-    /// False if the finding depends on which node kube-scheduler picks, on timing, or on something that is not modeled.
+    /// The zones of those nodes. Omitted except with `--outage zone`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub zones: Vec<String>,
+    /// False if the finding depends on the order of the nodes, on which node kube-scheduler picks, on timing, or on something that is not modeled.
     pub certain: bool,
     /// How many pods of the workload remain ready. Omitted if the finding is not about a workload.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -242,6 +267,8 @@ pub struct Finding {
     pub message: String,
     /// Commands, a few lines of YAML, or advice in comments. A line that starts with `kubectl` is safe to run.
     pub fix: String,
+    /// Whether Belay applied the fix to its copy of the cluster, the finding disappeared, and no finding of the same or a higher severity appeared. Otherwise the fix has only comments.
+    pub fix_verified: bool,
     /// Whether a baseline or the annotation `belay.dev/accept-findings` accepts the finding, or it also exists without the manifests of `-f`.
     pub accepted: bool,
     /// The manifest that adds the finding or makes it worse. Omitted without `-f`.
@@ -264,6 +291,11 @@ pub struct Location {
 }
 
 impl Finding {
+    /// Returns the lines of the fix that are commands.
+    pub fn commands(&self) -> impl Iterator<Item = &str> {
+        self.fix.lines().filter(|line| line.starts_with("kubectl"))
+    }
+
     pub(crate) fn is_failed_rollout(&self) -> bool {
         self.impact.is_immediate && self.reason != FindingReason::Preempted
     }
@@ -282,6 +314,8 @@ impl Finding {
             reason,
             workload: subject,
             nodes,
+            zones: Vec::new(),
+            fix_verified: false,
             certain: true,
             ready: None,
             managed_by: None,

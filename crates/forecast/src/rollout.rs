@@ -9,9 +9,6 @@ use crate::inventory::Inventory;
 use crate::messages::workload_name;
 use crate::report::{Finding, FindingReason, ReadyPods, Severity};
 
-const NO_NODE: &str = "# Lower the requests or the replica count, relax the constraints, or add a node.\n\
-# If an autoscaler adds nodes, forecast with --scale-up.";
-
 pub(crate) fn report_setbacks(inventory: &Inventory<'_>, findings: &mut Findings) {
     for Setback { pod, cause, message } in inventory.setbacks.iter().flatten() {
         let pod = pod.split_once('/').and_then(|(namespace, name)| inventory.model.find_pod(namespace, name));
@@ -27,9 +24,12 @@ pub(crate) fn report_setbacks(inventory: &Inventory<'_>, findings: &mut Findings
                     fixes::rejected(&rejection),
                 )
             }
-            SetbackCause::Unschedulable { is_certain } => {
-                (FindingReason::NoNodeForReplacement, is_certain, "a new pod remains Pending", NO_NODE.to_owned())
-            }
+            SetbackCause::Unschedulable { reason, is_certain } => (
+                FindingReason::NoNodeForReplacement,
+                is_certain,
+                "a new pod remains Pending",
+                fixes::unschedulable(reason),
+            ),
             SetbackCause::Preempted => {
                 (FindingReason::Preempted, false, "a pod is preempted", fixes::PREEMPTED.to_owned())
             }
@@ -45,7 +45,7 @@ pub(crate) fn blocked_at_minimum(inventory: &Inventory<'_>, index: usize) -> Opt
     let (workload, members) = (&inventory.workloads[index], inventory.members(index));
     let minimum = workload.min_replicas.filter(|minimum| *minimum < inventory.desired_pods(index))?;
     let pod = members.first().filter(|pod| inventory.pod(**pod).handover.is_none())?;
-    let budget = inventory.budget(*inventory.model.budgets_of(*pod).first()?);
+    let budget = inventory.budget(*inventory.budgets.of(*pod).first()?);
     if budget.pods.len() != members.len()
         || budget.allows(budget.counts(&|_| Some(Scale { controller: index, replicas: Some(minimum) })), minimum, true)
     {

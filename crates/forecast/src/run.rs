@@ -9,6 +9,7 @@ mod handover;
 mod health;
 mod holds;
 mod markers;
+mod ongoing;
 mod operators;
 mod outage;
 mod preemption;
@@ -77,7 +78,7 @@ pub(crate) struct Run<'a> {
     /// For each current shortage of ready pods, the pod whose removal started it, and when.
     shortages: BTreeMap<Key, (PodIndex, u64)>,
     nodes: Vec<NodeForecast>,
-    findings: Findings,
+    pub(crate) findings: Findings,
 }
 
 impl<'a> Run<'a> {
@@ -171,7 +172,7 @@ impl<'a> Run<'a> {
             EventKind::Gone(node) => self.finish_termination(pod, node),
             EventKind::VictimGone => self.finish_preemption(pod),
             EventKind::Ready => self.become_ready(pod),
-            EventKind::Retry => self.check_budgets(pod),
+            EventKind::Retry => self.retry(pod),
             EventKind::ProtectionEnds => self.request_eviction(pod),
             EventKind::Expires => self.expire(pod),
             EventKind::BusyHoldEnds => self.check_policy(pod),

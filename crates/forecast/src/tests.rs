@@ -4,11 +4,13 @@ mod admission;
 mod budgets;
 mod drains;
 mod fixes;
+mod guarantees;
 mod holds;
 mod markers;
 mod node_pools;
 mod outages;
 mod preemption;
+mod trials;
 
 use belay_core::labels::{HOSTNAME, ZONE};
 use belay_decide::policy::Mode;
@@ -35,6 +37,8 @@ const SCALE: Handover = Handover {
     ends_if_blocked: true,
     is_excluded_from_spread: true,
 };
+
+const DETACH: Handover = Handover { mode: Mode::Detach, ..SCALE };
 
 #[derive(Clone)]
 struct Cluster {

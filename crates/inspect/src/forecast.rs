@@ -7,6 +7,7 @@ mod controllers;
 mod defects;
 mod evictor;
 mod handovers;
+mod holds;
 mod indexes;
 pub mod installation;
 pub(crate) mod manifests;
@@ -24,7 +25,7 @@ use std::collections::{BTreeSet, HashMap};
 use belay_core::PodPhase;
 use belay_decide::policy::evictor_matches;
 use belay_forecast::{BelayState, BusyHold, EvictionClient, Facts, PodFacts, Storage, Termination};
-use belay_objects::{Object, Pod};
+use belay_objects::{EvictionHold, Object, Pod};
 use belay_plan_types::Warning;
 use belay_simulate::Builder;
 use belay_snapshot::{BusyVerdict, Cluster, PART_OF_LABEL, Related};
@@ -94,6 +95,7 @@ struct FactsBuilder {
     terminations: Terminations,
     webhooks: Webhooks,
     handovers: Handovers,
+    holds: Vec<EvictionHold>,
     pinned: PinnedPods,
     busy_pods: Vec<BusyVerdict>,
     /// Whether a pod without a `preStop` hook in the input really has none.
@@ -120,10 +122,12 @@ impl FactsBuilder {
         let webhooks = Webhooks::new(related);
         let workloads = Workloads::new(controllers, Services::new(related));
         let mut warnings = warnings::missing_input(related, &installation);
+        let mut holds = Vec::new();
         if let Some(client) = client
             && installation.state != BelayState::NotInstalled
         {
             warnings.extend(warnings::unknown_holds(related, &installation));
+            holds.extend(related.holds());
             let ignored = installation.settings.rules.ignore_evictors.iter().chain(handovers.ignored_evictors());
             let entries: BTreeSet<&str> = ignored.map(String::as_str).collect();
             match evictor::user_name(client, &entries) {
@@ -141,6 +145,7 @@ impl FactsBuilder {
             terminations: Terminations::default(),
             webhooks,
             handovers,
+            holds,
             pinned: PinnedPods::default(),
             busy_pods,
             shows_hooks,
@@ -209,6 +214,7 @@ impl FactsBuilder {
             busy: None,
             handover: None,
             pinned: None,
+            active_hold: None,
         };
         let index = PodIndex(self.pods.len());
         if facts.is_pending
@@ -237,6 +243,7 @@ impl FactsBuilder {
             terminations,
             webhooks,
             handovers,
+            holds,
             pinned,
             busy_pods,
             mut pods,
@@ -265,6 +272,7 @@ impl FactsBuilder {
         if installation.state != BelayState::NotInstalled && !is_ignored {
             add_busy_holds(&busy_pods, &installation, &mut facts);
         }
+        holds::apply(&holds, now, is_time_known, &mut facts);
         pinned.apply(&installation, &claims, &handovers, now, &mut facts);
         facts
     }

@@ -1,6 +1,6 @@
-//! Belay's own objects. `belay_api` has their complete types, and validates the values.
+//! HandoverPolicies. `belay_api` has the complete type, and validates the values.
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use crate::meta::{Meta, identity};
 use crate::pod_affinity::LabelSelector;
@@ -39,23 +39,4 @@ pub struct HandoverPolicySpec {
     pub on_failure: Option<String>,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub ignore_evictors: Vec<String>,
-}
-
-/// An EvictionHold. Only its name is stored.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct EvictionHold {
-    #[serde(default, deserialize_with = "identity")]
-    pub metadata: Meta,
-    #[serde(default, rename = "status", deserialize_with = "is_completed", skip_serializing)]
-    pub is_completed: bool,
-}
-
-fn is_completed<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
-    #[derive(Deserialize)]
-    struct Status {
-        phase: Option<String>,
-    }
-    let phase = Option::<Status>::deserialize(deserializer)?.and_then(|status| status.phase);
-    Ok(phase.as_deref() == Some("Completed"))
 }

@@ -7,6 +7,7 @@ mod admission;
 pub mod autoscaler_flags;
 mod autoscaler_groups;
 mod devices;
+mod eviction_hold;
 mod fit_query;
 mod handover_policy;
 mod input_context;
@@ -52,8 +53,9 @@ pub use devices::{
     ResourceClaimSpec, ResourceClaimStatus, ResourceClaimTemplate, ResourceClaimTemplateSpec, ResourcePool,
     ResourceSlice, ResourceSliceSpec, SharedMap, SharedMapIter, SharedVec,
 };
+pub use eviction_hold::{EvictionHold, HoldState};
 pub use fit_query::{FitQuery, QueriedWorkload};
-pub use handover_policy::{EvictionHold, HandoverPolicy, HandoverPolicySpec};
+pub use handover_policy::{HandoverPolicy, HandoverPolicySpec};
 pub use input_context::{InputContext, InputSource};
 pub use instance_type::{InstanceType, Offering};
 pub use karpenter::{

@@ -3,7 +3,8 @@
 use serde::de::DeserializeSeed;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::handover_policy::{EvictionHold, HandoverPolicy};
+use crate::eviction_hold::EvictionHold;
+use crate::handover_policy::HandoverPolicy;
 use crate::meta::Meta;
 use crate::related_kind::RelatedKind;
 use crate::scaler::Scaler;

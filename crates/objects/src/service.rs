@@ -2,17 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::meta::{Meta, identity};
+use crate::meta::{Meta, RetainedKeys, identity};
 use crate::{is_default, or_default};
 
+/// With the values `ip` and `nlb-ip`, these annotations make the AWS Load Balancer Controller register pods instead of
+/// nodes (its `docs/guide/service/annotations.md`).
+const TARGET_TYPE_KEYS: [&str; 2] = [
+    "service.beta.kubernetes.io/aws-load-balancer-nlb-target-type",
+    "service.beta.kubernetes.io/aws-load-balancer-type",
+];
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(from = "FullService")]
 pub struct Service {
-    #[serde(default, deserialize_with = "identity")]
     pub metadata: Meta,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub spec: ServiceSpec,
 }
 
@@ -26,11 +32,47 @@ pub struct ServiceSpec {
     pub type_: String,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub external_traffic_policy: String,
+    /// The load balancer sends traffic directly to pods. It is derived from annotations, which are not stored.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub targets_pods: bool,
 }
 
 impl ServiceSpec {
     /// Returns whether the Service is a load balancer whose nodes forward traffic only to their own pods.
     pub fn is_local_load_balancer(&self) -> bool {
-        self.type_ == "LoadBalancer" && self.external_traffic_policy == "Local"
+        self.type_ == "LoadBalancer" && self.external_traffic_policy == "Local" && !self.targets_pods
+    }
+}
+
+/// A Service as it appears in the input.
+#[derive(Deserialize)]
+struct FullService {
+    #[serde(default)]
+    metadata: ServiceMeta,
+    #[serde(default, deserialize_with = "or_default")]
+    spec: ServiceSpec,
+}
+
+#[derive(Default, Deserialize)]
+struct ServiceMeta {
+    #[serde(flatten, deserialize_with = "identity")]
+    identity: Meta,
+    #[serde(default, deserialize_with = "or_default")]
+    annotations: TargetTypes,
+}
+
+#[derive(Default)]
+struct TargetTypes(BTreeMap<String, String>);
+
+impl<'de> Deserialize<'de> for TargetTypes {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(RetainedKeys(&TARGET_TYPE_KEYS)).map(Self)
+    }
+}
+
+impl From<FullService> for Service {
+    fn from(FullService { metadata, mut spec }: FullService) -> Self {
+        spec.targets_pods |= metadata.annotations.0.values().any(|value| value == "ip" || value == "nlb-ip");
+        Self { metadata: metadata.identity, spec }
     }
 }

@@ -9,7 +9,9 @@ pub(crate) mod summary;
 #[cfg(test)]
 mod tests;
 
-use belay_forecast::{Forecast, NodeForecast, NodeResult, PodForecast, PodOutcome};
+use std::collections::HashSet;
+
+use belay_forecast::{Finding, Forecast, NodeForecast, NodeResult, PodForecast, PodOutcome};
 
 use crate::page::{Page, Row, Tone};
 use crate::words;
@@ -23,6 +25,30 @@ pub fn write_screen(page: &mut Page, forecast: &Forecast) {
     write_findings(page, forecast, Detail::Collapsed);
     write_assumptions(page, forecast);
     page.paragraph(0, "Use -o wide for every finding, fix and pod, or -o html for a timeline.");
+    write_commands(page, forecast);
+}
+
+fn has_commands(finding: &Finding) -> bool {
+    finding.commands().next().is_some()
+}
+
+/// Writes each command once. The fixes that start with the same comments share them.
+fn write_commands(page: &mut Page, forecast: &Forecast) {
+    let fixes = forecast.open_findings().filter(|finding| has_commands(finding));
+    let groups = words::grouped(fixes, |finding| {
+        finding.fix.lines().take_while(|line| line.starts_with('#')).collect::<Vec<_>>()
+    });
+    let mut written = HashSet::new();
+    for (position, (comments, findings)) in groups.into_iter().enumerate() {
+        page.gap();
+        if position == 0 {
+            page.heading("Commands", "");
+        }
+        let lines = findings.iter().flat_map(|finding| finding.fix.lines().skip(comments.len()));
+        for line in comments.iter().copied().chain(lines.filter(|line| written.insert(*line))) {
+            page.verbatim(2, line);
+        }
+    }
 }
 
 /// Writes every finding, and one row per node and per pod.
@@ -42,6 +68,9 @@ fn write_findings(page: &mut Page, forecast: &Forecast, detail: Detail) {
         &format!(". {}", summary::headline(forecast)),
     );
     page.paragraph(0, &summary::overview(forecast));
+    if let Some(line) = summary::preventable(forecast) {
+        page.verbatim(0, &line);
+    }
     for section in findings::sections(forecast, detail) {
         page.gap();
         page.heading(section.title, "");
@@ -50,9 +79,12 @@ fn write_findings(page: &mut Page, forecast: &Forecast, detail: Detail) {
             if !entry.message.is_empty() {
                 page.paragraph(4, &entry.message);
             }
-            if !entry.fix.is_empty() {
-                page.line(4, "Fix:");
+            let Some(finding) = entry.finding.filter(|_| !entry.fix.is_empty()) else { continue };
+            if detail == Detail::Collapsed && has_commands(finding) {
+                page.line(4, "Fix: see Commands at the end.");
+                continue;
             }
+            page.line(4, if finding.fix_verified { "Fix (verified):" } else { "Fix:" });
             for line in entry.fix {
                 page.verbatim(6, line);
             }

@@ -23,6 +23,7 @@ mod pod;
 mod pod_budgets;
 mod prices;
 mod projection;
+mod replicas;
 mod reported_types;
 mod requests;
 mod rollout;

@@ -1,6 +1,8 @@
 //! Stores the objects that the scheduler does not read. Only the StatefulSets are read for every command.
 
-use belay_objects::{HandoverPolicy, RelatedKind, RelatedObject, Scaler, Service, WebhookConfiguration, Workload};
+use belay_objects::{
+    EvictionHold, HandoverPolicy, RelatedKind, RelatedObject, Scaler, Service, WebhookConfiguration, Workload,
+};
 
 use super::error::Cause;
 use super::header::ForecastHeader;
@@ -60,10 +62,10 @@ impl Related {
             .filter_map(|object| if let RelatedObject::Policy(one) = object { Some(*one) } else { None })
     }
 
-    /// Returns `NAMESPACE/NAME` for each EvictionHold that has not completed.
-    pub fn hold_names(&self) -> impl Iterator<Item = String> {
-        let holds = self.objects(RelatedKind::EvictionHold);
-        holds.map(|hold| format!("{}/{}", hold.metadata().namespace, hold.metadata().name))
+    /// Returns the EvictionHolds that have not completed.
+    pub fn holds(&self) -> impl Iterator<Item = EvictionHold> {
+        self.objects(RelatedKind::EvictionHold)
+            .filter_map(|object| if let RelatedObject::Hold(one) = object { Some(*one) } else { None })
     }
 
     /// Adds or replaces objects.
@@ -125,7 +127,7 @@ pub(super) fn to_entry(kind: RelatedKind, object: &RelatedObject) -> Result<Opti
     }
     let is_history = match object {
         RelatedObject::Workload(set) => kind == RelatedKind::ReplicaSet && set.replicas() == 0,
-        RelatedObject::Hold(hold) => hold.is_completed,
+        RelatedObject::Hold(hold) => hold.is_completed(),
         _ => false,
     };
     if is_history {

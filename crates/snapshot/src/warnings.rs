@@ -10,6 +10,19 @@ use super::error::{Cause, LineError};
 use super::limits;
 use super::skipped::Skipped;
 
+/// No result holds if an object of one of these kinds is missing.
+const ESSENTIAL_KINDS: [&str; 9] = [
+    "DaemonSet",
+    "Deployment",
+    "Node",
+    "Pod",
+    "PodDisruptionBudget",
+    "ReplicaSet",
+    "ReplicationController",
+    "Rollout",
+    "StatefulSet",
+];
+
 /// Maximum number of findings that one message describes.
 const MAX_DETAILS: usize = 3;
 
@@ -26,7 +39,7 @@ pub struct InputWarning {
     detail: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     objects: Vec<String>,
-    /// A file is truncated, or a list of nodes, pods or PodDisruptionBudgets failed.
+    /// A file is truncated, an essential object cannot be parsed, or a list of nodes, pods or PodDisruptionBudgets failed.
     #[serde(default, rename = "knownIncomplete", skip_serializing_if = "std::ops::Not::not")]
     is_known_incomplete: bool,
 }
@@ -184,7 +197,10 @@ impl Findings {
             );
         }
         if let Some(tally) = self.0.get_mut(&Finding::UnreadableObject) {
-            tally.count += skipped.object_count - skipped.objects.len();
+            let unnamed = skipped.object_count - skipped.objects.len();
+            let mut kinds = skipped.objects.iter().filter_map(|(object, _)| object.split(' ').next());
+            tally.count += unnamed;
+            tally.is_known_incomplete |= unnamed > 0 || kinds.any(|kind| ESSENTIAL_KINDS.contains(&kind));
         }
     }
 

@@ -7,14 +7,13 @@ use belay_core::IntOrPercent;
 use belay_forecast::{Drain, EvictionClient, NodeSelection, Outage, OutageScope, Query, Severity};
 use belay_simulate::drain::{NotFound, check_selector};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use clap::{ArgGroup, Args, ColorChoice, ValueEnum, ValueHint};
+use clap::{Args, ColorChoice, ValueEnum, ValueHint};
 
 use crate::cli::LogArgs;
 use crate::cli::connect::{BelayNamespace, ConnectArgs, timeout as parse_timeout};
 use crate::cli::input::InputArgs;
 
 #[derive(Debug, Args)]
-#[command(group = selection_group())]
 pub(in crate::cli) struct ForecastArgs {
     /// Nodes to drain, in this order. They remain cordoned. With --outage, the nodes or zones that are lost together.
     #[arg(value_name = "NAME", conflicts_with_all = ["node_pools", "selector", "all"])]
@@ -25,7 +24,7 @@ pub(in crate::cli) struct ForecastArgs {
     /// Drain the nodes that match this label selector, like --all.
     #[arg(short = 'l', long, value_parser = parse_selector, conflicts_with = "all")]
     selector: Option<String>,
-    /// Drain all nodes in name order, as an upgrade does. Each node returns empty or is replaced before the next drain.
+    /// Drain all nodes in any order, as an upgrade does. Each node returns empty or is replaced. This is the default.
     #[arg(long)]
     all: bool,
     /// Simulate an outage instead of a drain. Without names, each node or zone is a separate scenario.
@@ -123,11 +122,6 @@ impl Threshold {
     }
 }
 
-/// Requires a selection. The arguments declare their own conflicts, because names can be combined with `--outage`.
-fn selection_group() -> ArgGroup {
-    ArgGroup::new("selection").args(["names", "node_pools", "selector", "all", "outage"]).required(true).multiple(true)
-}
-
 fn parse_selector(text: &str) -> Result<String, NotFound> {
     check_selector(text).map(|()| text.to_owned())
 }
@@ -178,7 +172,7 @@ impl ForecastArgs {
     fn nodes(&self) -> NodeSelection {
         match &self.selector {
             Some(selector) => NodeSelection::Selector(selector.clone()),
-            None if self.all => NodeSelection::All,
+            None if self.all || (self.names.is_empty() && self.node_pools.is_empty()) => NodeSelection::All,
             None if self.node_pools.is_empty() => NodeSelection::Named(self.node_names()),
             None => NodeSelection::Pools(self.node_pools.clone()),
         }

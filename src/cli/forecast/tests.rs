@@ -54,6 +54,7 @@ fn flags_become_the_query() {
         ("b node/a", drain(NodeSelection::Named(names(&["b", "a"])))),
         ("--node-pool a,b --node-pool c", drain(NodeSelection::Pools(names(&["a", "b", "c"])))),
         ("-l a=b,c!=d", drain(NodeSelection::Selector("a=b,c!=d".to_owned()))),
+        ("", drain(NodeSelection::All)),
         ("--all", drain(NodeSelection::All)),
         ("--all --evictor cluster-api --surge 0 --parallel 33% --timeout 20m --scale-up", Query::Drain(tuned)),
         ("--outage zone --scale-up", outage(OutageScope::Zone, Vec::new(), true)),
@@ -67,8 +68,6 @@ fn flags_become_the_query() {
 #[test]
 fn invalid_arguments_are_rejected() {
     let table = [
-        ("", ErrorKind::MissingRequiredArgument),
-        ("--surge 1", ErrorKind::MissingRequiredArgument),
         ("a --all", ErrorKind::ArgumentConflict),
         ("a --node-pool b", ErrorKind::ArgumentConflict),
         ("--node-pool a --selector b", ErrorKind::ArgumentConflict),
@@ -124,6 +123,9 @@ async fn input_that_is_known_to_be_incomplete_does_not_pass_fail_on() {
 "#;
     const FAILED_LIST: &str = r#"{"apiVersion": "belay.dev/v1alpha1", "kind": "ClusterSnapshot", "format": 1,
         "unread": [{"kind": "PodDisruptionBudget", "message": "it is forbidden"}]}"#;
+    const BAD_BUDGET: &str =
+        r#"{"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "a"}, "spec": 1}"#;
+    const BAD_SERVICE: &str = r#"{"apiVersion": "v1", "kind": "Service", "metadata": {"name": "a"}, "spec": 1}"#;
     const TRUNCATED: &str = r#"{"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "meta"#;
     // The rest of the input, the flags, a part of a warning, and the exit code. `None` is an error.
     let table = [
@@ -131,6 +133,8 @@ async fn input_that_is_known_to_be_incomplete_does_not_pass_fail_on() {
         (FAILED_LIST, "--all", "it is forbidden", Some(0)),
         (FAILED_LIST, "--all --fail-on blocked", "it is forbidden", None),
         (FAILED_LIST, "--all --fail-on data-loss", "it is forbidden", Some(4)),
+        (BAD_BUDGET, "--outage node --fail-on blocked", "cannot parse", None),
+        (BAD_SERVICE, "--outage node --fail-on blocked", "cannot parse", Some(0)),
         (TRUNCATED, "--outage node --fail-on blocked", "truncated", None),
     ];
     for (rest, line, warning, expected) in table {

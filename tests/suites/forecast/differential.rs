@@ -170,8 +170,8 @@ async fn compare_drains(
 ) -> anyhow::Result<()> {
     let mut live = Box::pin(LiveCluster::create(ns, scenario)).await?;
     let targets = live.nodes[..scenario.drains()].to_vec();
-    let protected = if scenario.applies_fixes() { Box::pin(apply_fixes(&live, &targets, log)).await? } else { None };
-    let is_fixed = protected.is_some();
+    let (fixed, is_fixed) =
+        if scenario.applies_fixes() { Box::pin(apply_fixes(&live, &targets, log)).await? } else { <_>::default() };
     totals.count("clusters fixed", is_fixed);
     totals.count("clusters without a runnable fix", scenario.applies_fixes() && !is_fixed);
     let mut forecasts = vec![run_forecast(&live, &targets, log).await?];
@@ -240,14 +240,11 @@ async fn compare_drains(
     for (workload, reason) in certain.difference(&occurred) {
         totals.disagreements.push(format!("the certain finding {reason} for {workload} did not occur"));
     }
-    for workload in protected.iter().flatten().map(String::as_str) {
-        totals.count("workload outages fixed", 1_usize);
-        let mut findings = forecasts[0].findings.iter().filter(|finding| finding.reason == "NoReplicaLeft");
-        if findings.any(|finding| workload_name(&finding.workload) == workload) {
-            totals.disagreements.push(format!("NoReplicaLeft for {workload} is still forecast after its fix"));
-        }
-        if occurred.contains(&(workload, "NoReplicaLeft")) {
-            totals.disagreements.push(format!("NoReplicaLeft for {workload} occurred after its fix"));
+    for (workload, reason) in &fixed {
+        totals.count("verified fixes", 1_usize);
+        totals.count("workload outages fixed", reason == "NoReplicaLeft");
+        if occurred.contains(&(workload, reason)) {
+            totals.disagreements.push(format!("{reason} for {workload} occurred after its verified fix"));
         }
     }
     Ok(())
@@ -290,8 +287,14 @@ async fn run_forecast(live: &LiveCluster<'_>, nodes: &[String], log: &mut Vec<St
     ensure!((forecast.belay == "Installed") == live.scenario.has_belay(), "Belay is reported as {}", forecast.belay);
     forecast.findings.retain(|finding| finding.workload.split('/').nth(1) == Some(live.ns.name()));
     log.push(format!("forecast of {selection:?}: {}, {:?}", forecast.result, forecast.nodes));
-    for Finding { reason, workload, nodes, certain, message, fix, .. } in &forecast.findings {
+    for Finding { reason, workload, nodes, certain, message, fix, fix_verified, .. } in &forecast.findings {
         log.push(format!("  {reason} for {workload} on {nodes:?}, certain: {certain}, {message:?}, fix: {fix:?}"));
+        ensure!(
+            *fix_verified || fix.lines().all(|line| line.starts_with('#')),
+            "the fix for {workload} is not verified"
+        );
+        // No input bounds a startup, so a real outage could exceed any bound.
+        ensure!(!message.contains("for at most"), "the finding for {workload} claims an upper bound");
     }
     Ok(forecast)
 }

@@ -232,9 +232,9 @@ fn downtime_is_measured_from_the_last_start_and_includes_detaching_a_volume() ->
     let restarted = json!({"status": {"conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": "2026-01-05T08:20:05Z"}],
         "containerStatuses": [{"name": "main", "restartCount": 1, "state": {"running": {"startedAt": "2026-01-05T08:20:00Z"}}}]}});
     let table = [
-        (Dump::new().deployment_with("web", &[1], &restarted), "node-1", "at most 5 s"),
-        (with_claim(db(&[1]), &ebs()), "--outage node", "at most 6 min 10 s"),
-        (with_claim(db(&[1]), &json!({"nfs": {}})), "--outage node", "at most 10 s"),
+        (Dump::new().deployment_with("web", &[1], &restarted), "node-1", "about 5 s"),
+        (with_claim(db(&[1]), &ebs()), "--outage node", "about 6 min 10 s"),
+        (with_claim(db(&[1]), &json!({"nfs": {}})), "--outage node", "about 10 s"),
     ];
     for (dump, args, expected) in table {
         let forecast = dump.forecast(&belay_binary()?, args)?;

@@ -25,6 +25,7 @@ pub(crate) struct PodForecast {
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct Finding {
     pub(crate) severity: String,
     pub(crate) reason: String,
@@ -33,6 +34,7 @@ pub(crate) struct Finding {
     pub(crate) certain: bool,
     pub(crate) message: String,
     pub(crate) fix: String,
+    pub(crate) fix_verified: bool,
 }
 
 impl Forecast {

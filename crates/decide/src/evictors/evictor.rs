@@ -53,6 +53,7 @@ pub enum Predictor {
 
 /// How a client drains a set of nodes by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Rollout {
     /// The value of `--evictor`.
     pub flag: &'static str,
@@ -62,6 +63,8 @@ pub struct Rollout {
     pub forces: bool,
     /// The client follows the settings of Karpenter's NodePools and NodeClaims.
     pub uses_node_pools: bool,
+    /// The client does not start if a budget allows no eviction even with all its pods healthy.
+    pub rejects_closed_budgets: bool,
     pub cordons: Cordons,
     /// What happens to a drained node if there are surge nodes.
     pub upgrade: Upgrade,

@@ -35,6 +35,7 @@ const fn in_place(flag: &'static str) -> Rollout {
         surge: 0,
         forces: false,
         uses_node_pools: false,
+        rejects_closed_budgets: false,
         cordons: Cordons::OneByOne,
         upgrade: Upgrade::Replace,
         stuck_pods: StuckPods::Waits,
@@ -125,7 +126,8 @@ pub(super) const AKS_UPGRADE: Evictor = Evictor {
     when_denied: "retries, then fails the upgrade and handles the node according to undrainableNodeBehavior",
     source: "Azure REST API, AgentPoolUpgradeSettings.drainTimeoutInMinutes; Azure/AKS#4306",
     explain: Some(Predictor::Drain),
-    forecast: Some(Rollout { upgrade: Upgrade::Reimage, ..replacing("aks") }),
+    // The error is `UnsatisfiablePDB` (Azure/AKS#4860, #5125).
+    forecast: Some(Rollout { upgrade: Upgrade::Reimage, rejects_closed_budgets: true, ..replacing("aks") }),
     ..DEFAULT
 };
 

@@ -1,17 +1,10 @@
-//! The fixes for workloads that have too few ready pods.
+//! The advice for workloads that have too few ready pods.
 
-use belay_core::labels::{HOSTNAME, REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL, ZONE};
 use belay_core::managers::ManagerKind;
-use belay_objects::IntOrText;
+use belay_plan_types::Reason;
 use belay_simulate::drain::Obstacle;
 
-use super::budgets::{one_unavailable, patch};
-use super::replicas::{
-    CHECK_SECOND_REPLICA, has_manager, has_volumes, lacks_second_replica, opt_in, risk_of_second_replica,
-    scalable_resource, second_replica,
-};
-use super::{comment, safe};
-use crate::facts::WorkloadKind;
+use super::comment;
 use crate::inventory::Inventory;
 use crate::query::OutageScope;
 
@@ -41,6 +34,27 @@ pub(crate) fn no_node(obstacle: Obstacle, is_outage: bool) -> String {
     format!("{change}\n{hint}")
 }
 
+/// Gives a new pod from a manifest a node. `reason` is the first cause of its failure.
+pub(crate) fn unschedulable(reason: Option<Reason>) -> String {
+    comment(match reason {
+        Some(Reason::Resources | Reason::PoolLimits) => {
+            "Lower the requests or the replica count, or add a node. If an autoscaler adds nodes, forecast with --scale-up."
+        }
+        Some(Reason::NodeAffinity | Reason::Taints) => {
+            "Correct the nodeSelector, node affinity or tolerations, or add a node that matches them. If an autoscaler \
+             adds nodes, forecast with --scale-up."
+        }
+        Some(Reason::TopologySpread | Reason::PodAffinity | Reason::PodAntiAffinity | Reason::HostPorts) => {
+            "Relax that constraint, lower the replica count, or add a node. If an autoscaler adds nodes, forecast with \
+             --scale-up."
+        }
+        Some(Reason::VolumeNotFound | Reason::VolumeNotProvisioned | Reason::ClaimNotFound) => {
+            "Create the claim, class or volume that the pod needs, or correct its name in the manifest."
+        }
+        _ => "Remove the cause in the message. `belay fit -f` shows why each node and pool rejects the pod.",
+    })
+}
+
 /// Keeps enough pods of the workload ready. `obstacle` is set if a replacement found no other node.
 pub(crate) fn downtime(
     inventory: &Inventory<'_>,
@@ -49,22 +63,22 @@ pub(crate) fn downtime(
     outage: Option<OutageScope>,
 ) -> String {
     let workload = &inventory.workloads[index];
-    if has_manager(workload, ManagerKind::Platform) && obstacle.is_none() {
+    if workload.has_manager(ManagerKind::Platform) && obstacle.is_none() {
         return "# If it has no setting for more replicas, it is down while its pod restarts.".to_owned();
     }
-    let claim = workload.exclusive_claim.as_deref().filter(|_| scalable_resource(&workload.kind).is_some());
+    let claim = workload.exclusive_claim.as_deref().filter(|_| workload.kind.resource().is_some());
     // A StatefulSet's new replica gets a new volume, which can be on another node or in another zone.
     let gets_new_volume =
-        claim.is_none() && workload.is_stateful_set() && (outage.is_some() || lacks_second_replica(workload));
+        claim.is_none() && workload.is_stateful_set() && (outage.is_some() || workload.lacks_second_replica());
     let obstacle = obstacle.filter(|obstacle| *obstacle != Obstacle::Volume || !gets_new_volume);
     // Without a node for the replacement, more replicas remain Pending, and a budget or a handover blocks the drain.
     let placement = obstacle.map(|obstacle| no_node(obstacle, outage.is_some()));
     match (placement, claim.map(exclusive_claim), outage) {
         (Some(placement), Some(storage), _) => format!("{placement}\n{storage}"),
         (Some(fix), None, _) | (None, Some(fix), _) => fix,
-        (None, None, Some(OutageScope::Node)) => outage_downtime(inventory, index, HOSTNAME),
-        (None, None, Some(OutageScope::Zone)) => outage_downtime(inventory, index, ZONE),
-        (None, None, None) => drain_downtime(inventory, index),
+        (None, None, Some(scope)) => singleton_advice(inventory, index)
+            .unwrap_or_else(|| outage_downtime(inventory, index, scope.topology_key())),
+        (None, None, None) => singleton_advice(inventory, index).unwrap_or_else(|| drain_downtime(inventory, index)),
     }
 }
 
@@ -79,84 +93,49 @@ fn exclusive_claim(name: &str) -> String {
 /// Returns the advice for a single replica that cannot simply be doubled.
 fn singleton_advice(inventory: &Inventory<'_>, index: usize) -> Option<String> {
     let risk =
-        risk_of_second_replica(inventory, index).filter(|_| lacks_second_replica(&inventory.workloads[index]))?;
+        risk_of_second_replica(inventory, index).filter(|_| inventory.workloads[index].lacks_second_replica())?;
     Some(comment(&format!("Accept the downtime, or use the application's high-availability mode. {risk}")))
 }
 
-fn drain_downtime(inventory: &Inventory<'_>, index: usize) -> String {
-    if let Some(fix) = opt_in(inventory, index).or_else(|| singleton_advice(inventory, index)) {
-        return fix;
-    }
+/// Returns why a second replica can harm the application, if the input shows a reason.
+pub(crate) fn risk_of_second_replica(inventory: &Inventory<'_>, index: usize) -> Option<&'static str> {
     let workload = &inventory.workloads[index];
-    let scale = second_replica(inventory, index);
-    if lacks_second_replica(workload) && scale.is_none() {
-        return comment(
-            "Accept the restart, or run two replicas with a PodDisruptionBudget if the application supports that.",
-        );
+    if workload.is_recreated {
+        Some("The strategy Recreate indicates that two pods must not run together.")
+    } else if workload.is_stateful_set() && inventory.has_volumes(index) {
+        Some(
+            "A second replica starts with an empty volume, so the application must be configured to replicate its data.",
+        )
+    } else {
+        None
     }
-    let pods = inventory.desired_pods(index).max(2);
-    let budget = inventory.members(index).iter().find_map(|pod| inventory.model.budgets_of(*pod).first()).copied();
-    let limit = match (budget, scalable_resource(&workload.kind)) {
-        (Some(budget), _) => {
-            let spec = &inventory.budget(budget).object.spec;
-            let unavailable =
-                spec.max_unavailable.as_ref().and_then(IntOrText::parse).map(|count| count.round_up(pods));
-            let available = spec.min_available.as_ref().and_then(IntOrText::parse).map(|count| count.round_up(pods));
-            let is_tight =
-                unavailable.is_some_and(|count| count <= 1) || available.is_some_and(|count| count + 1 >= pods);
-            (!is_tight).then(|| patch(inventory, budget, &[one_unavailable(inventory, budget, pods)]))
-        }
-        (None, Some(resource)) if workload.manager.is_none() && !workload.is_inferred && !inventory.has_manifests() => {
-            let (kubectl, namespace, name) = (&inventory.kubectl, safe(&workload.namespace), safe(&workload.name));
-            Some(format!(
-                "{kubectl} -n {namespace} create pdb {name} --max-unavailable=1 --selector=\"$({kubectl} -n {namespace} \
-                 get {resource} {name} --subresource=scale -o jsonpath='{{.status.selector}}')\""
-            ))
-        }
-        (None, _) => Some(comment("Add a PodDisruptionBudget with maxUnavailable: 1.")),
-    };
-    let lines: Vec<String> = scale.into_iter().chain(limit).collect();
-    if lines.is_empty() {
-        return comment(
-            "The budget is strict enough, but the eviction client bypasses it. Fix what blocks or skips the evictions.",
-        );
-    }
-    lines.join("\n")
 }
 
-/// Keeps enough pods of the workload ready if a node or zone is lost.
+fn drain_downtime(inventory: &Inventory<'_>, index: usize) -> String {
+    let budget = inventory.members(index).iter().find_map(|pod| inventory.budgets.of(*pod).first());
+    comment(if inventory.workloads[index].lacks_second_replica() {
+        "Accept the restart, or run two replicas with a PodDisruptionBudget if the application supports that."
+    } else if inventory.members(index).iter().any(|pod| !inventory.becomes_ready(*pod)) {
+        "Repair the pods that are not ready, or accept the downtime."
+    } else if budget.is_some_and(|budget| inventory.allowed_evictions(*budget) <= 1) {
+        "The budget is strict enough, but the eviction client bypasses it. Fix what blocks or skips the evictions."
+    } else {
+        "Nothing limits the evictions to one pod at a time. Accept the downtime, or wait for each replacement \
+         before the next pod is evicted."
+    })
+}
+
 fn outage_downtime(inventory: &Inventory<'_>, index: usize, topology_key: &str) -> String {
-    if let Some(advice) = singleton_advice(inventory, index) {
-        return advice;
-    }
-    let workload = &inventory.workloads[index];
-    // The revision label selects the workload's pods, so the fix does not need their other labels.
-    let revision_label = match workload.kind {
-        WorkloadKind::Deployment => TEMPLATE_HASH_LABEL,
-        WorkloadKind::Rollout => ROLLOUT_HASH_LABEL,
-        WorkloadKind::StatefulSet { .. } if has_volumes(inventory, index) => {
-            return comment(&format!(
-                "Spread the members by {topology_key}. A spread constraint does not move their volumes, so first \
-                 recreate one member at a time with a new volume in another place."
-            ));
-        }
-        WorkloadKind::StatefulSet { .. } => REVISION_HASH,
-        _ => return comment(&format!("Run at least two replicas, and spread them by {topology_key}.")),
-    };
-    if inventory.members(index).iter().any(|pod| inventory.model.has_required_spread(*pod, topology_key)) {
-        return comment(
+    if inventory.workloads[index].is_stateful_set() && inventory.has_volumes(index) {
+        comment(&format!(
+            "Spread the members by {topology_key}. A spread constraint does not move their volumes, so first \
+             recreate one member at a time with a new volume in another place."
+        ))
+    } else if inventory.members(index).iter().any(|pod| inventory.model.has_required_spread(*pod, topology_key)) {
+        comment(
             "The pods are already spread. Add replicas or failure domains, or let the budget allow the loss of one domain.",
-        );
+        )
+    } else {
+        comment(&format!("Accept the downtime, or run enough replicas and nodes to spread the pods by {topology_key}."))
     }
-    let mut lines = vec!["# Merge into the spec of the workload:".to_owned()];
-    if lacks_second_replica(workload) {
-        lines.push(format!("{CHECK_SECOND_REPLICA}\nreplicas: 2"));
-    }
-    lines.extend([
-        "template: {spec: {topologySpreadConstraints: [{".to_owned(),
-        format!("  topologyKey: {topology_key}, maxSkew: 1, whenUnsatisfiable: DoNotSchedule,"),
-        "  nodeTaintsPolicy: Honor, labelSelector: {},".to_owned(),
-        format!("  matchLabelKeys: [{revision_label}]}}]}}}}"),
-    ]);
-    lines.join("\n")
 }

@@ -18,16 +18,18 @@ fn comment_is_wrapped_and_cannot_be_ended_by_a_name() {
 }
 
 #[test]
-fn fix_ends_with_its_yaml() {
+fn advice_names_the_setting_in_a_comment() {
     let cases = [
         (LOWER_ORDINAL.to_owned(), "podManagementPolicy: "),
-        (LOCAL_DATA_LOST.to_owned(), "persistentVolumeClaim: "),
-        (TOLERATES_CORDON.to_owned(), "tolerations: "),
+        (LOCAL_DATA_LOST.to_owned(), "PersistentVolumeClaim"),
+        (TOLERATES_CORDON.to_owned(), "toleration"),
         (NO_PRE_STOP.to_owned(), "lifecycle: "),
+        (unschedulable(Some(Reason::Resources)), "Lower the requests"),
+        (unschedulable(Some(Reason::VolumeNotFound)), "Create the claim"),
         (hold_outlasts(true, 900), "maxBusy: 450s"),
         (hold_outlasts(false, 300), "readinessDeadlineSeconds: 150"),
     ];
     for (fix, expected) in cases {
-        assert!(fix.lines().last().unwrap().starts_with(expected), "{fix}");
+        assert!(fix.contains(expected) && fix.lines().all(|line| line.starts_with('#')), "{fix}");
     }
 }

@@ -6,7 +6,11 @@ pub struct Impact {
     pub harm: Harm,
     /// The longest time with too few ready pods. 0 if the finding is not about downtime, or if that never ends.
     pub seconds: u64,
+    /// How often the simulated drains cause that downtime.
+    pub times: u32,
     pub fold: Fold,
+    /// With a handover, the workload would have no `Blocked` or `Downtime` finding.
+    pub is_preventable: bool,
     /// Applying the manifests causes the finding, without any drain or outage.
     pub is_immediate: bool,
 }
@@ -33,6 +37,8 @@ pub enum Fold {
     /// It has its own line if there is room.
     #[default]
     IfCrowded,
+    /// It shares a line with the other workloads that only lack a PodDisruptionBudget.
+    NoBudget,
     /// It shares a line with the other short restarts of workloads without a Service.
     ShortRestart,
     /// It shares a line with the other findings of the platform's own workloads.

@@ -46,11 +46,6 @@ impl<'a> Run<'a> {
         self.rejection_before_quota(pod).map_or_else(|| self.admission.create(pod), Err)
     }
 
-    /// Returns why [`Self::create_pod`] would fail.
-    pub(super) fn dry_run(&mut self, pod: PodIndex) -> Option<Rejection> {
-        self.rejection_before_quota(pod).or_else(|| self.admission.dry_run(pod))
-    }
-
     /// Runs the steps that `Admission` does not. A terminating backend can still respond, so a webhook is not certain.
     fn rejection_before_quota(&self, pod: PodIndex) -> Option<Rejection> {
         let inventory = self.inventory;

@@ -37,7 +37,7 @@ impl Run<'_> {
                 Denial::Protected(protection) => self.report_protection(pod, node, protection),
                 Denial::Budget { .. } => by_budget.push(pod),
                 Denial::Operator { gate, .. } => self.report_stalled_operator(pod, node, gate),
-                Denial::Busy | Denial::Pinned | Denial::Handover { .. } => {}
+                Denial::Busy | Denial::Detached | Denial::Pinned | Denial::Handover { .. } => {}
             }
         }
         self.report_budgets(by_budget, node);
@@ -65,10 +65,10 @@ impl Run<'_> {
     }
 
     fn report_budgets(&mut self, pods: Vec<PodIndex>, node: NodeIndex) {
-        let model = self.inventory.model;
+        let inventory = self.inventory;
         let mut usages: BTreeMap<BudgetIndex, Usage> = BTreeMap::new();
         for pod in pods {
-            let (reason, is_certain) = match model.budgets_of(pod) {
+            let (reason, is_certain) = match inventory.budgets.of(pod) {
                 [budget] => {
                     let usage = *usages.entry(*budget).or_insert_with(|| self.usage(*budget));
                     self.describe_budget(pod, *budget, usage)
@@ -76,7 +76,7 @@ impl Run<'_> {
                 budgets => self.describe_multiple_budgets(pod, budgets),
             };
             let is_certain = is_certain && self.replica(pod).is_certain;
-            if let Some(budget) = model.budgets_of(pod).first() {
+            if let Some(budget) = inventory.budgets.of(pod).first() {
                 self.findings.set_budget(self.key(pod, reason), *budget);
             }
             self.report(pod, reason, node, is_certain);
@@ -86,13 +86,9 @@ impl Run<'_> {
     fn describe_multiple_budgets(&mut self, pod: PodIndex, budgets: &[BudgetIndex]) -> (FindingReason, bool) {
         let inventory = self.inventory;
         let key = self.key(pod, FindingReason::MultipleBudgets);
-        let open = budgets.iter().filter(|budget| inventory.allows(**budget, self.health.healthy_pods(**budget), true));
-        let strictest = open.rev().max_by_key(|budget| inventory.counts(**budget).map(|counts| counts.desired_healthy));
-        if let Some(kept) = strictest.or(budgets.first()) {
-            self.findings.describe(key, || {
-                (messages::multiple_budgets(inventory, pod, budgets), fixes::multiple_budgets(inventory, pod, *kept))
-            });
-        }
+        self.findings.describe(key, || {
+            (messages::multiple_budgets(inventory, pod, budgets), fixes::MULTIPLE_BUDGETS.to_owned())
+        });
         (key.1, true)
     }
 
@@ -102,9 +98,9 @@ impl Run<'_> {
         let expected = inventory.counts(budget).filter(|_| inventory.uses_scale(budget)).map(|counts| counts.expected);
         if !inventory.allows(budget, usage.pods.max(expected.unwrap_or(0)), true) {
             let key = self.key(pod, FindingReason::BudgetAllowsNone);
-            let fits = self.state.fits_alongside(pod) && self.dry_run(pod).is_none();
+            let client = if self.prevents_selection(pod) { messages::NEVER_STARTS } else { "" };
             self.findings.describe(key, || {
-                (messages::allows_none(inventory, budget), fixes::allows_none(inventory, pod, budget, usage.pods, fits))
+                (messages::allows_none(inventory, budget) + client, fixes::allows_none(inventory, pod, budget))
             });
             return (key.1, !usage.is_size_uncertain);
         }
@@ -122,10 +118,8 @@ impl Run<'_> {
         let Some(pending) = usage.first_pending.filter(|_| inventory.allows(budget, healthy + usage.pending, is_ready))
         else {
             let key = self.key(pod, FindingReason::BudgetUsedByUnhealthyPods);
-            let blocks_ready_pod = healthy > 0 && !inventory.allows(budget, healthy, true);
             self.findings.describe(key, || {
-                let fix = fixes::used_by_unhealthy(inventory, budget, blocks_ready_pod);
-                (messages::used_by_unhealthy(inventory, budget, healthy), fix)
+                (messages::used_by_unhealthy(inventory, budget, healthy), fixes::USED_BY_UNHEALTHY.to_owned())
             });
             return (key.1, is_certain && usage.first_pending.is_none());
         };

@@ -103,7 +103,7 @@ impl Run<'_> {
     /// of availability.
     fn violated_budget(&self, pod: PodIndex) -> Option<BudgetIndex> {
         let inventory = self.inventory;
-        inventory.model.budgets_of(pod).iter().copied().find(|budget| {
+        inventory.budgets.of(pod).iter().copied().find(|budget| {
             let object = &inventory.budget(*budget).object;
             inventory.counts(*budget).is_some_and(|counts| self.health.healthy_pods(*budget) < counts.desired_healthy)
                 && object.operator().is_none()
@@ -215,7 +215,7 @@ impl Run<'_> {
                 seconds = seconds.min(replica.fast_ready.checked_sub(now).filter(|left| *left > 0)?);
             }
         }
-        let is_allowed = inventory.model.budgets_of(removed).iter().all(|budget| {
+        let is_allowed = inventory.budgets.of(removed).iter().all(|budget| {
             let healthy = self.health.healthy_pods(*budget).saturating_sub(self.health.ready_pods(workload));
             inventory.allows(*budget, healthy + 1, true)
         });
@@ -245,7 +245,7 @@ impl Run<'_> {
         };
         let are_together = members.iter().filter(|pod| !is_certainly_gone(pod)).count() < required as usize;
         // Workloads that share a budget race for it.
-        let is_predictable = inventory.model.budgets_of(last).iter().all(|budget| {
+        let is_predictable = inventory.budgets.of(last).iter().all(|budget| {
             inventory.budget(*budget).pods.len() <= members.len() && !inventory.depends_on_inferred_scale(*budget)
         });
         are_together && (is_outage || is_predictable)

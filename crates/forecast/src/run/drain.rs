@@ -70,6 +70,7 @@ impl Run<'_> {
         let model = self.inventory.model;
         self.is_racing = client.parallel > 1;
         self.continue_input();
+        self.report_stranded_pods();
         let mut surge_nodes = model.targets().iter().filter_map(|node| model.surge_node(*node));
         for surge_node in surge_nodes.by_ref().take(client.surge as usize) {
             self.state.join(surge_node);
@@ -199,9 +200,7 @@ impl Run<'_> {
             is_evicting: true,
             result: NodeResult::Drained,
         };
-        let period =
-            inventory.model.termination_grace_period(node).map(|period| period.as_secs().max(0).unsigned_abs());
-        if let Some(period) = client.timeout_seconds.or(period).filter(|_| rollout.uses_node_pools) {
+        if let Some(period) = client.forced_after(inventory.model, node).filter(|_| rollout.uses_node_pools) {
             for pod in &drain.pods {
                 let retries_for = period.saturating_sub(inventory.pod(*pod).grace_seconds.into());
                 self.schedule(self.now.saturating_add(retries_for), *pod, EventKind::Expires);

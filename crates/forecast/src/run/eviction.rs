@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use belay_core::PodPhase;
-use belay_core::eviction::{ClientRules, PodState, Protection, Readiness};
+use belay_core::eviction::{BudgetCheck, ClientRules, PodState, Protection, Readiness};
 use belay_core::operators::Operator;
 use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
 
@@ -28,6 +28,8 @@ pub(super) enum Denial {
     /// The client does not request the eviction.
     Protected(Protection),
     Busy,
+    /// The pod is detached in the input, and waits for its replacement.
+    Detached,
     /// The pod can run only on its node, and waits for the other holds on that node.
     Pinned,
     /// `surge` is the node of the replacement pod, once it has one.
@@ -48,7 +50,14 @@ pub(super) enum Denial {
 impl Denial {
     /// Returns whether the eviction is denied only for a limited time.
     pub(super) fn is_temporary(self) -> bool {
-        matches!(self, Self::Busy | Self::Pinned | Self::Handover { .. } | Self::Operator { is_stalled: false, .. })
+        matches!(
+            self,
+            Self::Busy
+                | Self::Detached
+                | Self::Pinned
+                | Self::Handover { .. }
+                | Self::Operator { is_stalled: false, .. }
+        )
     }
 }
 
@@ -105,6 +114,12 @@ impl Run<'_> {
 
     /// Continues a request that no busy rule holds.
     pub(super) fn check_policy(&mut self, pod: PodIndex) {
+        if self.continue_detached_hold(pod) {
+            return;
+        }
+        if self.prevents_selection(pod) {
+            return self.wait(pod, Denial::Budget { is_retry_scheduled: false });
+        }
         if self.is_evicted_later(pod) {
             return self.wait(pod, Denial::Pinned);
         }
@@ -112,7 +127,7 @@ impl Run<'_> {
         // The verdict for the original pod does not apply to a replacement that is still starting.
         match self.inventory.pod(pod).handover.filter(|_| replica.generation == 0 || replica.is_ready) {
             // Belay allows the eviction shortly before the pod terminates. A retry in that time fails the drain.
-            Some(_) if self.inventory.model.budgets_of(pod).len() > 1 => {
+            Some(_) if self.inventory.budgets.of(pod).len() > 1 => {
                 self.replica_mut(pod).is_certain = false;
                 self.check_budgets(pod);
             }
@@ -121,8 +136,31 @@ impl Run<'_> {
                 self.replica_mut(pod).held_since = Some(self.now);
                 self.check_budgets(pod);
             }
-            Some(handover) => self.start_handover(pod, u64::from(handover.limit_seconds)),
+            Some(handover) => self.start_handover(pod, self.remaining_hold_seconds(pod, handover.limit_seconds)),
             None => self.check_budgets(pod),
+        }
+    }
+
+    /// Returns whether the pod's budget keeps the client from starting the drain. Neither Belay nor an operator then
+    /// sees a cordon or an eviction.
+    pub(super) fn prevents_selection(&self, pod: PodIndex) -> bool {
+        let inventory = self.inventory;
+        let Some(drain) = self.drain_of(pod) else { return false };
+        let is_closed = || inventory.budgets.of(pod).iter().any(|budget| inventory.is_closed(*budget));
+        match drain.rules.budget_check {
+            BudgetCheck::Karpenter => self.is_denied_by_budgets(pod),
+            BudgetCheck::EvictionApi => {
+                drain.rollout.rejects_closed_budgets && self.is_denied_by_budgets(pod) && is_closed()
+            }
+        }
+    }
+
+    /// Repeats a request. If Karpenter waited for a budget, the webhook sees the pod for the first time.
+    pub(super) fn retry(&mut self, pod: PodIndex) {
+        if self.rules(pod).budget_check == BudgetCheck::Karpenter && self.replica(pod).held_since.is_none() {
+            self.check_policy(pod);
+        } else {
+            self.check_budgets(pod);
         }
     }
 
@@ -150,7 +188,7 @@ impl Run<'_> {
         let status = |budget: &BudgetIndex| {
             inventory.budget(*budget).status(inventory.counts(*budget), self.health.healthy_pods(*budget) + added)
         };
-        let budgets = inventory.model.budgets_of(pod).iter().map(status);
+        let budgets = inventory.budgets.of(pod).iter().map(status);
         self.eviction_state(pod).budget_denial(self.rules(pod).budget_check, budgets).is_some()
     }
 
@@ -188,9 +226,9 @@ impl Run<'_> {
 
     /// Schedules a retry of the denied evictions that share a budget with a pod that became ready.
     pub(super) fn schedule_retries(&mut self, ready: PodIndex) {
-        let model = self.inventory.model;
-        for budget in model.budgets_of(ready) {
-            let is_selected = |pod| model.budgets_of(pod).contains(budget);
+        let budgets = &self.inventory.budgets;
+        for budget in budgets.of(ready) {
+            let is_selected = |pod| budgets.of(pod).contains(budget);
             for (pod, denial) in self.denied.among(&self.inventory.budget(*budget).pods, is_selected) {
                 let Some(start) = self.drain_of(pod).map(|drain| drain.start) else { continue };
                 if denial == (Denial::Budget { is_retry_scheduled: false }) {

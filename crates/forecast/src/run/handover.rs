@@ -11,9 +11,6 @@ use super::holds::REJECTED_SECONDS;
 use super::queue::EventKind;
 use crate::report::PodOutcome;
 
-/// How long Belay waits after the replacement is ready, if the pod has no `preStop` hook.
-const NO_PRE_STOP_SECONDS: u32 = 3;
-
 /// Added to the restarted timeout of a pod that waits for its turn.
 const TURN_SECONDS: u64 = 5;
 
@@ -60,7 +57,9 @@ impl Run<'_> {
             if !self.has_surge_slot(pod) || self.create_pod(pod).is_err() {
                 continue;
             }
-            if inventory.pod(pod).handover.is_some_and(|handover| handover.is_excluded_from_spread) {
+            // The model also hides a terminating pod from pod affinity, which must still see a held pod.
+            let is_excluded = inventory.pod(pod).handover.is_some_and(|handover| handover.is_excluded_from_spread);
+            if is_excluded && !inventory.model.has_required_affinity(pod) {
                 self.state.terminate(pod);
             }
             let Some((placed, victims_gone)) = self.place_or_preempt(pod, origin) else {
@@ -70,7 +69,7 @@ impl Run<'_> {
             };
             self.denied.set(pod, Denial::Handover { deadline, surge: Some(placed.node) });
             self.replica_mut(pod).is_certain &= placed.is_only_choice;
-            let seconds = victims_gone + self.startup_seconds(pod, placed) + self.availability_delay(pod);
+            let seconds = victims_gone + self.startup_seconds(pod, placed) + inventory.availability_delay(pod);
             self.note_startup(pod, seconds);
             // Only Detach counts a replacement on the node that is being drained.
             let is_detached = inventory.pod(pod).handover.is_some_and(|handover| handover.mode == Mode::Detach);
@@ -90,7 +89,7 @@ impl Run<'_> {
             Some(Mode::Scale)
                 if inventory.members(inventory.pod(pod).workload).iter().any(|it| !inventory.becomes_ready(*it)) =>
             {
-                let is_relative = inventory.model.budgets_of(pod).iter().any(|budget| inventory.uses_scale(*budget));
+                let is_relative = inventory.budgets.of(pod).iter().any(|budget| inventory.uses_scale(*budget));
                 self.is_denied_by_budgets_with(pod, u32::from(!is_relative))
             }
             _ => false,
@@ -102,7 +101,7 @@ impl Run<'_> {
         let replica = self.replica_mut(pod);
         (replica.stage, replica.fast_ready) = (Stage::Bound(node), 0);
         self.health.set_ready(inventory, pod, true);
-        let (name, delay) = (self.node_name(node), self.availability_delay(pod));
+        let (name, delay) = (self.node_name(node), inventory.availability_delay(pod));
         self.update_row(self.replica(pod).row, |row, seconds| {
             if row.outcome != PodOutcome::Blocked {
                 row.outcome = PodOutcome::HandedOver;
@@ -162,12 +161,6 @@ impl Run<'_> {
         let denials = self.denials_of(facts.workload).into_iter();
         let surging = denials.filter(|(_, denial)| matches!(denial, Denial::Handover { surge: Some(_), .. }));
         surging.count() < handover.surge_replicas.max(1) as usize
-    }
-
-    /// Returns how long a replacement must be ready before the old pod is removed.
-    fn availability_delay(&self, pod: PodIndex) -> u64 {
-        let minimum = if self.inventory.pod(pod).lacks_pre_stop { NO_PRE_STOP_SECONDS } else { 0 };
-        u64::from(self.inventory.workload_of(pod).min_ready_seconds.max(minimum))
     }
 
     /// Restarts the timeouts of the pods that waited behind a pod that was handed over.

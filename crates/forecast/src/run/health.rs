@@ -93,7 +93,7 @@ impl Health {
         let mut health = Self {
             replicas: vec![Replica::default(); inventory.model.pod_count()],
             ready: vec![0; inventory.workloads.len()],
-            healthy: vec![0; inventory.model.budgets().len()],
+            healthy: vec![0; inventory.budgets.all().len()],
         };
         for pod in inventory.pods() {
             health.restore(inventory, pod);
@@ -105,7 +105,7 @@ impl Health {
     pub(super) fn restore(&mut self, inventory: &Inventory<'_>, pod: PodIndex) {
         let facts = inventory.pod(pod);
         let node = inventory.model.initial_node(pod);
-        let is_ready = facts.is_ready && !facts.is_terminating;
+        let is_ready = inventory.is_healthy(pod);
         let is_stateful = matches!(inventory.workload_of(pod).kind, WorkloadKind::StatefulSet { .. });
         let stage = match (node, facts.is_terminating) {
             (Some(node), false) => Stage::Bound(node),
@@ -125,7 +125,7 @@ impl Health {
         }
         let update = |count: &mut u32| *count = if is_ready { *count + 1 } else { *count - 1 };
         update(&mut self.ready[inventory.pod(pod).workload]);
-        for budget in inventory.model.budgets_of(pod) {
+        for budget in inventory.budgets.of(pod) {
             update(&mut self.healthy[budget.0]);
         }
     }

@@ -101,7 +101,7 @@ impl Run<'_> {
         let Some((candidate, drain)) = candidate.zip(self.drain_of(pod)) else { return false };
         let mut neighbors = drain.remaining.iter().filter(|other| self.replica(**other).stage == replica.stage);
         neighbors.any(|other| match self.denied.get(*other) {
-            Some(Denial::Handover { .. }) => candidate.waits_for(Cause::Handover, true),
+            Some(Denial::Handover { .. } | Denial::Detached) => candidate.waits_for(Cause::Handover, true),
             Some(Denial::Busy) => candidate.waits_for(Cause::Busy, true),
             _ => false,
         })

@@ -43,12 +43,7 @@ impl Run<'_> {
 
     /// Returns what the client does with the pod, or with its latest replacement, at this time.
     pub(super) fn treatment(&self, pod: PodIndex) -> Treatment {
-        let mut state = self.eviction_state(pod);
-        // A busy rule removes its own annotation when the job ends, and its hold already accounts for that wait.
-        if self.inventory.pod(pod).busy.is_some() {
-            state.do_not_disrupt = None;
-        }
-        state.treatment(self.rules(pod), self.time())
+        self.inventory.treatment(pod, self.eviction_state(pod), self.rules(pod), self.time())
     }
 
     fn time(&self) -> Timestamp {

@@ -31,7 +31,7 @@ impl Run<'_> {
     /// Decides the eviction of a pod whose budget an operator manages. Returns false for any other pod.
     pub(super) fn check_operator(&mut self, pod: PodIndex, node: NodeIndex) -> bool {
         let inventory = self.inventory;
-        let own = inventory.operator_of(pod).zip(inventory.model.budgets_of(pod).first().copied());
+        let own = inventory.operator_of(pod).zip(inventory.budgets.of(pod).first().copied());
         let gate = match (self.operators.primaries.get(&inventory.pod(pod).workload), own) {
             (Some(&(primary, gate)), _) if primary == pod => Some(gate),
             // The former primary no longer has the label that the budget selects.

@@ -131,7 +131,7 @@ impl Run<'_> {
         );
         let finding =
             Finding::new(FindingReason::ControlPlaneLost, subject, gone, message, fixes::CONTROL_PLANE.to_owned());
-        let impact = Impact { harm: Harm::ControlPlane, seconds: 0, fold: Fold::Never, is_immediate: false };
+        let impact = Impact { harm: Harm::ControlPlane, fold: Fold::Never, ..Impact::default() };
         self.findings.others.push(Finding { certain: !plane.is_inferred, impact, ..finding });
         true
     }

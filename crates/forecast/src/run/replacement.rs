@@ -6,13 +6,11 @@
 
 use std::cmp::Reverse;
 
-use belay_core::eviction::Timing;
 use belay_simulate::drain::{NodeIndex, Placed, PodIndex, Refusal};
 
 use super::Run;
 use super::health::{Cause, Removal, Stage};
 use super::queue::EventKind;
-use crate::facts::Storage;
 use crate::report::PodOutcome;
 
 /// The assumed time until a node from an autoscaler accepts pods.
@@ -40,8 +38,7 @@ impl Run<'_> {
             });
         }
         self.replica_mut(pod).stage = if inventory.is_replaced(pod) { Stage::Uncreated } else { Stage::Absent };
-        let waits_for_termination = cause == Cause::Recreated
-            || inventory.controller(pod).replacement().is_some_and(|one| one.timing == Timing::AfterTermination);
+        let waits_for_termination = cause == Cause::Recreated || inventory.is_created_after_termination(pod);
         if cause == Cause::NodeDeleted {
             self.release_quota(pod);
         }
@@ -56,7 +53,7 @@ impl Run<'_> {
         let Stage::Bound(node) = before.stage else { return };
         let node = if let Cause::Preempted { origin } = cause { origin } else { node };
         // Concurrent drains race for a budget.
-        let races = self.is_racing && !self.inventory.model.budgets_of(pod).is_empty();
+        let races = self.is_racing && !self.inventory.budgets.of(pod).is_empty();
         let is_certain = before.is_certain && cause != Cause::Assumed && !races;
         self.report_side_effects(pod, node, cause, is_certain);
         self.denied.remove(pod);
@@ -203,9 +200,7 @@ impl Run<'_> {
             None => self.state.place(pod).map(|placed| (placed, 0)),
         };
         let Some((placed, victims_gone)) = placed else { return false };
-        let is_lost = self.replica(pod).removal.is_some_and(|removal| removal.cause == Cause::NodeDeleted);
-        let detach = if is_lost && self.inventory.pod(pod).storage == Storage::Attached { DETACH_SECONDS } else { 0 };
-        let startup = victims_gone.max(detach) + self.startup_seconds(pod, placed);
+        let startup = victims_gone.max(self.volume_wait(pod, placed.node)) + self.startup_seconds(pod, placed);
         self.note_startup(pod, startup);
         let (fast_ready, is_racing) = (self.fast_clock.now() + startup, self.is_racing);
         let replica = self.replica_mut(pod);
@@ -219,6 +214,17 @@ impl Run<'_> {
             self.schedule(self.now + startup, pod, EventKind::Ready);
         }
         true
+    }
+
+    /// Returns how long a replacement on `node` waits until its volume is detached from the previous node.
+    fn volume_wait(&self, pod: PodIndex, node: NodeIndex) -> u64 {
+        match self.replica(pod).removal.filter(|_| self.inventory.has_exclusive_volume(pod)) {
+            Some(removal) if removal.cause == Cause::NodeDeleted => DETACH_SECONDS,
+            Some(removal) if removal.node != node => {
+                (removal.second + u64::from(self.inventory.pod(pod).grace_seconds)).saturating_sub(self.now)
+            }
+            _ => 0,
+        }
     }
 
     /// Returns the pod that stands for the replacement's newer template, if that fits on no node.

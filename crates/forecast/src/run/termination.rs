@@ -50,7 +50,8 @@ impl Run<'_> {
             drain.remaining.remove(&pod);
             let seconds = self.now - drain.start;
             if seconds > self.longest_wait.as_ref().map_or(USUAL_WAIT_SECONDS, |wait| wait.seconds) {
-                self.longest_wait = Some(LongestWait { pod: self.inventory.pod_name(pod), seconds });
+                let busy_rule = self.inventory.pod(pod).busy.as_ref().map(|busy| busy.rule.clone());
+                self.longest_wait = Some(LongestWait { pod: self.inventory.pod_name(pod), seconds, busy_rule });
             }
         }
         if self.replica_mut(pod).terminating_on.take_if(|latest| *latest == node).is_some() {

@@ -77,7 +77,8 @@ fn handover_needs_quota_for_both_pods() {
 #[test]
 fn opt_in_is_not_suggested_without_quota() {
     for (hard, is_suggested) in [(2, true), (1, false)] {
-        let cluster = Cluster::new(2).web(&[1]).max_unavailable(0).with(|facts| facts.workloads[0].can_opt_in = true);
+        let cluster =
+            Cluster::new(2).web(&[1]).max_unavailable(0).with(|facts| facts.workloads[0].opt_in = Some(super::DETACH));
         let forecast = cluster.object(&quota(hard, 1)).drain(&["n1"]);
         assert_eq!(forecast.findings[0].fix.contains("belay.dev/handover"), is_suggested);
     }

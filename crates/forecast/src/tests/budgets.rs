@@ -115,19 +115,18 @@ fn instance_manager_without_a_budget_is_lost_only_for_longhorn() {
 }
 
 #[test]
-fn fix_is_the_opt_in_if_there_is_one() {
+fn fix_is_the_opt_in_if_belay_is_installed() {
     let patch = r#"kubectl -n shop patch pdb web --type=merge -p '{"spec":{"maxUnavailable":1}}'"#;
     let annotate = "kubectl annotate deployment web -n shop belay.dev/handover=Auto --overwrite";
-    let install = format!("# Install Belay first\n{annotate}");
     let cases = [
         (BelayState::Installed, false, patch),
         (BelayState::Installed, true, annotate),
-        (BelayState::NotInstalled, true, install.as_str()),
+        (BelayState::NotInstalled, true, patch),
     ];
     for (belay, can_opt_in, expected) in cases {
         let cluster = Cluster::new(2).web(&[1, 2]).max_unavailable(0).with(|facts| {
             facts.belay = belay;
-            facts.workloads[0].can_opt_in = can_opt_in;
+            facts.workloads[0].opt_in = can_opt_in.then_some(super::DETACH);
         });
         assert_eq!(cluster.drain(&["n1"]).findings[0].fix, expected);
     }
@@ -137,7 +136,8 @@ fn fix_is_the_opt_in_if_there_is_one() {
 fn opt_in_is_not_suggested_if_the_budget_needs_more_than_the_replacement() {
     for (min_available, is_suggested) in [(2, true), (3, false)] {
         let cluster = Cluster::new(2).web(&[1, 2]).budget("web", json!({"minAvailable": min_available}));
-        let forecast = cluster.with(|facts| facts.workloads[0].can_opt_in = true).drain(&["n1"]);
+        let cluster = cluster.with(|facts| facts.belay = BelayState::Installed);
+        let forecast = cluster.with(|facts| facts.workloads[0].opt_in = Some(super::DETACH)).drain(&["n1"]);
         assert_eq!(forecast.findings[0].fix.contains("belay.dev/handover"), is_suggested, "{min_available}");
     }
 }

@@ -28,7 +28,7 @@ fn ordered_stateful_set_starts_one_pod_at_a_time() {
     for (kind, second) in [(PARALLEL, 40), (ORDERED, 50)] {
         let forecast = Cluster::new(2).workload(kind, "db", &[1, 1]).drain(&["n1"]);
         assert_eq!(rows(&forecast), [(Moved, Some(0), Some(40)), (Moved, Some(0), Some(second))]);
-        assert_eq!(forecast.findings[0].message, "No pod is ready for at most 40 s.");
+        assert_eq!(forecast.findings[0].message, "No pod is ready for about 40 s.");
     }
 }
 
@@ -62,7 +62,7 @@ fn downtime_mentions_the_upgrade_only_if_the_pod_waits_for_its_node() {
     let cases = [
         (Cluster::new(2).pinned(WorkloadKind::Deployment, "web", 1), upgrade),
         (Cluster::new(2).pinned(PARALLEL, "web", 1), upgrade),
-        (Cluster::new(2).workload(PARALLEL, "web", &[2]), "at most 40 s."),
+        (Cluster::new(2).workload(PARALLEL, "web", &[2]), "about 40 s."),
     ];
     for (cluster, ending) in cases {
         let forecast = cluster.drain(&[]);
@@ -74,7 +74,7 @@ fn downtime_mentions_the_upgrade_only_if_the_pod_waits_for_its_node() {
 fn downtime_has_the_same_format_as_other_durations() {
     for (seconds, expected) in [(59, "59 s"), (97, "1 min 37 s"), (120, "2 min")] {
         let cluster = Cluster::new(2).web(&[1]).with(|facts| facts.pods[0].startup_seconds = Some(seconds));
-        assert_eq!(cluster.drain(&["n1"]).findings[0].message, format!("No pod is ready for at most {expected}."));
+        assert_eq!(cluster.drain(&["n1"]).findings[0].message, format!("No pod is ready for about {expected}."));
     }
 }
 

@@ -56,7 +56,7 @@ fn downtime_fix_addresses_why_the_replacement_has_no_node() {
 fn opt_in_is_suggested_only_if_the_replacement_fits() {
     for (selector, fits) in [(json!({}), true), (json!({HOSTNAME: "n1"}), false)] {
         let closed = Cluster::new(2).selecting(Deployment, "web", &[1], &selector).max_unavailable(0);
-        let closed = closed.with(|facts| facts.workloads[0].can_opt_in = true);
+        let closed = closed.with(|facts| facts.workloads[0].opt_in = Some(super::DETACH));
         let overlapping = closed.clone().budget("other", json!({"maxUnavailable": 1}));
         for (cluster, reason, is_opt_in) in [(closed, BudgetAllowsNone, fits), (overlapping, MultipleBudgets, false)] {
             let forecast = cluster.drain(&["n1"]);
@@ -69,18 +69,21 @@ fn opt_in_is_suggested_only_if_the_replacement_fits() {
 #[test]
 fn outage_fix_spreads_at_least_two_replicas() {
     for (kind, nodes, ending) in
-        [(Deployment, &[1][..], "[pod-template-hash]}]}}"), (PARALLEL, &[1, 1, 2], "[controller-revision-hash]}]}}")]
+        [(Deployment, &[1][..], "[pod-template-hash]}]}}"), (PARALLEL, &[1, 2], "[controller-revision-hash]}]}}")]
     {
         let fix = downtime_fix(Cluster::new(3).workload(kind, "web", nodes), &outage(OutageScope::Zone));
         assert_eq!(fix.contains("\nreplicas: 2\n"), nodes.len() == 1, "{fix}");
-        assert!(fix.contains(ZONE) && fix.ends_with(ending), "{fix}");
+        assert!(fix.contains(ZONE) && fix.contains(ending), "{fix}");
     }
+    // One of the two zones always has the majority of three members.
+    let fix = downtime_fix(Cluster::new(3).workload(PARALLEL, "web", &[1, 1, 2]), &outage(OutageScope::Zone));
+    assert!(fix.ends_with("the workload gets QuorumLost.") && !fix.contains("DoNotSchedule"), "{fix}");
 }
 
 #[test]
 fn fix_that_relaxes_the_budget_of_the_only_pod_states_the_downtime() {
     let cluster = Cluster::new(2).web(&[1]).max_unavailable(0).with(|facts| {
-        facts.workloads[0].can_opt_in = false;
+        facts.workloads[0].opt_in = None;
         facts.workloads[0].is_recreated = true;
     });
     let fix = cluster.drain(&["n1"]).findings[0].fix.replace("\n# ", " ");

@@ -151,7 +151,7 @@ fn long_hold_is_blocked_only_with_a_blocked_finding() {
         let cluster = Cluster::new(2).web(&[1, 2]).max_unavailable(max_unavailable);
         let forecast = cluster.with(|facts| facts.pods[0].busy = Some(busy)).drain_with(super::client("eks"), &["n1"]);
         assert_eq!((forecast.result, reasons(&forecast)), (result, expected));
-        assert_eq!(forecast.findings.last().unwrap().fix.lines().last(), Some("maxBusy: 450s"));
+        assert!(forecast.findings.last().unwrap().fix.contains("maxBusy: 450s"));
     }
 }
 

@@ -48,6 +48,7 @@ pub(super) struct Spec {
     is_parallel: bool,
     /// The strategy is `Recreate`.
     pub(super) is_recreated: bool,
+    pub(super) match_labels: Vec<(String, String)>,
     pub(super) manager: Option<Manager>,
     /// The value of the annotation `belay.dev/accept-findings`.
     pub(super) accepted: Option<String>,
@@ -64,6 +65,7 @@ impl Spec {
             replicas,
             min_ready_seconds: spec.min_ready_seconds.filter(|_| has_handovers).unwrap_or(0),
             is_parallel: spec.pod_management_policy == "Parallel",
+            match_labels: spec.selector.match_labels.iter().map(|(key, value)| (key.clone(), value.clone())).collect(),
             is_recreated: kind == RelatedKind::Deployment && spec.strategy.type_ == "Recreate",
             manager: metadata.manager(),
             accepted: metadata.annotation(ACCEPT_FINDINGS).map(str::to_owned),

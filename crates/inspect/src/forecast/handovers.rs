@@ -153,7 +153,7 @@ impl Handovers {
         }
     }
 
-    /// Sets [`PodFacts::handover`], [`Workload::min_replicas`] and [`Workload::can_opt_in`].
+    /// Sets [`PodFacts::handover`], [`Workload::min_replicas`] and [`Workload::opt_in`].
     pub(super) fn decide(&self, installation: &Installation, claims: &Claims, now: Timestamp, facts: &mut Facts) {
         for workload in &mut facts.workloads {
             let key = key_of(workload).unwrap_or_else(|| Key::new(&workload.namespace, &workload.name));
@@ -187,7 +187,7 @@ impl Handovers {
                 IndexSink(index.clone()).apply(opted_in);
                 let held = groups.iter().find_map(|group| handover(&index, installation, &group.sample, now));
                 // With `Recreate`, a handover still interrupts the workload.
-                workload.can_opt_in = held.is_some_and(|held| !held.stops_first);
+                workload.opt_in = held.filter(|held| !held.stops_first);
             }
         }
     }

@@ -1,3 +1,4 @@
+mod ongoing;
 mod releases;
 
 use std::path::Path;
@@ -149,7 +150,7 @@ fn handover_needs_belay_and_an_opt_in() {
     for (case, workload, others, config, mode, is_suggested) in table {
         let facts = facts_of(cluster(&[workload, others].concat()), config);
         assert_eq!(facts.pods[0].handover.map(|handover| handover.mode), mode, "{case}");
-        assert_eq!(facts.workloads[0].can_opt_in, is_suggested, "{case}");
+        assert_eq!(facts.workloads[0].opt_in.is_some(), is_suggested, "{case}");
     }
 }
 
@@ -260,7 +261,11 @@ fn namespace_that_the_webhook_does_not_select_has_no_holds() {
             json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop", "labels": {"stage": stage}}});
         let objects = [web(&json!({}), Some("Auto")), vec![namespace, restricted.clone()]].concat();
         let facts = facts_of(cluster(&objects), None);
-        assert_eq!((facts.pods[0].handover.is_some(), facts.workloads[0].can_opt_in), (is_held, false), "{stage}");
+        assert_eq!(
+            (facts.pods[0].handover.is_some(), facts.workloads[0].opt_in.is_some()),
+            (is_held, false),
+            "{stage}"
+        );
     }
 }
 
@@ -274,6 +279,20 @@ fn hold_in_progress_is_reported_for_a_drain() {
         hold["status"] = json!({"phase": phase});
         let facts = facts_for(cluster(&[pod("a"), hold, belay()]), None, client);
         assert_eq!(warns(&facts, "shop/a-hold"), is_reported, "{phase} {client:?}");
+    }
+}
+
+#[test]
+fn load_balancer_that_targets_pods_does_not_depend_on_nodes() {
+    for (target_type, is_local) in [("instance", true), ("ip", false)] {
+        let spec = json!({"selector": {"app": "web"}, "type": "LoadBalancer", "externalTrafficPolicy": "Local"});
+        let mut service = object("v1", "Service", "web", &spec);
+        service["metadata"]["annotations"] =
+            json!({"service.beta.kubernetes.io/aws-load-balancer-nlb-target-type": target_type});
+        let objects = [pod("a"), service];
+        for input in [cluster(&objects), anonymized(&objects)] {
+            assert_eq!(facts_of(input, None).workloads[0].local_load_balancer.is_some(), is_local, "{target_type}");
+        }
     }
 }
 

@@ -51,14 +51,6 @@ pub(crate) fn missing_input(related: &Related, installation: &Installation) -> V
 /// Returns the warnings about what decides a hold, but is not in the input or is not simulated.
 pub(super) fn unknown_holds(related: &Related, installation: &Installation) -> Vec<Warning> {
     let mut warnings = installation.warnings.clone();
-    let holds: Vec<String> = related.hold_names().collect();
-    if let Some(first) = holds.first() {
-        let message = format!(
-            "EvictionHolds are in progress, such as {first}. The forecast starts each hold again with its full \
-             timeout, so a real hold can end earlier."
-        );
-        warnings.push(Warning::new(WarningReason::AssumedSetting, message).with_objects(holds));
-    }
     if installation.has_busy_rules() && related.header.busy_pods.is_none() {
         warnings.push(partial(
             "Busy rules cannot be evaluated on this input, so all pods are treated as idle. Run `belay forecast` or \

@@ -117,6 +117,7 @@ impl Workloads {
             services: services.iter().map(|service| service.name.name.clone()).collect(),
             local_load_balancer: services.iter().find(|it| it.is_local_load_balancer).map(|it| it.name.name.clone()),
             is_cluster_dns: DNS_LABELS.iter().any(|(label, value)| first_pod.label(label) == Some(value)),
+            match_labels: spec.map(|spec| spec.match_labels.clone()).unwrap_or_default(),
             is_recreated: spec.is_some_and(|spec| spec.is_recreated),
             ..Workload::default()
         };

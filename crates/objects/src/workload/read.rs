@@ -124,7 +124,10 @@ impl Workload {
         let has_other_pods =
             status.current_revision != status.update_revision || status.updated_replicas < status.replicas;
         let is_updating = !status.update_revision.is_empty() && has_other_pods;
-        (self.generation, spec.selector) = (None, <_>::default());
+        self.generation = None;
+        if kind != RelatedKind::StatefulSet {
+            spec.selector = <_>::default();
+        }
         if kind == RelatedKind::ReplicaSet {
             let metadata = WorkloadTemplateMeta { labels: <_>::default(), ..take(&mut spec.template.metadata) };
             spec.template = WorkloadTemplate { metadata, ..WorkloadTemplate::default() };

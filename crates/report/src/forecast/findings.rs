@@ -1,5 +1,6 @@
 //! Groups the findings of a forecast into sections and entries.
 
+use belay_core::wording::plural;
 use belay_forecast::{Finding, FindingReason, Fold, Forecast, Harm, Severity, duration};
 
 use crate::words::{abbreviated_list, counted, grouped};
@@ -36,6 +37,16 @@ pub(crate) struct Entry<'a> {
     pub(crate) message: String,
     /// The lines of the fix.
     pub(crate) fix: Vec<&'a str>,
+    /// `None` for a finding that the manifests remove.
+    pub(crate) finding: Option<&'a Finding>,
+}
+
+impl Entry<'_> {
+    /// Returns the ID of the finding in an HTML page.
+    pub(crate) fn anchor(&self) -> Option<String> {
+        let name = self.finding.map(|finding| format!("{:?}-{}", finding.reason, finding.workload))?;
+        Some(name.replace(|letter: char| !letter.is_ascii_alphanumeric() && !"-.".contains(letter), "_"))
+    }
 }
 
 /// What the findings of one entry in the summary have in common.
@@ -69,8 +80,12 @@ pub(crate) fn sections(forecast: &Forecast, detail: Detail) -> Vec<Section<'_>> 
             entry.fix.clear();
         }
     }
-    let entries: Vec<_> =
-        forecast.removed.iter().flatten().map(|one| titled(format!("{:?}: {}", one.reason, one.workload))).collect();
+    let entries: Vec<_> = forecast
+        .removed
+        .iter()
+        .flatten()
+        .map(|one| titled(format!("{:?}: {}", one.reason, one.workload), None))
+        .collect();
     sections.extend((!entries.is_empty()).then_some(Section { title: "Removed by the manifests", entries }));
     sections
 }
@@ -84,7 +99,7 @@ fn collapse<'a>(severity: Severity, findings: Vec<&'a Finding>, listed: &mut usi
     });
     let mut group_of = |finding: &Finding| match finding.impact.fold {
         _ if severity == Severity::Warning => Group::Reason(finding.reason),
-        fold @ (Fold::ShortRestart | Fold::Platform) if !is_short => Group::Folded(fold),
+        fold @ (Fold::NoBudget | Fold::ShortRestart | Fold::Platform) if !is_short => Group::Folded(fold),
         fold if *listed < MAX_LISTED || fold == Fold::Never => {
             *listed += 1;
             Group::Listed(*listed)
@@ -100,9 +115,15 @@ fn collapse<'a>(severity: Severity, findings: Vec<&'a Finding>, listed: &mut usi
         let first = *members.first()?;
         Some(match group {
             Group::Folded(Fold::Platform) => {
-                titled(format!("Downtime of {count} of the platform, such as {}", name(first)))
+                titled(format!("Downtime of {count} of the platform, such as {}", name(first)), Some(first))
             }
-            Group::Folded(_) => titled(format!("Short restarts of {count} without a Service, such as {}", name(first))),
+            Group::Folded(Fold::NoBudget) => {
+                let names = abbreviated_list(members.iter().map(|finding| name(finding)).collect());
+                titled(format!("A PodDisruptionBudget would protect {count}: {names}"), Some(first))
+            }
+            Group::Folded(_) => {
+                titled(format!("Short restarts of {count} without a Service, such as {}", name(first)), Some(first))
+            }
             _ if members.len() == 1 => single(first, false),
             Group::Listed(_) | Group::Reason(_) => {
                 let doubt = if first.certain { "" } else { " (uncertain)" };
@@ -116,6 +137,7 @@ fn collapse<'a>(severity: Severity, findings: Vec<&'a Finding>, listed: &mut usi
                     title,
                     message: format!("For the first workload: {}", first.message),
                     fix: first.fix.lines().collect(),
+                    finding: Some(first),
                 }
             }
         })
@@ -137,26 +159,35 @@ fn name(finding: &Finding) -> &str {
     finding.workload.split_once('/').map_or(&finding.workload, |(_, name)| name)
 }
 
-fn titled<'a>(title: String) -> Entry<'a> {
-    Entry { title, message: String::new(), fix: Vec::new() }
+fn titled(title: String, finding: Option<&Finding>) -> Entry<'_> {
+    Entry { title, message: String::new(), fix: Vec::new(), finding }
 }
 
 /// Describes one finding. The summary omits the nodes from the title, which must also make sense without the message.
 fn single(finding: &Finding, has_nodes_in_title: bool) -> Entry<'_> {
-    let Finding { reason, workload, nodes, certain, message, fix, impact, .. } = finding;
+    let Finding { reason, workload, nodes, zones, certain, message, fix, impact, .. } = finding;
     let names = abbreviated_list(nodes.iter().map(String::as_str).collect());
     let extent = match impact.seconds {
         _ if impact.harm == Harm::Endless => Some("does not recover".to_owned()),
         0 => None,
-        seconds => Some(format!("at most {}", duration(seconds))),
+        seconds if impact.times > 1 => Some(format!("about {}, {} times", duration(seconds), impact.times)),
+        seconds => Some(format!("about {}", duration(seconds))),
     };
     let notes: Vec<String> = extent.into_iter().chain((!certain).then(|| "uncertain".to_owned())).collect();
     let notes = if notes.is_empty() { String::new() } else { format!(" ({})", notes.join(", ")) };
     let (location, message) = match (names.is_empty(), has_nodes_in_title) {
+        _ if !zones.is_empty() => {
+            (format!(" in {} {}", plural(zones.len(), "zone", "zones"), zones.join(", ")), message.clone())
+        }
         (true, _) => (String::new(), message.clone()),
         (false, true) => (format!(" on {names}"), message.clone()),
         (false, false) => (String::new(), format!("On {names}: {message}")),
     };
     let source = finding.source.as_ref().map(|source| format!("{}:{}: ", source.file, source.line)).unwrap_or_default();
-    Entry { title: format!("{source}{reason:?}: {workload}{location}{notes}"), message, fix: fix.lines().collect() }
+    Entry {
+        title: format!("{source}{reason:?}: {workload}{location}{notes}"),
+        message,
+        fix: fix.lines().collect(),
+        finding: Some(finding),
+    }
 }

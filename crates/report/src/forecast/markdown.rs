@@ -13,35 +13,44 @@ const MAX_BYTES: usize = 60_000;
 /// Both sites look for links and references after they have removed escapes. A zero-width space prevents a match.
 const SEPARATOR: &str = "&#8203;";
 
-/// Returns the verdict, every finding that is not accepted, and the warnings.
+/// Returns the verdict, a summary and the warnings. The details of the findings that are not accepted are folded.
 pub fn markdown(forecast: &Forecast) -> String {
     let mut blocks = vec![
         format!("## Belay forecast\n\n**{}**", text(&summary::overview(forecast))),
         format!("Result for the whole cluster: {:?}. {}", forecast.result, text(&summary::headline(forecast))),
     ];
-    for section in sections(forecast, Detail::Full) {
+    blocks.extend(summary::preventable(forecast).map(|line| text(&line)));
+    for section in sections(forecast, Detail::Collapsed) {
         blocks.push(format!("### {}", section.title));
-        blocks.extend(section.entries.iter().map(entry));
+        blocks.extend(section.entries.iter().map(|entry| format!("- {}", text(&entry.title))));
     }
     blocks.push("### Warnings and assumptions".to_owned());
     let notes = forecast.warnings.iter().map(|warning| warning.message.clone()).chain(summary::assumptions(forecast));
     blocks.extend(notes.map(|note| format!("- {}", text(&note))));
+    let details_start = blocks.len();
+    if forecast.open_findings().next().is_some() {
+        blocks.push("<details>\n<summary>All findings with their fixes</summary>".to_owned());
+        let entries = sections(forecast, Detail::Full).into_iter().flat_map(|section| section.entries);
+        blocks.extend(entries.filter(|one| one.finding.is_some()).map(|one| entry(&one)));
+    }
 
     let mut bytes = 0;
-    if let Some(first) = blocks.iter().position(|block| {
+    let fitting = blocks.iter().take_while(|block| {
         bytes += block.len() + 2;
-        bytes > MAX_BYTES
-    }) {
-        let omitted = counted(blocks.split_off(first).len(), "more item");
+        bytes <= MAX_BYTES
+    });
+    let omitted = blocks.split_off(fitting.count()).len();
+    if blocks.len() > details_start {
+        blocks.push("</details>".to_owned());
+    }
+    if omitted > 0 {
+        let omitted = counted(omitted, "more item");
         blocks.push(format!("The size limit of a comment omits {omitted}. Use `-o wide` to see everything."));
     }
     blocks.join("\n\n") + "\n"
 }
 
-fn entry(Entry { title, message, fix }: &Entry<'_>) -> String {
-    if message.is_empty() {
-        return format!("- {}", text(title));
-    }
+fn entry(Entry { title, message, fix, .. }: &Entry<'_>) -> String {
     let fix = fix.iter().copied().map(escape_invisible).collect::<Vec<_>>().join("\n");
     let longest_run = fix.split(|letter| letter != '`').map(str::len).max().unwrap_or(0);
     let fence = "`".repeat(longest_run.max(2) + 1);

@@ -4,7 +4,8 @@ use std::collections::HashSet;
 
 pub(crate) use belay_forecast::duration;
 use belay_forecast::{
-    BelayState, ClientSettings, FindingReason, Forecast, ForecastResult, NodeResult, PodForecast, Severity,
+    BelayState, ClientSettings, FindingReason, Forecast, ForecastResult, HANDOVER_ANNOTATION, NodeResult, OPT_IN,
+    PodForecast, Severity,
 };
 use belay_plan_types::WarningReason;
 
@@ -63,9 +64,19 @@ pub(crate) fn overview(forecast: &Forecast) -> String {
         sentences.push(format!("Input: {}.", forecast.source));
     }
     let longest = forecast.longest_wait.as_ref().filter(|_| forecast.result == ForecastResult::Completes);
-    sentences
-        .extend(longest.map(|wait| format!("A drain waits at most {} for pod {}.", duration(wait.seconds), wait.pod)));
+    sentences.extend(longest.map(|wait| {
+        let cause = wait.busy_rule.as_ref().map(|rule| format!(", if busy rule {rule} holds it until its deadline"));
+        format!("A drain can wait {} for pod {}{}.", duration(wait.seconds), wait.pod, cause.unwrap_or_default())
+    }));
     sentences.join(" ")
+}
+
+/// Returns the line that counts the workloads that a handover would save.
+pub(crate) fn preventable(forecast: &Forecast) -> Option<String> {
+    let count = Some(forecast.open_preventable()).filter(|count| *count > 0)?;
+    let workloads = counted(count, "workload");
+    let subject = if forecast.belay == BelayState::NotInstalled { "Installing Belay can" } else { "A handover would" };
+    Some(format!("{subject} save {workloads}: kubectl annotate deploy NAME -n NS {HANDOVER_ANNOTATION}={OPT_IN}"))
 }
 
 /// Returns whether the result depends on something that is not modeled.
@@ -80,7 +91,7 @@ fn explanation(forecast: &Forecast) -> String {
     let total = counted(forecast.nodes.len(), if is_outage(forecast) { "scenario" } else { "node" });
     match forecast.result {
         ForecastResult::Completes => {
-            let time = forecast.estimated_seconds.map(|seconds| format!(" in at most {}", duration(seconds)));
+            let time = forecast.estimated_seconds.map(|seconds| format!(" in about {}", duration(seconds)));
             let forced = match names(NodeResult::Forced).len() {
                 0 => String::new(),
                 count => format!(", {count} by force"),
@@ -134,6 +145,8 @@ pub(crate) fn assumptions(forecast: &Forecast) -> Vec<String> {
 fn describe_client(client: &ClientSettings) -> String {
     let surge = match client.surge {
         0 => "no surge nodes".to_owned(),
+        1 if client.surges_in_each_zone() => "1 surge node per zone".to_owned(),
+        count if client.surges_in_each_zone() => format!("{count} surge nodes (at least 1 per zone)"),
         count => counted(count as usize, "surge node"),
     };
     let timeout = match (client.timeout_seconds.map(duration), client.forces) {

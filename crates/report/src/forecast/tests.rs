@@ -1,4 +1,4 @@
-use belay_forecast::{BelayState, FindingReason, ForecastResult, Severity};
+use belay_forecast::{BelayState, FindingReason, Fold, ForecastResult, Impact, Severity};
 
 use super::sample::{blocked, finding, node};
 use super::*;
@@ -22,16 +22,12 @@ Workloads: 1 Blocked, 1 Downtime. Input: cluster.json.
 Blocked or forced drains
   - BudgetAllowsNone: Deployment/shop/db
     On n2: Message for db.
-    Fix:
-      # Comment
-      kubectl scale deployment db
+    Fix: see Commands at the end.
 
 Downtime
   - NoReplicaLeft: Deployment/shop/web (uncertain)
     On web-node: Message for web.
-    Fix:
-      # Comment
-      kubectl scale deployment web
+    Fix: see Commands at the end.
 
 Warnings
   - The input is incomplete.
@@ -39,6 +35,11 @@ Warnings
 Assumed eviction client (--evictor): kubectl. It adds no surge nodes and waits indefinitely.
 Belay is installed, so its policies and busy rules apply.
 Use -o wide for every finding, fix and pod, or -o html for a timeline.
+
+Commands
+  # Comment
+  kubectl scale deployment db
+  kubectl scale deployment web
 ";
     assert_eq!(rendered(write_screen, &blocked(""), None), expected);
 }
@@ -46,8 +47,8 @@ Use -o wide for every finding, fix and pod, or -o html for a timeline.
 #[test]
 fn headline_explains_each_result() {
     let table = [
-        (ForecastResult::Completes, NodeResult::Drained, "1 node will drain in at most 1 min 30 s"),
-        (ForecastResult::Completes, NodeResult::Forced, "1 node will drain in at most 1 min 30 s, 1 by force"),
+        (ForecastResult::Completes, NodeResult::Drained, "1 node will drain in about 1 min 30 s"),
+        (ForecastResult::Completes, NodeResult::Forced, "1 node will drain in about 1 min 30 s, 1 by force"),
         (ForecastResult::Blocked, NodeResult::Blocked, "1 of 1 node may not drain"),
         (ForecastResult::Recovers, NodeResult::Recovers, "Every replacement pod finds a node in 1 scenario"),
         (ForecastResult::Degraded, NodeResult::Degraded, "Pods remain Pending in 1 of 1 scenario: a"),
@@ -116,11 +117,11 @@ fn screen_collapses_findings_but_shows_every_reason() {
         assert!(screen.contains(expected), "{expected}\n{screen}");
     }
     assert_eq!(screen.matches("Fix:").count(), 2);
-    assert_eq!(rendered(write_wide, &forecast, None).matches("Fix:").count(), 24);
+    assert_eq!(rendered(write_wide, &forecast, None).matches("Fix (verified):").count(), 24);
 }
 
 #[test]
-fn screen_height_does_not_depend_on_the_number_of_findings() {
+fn screen_grows_only_by_one_line_per_distinct_command() {
     let reasons = [
         FindingReason::BudgetAllowsNone,
         FindingReason::BudgetUsedByUnhealthyPods,
@@ -136,8 +137,27 @@ fn screen_height_does_not_depend_on_the_number_of_findings() {
             .into_iter()
             .flat_map(|reason| (0..count).map(move |index| finding(reason.severity(), reason, &format!("w{index}"))));
         let screen = rendered(write_screen, &Forecast { findings: findings.collect(), ..blocked("") }, None);
-        assert!(screen.lines().count() <= 50, "{screen}");
+        let (summary, commands) = screen.split_once("\nCommands\n  # Comment\n").unwrap();
+        assert!(summary.lines().count() <= 50 && !summary.contains("kubectl scale"), "{screen}");
+        assert_eq!(commands.lines().count(), count);
     }
+}
+
+#[test]
+fn screen_groups_missing_budgets_and_counts_what_a_handover_saves() {
+    let impact = Impact { fold: Fold::NoBudget, is_preventable: true, ..Impact::default() };
+    let findings = ["a", "b", "c", "d", "e"].map(|name| Finding {
+        impact,
+        accepted: name == "e",
+        ..finding(Severity::Downtime, FindingReason::NoReplicaLeft, name)
+    });
+    let screen = rendered(write_screen, &Forecast { findings: findings.into(), ..complete() }, None);
+    for expected in
+        ["\nA handover would save 4 workloads: kubectl", "- A PodDisruptionBudget would protect 4 workloads"]
+    {
+        assert!(screen.contains(expected), "{screen}");
+    }
+    assert!(!screen.contains("NoReplicaLeft") && !screen.contains("deployment e"), "{screen}");
 }
 
 #[test]
@@ -146,7 +166,7 @@ fn fix_is_escaped_but_never_wrapped() {
     let mut forecast = blocked("");
     forecast.findings[0].fix = format!("{command}\u{1b}");
     let text = rendered(write_screen, &forecast, Some(40));
-    assert!(text.contains(&format!("\n      {command}\\u{{1b}}\n")), "{text}");
+    assert!(text.contains(&format!("\n  {command}\\u{{1b}}\n")), "{text}");
 }
 
 #[test]
@@ -190,6 +210,8 @@ fn markdown_fits_in_a_comment() {
     forecast.findings = vec![forecast.findings[0].clone(); 5000];
     let text = markdown(&forecast);
     assert!(text.len() < 65_536 && text.contains("more items"), "{}", text.len());
+    let (summary, details) = text.split_once("<details>").unwrap();
+    assert!(summary.lines().count() < 20 && details.contains("\n</details>\n\nThe size limit"), "{summary}");
 }
 
 #[test]

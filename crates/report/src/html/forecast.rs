@@ -26,6 +26,7 @@ struct Page<'a> {
     verdict: String,
     headline: String,
     overview: String,
+    preventable: Option<String>,
     /// The sections of the text output, of which the page shows only the titles.
     summary: Vec<Section<'a>>,
     warnings: &'a [Warning],
@@ -45,6 +46,7 @@ pub fn forecast_page(forecast: &Forecast) -> askama::Result<String> {
         verdict: format!("{:?}", forecast.result),
         headline: summary::headline(forecast),
         overview: summary::overview(forecast),
+        preventable: summary::preventable(forecast),
         summary: findings::sections(forecast, Detail::Collapsed),
         warnings: &forecast.warnings,
         assumptions: summary::assumptions(forecast),

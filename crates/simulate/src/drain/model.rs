@@ -6,6 +6,7 @@ use belay_core::eviction::PodState;
 use belay_core::taints::UNSCHEDULABLE;
 use belay_objects::{Node, Object, Options};
 use belay_plan_types::Warning;
+use foldhash::fast::RandomState;
 use jiff::{SignedDuration, Timestamp};
 
 use super::budget::Budget;
@@ -30,7 +31,7 @@ pub struct Model {
     targets: Vec<NodeIndex>,
     surge_nodes: HashMap<NodeIndex, NodeIndex>,
     /// The pods of the input, by namespace and name.
-    pods: HashMap<(Name, Name), PodIndex>,
+    pods: HashMap<(Name, Name), PodIndex, RandomState>,
     budgets: Vec<Budget>,
     budgets_by_shape: Vec<Box<[BudgetIndex]>>,
     grace_periods: HashMap<NodeId, SignedDuration>,
@@ -101,7 +102,7 @@ impl Model {
         let budgets_by_shape: Vec<_> = cluster.pod_budgets.by_shape.iter().map(|budgets| to_indexes(budgets)).collect();
         let mut budgets: Vec<Budget> =
             budget_objects.into_iter().map(|object| Budget { object, pods: Vec::new() }).collect();
-        let mut pods = HashMap::with_capacity(cluster.pods.len());
+        let mut pods = HashMap::with_capacity_and_hasher(cluster.pods.len(), RandomState::default());
         for (id, pod) in cluster.pods.iter_enumerated().filter(|(_, pod)| is_in_input(&initial, pod)) {
             pods.insert((pod.namespace, pod.name), PodIndex::from_id(id));
             for budget in &budgets_by_shape[pod.shape as usize] {
@@ -154,9 +155,18 @@ impl Model {
         self.cluster.pods[pod.id()].node.map(NodeIndex::from_id)
     }
 
+    pub fn labels(&self, pod: PodIndex) -> impl Iterator<Item = (&str, &str)> {
+        let labels = self.cluster.shape(&self.cluster.pods[pod.id()]).labels.iter();
+        labels.map(|(key, value)| (self.cluster.text(*key), self.cluster.text(*value)))
+    }
+
     /// Returns whether a pod can be scheduled on a cordoned node.
     pub fn tolerates_cordon(&self, pod: PodIndex) -> bool {
         self.initial.tolerates_cordon(&self.cluster, pod.id())
+    }
+
+    pub fn has_required_affinity(&self, pod: PodIndex) -> bool {
+        !self.cluster.shape(&self.cluster.pods[pod.id()]).affinity.is_empty()
     }
 
     /// Returns whether a pod has a required topology spread over this node label.

@@ -7,6 +7,7 @@ use belay_plan_types::{Unread, Warning, WarningReason};
 
 use super::index::NodeIndex;
 use crate::ids::PodId;
+use crate::model::recreation::Recreation;
 use crate::model::{Cluster, Resource};
 use crate::scheduler::InitialState;
 use crate::unread::{QueryKind, unread};
@@ -21,6 +22,7 @@ pub(super) fn warnings(cluster: &Cluster, initial: &InitialState, targets: &[Nod
     });
     let mut warnings: Vec<Warning> = unread_kinds.collect();
     warnings.extend(other_schedulers(cluster, &replaced));
+    warnings.extend(unknown_admission(cluster, &replaced));
     warnings.extend(missing_requests(cluster, &replaced));
     warnings.extend(unavailable_nodes(cluster, initial));
     warnings.extend(cluster.assumptions.iter().cloned());
@@ -44,6 +46,17 @@ fn other_schedulers(cluster: &Cluster, pods: &[PodId]) -> Vec<Warning> {
         Warning::new(WarningReason::OtherScheduler, message).with_objects(names)
     });
     warnings.collect()
+}
+
+fn unknown_admission(cluster: &Cluster, pods: &[PodId]) -> Option<Warning> {
+    let unknown = pods.iter().filter(|pod| *cluster.recreation(&cluster.pods[**pod]) == Recreation::Unknown);
+    let names: BTreeSet<String> = unknown.map(|pod| cluster.pod_name(*pod)).collect();
+    let message = format!(
+        "The replacements of pods such as {} are assumed to be admitted. That depends on objects that are not in the \
+         input, such as a PriorityClass.",
+        names.first()?
+    );
+    Some(Warning::new(WarningReason::AssumedSetting, message).with_objects(names))
 }
 
 fn missing_requests(cluster: &Cluster, pods: &[PodId]) -> Option<Warning> {

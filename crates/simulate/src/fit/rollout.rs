@@ -34,7 +34,7 @@ pub struct Setback {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SetbackCause {
     Rejected(Reason),
-    Unschedulable { is_certain: bool },
+    Unschedulable { reason: Option<Reason>, is_certain: bool },
     Preempted,
 }
 
@@ -132,7 +132,10 @@ fn failure(fit: &PodFit) -> Setback {
         fit.because.iter().chain(&fit.pending_because).filter(|because| because.node_pool.is_none()).take(3).collect();
     let cause = match reasons.first() {
         Some(because) if fit.verdict == Verdict::Rejected => SetbackCause::Rejected(because.reason),
-        _ => SetbackCause::Unschedulable { is_certain: fit.verdict == Verdict::DoesNotFit },
+        first => SetbackCause::Unschedulable {
+            reason: first.map(|because| because.reason),
+            is_certain: fit.verdict == Verdict::DoesNotFit,
+        },
     };
     let describe = |because: &Because| match &because.example {
         Some(node) => format!("on {node}, {}", because.message),

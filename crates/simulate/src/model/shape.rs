@@ -176,6 +176,13 @@ impl Shape {
         !ports.is_empty()
     }
 
+    pub(crate) fn with_spread(&self, names: &mut Names, constraint: &objects::SpreadConstraint) -> Self {
+        let text = |name: &Name| names.text(*name).to_owned();
+        let labels: PodLabels = self.labels.iter().map(|(key, value)| (text(key), text(value))).collect();
+        let added = Spread::from_object(names, constraint, &labels);
+        Self { spread: self.spread.iter().cloned().chain([added]).collect(), ..self.clone() }
+    }
+
     pub(crate) fn new(
         names: &mut Names,
         namespace: &str,

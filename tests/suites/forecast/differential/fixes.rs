@@ -1,4 +1,4 @@
-//! Runs the fixes that a forecast suggests.
+//! Runs the fixes that a forecast has verified.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -6,39 +6,36 @@ use std::path::Path;
 use anyhow::ensure;
 
 use super::super::observe::LiveCluster;
-use super::super::output::workload_name;
+use super::super::output::{Finding, workload_name};
 use super::run_forecast;
 
-/// A fix can reveal another finding, such as a closed budget among several.
-const FIX_ROUNDS: usize = 3;
+/// The findings whose fixes were run, as the name of the workload and the reason.
+pub(super) type Fixed = BTreeSet<(String, String)>;
 
-/// Runs the fixes of the `Blocked` findings until the forecast is `Completes`, and then the runnable fixes of the
-/// `NoReplicaLeft` findings.
+/// Runs all verified fixes of the `Blocked` and `Downtime` findings together, and checks that the next forecast confirms
+/// them. That forecast can have less severe findings, so their fixes are run too.
 ///
-/// Returns the workloads whose `NoReplicaLeft` finding was fixed, or `None` if a `Blocked` finding has no runnable fix.
+/// Also returns whether the last forecast is `Completes`.
 pub(super) async fn apply_fixes(
     live: &LiveCluster<'_>,
     targets: &[String],
     log: &mut Vec<String>,
-) -> anyhow::Result<Option<BTreeSet<String>>> {
+) -> anyhow::Result<(Fixed, bool)> {
+    let key = |finding: &Finding| (workload_name(&finding.workload).to_owned(), finding.reason.clone());
     let mut forecast = run_forecast(live, targets, log).await?;
     ensure!(forecast.result == "Blocked", "the forecast before the fixes is {}", forecast.result);
-    for _ in 0..FIX_ROUNDS {
-        let blocking = forecast.findings.iter().filter(|finding| finding.severity == "Blocked");
-        let fixes: BTreeSet<&str> = blocking.map(|finding| finding.fix.as_str()).collect();
-        if !fixes.iter().all(|fix| is_runnable(fix)) {
-            return Ok(None);
-        }
-        run_fixes(live, fixes).await?;
+    let mut fixed = Fixed::new();
+    while forecast.findings.iter().any(is_runnable) {
+        let (runnable, others): (Vec<_>, Vec<_>) = forecast.findings.into_iter().partition(is_runnable);
+        fixed.extend(runnable.iter().map(key));
+        run_fixes(live, runnable.iter().map(|finding| finding.fix.as_str()).collect()).await?;
         forecast = run_forecast(live, targets, log).await?;
-        if forecast.result == "Completes" {
-            break;
-        }
+        let remaining = forecast.findings.iter().find(|finding| fixed.contains(&key(finding)));
+        ensure!(remaining.is_none(), "a finding is still forecast after its verified fix: {remaining:?}");
+        let may_be_blocked = others.iter().any(|finding| finding.severity == "Blocked");
+        ensure!(forecast.result == "Completes" || may_be_blocked, "the forecast is blocked after the verified fixes");
     }
-    ensure!(forecast.result == "Completes", "the forecast is {} after {FIX_ROUNDS} rounds of fixes", forecast.result);
-    forecast.findings.retain(|finding| finding.reason == "NoReplicaLeft" && is_runnable(&finding.fix));
-    run_fixes(live, forecast.findings.iter().map(|finding| finding.fix.as_str()).collect()).await?;
-    Ok(Some(forecast.findings.iter().map(|finding| workload_name(&finding.workload).to_owned()).collect()))
+    Ok((fixed, forecast.result == "Completes"))
 }
 
 /// Runs the fixes, and waits until the cluster has settled.
@@ -54,6 +51,8 @@ async fn run_fixes(live: &LiveCluster<'_>, fixes: BTreeSet<&str>) -> anyhow::Res
     Ok(())
 }
 
-fn is_runnable(fix: &str) -> bool {
-    fix.lines().any(|line| line.starts_with("kubectl ")) && !fix.contains("# Install Belay")
+/// The fix of an interrupted Job is omitted, because the simulated Jobs never finish.
+fn is_runnable(Finding { severity, fix, fix_verified, .. }: &Finding) -> bool {
+    let has_command = fix.lines().any(|line| line.starts_with("kubectl ")) && !fix.contains("# Install Belay");
+    *fix_verified && has_command && matches!(severity.as_str(), "Blocked" | "Downtime")
 }

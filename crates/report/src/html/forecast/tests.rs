@@ -11,6 +11,8 @@ fn page_shows_the_verdict_the_fixes_and_every_pod() {
         "<li>The input is incomplete.",
         "<a href=\"#findings-2\">Downtime</a>",
         "<section id=\"findings-2\">\n<h2>Downtime</h2>",
+        "<a href=\"#NoReplicaLeft-Deployment_shop_web\">",
+        "<li id=\"NoReplicaLeft-Deployment_shop_web\">",
         "# Comment<br>kubectl scale deployment db<br>",
         "<strong>n1</strong> <span>Drained, 30 s</span>",
         "shop/db<td>Blocked<td>-<td>BudgetAllowsNone",

@@ -1,0 +1,60 @@
+//! The fixes that Belay can test. Each is a list of [`Change`] values, from which both the trial and the text follow.
+
+mod candidates;
+mod overlaps;
+mod render;
+mod trial;
+mod verify;
+
+use belay_simulate::drain::BudgetIndex;
+pub(crate) use candidates::can_create_pods;
+pub(crate) use trial::Trial;
+pub(crate) use verify::verify;
+
+/// The limit of a budget that a fix creates.
+const NEW_MAX_UNAVAILABLE: u32 = 1;
+
+/// A change to the cluster. A `workload` is an index into the inventory's workloads.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Change {
+    /// Scales a workload from one replica to two.
+    AddReplica {
+        workload: usize,
+    },
+    /// Adds a required topology spread constraint, which replaces all pods. The revision label selects them.
+    Spread {
+        workload: usize,
+        topology_key: &'static str,
+        revision_label: &'static str,
+    },
+    /// Creates a budget with [`NEW_MAX_UNAVAILABLE`].
+    CreateBudget {
+        workload: usize,
+    },
+    PatchBudget {
+        budget: BudgetIndex,
+        fields: Vec<Field>,
+    },
+    /// Deletes budgets whose pods the `kept` one also selects.
+    DeleteBudgets {
+        deleted: Vec<BudgetIndex>,
+        kept: BudgetIndex,
+    },
+    /// Sets the handover annotation.
+    OptIn {
+        workload: usize,
+    },
+    /// Waits until a Job has finished.
+    AwaitJob {
+        workload: usize,
+    },
+}
+
+/// A field of a budget's `spec`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Field {
+    MaxUnavailable(u32),
+    MinAvailable(u32),
+    /// `unhealthyPodEvictionPolicy: AlwaysAllow`.
+    AlwaysAllow,
+}

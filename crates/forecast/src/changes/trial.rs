@@ -1,0 +1,156 @@
+//! Applies changes to a copy of the cluster, and simulates that copy.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use belay_objects::{IntOrText, LabelSelector, PodDisruptionBudget, SpreadConstraint};
+use belay_simulate::Builder;
+use belay_simulate::drain::{Admission, Model, NotFound, State};
+
+use super::{Change, Field, NEW_MAX_UNAVAILABLE};
+use crate::facts::{Facts, PodFacts};
+use crate::inventory::Inventory;
+use crate::messages::workload_name;
+use crate::report::{FindingReason, Severity};
+use crate::simulation::Simulation;
+
+/// The severities of a simulation's findings, by workload and reason.
+pub(super) type Outcome = BTreeMap<String, BTreeMap<FindingReason, Severity>>;
+
+/// The cluster before any change.
+pub(crate) struct Trial<'a> {
+    pub(crate) simulation: &'a Simulation<'a>,
+    pub(crate) original: &'a Inventory<'a>,
+    pub(crate) facts: &'a Facts,
+    /// Set if a change [can create pods](super::can_create_pods).
+    pub(crate) objects: Option<Builder>,
+}
+
+/// A pod that a change creates.
+struct NewPod {
+    workload: usize,
+    name: String,
+    /// The workload has more pods than before.
+    is_added: bool,
+}
+
+impl Trial<'_> {
+    pub(super) fn run(&self, changes: &BTreeSet<Change>) -> Result<Outcome, NotFound> {
+        let (mut facts, mut outcome) = (self.facts.clone(), Outcome::new());
+        let rebuilt = self.create_pods(changes, &mut facts, &mut outcome)?;
+        facts.pods.retain(|pod| !changes.contains(&Change::AwaitJob { workload: pod.workload }));
+        for pod in facts.pods.iter_mut().filter(|pod| pod.is_ready && !pod.is_terminating) {
+            if changes.contains(&Change::OptIn { workload: pod.workload }) {
+                pod.handover = facts.workloads[pod.workload].opt_in;
+            }
+        }
+        let mut inventory = Inventory::new(rebuilt.as_ref().unwrap_or(self.original.model), facts);
+        for change in changes {
+            change_budgets(&mut inventory, change);
+        }
+        inventory.count_budgets();
+        for finding in self.simulation.run(&inventory)?.findings {
+            outcome.entry(finding.workload).or_default().entry(finding.reason).or_insert(finding.severity);
+        }
+        Ok(outcome)
+    }
+
+    /// Returns the model after the rollouts of the changes, or `None` if there are none. A pod that cannot start fails
+    /// the fix of its workload, whatever the severity of the finding is.
+    fn create_pods(
+        &self,
+        changes: &BTreeSet<Change>,
+        facts: &mut Facts,
+        outcome: &mut Outcome,
+    ) -> Result<Option<Model>, NotFound> {
+        let creates_pods = changes.iter().any(|one| matches!(one, Change::AddReplica { .. } | Change::Spread { .. }));
+        let Some(mut builder) = self.objects.as_ref().filter(|_| creates_pods).cloned() else { return Ok(None) };
+        let new_pods = self.add_pending_pods(changes, &mut builder, facts);
+        let pending = self.simulation.model(builder.clone())?;
+        let (mut state, mut admission) = (State::new(&pending, false), Admission::new(&pending));
+        for NewPod { workload, name, is_added } in new_pods {
+            let workload = &facts.workloads[workload];
+            let pod = pending.find_pod(&workload.namespace, &name);
+            let failure = if pod.is_some_and(|pod| is_added && admission.create(pod).is_err()) {
+                FindingReason::ReplacementRejected
+            } else if let Some(placed) = pod.and_then(|pod| state.place(pod)) {
+                builder.bind_pod(&workload.namespace, &name, &state.node_name(placed.node));
+                continue;
+            } else {
+                FindingReason::NoNodeForReplacement
+            };
+            outcome.entry(workload_name(workload)).or_default().insert(failure, Severity::Blocked);
+        }
+        self.simulation.model(builder).map(Some)
+    }
+
+    fn add_pending_pods(&self, changes: &BTreeSet<Change>, builder: &mut Builder, facts: &mut Facts) -> Vec<NewPod> {
+        let original = self.original;
+        let running = |workload| {
+            original.members(workload).iter().map(|pod| original.pod(*pod)).filter(|pod| !pod.is_terminating)
+        };
+        let mut new_pods = Vec::new();
+        for change in changes {
+            let Change::Spread { workload, topology_key, revision_label } = *change else { continue };
+            let constraint = spread_constraint(topology_key, revision_label);
+            for pod in running(workload) {
+                builder.recreate_with_spread(&facts.workloads[workload].namespace, &pod.name, &constraint);
+                new_pods.push(NewPod { workload, name: pod.name.clone(), is_added: false });
+            }
+        }
+        for change in changes {
+            let Change::AddReplica { workload } = *change else { continue };
+            let Some(pod) = running(workload).next() else { continue };
+            // No real pod has a colon in its name.
+            let name = format!("{}:second", pod.name);
+            builder.add_replica(&facts.workloads[workload].namespace, &pod.name, &name);
+            facts.workloads[workload].replicas = Some(2);
+            facts.pods.push(PodFacts { name: name.clone(), busy: None, active_hold: None, ..pod.clone() });
+            new_pods.push(NewPod { workload, name, is_added: true });
+        }
+        // `Restart` does not support two replicas.
+        for pod in facts.pods.iter_mut().filter(|pod| changes.contains(&Change::AddReplica { workload: pod.workload }))
+        {
+            pod.handover.take_if(|handover| handover.mode == belay_decide::policy::Mode::Restart);
+        }
+        new_pods
+    }
+}
+
+/// The revision label selects the workload's pods, so the constraint does not need their other labels.
+pub(super) fn spread_constraint(topology_key: &str, revision_label: &str) -> SpreadConstraint {
+    SpreadConstraint {
+        max_skew: 1,
+        topology_key: topology_key.to_owned(),
+        when_unsatisfiable: "DoNotSchedule".to_owned(),
+        label_selector: Some(LabelSelector::default()),
+        node_taints_policy: "Honor".to_owned(),
+        match_label_keys: vec![revision_label.to_owned()],
+        ..SpreadConstraint::default()
+    }
+}
+
+fn change_budgets(inventory: &mut Inventory<'_>, change: &Change) {
+    match change {
+        Change::CreateBudget { workload } => {
+            let (mut object, pods) = (PodDisruptionBudget::default(), inventory.members(*workload).to_vec());
+            set(&mut object, Field::MaxUnavailable(NEW_MAX_UNAVAILABLE));
+            inventory.budgets.create(object, pods);
+        }
+        Change::PatchBudget { budget, fields } => {
+            for field in fields {
+                set(inventory.budgets.object_mut(*budget), *field);
+            }
+        }
+        Change::DeleteBudgets { deleted, .. } => deleted.iter().for_each(|budget| inventory.budgets.delete(*budget)),
+        Change::AddReplica { .. } | Change::Spread { .. } | Change::OptIn { .. } | Change::AwaitJob { .. } => {}
+    }
+}
+
+fn set(budget: &mut PodDisruptionBudget, field: Field) {
+    let value = |count: u32| Some(IntOrText::Int(i32::try_from(count).unwrap_or(i32::MAX)));
+    match field {
+        Field::MaxUnavailable(count) => budget.spec.max_unavailable = value(count),
+        Field::MinAvailable(count) => budget.spec.min_available = value(count),
+        Field::AlwaysAllow => "AlwaysAllow".clone_into(&mut budget.spec.unhealthy_pod_eviction_policy),
+    }
+}
