@@ -4,7 +4,7 @@ use crate::amounts::{Amounts, MAX_RESOURCES};
 use crate::bound::{Relaxation, Supply};
 use crate::problem::{Problem, Step};
 use crate::repack::Repacker;
-use crate::state::State;
+use crate::state::{MAX_UNDO_LOG, State};
 use crate::steps;
 
 /// The first threshold, as a share of the cost of a node's pods.
@@ -18,9 +18,6 @@ const MIN_WEIGHT: f32 = 0.1;
 
 /// `has_time` is called once per this much work, which takes about a millisecond.
 const WORK_PER_CHECK: usize = 200_000;
-
-/// The best solution is forgotten when the changes since then exceed this number.
-const MAX_UNDO_LOG: usize = 1 << 20;
 
 /// Returns the steps to the cheapest cluster that the search finds. `effort` scales the number of iterations, and is
 /// normally 1. If `has_time` returns false, the best steps so far are returned. Otherwise the result is deterministic.

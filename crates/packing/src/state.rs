@@ -12,6 +12,9 @@ use crate::zones::ZoneCounts;
 /// Smaller savings are printed as 0.
 const MIN_SAVINGS: f64 = 0.000_1;
 
+/// The best solution is forgotten when the changes since then exceed this number.
+pub(crate) const MAX_UNDO_LOG: usize = 1 << 20;
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Bin {
     pub(crate) site: usize,
@@ -46,12 +49,21 @@ pub(crate) struct Launch {
     pub(crate) step: usize,
 }
 
-/// A previous value.
+/// A previous value. Its indexes have 32 bits, because the log is the largest allocation of a plan.
 #[derive(Clone, Copy, Debug)]
 enum Undo {
-    Destination(usize, Option<usize>),
-    Removal(usize, Option<usize>),
-    Launch(usize, Option<Launch>),
+    Destination(u32, Option<u32>),
+    Removal(u32, Option<u32>),
+    /// With the fields of a [`Launch`].
+    Launch(u32, Option<[u32; 3]>),
+}
+
+fn narrow(index: usize) -> u32 {
+    index as u32
+}
+
+fn widen(index: u32) -> usize {
+    index as usize
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -130,7 +142,8 @@ impl<'a> State<'a> {
             quotas: problem.quotas.clone(),
             zones,
             scratch: Vec::new(),
-            log: Vec::new(),
+            // Growing would copy the log. Unused capacity is never resident.
+            log: Vec::with_capacity(MAX_UNDO_LOG + MAX_UNDO_LOG / 8),
         }
     }
 
@@ -190,13 +203,13 @@ impl<'a> State<'a> {
     }
 
     pub(crate) fn set_destination(&mut self, pod: usize, destination: Option<usize>) {
-        self.log.push(Undo::Destination(pod, self.pods[pod].destination));
+        self.log.push(Undo::Destination(narrow(pod), self.pods[pod].destination.map(narrow)));
         self.apply_destination(pod, destination);
     }
 
     /// Removes or keeps an existing node. Its pods must have no destination.
     pub(crate) fn set_removal(&mut self, node: usize, step: Option<usize>) {
-        self.log.push(Undo::Removal(node, self.bins[node].step));
+        self.log.push(Undo::Removal(narrow(node), self.bins[node].step.map(narrow)));
         self.apply_removal(node, step);
     }
 
@@ -216,7 +229,8 @@ impl<'a> State<'a> {
 
     /// Changes a new node, or cancels it if it is empty.
     pub(crate) fn set_launch(&mut self, bin: usize, launch: Option<Launch>) {
-        self.log.push(Undo::Launch(bin, self.launch_of(bin)));
+        let previous = self.launch_of(bin).map(|Launch { family, offer, step }| [family, offer, step].map(narrow));
+        self.log.push(Undo::Launch(narrow(bin), previous));
         self.apply_launch(bin, launch);
     }
 
@@ -233,9 +247,12 @@ impl<'a> State<'a> {
     pub(crate) fn undo(&mut self, checkpoint: usize) {
         while self.log.len() > checkpoint {
             match self.log.pop() {
-                Some(Undo::Destination(pod, destination)) => self.apply_destination(pod, destination),
-                Some(Undo::Removal(node, step)) => self.apply_removal(node, step),
-                Some(Undo::Launch(bin, launch)) => self.apply_launch(bin, launch),
+                Some(Undo::Destination(pod, destination)) => self.apply_destination(widen(pod), destination.map(widen)),
+                Some(Undo::Removal(node, step)) => self.apply_removal(widen(node), step.map(widen)),
+                Some(Undo::Launch(bin, launch)) => {
+                    let fields = launch.map(|fields| fields.map(widen));
+                    self.apply_launch(widen(bin), fields.map(|[family, offer, step]| Launch { family, offer, step }));
+                }
                 None => {}
             }
         }
@@ -246,8 +263,8 @@ impl<'a> State<'a> {
         bins.clear();
         for undo in &self.log[checkpoint..] {
             let bin = match *undo {
-                Undo::Destination(pod, previous) => previous.or(self.pods[pod].destination),
-                Undo::Removal(bin, _) | Undo::Launch(bin, _) => Some(bin),
+                Undo::Destination(pod, previous) => previous.map(widen).or(self.pods[widen(pod)].destination),
+                Undo::Removal(bin, _) | Undo::Launch(bin, _) => Some(widen(bin)),
             };
             bins.extend(bin.filter(|bin| bins.last() != Some(bin)));
         }
@@ -260,8 +277,8 @@ impl<'a> State<'a> {
         let saves = |step: Option<usize>| step.is_none_or(|step| self.saves(step));
         let all_steps_save = self.log[checkpoint..].iter().all(|undo| match *undo {
             Undo::Destination(..) => true,
-            Undo::Removal(bin, step) => saves(step) && saves(self.bins[bin].step),
-            Undo::Launch(bin, _) => saves(self.bins[bin].step),
+            Undo::Removal(bin, step) => saves(step.map(widen)) && saves(self.bins[widen(bin)].step),
+            Undo::Launch(bin, _) => saves(self.bins[widen(bin)].step),
         });
         // A pool that already exceeds its limit can still lose nodes.
         let is_within = |(left, initial): (&i64, &i64)| *left >= 0.min(*initial);
@@ -281,11 +298,13 @@ impl<'a> State<'a> {
         for undo in &self.log[checkpoint..] {
             match *undo {
                 Undo::Destination(pod, _) => {
-                    let class = &problem.classes[self.pods[pod].class];
+                    let class = &problem.classes[self.pods[widen(pod)].class];
                     groups.extend(class.counted_in.iter().chain(&class.obeys));
                 }
                 Undo::Removal(bin, _) => {
-                    groups.extend(problem.nodes[bin].pods.iter().flat_map(|one| &problem.classes[*one].counted_in));
+                    groups.extend(
+                        problem.nodes[widen(bin)].pods.iter().flat_map(|one| &problem.classes[*one].counted_in),
+                    );
                 }
                 Undo::Launch(..) => {}
             }

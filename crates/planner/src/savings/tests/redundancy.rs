@@ -98,11 +98,11 @@ fn stateful_set_that_loses_its_quorum_with_one_node_is_named() {
     ];
     for (kind, ready, pending, expected) in table {
         let owner = json!({"apiVersion": "apps/v1", "kind": kind, "name": "db", "controller": true});
-        let owned = json!({"metadata": {"ownerReferences": [owner]}});
+        let member = json!({"metadata": {"ownerReferences": [owner]}});
         let scene = (0..ready).fold(cluster(&vec![&[][..]; ready]), |scene, number| {
-            scene.pod(&format!("db-{number}"), &format!("n{number}"), "2", &owned)
+            scene.pod(&format!("db-{number}"), &format!("n{number}"), "2", &member)
         });
-        let savings = run(&scene.pending("member", pending, "2", &owned));
+        let savings = run(&scene.pending("member", pending, "2", &member));
         assert_eq!(named(&savings, WarningReason::LostRedundancy), expected, "{kind} {ready} {pending}");
     }
 }
