@@ -44,13 +44,15 @@ impl Input {
         for set in cluster.related.workloads(RelatedKind::StatefulSet) {
             builder.add_stateful_set(&set);
         }
-        cluster.for_each_object(&mut |object| {
+        cluster.visit_objects(&mut |object| {
             on_object(&object);
-            // A class from a manifest does not show that the cluster has no other classes.
-            if matches!(object, Object::PriorityClass(_) | Object::RuntimeClass(_)) && !about.has_read(object.kind()) {
-                builder.add_new_object(object);
-            } else {
-                builder.add_object(object);
+            match &*object {
+                Object::Pod(pod) => builder.add_pod(pod),
+                // A class from a manifest does not show that the cluster has no other classes.
+                Object::PriorityClass(_) | Object::RuntimeClass(_) if !about.has_read(object.kind()) => {
+                    builder.add_new_object(object.into_owned());
+                }
+                _ => builder.add_object(object.into_owned()),
             }
         })?;
         builder.set_context(about.context());

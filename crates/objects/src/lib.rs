@@ -27,6 +27,7 @@ pub mod quantity;
 mod quota;
 mod related;
 mod related_kind;
+mod replicas;
 mod rollout;
 mod scaler;
 mod service;
@@ -85,6 +86,7 @@ pub use quantity::{ParseQuantityError, Quantity};
 pub use quota::{ResourceQuota, ResourceQuotaSpec, ResourceQuotaStatus, ScopeRequirement, ScopeSelector};
 pub use related::RelatedObject;
 pub use related_kind::RelatedKind;
+pub use replicas::{Fingerprint, ReplicaDecoder, ReplicaEncoder};
 pub use rollout::{Change, NewPod, Rollout};
 pub use scaler::{Scaler, ScalerSpec, TargetRef};
 pub use service::{Service, ServiceSpec};
@@ -107,7 +109,8 @@ fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(deserial
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// Returns whether the field can be omitted when serializing.
+/// Returns whether the field can be omitted when serializing. The frequent kinds use `String::is_empty` for strings,
+/// because comparing two empty strings still calls `memcmp`.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

@@ -21,7 +21,7 @@ pub struct Node {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeSpec {
-    #[serde(default, rename = "providerID", deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, rename = "providerID", deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub provider_id: String,
     /// Whether the node is cordoned.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
@@ -33,7 +33,7 @@ pub struct NodeSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Taint {
     pub key: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub value: String,
     pub effect: String,
 }

@@ -106,11 +106,15 @@ impl Object {
     /// Fails only if Belay has a bug.
     #[inline(never)]
     pub fn to_json(&self) -> serde_json::Result<String> {
-        // Most objects fit, so the buffer does not grow.
-        let mut json = Vec::with_capacity(4096);
-        serde_json::to_writer(&mut json, self)?;
-        String::from_utf8(json).map_err(serde::ser::Error::custom)
+        to_json(self)
     }
+}
+
+pub(crate) fn to_json(object: &impl Serialize) -> serde_json::Result<String> {
+    // Most objects fit, so the buffer does not grow.
+    let mut json = Vec::with_capacity(4096);
+    serde_json::to_writer(&mut json, object)?;
+    String::from_utf8(json).map_err(serde::ser::Error::custom)
 }
 
 impl Kind {

@@ -53,11 +53,11 @@ impl Pod {
 }
 
 /// `spec` of a Pod or a pod template.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PodSpec {
     /// Empty until the pod is bound.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub node_name: String,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub node_selector: BTreeMap<String, String>,
@@ -78,7 +78,7 @@ pub struct PodSpec {
     pub resources: ContainerResources,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub priority: i32,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub priority_class_name: String,
     /// Empty means `PreemptLowerPriority`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "allows_preemption")]
@@ -86,7 +86,7 @@ pub struct PodSpec {
     /// Empty means `default-scheduler`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default_scheduler")]
     pub scheduler_name: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub runtime_class_name: String,
     /// If true, container ports are host ports.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
@@ -152,7 +152,7 @@ fn is_default_scheduler(name: &str) -> bool {
     matches!(name, "" | "default-scheduler")
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", from = "FullContainer")]
 pub struct Container {
     pub name: String,
@@ -161,12 +161,12 @@ pub struct Container {
     #[serde(skip_serializing_if = "is_default")]
     pub ports: Vec<Port>,
     /// `Always` makes an init container a sidecar.
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub restart_policy: String,
     #[serde(skip_serializing_if = "is_default")]
     pub restart_policy_rules: Vec<RestartRule>,
     /// `cluster-autoscaler`, with its version as the tag if known, or `karpenter`. Empty for all other programs.
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub image: String,
     /// The autoscaler's flags that the planner reads, as `--name=value`. Empty for all other programs.
     #[serde(skip_serializing_if = "is_default")]
@@ -180,25 +180,25 @@ pub struct Container {
 }
 
 /// An object of which only the presence matters.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Present {}
 
 /// `os` of a pod.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PodOs {
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,
 }
 
 /// One of a container's `restartPolicyRules`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RestartRule {
     #[serde(default, deserialize_with = "or_default")]
     pub action: String,
 }
 
 /// `resources` of a container or a pod.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ContainerResources {
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub requests: Resources,
@@ -217,25 +217,25 @@ pub struct Port {
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub host_port: i32,
     /// Empty means all addresses.
-    #[serde(default, rename = "hostIP", deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, rename = "hostIP", deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub host_ip: String,
     /// Empty means `TCP`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub protocol: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Toleration {
     /// Empty matches all keys.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub key: String,
     /// Empty means `Equal`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub operator: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub value: String,
     /// Empty matches all effects.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub effect: String,
 }
 
@@ -246,7 +246,7 @@ impl Toleration {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Volume {
     pub name: String,
@@ -269,76 +269,76 @@ impl Volume {
 }
 
 /// `emptyDir` of a volume.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct EmptyDir {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub medium: String,
 }
 
 /// `hostPath` of a volume. Only its presence matters.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct HostPath {}
 
 /// `persistentVolumeClaim` of a volume.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PvcVolumeSource {
     pub claim_name: String,
 }
 
 /// `ephemeral` of a volume. Only its presence matters.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct EphemeralVolume {}
 
 /// A scheduling gate.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Gate {
     pub name: String,
 }
 
 /// An entry in a pod's `resourceClaims`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Claim {
     pub name: String,
     /// An existing ResourceClaim, which other pods can share.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub resource_claim_name: String,
     /// The template from which a ResourceClaim is created for this pod only.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub resource_claim_template_name: String,
 }
 
 /// The ResourceClaim that was created from a template.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClaimStatus {
     /// The name of the entry in the pod's `resourceClaims`.
     pub name: String,
     /// Empty if no ResourceClaim is needed.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub resource_claim_name: String,
 }
 
 /// The ResourceClaim that kube-scheduler created for a pod's extended resources.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ExtendedClaimStatus {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub resource_claim_name: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PodStatus {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub phase: String,
     #[serde(default, deserialize_with = "conditions", skip_serializing_if = "is_default")]
     pub conditions: Vec<PodCondition>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub start_time: Option<Timestamp>,
     /// The node that the pod is about to be bound to, or on which other pods are being preempted for it.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub nominated_node_name: String,
     #[serde(default, deserialize_with = "container_statuses", skip_serializing_if = "is_default")]
     pub container_statuses: Vec<ContainerStatus>,
@@ -376,10 +376,10 @@ pub struct PodCondition {
     pub type_: String,
     /// `True`, `False` or `Unknown`.
     pub status: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub reason: String,
     /// The scheduler's explanation. Empty unless this is a false `PodScheduled` condition.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub message: String,
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_transition_time: Option<Timestamp>,
@@ -433,7 +433,7 @@ pub struct ContainerState {
 }
 
 /// `state.running` of a container.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Running {
     #[serde(default)]

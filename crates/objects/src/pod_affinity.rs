@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{is_default, or_default};
 
 /// `spec.affinity` of a Pod.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Affinity {
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
@@ -18,7 +18,7 @@ pub struct Affinity {
     pub pod_anti_affinity: PodAffinity,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NodeAffinity {
     #[serde(default, rename = "requiredDuringSchedulingIgnoredDuringExecution", skip_serializing_if = "is_default")]
     pub required: Option<NodeSelector>,
@@ -52,7 +52,7 @@ pub struct NodeTerm {
 }
 
 /// A preferred node affinity term.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PreferredNodeTerm {
     pub weight: i32,
     pub preference: NodeTerm,
@@ -68,7 +68,7 @@ pub struct Expression {
 }
 
 /// `podAffinity` or `podAntiAffinity`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PodAffinity {
     #[serde(
         default,
@@ -87,7 +87,7 @@ pub struct PodAffinity {
 }
 
 /// A preferred pod affinity or anti-affinity term.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PreferredPodTerm {
     pub weight: i32,
@@ -95,7 +95,7 @@ pub struct PreferredPodTerm {
 }
 
 /// A pod affinity term: a set of pods and a topology key.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PodTerm {
     /// `None` matches no pod.
@@ -122,7 +122,7 @@ pub struct LabelSelector {
 }
 
 /// A topology spread constraint.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SpreadConstraint {
     pub max_skew: i32,
@@ -133,10 +133,10 @@ pub struct SpreadConstraint {
     #[serde(default, skip_serializing_if = "is_default")]
     pub min_domains: Option<i32>,
     /// Empty means `Honor`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub node_affinity_policy: String,
     /// Empty means `Ignore`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub node_taints_policy: String,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub match_label_keys: Vec<String>,

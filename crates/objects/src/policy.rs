@@ -45,7 +45,7 @@ pub struct PodDisruptionBudgetSpec {
     pub max_unavailable: Option<IntOrText>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub min_available: Option<IntOrText>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub unhealthy_pod_eviction_policy: String,
 }
 
@@ -190,7 +190,7 @@ pub struct Event {
 pub struct InvolvedObject {
     #[serde(default, deserialize_with = "or_default")]
     pub kind: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub namespace: String,
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,

@@ -25,6 +25,12 @@ pub enum RelatedObject {
 }
 
 impl RelatedObject {
+    /// Like [`Object::to_json`](crate::Object::to_json).
+    #[inline(never)]
+    pub fn to_json(&self) -> serde_json::Result<String> {
+        crate::object::to_json(self)
+    }
+
     pub fn metadata(&self) -> &Meta {
         match self {
             Self::Workload(object) => &object.metadata,

@@ -103,7 +103,7 @@ pub struct WorkloadSpec<T = WorkloadTemplate> {
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub update_strategy: Strategy,
     /// Empty means `OrderedReady`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub pod_management_policy: String,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub template: T,
@@ -113,7 +113,7 @@ pub struct WorkloadSpec<T = WorkloadTemplate> {
 #[serde(rename_all = "camelCase")]
 pub struct Strategy {
     /// Empty means `RollingUpdate`.
-    #[serde(default, rename = "type", deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, rename = "type", deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub type_: String,
     #[serde(default, skip_serializing_if = "is_default")]
     pub rolling_update: Option<RollingUpdate>,
@@ -148,13 +148,13 @@ pub struct WorkloadStatus {
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub conditions: Vec<WorkloadCondition>,
     /// The template hash of a Rollout's last completed revision.
-    #[serde(default, rename = "stableRS", deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, rename = "stableRS", deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub stable_hash: String,
     /// The hash of a Rollout's current template.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub current_pod_hash: String,
     /// Empty unless a StatefulSet has an unfinished update.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub update_revision: String,
     /// Only shows whether there is an update, so it is not stored.
     #[serde(default, deserialize_with = "or_default", skip_serializing)]
@@ -169,6 +169,6 @@ pub struct WorkloadCondition {
     pub type_: String,
     #[serde(default, deserialize_with = "or_default")]
     pub status: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub reason: String,
 }

@@ -41,6 +41,7 @@ use belay_objects::{
     DaemonSet, Event, InputContext, InputSource, InstanceType, KarpenterMetrics, Kind, Node, NodeClaim, NodePool,
     Object, Pod, PodCondition, PodDisruptionBudget, Resources, SecurityLevel,
 };
+use foldhash::fast::RandomState;
 
 use crate::model::expression::{Labels, labels};
 use crate::model::recreation::Recreation;
@@ -86,13 +87,13 @@ pub struct Builder {
     nominations: Vec<Event>,
     /// Shared between the copies of the builder, until a copy changes the pod.
     pods: Vec<Arc<PodEntry>>,
-    pod_indexes: HashMap<(Name, Name), usize>,
+    pod_indexes: HashMap<(Name, Name), usize, RandomState>,
     /// The `PodScheduled` conditions that are false, by namespace and name.
     unscheduled: HashMap<(Name, Name), PodCondition>,
     shapes: Vec<Arc<Shape>>,
     /// Set by [`Self::review_replacements`].
     recreations: Arc<[Recreation]>,
-    shape_indexes: HashMap<Arc<Shape>, u32, foldhash::fast::RandomState>,
+    shape_indexes: HashMap<Arc<Shape>, u32, RandomState>,
     types: Vec<InstanceType>,
     pricing: prices::Pricing,
     /// Set if the objects are a [`Projection`], whose instance types are already complete.
@@ -212,7 +213,9 @@ impl Builder {
         PodEntry::new(&mut self.names, pod, shape)
     }
 
-    fn add_pod(&mut self, pod: &Pod) {
+    /// Like [`Self::add_object`], for a borrowed pod.
+    pub fn add_pod(&mut self, pod: &Pod) {
+        self.read_kinds.insert(Kind::Pod);
         self.autoscaler_pods.observe(pod);
         let mut entry = self.entry(pod);
         let key = (self.names.intern(&pod.metadata.namespace), self.names.intern(&pod.metadata.name));

@@ -73,7 +73,8 @@ impl Cluster {
     fn rename(&mut self) -> Result<(), LineError> {
         let (mut names, mut claims) = (Names::default(), Claims::default());
         let mut groups = Groups::new(self.info.autoscaler_status.as_deref());
-        for (kind, json) in self.objects.lines() {
+        for line in self.objects.lines() {
+            let (kind, json) = line?;
             let mut object = parse_json(&json)?;
             claims.record(kind, &object);
             groups.record(&object);
@@ -100,7 +101,8 @@ impl Cluster {
         }
         self.related = related::renamed(&self.related, &mut names)?;
         let mut renamed: Store = Store::default();
-        for (kind, json) in std::mem::take(&mut self.objects).into_lines() {
+        for line in std::mem::take(&mut self.objects).into_lines() {
+            let (kind, json) = line?;
             let mut object = parse_json(&json)?;
             let claim = claims.find(kind, &object).cloned();
             groups.annotate(kind, &mut object);
@@ -109,7 +111,7 @@ impl Cluster {
                 claim.rename(kind, &mut object, &mut names);
             }
             let text = |key: &str| object["metadata"][key].as_str().unwrap_or_default();
-            renamed.add(Entry::new(kind, object.to_string(), text("namespace"), text("name")))?;
+            renamed.add(Entry::new(kind, &object.to_string(), text("namespace"), text("name")))?;
         }
         renamed.sort_and_dedup();
         self.objects = renamed;

@@ -4,7 +4,7 @@ use std::num::NonZero;
 use std::panic::resume_unwind;
 use std::thread;
 
-use belay_objects::RelatedKind;
+use belay_objects::{RelatedKind, ReplicaEncoder};
 
 use super::decode::decode;
 use super::error::LineError;
@@ -84,26 +84,39 @@ impl Batch {
 }
 
 fn read_part(text: &str, items: &[Item]) -> Vec<Decoded> {
+    let mut replicas = ReplicaEncoder::default();
     let decode_item = |item: &Item| {
         let text = text.get(item.start..item.end).unwrap_or_default();
-        decode_for_storage(text, item.syntax, item.read_as, item.line)
+        decode_for_storage(text, item.syntax, item.read_as, item.line, &mut replicas)
     };
     items.iter().filter_map(decode_item).collect()
 }
 
 /// Decodes an object into its stored form. Returns `None` if the object is ignored.
-pub(super) fn decode_for_storage(text: &str, syntax: Syntax, read_as: ReadAs, line: u64) -> Option<Decoded> {
-    try_decode(text, syntax, read_as, line)
+pub(super) fn decode_for_storage(
+    text: &str,
+    syntax: Syntax,
+    read_as: ReadAs,
+    line: u64,
+    replicas: &mut ReplicaEncoder,
+) -> Option<Decoded> {
+    try_decode(text, syntax, read_as, line, replicas)
         .unwrap_or_else(|error| Some(Decoded::Unreadable(Box::new(Unreadable::object(text, syntax, read_as, error)))))
 }
 
-fn try_decode(text: &str, syntax: Syntax, read_as: ReadAs, line: u64) -> Result<Option<Decoded>, LineError> {
+fn try_decode(
+    text: &str,
+    syntax: Syntax,
+    read_as: ReadAs,
+    line: u64,
+    replicas: &mut ReplicaEncoder,
+) -> Result<Option<Decoded>, LineError> {
     use super::decode::Parsed::{AutoscalerPriorities, AutoscalerStatus, Configuration, Header, Object, Related};
     let parsed = decode(text, syntax, read_as)
         .map_err(|(relative_line, cause)| LineError::at(line + relative_line - 1, cause))?;
     Ok(match parsed {
         Some(Object(object)) => {
-            let entry = Entry::from_object(&object).map_err(|cause| LineError::at(line, cause))?;
+            let entry = Entry::from_object(object, replicas).map_err(|cause| LineError::at(line, cause))?;
             Some(Decoded::Object(entry))
         }
         Some(Related(entry)) => Some(Decoded::Related(entry)),

@@ -64,6 +64,9 @@ pub struct Configuration {
 
 /// Returns the object's `apiVersion` and `kind`.
 pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Malformed> {
+    if let Some(type_meta) = leading_type(text) {
+        return Ok(type_meta);
+    }
     let mut type_meta = TypeMeta::default();
     // The visitor aborts with an error as soon as both are known.
     let read_to_end = match syntax {
@@ -81,6 +84,18 @@ pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Malformed>
         Err(error) if !type_meta.is_complete() => Err(error),
         _ => Ok(type_meta),
     }
+}
+
+/// Returns the type of compact JSON that starts with it, as in a snapshot. This is faster than aborting a parser.
+fn leading_type(text: &str) -> Option<TypeMeta> {
+    fn value<'a>(text: &'a str, key: &str) -> Option<(&'a str, &'a str)> {
+        let text = text.strip_prefix(key)?;
+        text.split_at_checked(text.bytes().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?)
+    }
+    let (api_version, rest) = value(text, r#"{"apiVersion":""#)?;
+    let (kind, rest) = value(rest, r#"","kind":""#)?;
+    let type_meta = TypeMeta { api_version: api_version.to_owned(), kind: kind.to_owned() };
+    (rest.starts_with('"') && type_meta.is_complete()).then_some(type_meta)
 }
 
 /// Decodes an object according to `read_as`. Returns `None` if the object is ignored.

@@ -37,12 +37,13 @@ mod unread;
 mod warnings;
 mod write;
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
 pub use belay_objects::RelatedKind;
-use belay_objects::{KarpenterMetrics, Kind, Object, Pod};
+use belay_objects::{KarpenterMetrics, Kind, Object, Pod, ReplicaEncoder};
 use belay_plan_types::Warning;
 
 use self::documents::Collector;
@@ -234,7 +235,9 @@ impl Cluster {
     /// Fails if the cluster exceeds the size limit.
     pub fn update(&mut self, removed: &[Pod], objects: &[Object]) -> Result<(), Cause> {
         let removed = removed.iter().map(|pod| (Kind::Pod, &*pod.metadata.namespace, &*pod.metadata.name));
-        self.objects.update(removed, objects.iter().map(Entry::from_object).collect::<Result<_, _>>()?)
+        let mut replicas = ReplicaEncoder::default();
+        let entries = objects.iter().map(|object| Entry::from_object(object.clone(), &mut replicas));
+        self.objects.update(removed, entries.collect::<Result<_, _>>()?)
     }
 
     /// Returns the objects whose kind, namespace and name are selected.
@@ -262,11 +265,14 @@ impl Cluster {
     /// # Errors
     /// Fails only if Belay has a bug.
     pub fn for_each_object(self, on_object: &mut dyn FnMut(Object)) -> Result<(), ReadError> {
-        for object in self.objects.into_objects() {
-            on_object(
-                object.map_err(|error| LineError::from(Cause::Malformed(error.to_string())).in_file("the input"))?,
-            );
-        }
-        Ok(())
+        self.visit_objects(&mut |object| on_object(object.into_owned()))
+    }
+
+    /// Like [`Cluster::for_each_object`], but only lends the pods, which avoids a copy of each.
+    ///
+    /// # Errors
+    /// Fails only if Belay has a bug.
+    pub fn visit_objects(self, visit: &mut dyn FnMut(Cow<'_, Object>)) -> Result<(), ReadError> {
+        self.objects.visit(visit).map_err(|cause| LineError::from(cause).in_file("the input"))
     }
 }

@@ -133,7 +133,7 @@ pub(super) fn to_entry(kind: RelatedKind, object: &RelatedObject) -> Result<Opti
     if is_history {
         return Ok(None);
     }
-    let json = serde_json::to_string(object).map_err(|error| Cause::Malformed(error.to_string()))?;
-    let entry = Entry::uncompressed(kind, json, &metadata.namespace, &metadata.name);
+    let json = object.to_json().map_err(|error| Cause::Malformed(error.to_string()))?;
+    let entry = Entry::uncompressed(kind, &json, &metadata.namespace, &metadata.name);
     Ok(Some(entry.with_recency(metadata.creation_timestamp, &metadata.resource_version)))
 }

@@ -8,8 +8,9 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 
-use belay_objects::{Kind, Object};
+use belay_objects::{Kind, Object, RelatedKind, ReplicaDecoder, ReplicaEncoder};
 
 use self::compressed::Compressed;
 use super::error::Cause;
@@ -42,7 +43,7 @@ impl<K> Default for Store<K> {
 }
 
 /// Separator between namespace and name. It sorts before any valid character, so keys sort by namespace, then name.
-const SEPARATOR: char = '\0';
+const SEPARATOR: &str = "\0";
 
 /// A stored object.
 #[derive(Clone, Debug)]
@@ -52,9 +53,12 @@ pub(super) struct Entry<K = Kind> {
     created: Option<i64>,
     /// `resourceVersion`, which is comparable between versions of the same object.
     version: Option<u64>,
-    /// The object as JSON unless it is compressed, followed by its namespace and name.
+    /// The namespace and the name.
+    key: Box<str>,
+    /// The object as JSON, without the fields in `common`. Empty if it is compressed.
     text: Box<str>,
-    json_len: usize,
+    /// The fields that a pod shares with its replicas. See [`ReplicaEncoder`].
+    common: Option<Arc<str>>,
     /// The JSON of a large ResourceSlice.
     compressed: Option<Compressed>,
     /// The number of devices in a ResourceSlice.
@@ -62,7 +66,12 @@ pub(super) struct Entry<K = Kind> {
 }
 
 impl Entry {
-    pub(super) fn from_object(object: &Object) -> Result<Self, Cause> {
+    pub(super) fn from_object(mut object: Object, replicas: &mut ReplicaEncoder) -> Result<Self, Cause> {
+        let (json, common) = match &mut object {
+            Object::Pod(pod) => replicas.encode(pod).map(|(own, common)| (own, Some(common))),
+            other => other.to_json().map(|json| (json, None)),
+        }
+        .map_err(malformed)?;
         let metadata = object.metadata();
         if metadata.name.is_empty() {
             return Err(Cause::Malformed(format!(
@@ -70,36 +79,46 @@ impl Entry {
                 object.kind().name()
             )));
         }
-        let json = object.to_json().map_err(|error| Cause::Malformed(error.to_string()))?;
-        let entry = Self::new(object.kind(), json, &metadata.namespace, &metadata.name);
-        let devices = if let Object::ResourceSlice(slice) = object { slice.spec.devices.len() } else { 0 };
-        Ok(Self { devices, ..entry.with_recency(metadata.creation_timestamp, &metadata.resource_version) })
+        let entry = Self::new(object.kind(), &json, &metadata.namespace, &metadata.name);
+        let devices = if let Object::ResourceSlice(slice) = &object { slice.spec.devices.len() } else { 0 };
+        Ok(Self { common, devices, ..entry.with_recency(metadata.creation_timestamp, &metadata.resource_version) })
     }
 
     /// Creates an entry from an object's JSON.
-    pub(super) fn new(kind: Kind, mut text: String, namespace: &str, name: &str) -> Self {
-        let compressed = if kind == Kind::ResourceSlice { Compressed::new(&text) } else { None };
-        if compressed.is_some() {
-            text.clear();
-        }
+    pub(super) fn new(kind: Kind, text: &str, namespace: &str, name: &str) -> Self {
+        let compressed = if kind == Kind::ResourceSlice { Compressed::new(text) } else { None };
+        let text = if compressed.is_some() { "" } else { text };
         Self { compressed, ..Self::uncompressed(kind, text, namespace, name) }
+    }
+
+    fn object<'a>(&self, replicas: &'a mut ReplicaDecoder) -> Result<Cow<'a, Object>, Cause> {
+        match &self.common {
+            Some(common) => replicas.decode(&self.text, common).map(Cow::Borrowed),
+            None => self.kind.read_json(&self.json()).map(Cow::Owned),
+        }
+        .map_err(malformed)
+    }
+
+    /// Returns the JSON of the complete object.
+    fn line(&self, replicas: &mut ReplicaDecoder) -> Result<(Kind, String), Cause> {
+        let json = match self.common {
+            Some(_) => self.object(replicas)?.to_json().map_err(malformed)?,
+            None => self.json().into_owned(),
+        };
+        Ok((self.kind, json))
     }
 }
 
 impl<K: StoredKind> Entry<K> {
     /// Creates an entry from an object's JSON, regardless of its size.
-    pub(super) fn uncompressed(kind: K, mut text: String, namespace: &str, name: &str) -> Self {
-        let json_len = text.len();
-        text.push_str(namespace);
-        text.push(SEPARATOR);
-        text.push_str(name);
-        // Copy the text, because shrinking the allocation may not free its spare capacity.
+    pub(super) fn uncompressed(kind: K, text: &str, namespace: &str, name: &str) -> Self {
         Self {
             kind,
             created: None,
             version: None,
-            text: Box::from(text.as_str()),
-            json_len,
+            key: [namespace, name].join(SEPARATOR).into(),
+            text: text.into(),
+            common: None,
             compressed: None,
             devices: 0,
         }
@@ -114,25 +133,24 @@ impl<K: StoredKind> Entry<K> {
         self.kind
     }
 
-    fn namespace_and_name(&self) -> &str {
-        self.text.get(self.json_len..).unwrap_or_default()
-    }
-
     fn json(&self) -> Cow<'_, str> {
         match &self.compressed {
             Some(compressed) => Cow::Owned(compressed.decompress()),
-            None => Cow::Borrowed(self.text.get(..self.json_len).unwrap_or_default()),
+            None => Cow::Borrowed(&self.text),
         }
     }
 
-    /// Returns the stored size in bytes.
+    /// Returns the size in bytes. Common fields count for each pod, so that the limit is independent of their order.
     fn size(&self) -> usize {
-        self.text.len() + self.compressed.as_ref().map_or(0, Compressed::size)
+        self.key.len()
+            + self.text.len()
+            + self.common.as_deref().map_or(0, str::len)
+            + self.compressed.as_ref().map_or(0, Compressed::size)
     }
 
     /// Returns the key that sorts by kind, namespace and name.
     fn sort_key(&self) -> (K, &str) {
-        (self.kind, self.namespace_and_name())
+        (self.kind, &self.key)
     }
 
     /// Compares two versions of an object. The newer one is greater. They are equal if the metadata cannot decide.
@@ -200,8 +218,8 @@ impl<K: StoredKind> Store<K> {
                 return false;
             }
             let recency = later.cmp_recency(kept);
-            if recency == Ordering::Equal && later.json() != kept.json() {
-                let name = kept.namespace_and_name().trim_start_matches(SEPARATOR).replace(SEPARATOR, "/");
+            if recency == Ordering::Equal && (later.json(), &later.common) != (kept.json(), &kept.common) {
+                let name = kept.key.trim_start_matches(SEPARATOR).replace(SEPARATOR, "/");
                 let first = || format!("{} {name}", kept.kind.as_str());
                 conflict.get_or_insert_with(|| VersionConflict { objects: 0, first: first() }).objects += 1;
             }
@@ -232,42 +250,50 @@ impl<K: StoredKind> Store<K> {
         self.sort_and_dedup();
         Ok(())
     }
+}
 
+impl Store<RelatedKind> {
     /// Returns the kind and JSON of each object.
-    pub(super) fn lines(&self) -> impl Iterator<Item = (K, Cow<'_, str>)> {
+    pub(super) fn lines(&self) -> impl Iterator<Item = (RelatedKind, Cow<'_, str>)> {
         self.entries.iter().map(|entry| (entry.kind, entry.json()))
-    }
-
-    /// Like [`Store::lines`], but frees each entry as it is returned.
-    pub(super) fn into_lines(self) -> impl Iterator<Item = (K, String)> {
-        self.entries.into_iter().map(|entry| (entry.kind, entry.json().into_owned()))
     }
 }
 
 impl Store {
+    /// Returns the kind and JSON of each object.
+    pub(super) fn lines(&self) -> impl Iterator<Item = Result<(Kind, String), Cause>> {
+        let mut replicas = ReplicaDecoder::default();
+        self.entries.iter().map(move |entry| entry.line(&mut replicas))
+    }
+
+    /// Like `lines`, but frees each entry as it is returned.
+    pub(super) fn into_lines(self) -> impl Iterator<Item = Result<(Kind, String), Cause>> {
+        let mut replicas = ReplicaDecoder::default();
+        self.entries.into_iter().map(move |entry| entry.line(&mut replicas))
+    }
+
     /// Returns the namespace and name of each object of a kind.
     pub(super) fn names(&self, kind: Kind) -> impl Iterator<Item = (&str, &str)> {
         let entries = self.entries.iter().filter(move |entry| entry.kind == kind);
-        entries.filter_map(|entry| entry.namespace_and_name().split_once(SEPARATOR))
+        entries.filter_map(|entry| entry.key.split_once(SEPARATOR))
     }
 
     /// Returns the objects whose kind, namespace and name are selected.
     pub(super) fn select(&self, is_selected: impl Fn(Kind, &str, &str) -> bool) -> Result<Vec<Object>, Cause> {
         let selected = self.entries.iter().filter(|entry| {
-            entry
-                .namespace_and_name()
-                .split_once(SEPARATOR)
-                .is_some_and(|(namespace, name)| is_selected(entry.kind, namespace, name))
+            entry.key.split_once(SEPARATOR).is_some_and(|(namespace, name)| is_selected(entry.kind, namespace, name))
         });
-        selected.map(|entry| object(entry).map_err(|error| Cause::Malformed(error.to_string()))).collect()
+        let mut replicas = ReplicaDecoder::default();
+        selected.map(|entry| entry.object(&mut replicas).map(Cow::into_owned)).collect()
     }
 
-    /// Deserializes the objects one at a time, and frees each entry as it is returned.
-    pub(super) fn into_objects(self) -> impl Iterator<Item = Result<Object, serde_json::Error>> {
-        self.entries.into_iter().map(|entry| object(&entry))
+    /// Deserializes the objects one at a time, and frees each entry after its visit.
+    pub(super) fn visit(self, visit: &mut dyn FnMut(Cow<'_, Object>)) -> Result<(), Cause> {
+        let mut replicas = ReplicaDecoder::default();
+        self.entries.into_iter().try_for_each(|entry| entry.object(&mut replicas).map(&mut *visit))
     }
 }
 
-fn object(entry: &Entry) -> Result<Object, serde_json::Error> {
-    entry.kind.read_json(&entry.json())
+fn malformed(error: impl fmt::Display) -> Cause {
+    Cause::Malformed(format!("{error}"))
 }

@@ -53,6 +53,7 @@ impl<'a> Text<'a> {
     }
 
     /// Returns the buffered bytes from the current position.
+    #[inline]
     pub(super) fn rest(&self) -> &[u8] {
         &self.buffer[self.position..]
     }
@@ -114,7 +115,16 @@ impl<'a> Text<'a> {
     }
 
     /// Returns the byte at `offset`, or `None` past the end of the input.
+    #[inline]
     pub(super) fn byte(&mut self, offset: usize) -> Result<Option<u8>, Cause> {
+        match self.buffer.get(self.position + offset) {
+            Some(byte) => Ok(Some(*byte)),
+            None => self.unread_byte(offset),
+        }
+    }
+
+    #[cold]
+    fn unread_byte(&mut self, offset: usize) -> Result<Option<u8>, Cause> {
         while self.rest().len() <= offset {
             if !self.read_more()? {
                 return Ok(None);

@@ -1,6 +1,5 @@
 //! Writes snapshots: a list of the objects that the planner reads, one per line so that snapshots can be diffed.
 
-use std::borrow::Cow;
 use std::io::{self, Write};
 
 use belay_core::api_versions::BELAY_V1ALPHA1;
@@ -34,12 +33,6 @@ impl InputInfo {
 }
 
 impl Cluster {
-    /// Returns the API version, the kind and the other retained fields of each object.
-    pub fn json_objects(&self) -> impl Iterator<Item = (String, &'static str, Cow<'_, str>)> {
-        let related = self.related.store.lines().map(|(kind, json)| (kind.api_version().to_owned(), kind.name(), json));
-        self.objects.lines().map(|(kind, json)| (api_version(kind), kind.name(), json)).chain(related)
-    }
-
     /// Writes a snapshot, which [`Cluster::read`] reads.
     ///
     /// # Errors
@@ -70,8 +63,12 @@ impl Cluster {
             let metadata = json!({"name": name, "namespace": "kube-system"});
             write_item("v1", "ConfigMap", &to_json(&json!({"metadata": metadata, "data": {key: text}}))?)?;
         }
-        for (api_version, kind, json) in self.json_objects() {
-            write_item(&api_version, kind, &json)?;
+        for line in self.objects.lines() {
+            let (kind, json) = line.map_err(|cause| io::Error::other(cause.to_string()))?;
+            write_item(&api_version(kind), kind.name(), &json)?;
+        }
+        for (kind, json) in self.related.store.lines() {
+            write_item(kind.api_version(), kind.name(), &json)?;
         }
         writeln!(out, "\n]}}")
     }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::{is_default, or_default};
 
 /// `lifecycle` of a container.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Lifecycle {
     #[serde(default, skip_serializing_if = "is_default")]
@@ -27,7 +27,7 @@ impl Lifecycle {
 }
 
 /// A `preStop` hook.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(from = "FullHook")]
 pub struct Hook {
     /// `None` in the snapshots of versions 0.2 and 0.3, which record only that the hook exists.

@@ -29,7 +29,7 @@ const BASELINE_CAPABILITIES: [&str; 13] = [
 ];
 
 /// `securityContext` of a pod or a container.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SecurityContext {
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
@@ -46,13 +46,13 @@ pub struct SecurityContext {
     capabilities: Capabilities,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct SeccompProfile {
     #[serde(default, rename = "type", deserialize_with = "or_default")]
     type_: String,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Capabilities {
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     add: Vec<String>,
@@ -66,7 +66,7 @@ pub(super) fn unless_empty<'de, D: Deserializer<'de>>(from: D) -> Result<Option<
 }
 
 /// A level that restricts pods. The stricter level sorts last.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum SecurityLevel {
     Baseline,
     Restricted,

@@ -25,6 +25,7 @@ use crate::model::claims::mark_class_backed;
 use crate::model::expression::{Labels, labels};
 use crate::model::offers::Offers;
 use crate::model::pod_budget::{PodBudget, PodBudgets};
+use crate::model::shape::Shape;
 use crate::model::{Cluster, Node, Pod, Pool, PoolKind, Resource, Selection, declared_features, topology};
 use crate::names::Name;
 use crate::new_node::PredictorInput;
@@ -329,12 +330,12 @@ impl Builder {
         let mut entries = std::mem::take(&mut self.pods);
         // A pod whose node no longer exists is about to be deleted.
         entries.retain(|pod| !pod.is_gone && (!pod.node.is_some() || node_ids.contains_key(&pod.node)));
-        let amount = |pod: &PodEntry, resource: u16| {
-            let requests = &self.shapes[pod.shape as usize].requests;
-            requests.iter().find(|(other, _)| *other == Resource(resource)).map_or(0, |(_, amount)| *amount)
+        let amount = |shape: &Shape, resource: u16| {
+            shape.requests.iter().find(|(other, _)| *other == Resource(resource)).map_or(0, |(_, amount)| *amount)
         };
+        let sizes: Vec<(i64, i64)> = self.shapes.iter().map(|shape| (amount(shape, 0), amount(shape, 1))).collect();
         entries.sort_by(|one, other| {
-            let size = |pod: &PodEntry| (amount(pod, 0), amount(pod, 1));
+            let size = |pod: &PodEntry| sizes[pod.shape as usize];
             let text = |name| self.names.text(name);
             (size(other).cmp(&size(one)))
                 .then_with(|| one.created.cmp(&other.created))

@@ -8,7 +8,7 @@ use belay_objects::{Container, ContainerResources, Pod, PodSpec, Quantity, Resou
 pub(crate) fn for_pod(pod: &Pod) -> Resources {
     let status = &pod.status;
     let statuses = || status.container_statuses.iter().chain(&status.init_container_statuses);
-    let spec = aggregate_containers(&pod.spec, |container| Some(container.resources.requests.clone()));
+    let spec = aggregate_containers(&pod.spec, |container| Some(&container.resources.requests));
     if statuses().all(|one| one.allocated_resources.is_none() && one.resources.is_none()) {
         return with_resized_pod_level(spec, pod);
     }
@@ -52,7 +52,7 @@ fn with_resized_pod_level(mut requests: Resources, pod: &Pod) -> Resources {
 
 /// Returns the effective requests of a new pod, given its spec after admission.
 pub(crate) fn for_spec(spec: &PodSpec) -> Resources {
-    with_pod_level(aggregate_containers(spec, |container| Some(container.resources.requests.clone())), spec)
+    with_pod_level(aggregate_containers(spec, |container| Some(&container.resources.requests)), spec)
 }
 
 /// Returns the effective limits of a new pod (`PodLimits`). Overhead is only added to the limits that are set.
@@ -75,7 +75,7 @@ pub(super) fn pod_totals(spec: &PodSpec) -> ContainerResources {
 /// Returns the peak requests and limits of a pod's containers.
 pub(super) fn container_totals(spec: &PodSpec) -> ContainerResources {
     ContainerResources {
-        requests: aggregate_containers(spec, |container| Some(container.resources.requests.clone())),
+        requests: aggregate_containers(spec, |container| Some(&container.resources.requests)),
         limits: aggregate_containers(spec, |container| Some(container.resources.limits.clone())),
     }
 }
@@ -102,9 +102,9 @@ fn override_with(totals: &mut Resources, pod_level: &Resources) {
     }
 }
 
-fn aggregate_containers<R: Borrow<Resources>>(
-    spec: &PodSpec,
-    requests_of: impl Fn(&Container) -> Option<R>,
+fn aggregate_containers<'a, R: Borrow<Resources>>(
+    spec: &'a PodSpec,
+    requests_of: impl Fn(&'a Container) -> Option<R>,
 ) -> Resources {
     let mut total = Resources::new();
     for needed in spec.containers.iter().filter_map(&requests_of) {

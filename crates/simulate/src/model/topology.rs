@@ -204,17 +204,17 @@ type FilterKey = (Box<[Expression]>, Option<Box<[NodeTerm]>>, Option<Box<[Tolera
 #[derive(Default)]
 struct Lookups {
     groups: Vec<Group>,
-    group_indexes: HashMap<GroupKey, u32>,
+    group_indexes: Indexes<GroupKey>,
     /// By topology key and filter index.
-    domains: HashMap<(Name, u32), u32>,
-    filters: HashMap<FilterKey, u32>,
+    domains: Indexes<(Name, u32)>,
+    filters: Indexes<FilterKey>,
     counted: Vec<NodeSet>,
     /// The tolerations that each filter honors.
     tolerations: Vec<Option<Box<[Toleration]>>>,
 }
 
 fn intern_with<K: Hash + Eq + Clone, V>(
-    indexes: &mut HashMap<K, u32>,
+    indexes: &mut Indexes<K>,
     items: &mut Vec<V>,
     key: K,
     make: impl FnOnce(&K) -> V,
@@ -224,6 +224,8 @@ fn intern_with<K: Hash + Eq + Clone, V>(
         items.len() as u32 - 1
     })
 }
+
+type Indexes<K> = HashMap<K, u32, foldhash::fast::RandomState>;
 
 impl TopologyBuilder<'_> {
     pub(crate) fn build(

@@ -15,7 +15,7 @@ pub(super) fn renamed(related: &Related, names: &mut Names) -> Result<Related, C
         let mut object = parse_json(&json)?;
         rename_document(&mut object, names);
         let text = |key: &str| object["metadata"][key].as_str().unwrap_or_default();
-        store.add(Entry::uncompressed(kind, object.to_string(), text("namespace"), text("name")))?;
+        store.add(Entry::uncompressed(kind, &object.to_string(), text("namespace"), text("name")))?;
     }
     store.sort_and_dedup();
     let mut header = related.header.clone();

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::collections::BTreeSet;
 
-use belay_objects::Kind;
+use belay_objects::{Kind, ReplicaEncoder};
 
 use crate::batch::{Batch, Decoded, decode_for_storage};
 use crate::decode::{Configuration, type_of};
@@ -53,6 +53,7 @@ pub(crate) struct Collector {
     manifest_reader: Option<ManifestReader>,
     /// The number of lists that enclose the current list.
     list_depth: u8,
+    replicas: ReplicaEncoder,
 }
 
 /// What is known about the current file.
@@ -171,7 +172,7 @@ impl Collector {
 
     fn object(&mut self, text: &str, syntax: Syntax, read_as: ReadAs, line: u64) -> Result<(), LineError> {
         self.file.objects += 1;
-        decode_for_storage(text, syntax, read_as, line).map_or(Ok(()), |decoded| self.add(decoded))
+        decode_for_storage(text, syntax, read_as, line, &mut self.replicas).map_or(Ok(()), |decoded| self.add(decoded))
     }
 
     fn manifest(&mut self, type_meta: &TypeMeta, text: &str, syntax: Syntax, line: u64) -> Result<(), LineError> {

@@ -51,7 +51,7 @@ fn object(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineErro
             return list.end_with(result, &type_meta);
         }
         offset = value_end(text, value_start)?;
-        record_type_field(&mut type_meta, &key, &text.rest()[value_start..offset]);
+        record_type_field(&mut type_meta, key, &text.rest()[value_start..offset]);
     }
     let length = closing(text, offset)?;
     collector.read_single(&text.rest()[..length], Syntax::Flow, text.line())?;
@@ -64,7 +64,7 @@ fn entries_after_items(text: &mut Text<'_>, type_meta: &mut TypeMeta) -> Result<
     let mut offset = 0;
     while let Some((key, value_offset)) = entry(text, offset)? {
         offset = value_end(text, value_offset)?;
-        record_type_field(type_meta, &key, &text.rest()[value_offset..offset]);
+        record_type_field(type_meta, key, &text.rest()[value_offset..offset]);
     }
     let length = closing(text, offset)?;
     text.advance(length);
@@ -105,8 +105,9 @@ fn record_type_field(type_meta: &mut TypeMeta, key: &str, value: &[u8]) {
     }
 }
 
-/// Returns the key and value offset of the next entry after `offset`, or `None` at the end of the object.
-fn entry(text: &mut Text<'_>, offset: usize) -> Result<Option<(String, usize)>, LineError> {
+/// Returns the key and value offset of the next entry after `offset`, or `None` at the end of the object. A key
+/// that does not help to recognize a list is returned as an empty string.
+fn entry(text: &mut Text<'_>, offset: usize) -> Result<Option<(&'static str, usize)>, LineError> {
     let key_start = skip_whitespace(text, offset, b",")?;
     match text.byte(key_start)? {
         None => return Err(truncated_error(text, key_start)),
@@ -114,11 +115,15 @@ fn entry(text: &mut Text<'_>, offset: usize) -> Result<Option<(String, usize)>, 
         Some(_) => {}
     }
     let end = value_end(text, key_start)?;
-    let key = String::from_utf8_lossy(&text.rest()[key_start..end]).trim_matches('"').to_owned();
+    let key = match &text.rest()[key_start..end] {
+        [b'"', key @ .., b'"'] | key => {
+            ["apiVersion", "kind", "items"].into_iter().find(|known| known.as_bytes() == key)
+        }
+    };
     let colon = skip_whitespace(text, end, b"")?;
     match text.byte(colon)? {
         None => Err(truncated_error(text, colon)),
-        Some(b':') => Ok(Some((key, skip_whitespace(text, colon + 1, b"")?))),
+        Some(b':') => Ok(Some((key.unwrap_or_default(), skip_whitespace(text, colon + 1, b"")?))),
         Some(_) => {
             let message = "invalid JSON or YAML: expected `:` after a key";
             Err(LineError::at(text.line_at(colon), Cause::Malformed(message.to_owned())))

@@ -8,7 +8,7 @@ mod tests;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use belay_objects::{Affinity, Container, Kind, Meta, Pod, PodSpec, SecurityLevel, Workload};
+use belay_objects::{Affinity, Container, Fingerprint, Kind, Meta, Pod, PodSpec, SecurityLevel, Workload};
 use belay_plan_types::{Reason, ReasonDetail, Warning};
 
 use super::quota::{Creation, Quotas};
@@ -27,7 +27,7 @@ pub(in crate::builder) struct Templates {
     updates: Updates,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 struct Template {
     namespace: String,
     /// Only the fields that [`reduced`] retains.
@@ -36,6 +36,14 @@ struct Template {
     /// The least strict Pod Security level that rejects the pod, and the cause.
     violation: Option<(SecurityLevel, &'static str)>,
     update: Option<Box<NewerPod>>,
+}
+
+impl PartialEq for Template {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { namespace, spec, is_task, violation, update } = self;
+        (namespace, is_task, violation, update) == (&other.namespace, &other.is_task, &other.violation, &other.update)
+            && Fingerprint::of(spec) == Fingerprint::of(&other.spec)
+    }
 }
 
 impl Templates {
