@@ -88,6 +88,7 @@ fn each_mode_adds_exact_controller_permissions() {
     assert_eq!(&advise[1] - &off[1], grant("cluster", &read));
     let write = [
         "nodes: patch",
+        "apps/statefulsets, batch/jobs, argoproj.io/rollouts: get",
         "karpenter.sh/nodeclaims: create patch delete",
         "karpenter.sh/nodepools: get",
         "karpenter.sh/nodepools/finalizers: update",
