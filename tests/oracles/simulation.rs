@@ -7,7 +7,7 @@ use belay_oracles::planned::cluster;
 use belay_oracles::snapshots::{Recipe, Snapshot};
 use belay_plan_types::{PlanOptions, Reason, Search};
 use belay_planner::plan;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::chance::chance;
 use crate::plan::command;
@@ -82,6 +82,23 @@ fn prefix_search_matches_karpenter_and_scheduler() {
     assert!(silent.is_empty(), "no plan reported {silent:?}");
 }
 
+/// Returns a copy in which no pod keeps its node because it would not return. Karpenter has no such rule, so the two
+/// searches would otherwise have different candidates.
+fn with_evictable_pods(snapshot: &Snapshot) -> Snapshot {
+    let mut copy = snapshot.clone();
+    for pod in copy.objects.iter_mut().filter(|object| object["kind"] == "Pod") {
+        if pod["metadata"]["ownerReferences"].is_null() {
+            pod["metadata"]["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict"] = "true".into();
+        }
+    }
+    let spec = snapshot.of_kind("Pod").map(|pod| &pod["spec"]).find(|spec| spec["runtimeClassName"].is_string());
+    copy.objects.extend(spec.map(|spec| {
+        let (name, overhead) = (&spec["runtimeClassName"], &spec["overhead"]);
+        json!({"kind": "RuntimeClass", "metadata": {"name": name}, "overhead": {"podFixed": overhead}})
+    }));
+    copy
+}
+
 #[test]
 fn full_search_saves_at_least_as_much_as_karpenter() {
     let mut chance = chance();
@@ -91,7 +108,7 @@ fn full_search_saves_at_least_as_much_as_karpenter() {
     for _ in 0..count {
         let recipe = Recipe::draw(&mut chance);
         let snapshot = recipe.snapshot();
-        let status = status(&snapshot, Search::Full);
+        let status = status(&with_evictable_pods(&snapshot), Search::Full);
         let ours = command(&status);
         let refusal = ours.as_ref().and_then(|command| referee.rejected_move(&snapshot, command));
         assert_eq!(refusal, None, "{ours:?}\n{recipe:?}\n{snapshot}");
