@@ -21,10 +21,11 @@ const NODES: usize = 4;
 const READER: &str = "reader";
 
 /// The resources that a plan reads, by API group.
-const PLAN_INPUTS: [(&str, &[&str]); 10] = [
+const PLAN_INPUTS: [(&str, &[&str]); 11] = [
     ("", &["pods/proxy", "configmaps"]),
-    ("", &["nodes", "pods", "namespaces", "persistentvolumeclaims", "persistentvolumes", "events", "limitranges"]),
-    ("apps", &["daemonsets"]),
+    ("", &["nodes", "pods", "namespaces", "persistentvolumeclaims", "persistentvolumes", "events"]),
+    ("", &["limitranges", "resourcequotas"]),
+    ("apps", &["daemonsets", "statefulsets"]),
     ("policy", &["poddisruptionbudgets"]),
     ("storage.k8s.io", &["storageclasses", "csinodes", "csidrivers", "volumeattachments"]),
     ("karpenter.sh", &["nodepools", "nodeclaims"]),
