@@ -27,7 +27,8 @@ impl ReplicaEncoder {
         (pod.metadata.labels, pod.metadata.owner_references) =
             (take(&mut meta.labels), take(&mut meta.owner_references));
         let own: OwnFields = (meta, take(&mut pod.spec.node_name), take(&mut pod.spec.volumes), take(&mut pod.status));
-        let fingerprint = Fingerprint::of(&(&pod.metadata.labels, &pod.metadata.owner_references, &pod.spec));
+        let Pod { metadata, spec, status: _ } = &*pod;
+        let fingerprint = Fingerprint::of(&(&metadata.labels, &metadata.owner_references, spec));
         let (_, common) = match &mut self.latest {
             Some(latest) if latest.0 == fingerprint => latest,
             latest => latest.insert((fingerprint, to_json(pod)?.into())),
@@ -88,6 +89,7 @@ impl Hasher for Fingerprint {
         self.0.extend_from_slice(bytes);
     }
 
+    /// Returns only the length. Compare fingerprints with `==`.
     fn finish(&self) -> u64 {
         self.0.len() as u64
     }

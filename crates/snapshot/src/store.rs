@@ -140,7 +140,7 @@ impl<K: StoredKind> Entry<K> {
         }
     }
 
-    /// Returns the size in bytes. Common fields count for each pod, so that the limit is independent of their order.
+    /// Returns the size in bytes. Common fields count for each pod, so that the pods' order does not matter.
     fn size(&self) -> usize {
         self.key.len()
             + self.text.len()
