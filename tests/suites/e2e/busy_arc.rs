@@ -128,7 +128,14 @@ fn job_of_an_earlier_pod_with_the_same_name_is_ignored() {
         let runner = arc.runner(name).await?.context("no runner")?;
         ensure!(runner.data["status"]["jobId"].is_string(), "ARC cleared the job: {}", runner.data["status"]);
         // The webhook's live read also finds the pod idle, so Belay retires it.
-        ns.eventually("the pod is being retired", SOON, async || ensure_held(ns, name, "OwnerRetiring").await).await?;
+        ns.eventually("the pod is being retired", SOON, async || {
+            // If the first denial says that the pod is starting, the retirement can end before the next attempt.
+            if arc.runner(name).await?.is_some() {
+                ensure_held(ns, name, "OwnerRetiring").await?;
+            }
+            Ok(())
+        })
+        .await?;
         ensure!(written_pods(ns)?.len() == 1, "{:?}", written_pods(ns)?);
         Ok(())
     });
