@@ -24,6 +24,8 @@ const EVENT_START: &str = r#"{"kind":"Event","apiVersion":"audit.k8s.io/"#;
 pub struct Write {
     /// When the API server received the request.
     pub at: Timestamp,
+    /// When it responded, if the log shows that.
+    pub completed_at: Option<Timestamp>,
     /// The requesting or impersonated user, such as `system:serviceaccount:belay-system:belay-controller`.
     pub user: String,
     /// The client's user agent.
@@ -58,6 +60,7 @@ struct Event {
     #[serde(default)]
     user_agent: String,
     request_received_timestamp: Timestamp,
+    stage_timestamp: Option<Timestamp>,
     #[serde(default)]
     request_object: Value,
     #[serde(default)]
@@ -153,6 +156,7 @@ impl From<Event> for Write {
         };
         Self {
             at: event.request_received_timestamp,
+            completed_at: event.stage_timestamp,
             user,
             agent: event.user_agent,
             verb: event.verb,

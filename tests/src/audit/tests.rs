@@ -18,6 +18,7 @@ fn reads_complete_lines_of_the_given_user() {
     assert_eq!(later, (Vec::new(), end), "the incomplete line is left for the next read");
     let expected = Write {
         at: "2026-01-01T00:00:00.5Z".parse().unwrap(),
+        completed_at: None,
         user: "alice".into(),
         agent: "kubectl".into(),
         verb: "create".into(),

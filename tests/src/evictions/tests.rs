@@ -5,6 +5,7 @@ use super::*;
 fn write(second: i64, user: &str, verb: &str, resource: &str, code: u16) -> Write {
     Write {
         at: Timestamp::from_second(second).unwrap(),
+        completed_at: None,
         user: user.into(),
         agent: "kubectl/v1 (linux)".into(),
         verb: verb.into(),

@@ -22,14 +22,18 @@ fn ready_since(pod: &PodInfo) -> Option<Timestamp> {
     Some(conditions.iter().find(|condition| condition.type_ == "Ready")?.last_transition_time.as_ref()?.0)
 }
 
-/// Returns the time of the first request that deleted or evicted the pod.
+/// Returns when the first request that deleted or evicted the pod completed. An eviction can arrive before the delay
+/// has ended, and reach the webhook afterward.
 fn removed_at(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<Timestamp> {
     let writes = ns.writes_by("")?;
     let removals = writes.iter().filter(|write| {
         let is_removal = matches!((&*write.verb, &*write.resource), ("delete", "pods") | ("create", "pods/eviction"));
         is_removal && write.name == pod.name && write.code < 300
     });
-    removals.map(|write| write.at).min().with_context(|| format!("the audit log has no removal of pod {}", pod.name))
+    removals
+        .filter_map(|write| write.completed_at)
+        .min()
+        .with_context(|| format!("the audit log has no removal of pod {}", pod.name))
 }
 
 async fn drain_without_pre_stop(ns: &Namespace, mode: &str) -> anyhow::Result<()> {

@@ -14,6 +14,7 @@ fn at(second: i64) -> Timestamp {
 fn write(second: i64, user: &str, verb: &str, resource: &str, name: &str) -> Write {
     Write {
         at: at(second),
+        completed_at: None,
         user: user.into(),
         agent: String::new(),
         verb: verb.into(),
