@@ -1,6 +1,7 @@
 //! `belay check-config`: validates a configuration file before it is deployed.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
@@ -12,6 +13,8 @@ use super::output::{OutputArgs, write_err};
 use belay_api::config::{Config, ConfigError, Mistake, Schemas};
 use belay_cluster::live::schemas;
 use belay_report::page::{HumanReadable, Page, Tone};
+use belay_snapshot::Cause;
+use belay_snapshot::parsing::{MAX_OBJECT_BYTES, read_text};
 
 pub(super) const HELP: &str = "Examples:
   belay check-config values.yaml
@@ -109,12 +112,18 @@ pub(super) fn run(args: &CheckConfigArgs) -> anyhow::Result<()> {
 }
 
 fn read(file: &Path) -> Result<String, ConfigError> {
-    if file != Path::new("-") {
-        // Helm also reads UTF-16, which the servers do not.
-        let as_values = || belay_snapshot::read_to_string(file).ok().filter(|text| Config::is_values(text));
-        return Config::read(file).or_else(|error| as_values().ok_or(error));
-    }
-    std::io::read_to_string(std::io::stdin()).map_err(|source| ConfigError::Read { path: file.into(), source })
+    let text = read_text(file.to_owned().into()).map_err(|error| {
+        let source = match error.cause {
+            Cause::Io(source) => source,
+            Cause::ObjectTooLarge => {
+                io::Error::other(format!("it exceeds the limit of {} MiB", MAX_OBJECT_BYTES >> 20))
+            }
+            other => io::Error::other(other),
+        };
+        ConfigError::Read { path: file.into(), source }
+    })?;
+    // Helm also reads UTF-16, which the servers do not.
+    if file != Path::new("-") && file.is_file() && !Config::is_values(&text) { Config::read(file) } else { Ok(text) }
 }
 
 /// Unlike `--config`, this command rejects an incomplete configuration file, because the servers would.

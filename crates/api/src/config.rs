@@ -197,7 +197,7 @@ fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::E
 
 /// Parses a duration such as `90s`, `10m` or `1h30m`. The error shows the expected format.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let invalid_duration = || format!("invalid duration {text:?}: use a value such as 30s, 10m or 1h30m");
+    let invalid_duration = || "invalid duration: use a value such as 30s, 10m or 1h30m".to_owned();
     let span: jiff::SignedDuration = text.parse().map_err(|_| invalid_duration())?;
     // jiff also accepts words ("2 days ago"), but the configuration allows only one format.
     let is_plain = text.bytes().all(|byte| byte.is_ascii_digit() || b"hms".contains(&byte));
@@ -220,8 +220,7 @@ impl Config {
 
     /// Parses and validates `text`. `path` is only used in errors.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        let config: Self = serde_saphyr::from_str(text)
-            .map_err(|error| ConfigError::Parse { path: path.into(), message: yaml::describe(&error) })?;
+        let config: Self = yaml::parse(text).map_err(|message| ConfigError::Parse { path: path.into(), message })?;
         config.validated(path)
     }
 

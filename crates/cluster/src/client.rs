@@ -3,6 +3,7 @@
 mod bearer;
 mod config;
 mod error;
+mod error_page;
 mod exec;
 mod gzip;
 mod kubeconfig;
@@ -93,7 +94,8 @@ pub fn for_cli(config: &ClientConfig, proxies: &ProxyEnvironment) -> Result<Clie
         config.kube.headers.push((ACCEPT_ENCODING, HeaderValue::from_static("gzip")));
     }
     let service = Retry::new(RetriedReads::default(), api_transport(&config, proxies, Connections::default())?)
-        .and_then(|response| gzip::decompress(response, gzip::MAX_RESPONSE_BYTES));
+        .and_then(|response| gzip::decompress(response, gzip::MAX_RESPONSE_BYTES))
+        .and_then(error_page::to_status);
     Ok(Client::new(service, &config.kube.default_namespace))
 }
 
@@ -114,7 +116,8 @@ fn for_server(
     ));
     #[cfg(target_os = "linux")]
     tcp.set_tcp_user_timeout(Some(SILENCE_TIMEOUT));
-    Ok(Client::new(api_transport(&config, proxies, connections)?, config.kube.default_namespace))
+    let service = api_transport(&config, proxies, connections)?.and_then(error_page::to_status);
+    Ok(Client::new(service, config.kube.default_namespace))
 }
 
 /// Creates a transport that adds the server's address, the credentials and the impersonation headers to each request.
@@ -139,6 +142,7 @@ fn api_transport(
     } else {
         Bearer::take_from(&mut kube.auth_info).map_err(ClientError::Credentials)?
     };
+    kubeconfig::check_identity_files(&kube.auth_info)?;
     let other_credentials = if oidc.is_some() { None } else { kube.auth_layer()? };
     let service = ServiceBuilder::new()
         .map_err(|error: BoxError| match error.downcast::<AuthError>() {
@@ -147,11 +151,14 @@ fn api_transport(
         })
         .layer(kube.base_uri_layer())
         .option_layer(oidc.map(AsyncFilterLayer::new))
-        .option_layer(bearer.map(AsyncFilterLayer::new))
         .option_layer(other_credentials)
         .layer(kube.extra_headers_layer()?)
         .service(connections.transport(&kube, proxy)?);
-    Ok(Transport::new(service))
+    let transport = Transport::new(service);
+    Ok(match bearer {
+        Some(bearer) => bearer.authenticate(transport),
+        None => transport,
+    })
 }
 
 /// Returns the API for Karpenter's NodeClaims.

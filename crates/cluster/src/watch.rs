@@ -33,6 +33,8 @@ const MIN_BACKOFF: Duration = Duration::from_millis(200);
 /// Maximum delay, which jitter can double. Evictions are decided from stale data while a watch is down, so it must
 /// reconnect soon after the API server recovers. One request per watch at this interval is a negligible load.
 const MAX_BACKOFF: Duration = Duration::from_millis(2500);
+/// Limit for a delay that the server requests. Priority and fairness requests at most this.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(32);
 
 /// An error that lasts this long is persistent. An API server restart or upgrade takes only seconds.
 const PERSISTENT_AFTER: Duration = Duration::from_secs(30);
@@ -327,10 +329,12 @@ pub async fn run<K, V>(
         // Buffers a list until it completes. The sink keeps the previous objects in the meantime.
         let mut listed = Vec::new();
         loop {
+            // A list is never abandoned, because an overloaded API server would be as slow with the next one.
+            let may_relist = health.is_failing() && !health.state.lock().is_listing;
             let event = tokio::select! {
                 event = stream.next() => event,
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(RELIST_AFTER_SILENCE), if health.is_failing() => break,
+                () = tokio::time::sleep(RELIST_AFTER_SILENCE), if may_relist => break,
             };
             match event {
                 Some(Ok(event)) => {
@@ -364,7 +368,7 @@ pub async fn run<K, V>(
                     health.report_error(&describe(&error), is_denied(&error));
                     // Always wait, to avoid a tight loop if the API server rejects even a new list as too old.
                     tokio::select! {
-                        () = tokio::time::sleep(delays.next().unwrap_or(MAX_BACKOFF)) => {}
+                        () = tokio::time::sleep(delays.next().unwrap_or(MAX_BACKOFF).max(retry_after(&error))) => {}
                         () = stop.cancelled() => return,
                     }
                     if is_gone(&error) {
@@ -385,6 +389,18 @@ pub(super) fn backoff() -> impl Iterator<Item = Duration> {
         .with_jitter()
         .without_max_times()
         .build()
+}
+
+/// Returns the delay that the server requested, or zero.
+fn retry_after(error: &watcher::Error) -> Duration {
+    let details = match error {
+        watcher::Error::InitialListFailed(kube::Error::Api(status))
+        | watcher::Error::WatchStartFailed(kube::Error::Api(status))
+        | watcher::Error::WatchFailed(kube::Error::Api(status))
+        | watcher::Error::WatchError(status) => status.details.as_ref(),
+        _ => None,
+    };
+    Duration::from_secs(details.map_or(0, |details| details.retry_after_seconds.into())).min(MAX_RETRY_AFTER)
 }
 
 fn is_gone(error: &watcher::Error) -> bool {

@@ -1,4 +1,4 @@
-//! Formats counts and lists for messages.
+//! Formats counts, lists and parser errors for messages.
 
 #[cfg(test)]
 mod tests;
@@ -38,4 +38,17 @@ pub fn list_at_most(items: impl IntoIterator<Item = impl Display>, max: usize) -
 /// Formats a list, such as `a, b, c and 2 more`.
 pub fn abbreviated_list(names: &[impl AsRef<str>]) -> String {
     list_at_most(names.iter().map(AsRef::as_ref), MAX_SHOWN)
+}
+
+/// Removes the value that a serde error quotes, because a value from the input can be a secret.
+pub fn without_value(message: &str) -> String {
+    let phrases = ["invalid type: ", "invalid value: ", "unknown variant "];
+    let Some(start) = phrases.iter().filter_map(|phrase| message.find(phrase)).min() else { return message.to_owned() };
+    let (context, rest) = message.split_at(start);
+    let (found, expected) = rest.split_at(rest.rfind(", expected ").unwrap_or(rest.len()));
+    let problem = match found.split(['"', '`']).next().unwrap_or_default().trim_end() {
+        wrong_type if wrong_type.starts_with("invalid type") => wrong_type,
+        _ => "invalid value",
+    };
+    format!("{context}{problem}{expected}")
 }

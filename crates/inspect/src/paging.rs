@@ -16,7 +16,7 @@ where
 }
 
 /// Lists the objects that `selection` selects, page by page.
-/// Restarts once if the continue token expires.
+/// If the continue token expires, falls back to one unpaged list, as client-go does.
 pub(crate) async fn list_selected<K>(api: &Api<K>, selection: &ListParams) -> kube::Result<Vec<K>>
 where
     K: Clone + DeserializeOwned + std::fmt::Debug,
@@ -32,7 +32,7 @@ where
                 }
             }
             Err(kube::Error::Api(status)) if status.code == 410 && !expired => {
-                (params, expired) = (selection.clone().limit(PAGE_SIZE), true);
+                (params, expired) = (selection.clone(), true);
                 items.clear();
             }
             Err(error) => return Err(error),

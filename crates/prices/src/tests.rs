@@ -40,7 +40,7 @@ fn invalid_file_is_rejected() {
         ("", "input is empty"),
         ("[]", "no instance types found"),
         (r#"{"name": "a"}"#, r#"line 1: instance type "name" has the price "a""#),
-        ("[{\"name\": \"a\"},\n{\"name\": 1}]", "line 2: invalid type: integer `1`, expected a string"),
+        ("[{\"name\": \"a\"},\n{\"name\": 1}]", "line 2: invalid type: integer, expected a string"),
         (r#"[{"name": "", "offerings": [{"Price": 1}]}]"#, "has an empty name"),
         (r#"[{"name": "a", "offerings": [{"Price": 1}], "resources": {"cpu": "-1"}}]"#, "has a negative amount"),
         (r#"[{"name": "a", "offerings": [{"Price": 1}], "allocatable": {"cpu": "-1"}}]"#, "has a negative amount"),

@@ -131,6 +131,8 @@ fn read_document(text: &mut Text<'_>, collector: &mut Collector, syntax: Syntax)
         Err(Cause::Malformed(_) | Cause::Alias | Cause::ExpansionTooLarge) => true,
         // The scanner misreads a brace or quote inside an unquoted scalar.
         Err(Cause::Truncated(_)) => syntax == Syntax::Flow,
+        // kubectl accepts a value in quotes or brackets that continues on an unindented line, which can have any text.
+        Err(Cause::StrayLine | Cause::Html | Cause::Table | Cause::Failure(_)) => syntax == Syntax::Block,
         Err(_) => false,
     };
     let may_retry = collector.file.full_parser_failures < limits::MAX_FULL_PARSER_FAILURES;
@@ -150,7 +152,12 @@ fn read_document(text: &mut Text<'_>, collector: &mut Collector, syntax: Syntax)
     let has_failed = result.as_ref().is_err_and(|error| {
         matches!(
             error.cause,
-            Cause::Malformed(_) | Cause::Alias | Cause::Truncated(_) | Cause::Encoding | Cause::ObjectTooLarge
+            Cause::Malformed(_)
+                | Cause::Alias
+                | Cause::Truncated(_)
+                | Cause::Encoding
+                | Cause::ObjectTooLarge
+                | Cause::StrayLine
         )
     });
     if !has_failed {
@@ -181,6 +188,9 @@ fn read_with_full_parser(text: &mut Text<'_>, collector: &mut Collector, syntax:
     }
     result.map_err(|malformed| LineError::at(line + malformed.line - 1, malformed.flaw.into()))?;
     if let Some((json, has_items)) = rest {
+        if syntax == Syntax::Block && stray_lines::has_stray_key(&json) {
+            return Err(LineError::at(line, Cause::StrayLine));
+        }
         let type_meta = type_of(&json, Syntax::Flow).unwrap_or_default();
         if has_items && syntax == Syntax::Block && type_meta.is_truncated_list() {
             return Err(LineError::at(line, Cause::Truncated("a list")));

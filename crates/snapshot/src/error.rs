@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io;
 
+use belay_core::wording::without_value;
 use thiserror::Error;
 
 use super::limits::{self, EXPANSION_TOO_LARGE, FORMAT};
@@ -79,8 +80,8 @@ pub enum Cause {
     DocumentTooLarge,
     /// The input is HTML.
     Html,
-    /// A line of shell or log output is mixed with the objects.
-    StrayLine(String),
+    /// A line of shell or log output is mixed with the objects. It is not quoted, because it can be part of a secret.
+    StrayLine,
     /// The input contains an error from kubectl or the API server.
     Failure(String),
     /// The input is well-formed but has no Kubernetes objects.
@@ -174,9 +175,9 @@ impl Cause {
                 "convert it to JSON, or export it again",
             ),
             Self::Html => ("input is an HTML page, possibly a login page".to_owned(), "download the raw file"),
-            Self::StrayLine(line) => (
-                format!("{line:?} is not part of an object"),
-                "delete this line, or export the file again without `2>&1`",
+            Self::StrayLine => (
+                "this line is not part of an object".to_owned(),
+                "indent or delete it, or export the file again without `2>&1`",
             ),
             Self::Failure(message) => (
                 format!("input contains an error message instead of objects: {message:?}"),
@@ -243,7 +244,7 @@ impl Cause {
                 | Self::SecondList
                 | Self::Table
                 | Self::Html
-                | Self::StrayLine(_)
+                | Self::StrayLine
                 | Self::Failure(_)
         )
     }
@@ -298,7 +299,7 @@ pub struct Malformed {
 
 impl Malformed {
     pub fn new(line: u64, message: &str) -> Self {
-        Self { line, flaw: Flaw::Other(message.to_owned()) }
+        Self { line, flaw: Flaw::Other(without_value(message)) }
     }
 }
 

@@ -21,13 +21,24 @@ pub mod full_yaml {
 /// # Errors
 /// Fails if the file is empty, or exceeds the size limit for one object.
 pub fn read_to_end(path: &Path) -> Result<Vec<u8>, ReadError> {
-    let read_all = || {
-        let mut text = Source::Path(path.to_owned()).open()?;
-        while text.read_more()? {}
-        if text.rest().trim_ascii().is_empty() {
-            return Err(Cause::Empty);
-        }
-        Ok(text.rest().to_vec())
-    };
-    read_all().map_err(|cause| LineError::from(cause).in_file(&path.display().to_string()))
+    read_all(Source::Path(path.to_owned()))
+        .and_then(|bytes| if bytes.trim_ascii().is_empty() { Err(Cause::Empty) } else { Ok(bytes) })
+        .map_err(|cause| LineError::from(cause).in_file(&path.display().to_string()))
+}
+
+/// Reads a small file or standard input in any supported encoding or compression. The text can be empty.
+///
+/// # Errors
+/// Fails if the input is not text, or exceeds the size limit for one object.
+pub fn read_text(source: Source) -> Result<String, ReadError> {
+    let name = source.name();
+    read_all(source)
+        .and_then(|bytes| String::from_utf8(bytes).map_err(|_| Cause::Encoding))
+        .map_err(|cause| LineError::from(cause).in_file(&name))
+}
+
+fn read_all(source: Source) -> Result<Vec<u8>, Cause> {
+    let mut text = source.open()?;
+    while text.read_more()? {}
+    Ok(text.rest().to_vec())
 }

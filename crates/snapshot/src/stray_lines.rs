@@ -1,5 +1,9 @@
 //! Recognizes text that is not part of an object: shell prompts, log output, error messages, tables and HTML.
 
+use std::collections::BTreeMap;
+
+use serde_json::value::RawValue;
+
 use super::archive::{Format, SIGNATURE_BYTES};
 use super::error::{Cause, TAB};
 use super::stream::GZIP;
@@ -59,13 +63,13 @@ pub(super) fn check_line(line: &[u8]) -> Option<Cause> {
         return Some(Cause::Failure(excerpt(text)));
     }
     if text.starts_with("Warning: ") || is_log(text) {
-        return Some(Cause::StrayLine(excerpt(text)));
+        return Some(Cause::StrayLine);
     }
     if text.starts_with(['"', '\'', '#', '-', '?', '&', '!', '*', '%', '{', '[']) {
         return None;
     }
     if text.starts_with("<<<<<<<") {
-        return Some(Cause::StrayLine(excerpt(text)));
+        return Some(Cause::StrayLine);
     }
     if text.starts_with('<') {
         return Some(Cause::Html);
@@ -75,7 +79,13 @@ pub(super) fn check_line(line: &[u8]) -> Option<Cause> {
     }
     let is_entry = text.contains(": ") || text.ends_with(':');
     let is_prompt = ["kubectl ", "oc ", "cat "].iter().any(|command| text.contains(command)) || text.starts_with("$ ");
-    (is_prompt || !is_entry).then(|| Cause::StrayLine(excerpt(text)))
+    (is_prompt || !is_entry).then_some(Cause::StrayLine)
+}
+
+/// Returns whether the full parser has read a stray line, such as `error: forbidden`, as an entry of this JSON object.
+pub(super) fn has_stray_key(json: &str) -> bool {
+    let entries: BTreeMap<String, &RawValue> = serde_json::from_str(json).unwrap_or_default();
+    entries.keys().any(|key| check_line(format!("{key}: value").as_bytes()).is_some())
 }
 
 /// Returns whether the line is a table header, such as `NAME   STATUS   ROLES`.

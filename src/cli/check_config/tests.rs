@@ -54,7 +54,9 @@ fn helm_values_are_validated() {
         ("evictionHolds: {}", Some("evictionHolds")),
         ("null", None),
         ("logLevel: info\n---\n", None),
-        ("logLevel: info\nlogLevel: warn", Some("duplicate key logLevel")),
+        ("logLevel: info\nlogLevel: warn", None),
+        ("logLevel: info\n---\nwritesPerSecond: 600.0", None),
+        ("", None),
         ("busyHints: {preset: [arc]}", Some("presets")),
         ("busyHints: {presetOverrides: [arc]}", Some("expected a map")),
         ("admission: {namespaceSelector: {matchLabels: {a: true}}}", Some("admission.namespaceSelector")),
@@ -77,4 +79,14 @@ fn values_can_be_utf_16() {
     std::fs::write(&file, "\u{feff}logLevel: info".encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
         .unwrap();
     assert_eq!(read(&file).unwrap(), "logLevel: info");
+}
+
+#[test]
+fn file_can_be_empty_but_has_a_size_limit() {
+    let directory = TempDir::new();
+    let file = directory.write("values.yaml", "");
+    assert_eq!(read(&file).unwrap(), "");
+    std::fs::File::create(&file).unwrap().set_len(2 * MAX_OBJECT_BYTES as u64).unwrap();
+    let problem = Report::new(&file, read(&file).err().as_ref()).problem.unwrap();
+    assert_eq!(problem.message, "cannot be read: it exceeds the limit of 64 MiB");
 }

@@ -39,6 +39,10 @@ fn kubectl_habits_get_the_intended_flag() {
         ("belay plan dump.yaml", "use '--from"),
         ("belay plan -f dump.yaml", "use '--from"),
         ("belay forecast --all -f a.yaml b.yaml", "repeat '-f'"),
+        ("belay forecast -k prod", "kubectl kustomize"),
+        ("belay fit --kustomize prod", "kubectl kustomize"),
+        ("belay forecast -R -f prod", "reads subdirectories"),
+        ("belay fit -Rf prod", "reads subdirectories"),
         ("belay forecast -A", "use '--all'"),
     ];
     for (line, expected) in table {

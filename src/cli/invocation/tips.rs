@@ -36,6 +36,10 @@ fn tip(subcommand: &str, argument: &str) -> Option<&'static str> {
     let is_file = matches!(argument, "-" | "-f" | "--file" | "--filename") || !argument.starts_with('-');
     match (subcommand, argument) {
         ("forecast", "-A" | "--all-namespaces") => Some("to drain all nodes, use '--all'"),
+        ("forecast" | "fit", "-k" | "--kustomize") => {
+            Some("pipe 'kubectl kustomize <DIRECTORY>' into this command, and use '-f -'")
+        }
+        ("forecast" | "fit", "-R" | "--recursive") => Some("omit this flag, because '-f' also reads subdirectories"),
         ("forecast" | "plan" | "snapshot" | "template", _) if is_file => Some("to read a dump, use '--from <PATH>'"),
         _ => None,
     }

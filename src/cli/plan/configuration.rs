@@ -5,11 +5,12 @@ use std::path::Path;
 use anyhow::Context as _;
 
 use belay_api::config::Consolidation;
-use belay_snapshot::{Configuration, read_to_string};
+use belay_snapshot::parsing::read_text;
+use belay_snapshot::{Configuration, Source};
 
 /// Loads the section from a file.
 pub(super) fn load(path: &Path) -> anyhow::Result<Consolidation> {
-    Ok(Consolidation::parse(path, &read_to_string(path)?)?)
+    Ok(Consolidation::parse(path, &read_text(Source::Path(path.to_owned()))?)?)
 }
 
 /// Parses the section from the ConfigMaps in the input. If there are several, prefers the one in `namespace`.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use belay_core::IntOrPercent;
 use belay_core::names::{is_label_key, is_label_value};
+use belay_core::wording::without_value;
 use belay_objects::{Options, Preferences};
 use belay_plan_types::{Coverage, Destinations, Isolation, MinSavings, PlanOptions, Search, ZoneBudget};
 use serde::Deserialize;
@@ -63,25 +64,20 @@ const MAX_CONCURRENT: usize = 5;
 /// Keys that only the controller uses. The CLI ignores them.
 const CONTROLLER_ONLY_KEYS: [&str; 2] = ["instanceTypes", "interval"];
 
-/// Any file with a `consolidation` section: a configuration of any Belay version, Helm values, or the section alone.
-#[derive(Deserialize)]
-struct FileWithConsolidation {
-    consolidation: serde_json::Map<String, serde_json::Value>,
-}
-
 impl Consolidation {
     /// Parses the `consolidation` section of `text`. No other section is required.
     ///
     /// # Errors
     /// Fails if the section is invalid, or if it is missing and `text` is neither valid values nor a valid configuration.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        let Ok(FileWithConsolidation { consolidation: mut keys }) = serde_saphyr::from_str(text) else {
+        let file = super::values::merged_documents(text).ok().flatten();
+        let Some(serde_json::Value::Object(mut keys)) = file.and_then(|mut file| file.remove("consolidation")) else {
             return Config::parse_values(path, text).map(|config| config.consolidation);
         };
         keys.retain(|key, value| !value.is_null() && !CONTROLLER_ONLY_KEYS.contains(&key.as_str()));
         let value_error = |(key, problem)| ConfigError::Value { path: path.into(), key, problem };
-        let consolidation =
-            Self::deserialize(keys).map_err(|error| value_error(("consolidation", error.to_string())))?;
+        let consolidation = serde_path_to_error::deserialize::<_, Self>(serde_json::Value::Object(keys))
+            .map_err(|error| value_error(("consolidation", without_value(&error.to_string()))))?;
         consolidation.check().map_err(value_error)?;
         Ok(consolidation)
     }

@@ -36,10 +36,10 @@ fn invalid_file_error_includes_key_and_fix() {
     let table: &[(&str, &str, &[&str])] = &[
         ("an unknown key", "evictionHold: {enable: true}", &["enable", "enabled"]),
         ("an unknown section", "evictionHolds: {}", &["evictionHolds", "evictionHold"]),
-        ("a bad duration", "evictionHold: {historyTTL: soon}", &["soon", "10m"]),
-        ("a number for a duration", "evictionHold: {historyTTL: 60}", &["60", "10m"]),
+        ("a bad duration", "evictionHold: {historyTTL: soon}", &["evictionHold.historyTTL: line 3", "10m"]),
+        ("a number for a duration", "evictionHold: {historyTTL: 60}", &["historyTTL", "10m"]),
         ("words for a duration", "evictionHold: {historyTTL: 2 hours ago}", &["duration", "10m"]),
-        ("a mode that does not exist", "evictionHold: {defaultPolicy: {handover: Move}}", &["Move", "Restart"]),
+        ("a mode that does not exist", "evictionHold: {defaultPolicy: {handover: Move}}", &["handover", "Restart"]),
         ("a wrong type", "writesPerSecond: many", &["writesPerSecond"]),
         ("a number below 0", "deletionCost: {maxNodes: -1}", &["maxNodes", "whole number"]),
         ("a name for a list", "deletionCost: {nodePools: general}", &["expected a list"]),
@@ -93,7 +93,7 @@ fn conflicting_certs_error_includes_key_and_fix() {
     for (certs, expected) in [
         ("{secretName: a, dnsNames: []}", Err(["certs.dnsNames", "at least one"])),
         ("{dnsNames: [a]}", Err(["certs.secretName", "belay-ca"])),
-        ("{mode: automatic, secretName: a, dnsNames: [a]}", Err(["automatic", "existingSecret"])),
+        ("{mode: automatic, secretName: a, dnsNames: [a]}", Err(["certs.mode", "existingSecret"])),
         ("{mode: existingSecret, secretName: a, dnsNames: [a]}", Err(["certs.secretName", "remove it"])),
         ("{secretName: a, caInjector: true, dnsNames: [a]}", Err(["certs.caInjector", "certManager"])),
         ("{mode: existingSecret, caInjector: true, dnsNames: [a]}", Err(["certs.caInjector", "certManager"])),
@@ -118,4 +118,45 @@ fn conflicting_certs_error_includes_key_and_fix() {
 fn missing_file_error_includes_path() {
     let error = Config::load(Path::new("/nonexistent/config.yaml")).unwrap_err().to_string();
     assert!(error.contains("/nonexistent/config.yaml"), "{error}");
+}
+
+#[test]
+fn values_are_read_as_helm_reads_them() {
+    let both = "consolidation: {maxConcurrent: 2, coverage: NodePool}";
+    let table = [
+        ("consolidation: {maxConcurrent: 3, coverage: NodePool}\n---\nconsolidation: {maxConcurrent: 2}", both),
+        ("consolidation: {steerPods: false}\nconsolidation: {maxConcurrent: 2, coverage: NodePool}", both),
+        ("consolidation: {maxConcurrent: 2.0, coverage: NodePool}", both),
+        ("consolidation: {maxConcurrent: 3}\n---\nconsolidation: {maxConcurrent: null}", ""),
+        ("commonLabels: {checksum: 12e45678}", ""),
+        ("# comment\n---\n", ""),
+        ("", ""),
+    ];
+    let path = Path::new("values.yaml");
+    for (values, equivalent) in table {
+        let expected = parse(&format!("{MINIMAL}{equivalent}")).unwrap().consolidation;
+        assert!(Config::is_values(values), "{values}");
+        assert_eq!(Config::parse_values(path, values).unwrap().consolidation, expected, "{values}");
+        assert_eq!(Consolidation::parse(path, values).unwrap(), expected, "{values}");
+    }
+    assert!(Config::parse_values(path, "writesPerSecond: 2.5").is_err());
+}
+
+#[test]
+fn parser_error_has_the_line_or_key_but_no_value() {
+    let table = [
+        ("controller:\n  extraEnv:\n  - value: planted: x", "line 3"),
+        ("controller:\n  extraEnv: [{value: *planted}]", "line 2"),
+        ("kind: Secret\ndata: {key: planted}", "line 1"),
+        ("writesPerSecond: planted", "writesPerSecond"),
+        ("evictionHold: {historyTTL: planted}", "evictionHold.historyTTL"),
+        ("admission: {namespaceSelector: planted}", "admission.namespaceSelector"),
+        ("consolidation: {coverage: planted}", "coverage"),
+    ];
+    let path = Path::new("values.yaml");
+    for (text, expected) in table {
+        for error in [Config::parse_values(path, text).unwrap_err(), Consolidation::parse(path, text).unwrap_err()] {
+            assert!(error.to_string().contains(expected) && !error.to_string().contains("planted"), "{error}");
+        }
+    }
 }

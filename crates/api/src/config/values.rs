@@ -2,8 +2,10 @@
 
 use std::path::Path;
 
+use belay_core::wording::without_value;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use serde_json::{Map, Value, json};
+use serde_saphyr::options::{DuplicateKeyPolicy, NonFiniteFloatPolicy};
 
 use super::{Config, ConfigError, yaml};
 
@@ -42,11 +44,46 @@ fn is_null(text: &str) -> bool {
     text.trim_start_matches("USER-SUPPLIED VALUES:").trim() == "null"
 }
 
-/// Returns `None` unless the file has exactly one document that is not empty, and it is a map.
-fn only_map(text: &str) -> Result<Option<Map<String, Value>>, String> {
-    let mut documents: Vec<Value> = serde_saphyr::from_multiple(text).map_err(|error| yaml::describe(&error))?;
-    documents.retain(|document| !document.is_null());
-    Ok(if let Ok([Value::Object(map)]) = <[Value; 1]>::try_from(documents) { Some(map) } else { None })
+/// Merges the file's documents as Helm does. The last of a repeated key wins. Returns `None` if a document is not a map.
+pub(super) fn merged_documents(text: &str) -> Result<Option<Map<String, Value>>, String> {
+    let options = serde_saphyr::options! {
+        duplicate_keys: DuplicateKeyPolicy::LastWins,
+        // A checksum can look like a float that overflows.
+        non_finite_float_policy: NonFiniteFloatPolicy::PassThrough,
+    };
+    let mut values = Map::new();
+    for document in serde_saphyr::from_multiple_with_options(text, options).map_err(|error| yaml::describe(&error))? {
+        match document {
+            Value::Object(overrides) => merge(&mut values, overrides),
+            Value::Null => {}
+            _ => return Ok(None),
+        }
+    }
+    values.values_mut().for_each(convert_whole_floats);
+    Ok(Some(values))
+}
+
+fn merge(values: &mut Map<String, Value>, overrides: Map<String, Value>) {
+    for (key, value) in overrides {
+        match (values.entry(key).or_insert(Value::Null), value) {
+            (Value::Object(section), Value::Object(changed)) => merge(section, changed),
+            (earlier, later) => *earlier = later,
+        }
+    }
+}
+
+/// Helm does not distinguish `600.0` from `600`.
+fn convert_whole_floats(value: &mut Value) {
+    match value {
+        Value::Object(fields) => fields.values_mut().for_each(convert_whole_floats),
+        Value::Array(items) => items.iter_mut().for_each(convert_whole_floats),
+        Value::Number(number) if number.is_f64() => {
+            if let Some(whole) = number.as_f64().and_then(|float| float.to_string().parse::<i64>().ok()) {
+                *number = whole.into();
+            }
+        }
+        _ => {}
+    }
 }
 
 fn unknown_key(key: &str, defaults: &Value) -> String {
@@ -55,10 +92,10 @@ fn unknown_key(key: &str, defaults: &Value) -> String {
 }
 
 impl Config {
-    /// Returns whether a file has settings, but none that only a configuration file or a Kubernetes manifest has.
+    /// Returns whether a file has no key that only a configuration file or a Kubernetes manifest has.
     pub fn is_values(text: &str) -> bool {
         is_null(text)
-            || match only_map(text) {
+            || match merged_documents(text) {
                 Ok(file) => file.map(Value::Object).is_some_and(|file| {
                     [&file["webhookConfigurations"], &file["certs"]["dnsNames"], &file["kind"]]
                         .iter()
@@ -81,8 +118,8 @@ impl Config {
             return as_configuration;
         }
 
-        let invalid = |message| ConfigError::Parse { path: path.into(), message };
-        let Some(values) = only_map(text).map_err(invalid)? else { return as_configuration };
+        let invalid = |message: String| ConfigError::Parse { path: path.into(), message: without_value(&message) };
+        let Some(values) = merged_documents(text).map_err(invalid)? else { return as_configuration };
         let admission = values.get("admission").cloned();
         let selector = admission.as_ref().map(|section| section["namespaceSelector"].clone()).unwrap_or_default();
         serde_json::from_value::<Option<LabelSelector>>(selector)

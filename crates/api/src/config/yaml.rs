@@ -2,11 +2,30 @@
 
 use std::borrow::Cow;
 
+use belay_core::wording::without_value;
+use serde::de::DeserializeOwned;
+use serde_path_to_error::{Deserializer, Track};
 use serde_saphyr::{Error, MessageFormatter, UserMessageFormatter};
 
-/// Formats the error with the surrounding lines of the file.
+/// Parses one document. The error has the key and the line.
+pub(super) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    let mut track = Track::new();
+    let result =
+        serde_saphyr::with_deserializer_from_str(text, |parser| T::deserialize(Deserializer::new(parser, &mut track)));
+    result.map_err(|error| match track.path().to_string().trim_end_matches(['.', '?']) {
+        "" => describe(&error),
+        key => format!("{key}: {}", describe(&error)),
+    })
+}
+
+/// Formats the error with its line number. It omits the text of the file, which can contain a secret.
 pub(super) fn describe(error: &Error) -> String {
-    error.render_with_formatter(&PlainFormatter)
+    let mut cause = error;
+    while let Error::AliasError { error, .. } | Error::WithSnippet { error, .. } = cause {
+        cause = error;
+    }
+    let line = error.location().map(|location| format!("line {}: ", location.line())).unwrap_or_default();
+    line + &without_value(&PlainFormatter.format_message(cause))
 }
 
 struct PlainFormatter;
@@ -25,6 +44,7 @@ impl MessageFormatter for PlainFormatter {
             Error::NullIntoString { .. } => "this key has no value: set a value or remove the key".into(),
             Error::ExternallyTaggedEnumExpectedScalarOrMapping { .. }
             | Error::ExpectedStringKeyForExternallyTaggedEnum { .. } => "expected a single value".into(),
+            Error::NonFiniteFloat { .. } => "expected a finite number".into(),
             Error::Eof { .. } => "the file is empty or truncated".into(),
             Error::SerdeMissingField { field, .. } => format!("missing required key {field}").into(),
             Error::SerdeUnknownField { field, expected, .. } => format!(
@@ -33,8 +53,8 @@ impl MessageFormatter for PlainFormatter {
                 expected.join(", ")
             )
             .into(),
-            Error::SerdeUnknownVariant { variant, expected, .. } => {
-                format!("invalid value {variant:?}; valid values are {}", expected.join(", ")).into()
+            Error::SerdeUnknownVariant { expected, .. } => {
+                format!("invalid value; valid values are {}", expected.join(", ")).into()
             }
             _ => UserMessageFormatter.format_message(error),
         }

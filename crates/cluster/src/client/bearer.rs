@@ -5,21 +5,21 @@
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use futures::future::BoxFuture;
+use futures::FutureExt;
 use http::header::AUTHORIZATION;
-use http::{HeaderValue, Request};
+use http::{HeaderValue, Request, Response, StatusCode};
+use hyper::body::Incoming;
 use jiff::{SignedDuration, Timestamp};
 use kube::client::Body;
 use kube::config::{AuthInfo, AuthProviderConfig, ExecConfig};
 use serde_json::json;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use tower::BoxError;
-use tower::filter::AsyncPredicate;
+use tower::{BoxError, ServiceExt as _};
 
 use super::error::ClientError;
 use super::exec;
-use super::transport::bearer_auth;
+use super::transport::{Transport, bearer_auth};
 use crate::clock::Clock;
 
 /// How often a token file is read, as in client-go (`transport/token_source.go`).
@@ -57,8 +57,9 @@ impl Token {
     }
 
     fn from_file(file: &str) -> Result<Self, String> {
-        let text =
-            std::fs::read_to_string(file).map_err(|error| format!("cannot read the token file {file}: {error}"))?;
+        // The error omits the path, which is the token itself if the user confused two fields.
+        let text = std::fs::read_to_string(file)
+            .map_err(|error| format!("cannot read the token file in tokenFile: {error}"))?;
         Self::new(&text, next_read())
     }
 }
@@ -83,7 +84,7 @@ pub(super) fn check_provider(provider: &AuthProviderConfig) -> Result<(), String
 impl Source {
     fn renew(&self, current: Token) -> Result<Token, String> {
         match self {
-            Self::Inline => Ok(current),
+            Self::Inline => Ok(Token { expires: None, ..current }),
             // Some programs delete the file after the start, so client-go also keeps the last token.
             Self::File(file) => Ok(Token::from_file(file).unwrap_or(Token { expires: next_read(), ..current })),
             Self::Plugin(plugin) => {
@@ -134,17 +135,23 @@ impl Bearer {
         }
         Ok(session.token.header.clone())
     }
-}
 
-impl AsyncPredicate<Request<Body>> for Bearer {
-    type Future = BoxFuture<'static, Result<Request<Body>, BoxError>>;
-    type Request = Request<Body>;
+    /// Returns a transport that adds the token. As in client-go, a 401 response renews the token for the next request.
+    pub(super) fn authenticate(self, transport: Transport) -> Transport {
+        Transport::new(tower::service_fn(move |request| self.clone().send(transport.clone(), request)))
+    }
 
-    fn check(&mut self, mut request: Request<Body>) -> Self::Future {
-        let bearer = self.clone();
-        Box::pin(async move {
-            request.headers_mut().insert(AUTHORIZATION, bearer.header().await.map_err(ClientError::Credentials)?);
-            Ok(request)
-        })
+    async fn send(self, transport: Transport, mut request: Request<Body>) -> Result<Response<Incoming>, BoxError> {
+        let header = self.header().await.map_err(ClientError::Credentials)?;
+        request.headers_mut().insert(AUTHORIZATION, header.clone());
+        let response = FutureExt::boxed(transport.oneshot(request)).await?;
+        if response.status() == StatusCode::UNAUTHORIZED {
+            let mut session = self.0.lock().await;
+            // A concurrent request may have renewed the token already.
+            if session.token.header == header {
+                session.token.expires = Some(Timestamp::MIN);
+            }
+        }
+        Ok(response)
     }
 }

@@ -61,7 +61,10 @@ impl ClientConfig {
 
         // kubectl uses HTTP and no credentials for such a server (client-go, `rest/url_utils.go`).
         let has_scheme = server.contains("://");
-        let server = if has_scheme { server.to_owned() } else { format!("http://{server}") };
+        let (scheme, address) = server.split_once("://").unwrap_or(("http", server));
+        // The HTTP client does not send a user and password in the URL, but it logs them.
+        let host_start = address.split('/').next().and_then(|authority| authority.rfind('@')).map_or(0, |at| at + 1);
+        let server = format!("{scheme}://{}", &address[host_start..]);
         let mut kube = Config::new(server.parse().map_err(KubeconfigError::ParseClusterUrl)?);
         if let Some(namespace) = context.namespace.filter(|namespace| !namespace.is_empty()) {
             kube.default_namespace = namespace;

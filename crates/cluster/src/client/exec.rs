@@ -3,6 +3,7 @@
 //! kube's implementation runs the plugin twice. Its errors include the plugin's environment, arguments and output.
 
 use std::io::IsTerminal as _;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use jiff::Timestamp;
@@ -27,7 +28,8 @@ struct ExecCredential {
 
 /// Blocks until the plugin exits. The plugin shares Belay's standard error, on which it can ask the user to log in.
 pub(super) fn run(exec: &ExecConfig) -> Result<Status, String> {
-    let name = exec.command.as_deref().ok_or("the exec plugin has no command")?;
+    let program = exec.command.as_deref().ok_or("the exec plugin has no command")?;
+    let name = without_arguments(program);
     let is_interactive = exec.interactive_mode != Some(ExecInteractiveMode::Never) && std::io::stdin().is_terminal();
     if exec.interactive_mode == Some(ExecInteractiveMode::Always) && !is_interactive {
         return Err(format!(
@@ -39,7 +41,7 @@ pub(super) fn run(exec: &ExecConfig) -> Result<Status, String> {
     if let Some(cluster) = &exec.cluster {
         info["spec"]["cluster"] = json!(cluster);
     }
-    let mut command = Command::new(name);
+    let mut command = Command::new(program);
     command.args(exec.args.iter().flatten());
     command.envs(exec.env.iter().flatten().filter_map(|variable| variable.get("name").zip(variable.get("value"))));
     command.env("KUBERNETES_EXEC_INFO", info.to_string());
@@ -51,7 +53,15 @@ pub(super) fn run(exec: &ExecConfig) -> Result<Status, String> {
     if !output.status.success() {
         return Err(format!("the exec plugin {name} failed ({})", output.status));
     }
-    parse_output(name, &output.stdout)
+    parse_output(&name, &output.stdout)
+}
+
+/// Returns the plugin's name for errors. A command line that was pasted into `command` can contain a secret.
+fn without_arguments(command: &str) -> String {
+    match command.split_once(|letter: char| letter.is_whitespace() || letter == '=') {
+        Some((program, _)) if !Path::new(command).exists() => format!("{program}… (arguments belong in args)"),
+        _ => command.to_owned(),
+    }
 }
 
 /// Parses the ExecCredential that the plugin `name` printed.

@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use belay_core::encoding::Utf16;
-use kube::config::{Kubeconfig, KubeconfigError};
+use kube::config::{AuthInfo, Kubeconfig, KubeconfigError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
@@ -99,6 +99,22 @@ pub(super) fn parse(bytes: &[u8], dir: &Path) -> Result<Kubeconfig, String> {
     }
     let current_context = config.current_context.filter(|name| !name.is_empty());
     Ok(Kubeconfig { current_context, kind: None, api_version: None, ..config })
+}
+
+/// Fails if the file of the client's certificate or key is missing. kube's error quotes the path, which is the key
+/// itself if the user confused two fields.
+pub(super) fn check_identity_files(user: &AuthInfo) -> Result<(), ClientError> {
+    for (field, file, has_data) in [
+        ("client-certificate", &user.client_certificate, user.client_certificate_data.is_some()),
+        ("client-key", &user.client_key, user.client_key_data.is_some()),
+    ] {
+        if !has_data && let Some(Err(error)) = file.as_ref().map(std::fs::metadata) {
+            return Err(ClientError::Credentials(format!(
+                "cannot read the file in {field} (inline data belongs in {field}-data): {error}"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Windows PowerShell writes UTF-16.

@@ -210,3 +210,64 @@ async fn cli_accepts_gzip_unless_the_kubeconfig_disables_it() {
         assert_eq!(gzip::decompress(response, limit).await.is_ok(), is_accepted, "{limit}");
     }
 }
+
+#[cfg(unix)]
+#[tokio::test]
+async fn only_a_401_response_renews_a_token_that_has_not_expired() {
+    for (code, expected) in [(401, "second"), (403, "first")] {
+        let server = Mock::server(move |_| Response::builder().status(code).body("").unwrap()).await;
+        let dir = TempDir::new();
+        let issue = |token: &str| dir.write("output", &json!({"status": {"token": token}}).to_string());
+        let user = json!({"exec": {"command": "cat", "args": [issue("first")]}});
+        let client = for_cli(&config(&server.cluster(), &user).await, &environment(&[])).unwrap();
+        issue("second");
+        for token in ["first", expected] {
+            send(&client, "GET").await.unwrap_err();
+            assert_eq!(server.take_log(), [format!("GET /version Bearer {token}")]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn secret_in_the_wrong_field_is_not_shown() {
+    let server = Mock::api_server().await;
+    for (user, expected) in [
+        (json!({"client-key": "planted"}), "client-key-data"),
+        (json!({"client-certificate": "planted"}), "client-certificate-data"),
+        (json!({"tokenFile": "planted"}), "tokenFile"),
+        (json!({"exec": {"command": "./absent --token planted"}}), "absent… (arguments belong in args)"),
+        (json!({"exec": {"command": "TOKEN=planted ./absent"}}), "cannot start"),
+    ] {
+        let error = for_cli(&config(&server.cluster(), &user).await, &environment(&[])).err().unwrap();
+        assert!(error.to_string().contains(expected) && !format!("{error:?}").contains("planted"), "{error}");
+    }
+    for (url, expected) in [
+        ("https://me:planted@127.0.0.1:1/a@b", "https://127.0.0.1:1/a@b"),
+        ("me:pl@nted@127.0.0.1:1", "http://127.0.0.1:1/"),
+    ] {
+        assert_eq!(config(&json!({"server": url}), &json!({})).await.kube.cluster_url.to_string(), expected);
+    }
+}
+
+#[tokio::test]
+async fn error_page_is_omitted_and_retry_after_is_kept() {
+    let omitted = "the API server or a proxy responded with 502 Bad Gateway";
+    for (body, expected) in [
+        ("<html>planted</html>", omitted),
+        ("Authorization: Bearer planted", omitted),
+        ("unknown token abcdef.0123", omitted),
+        (r#"{"message": "planted"}"#, omitted),
+        ("", omitted),
+        ("Please try again later.\n", "Please try again later."),
+        (r#"{"kind": "Status", "code": 502, "message": "a/b", "details": {"retryAfterSeconds": 7}}"#, "a/b"),
+    ] {
+        let server =
+            Mock::server(move |_| Response::builder().status(502).header("retry-after", "7").body(body).unwrap()).await;
+        for client in clients(&config(&server.cluster(), &json!({})).await, &environment(&[])) {
+            let result = client.request_text(http::Request::post("/").body(Vec::new()).unwrap()).await;
+            let Err(kube::Error::Api(status)) = result else { panic!("{result:?}") };
+            assert_eq!((status.code, &*status.message), (502, expected));
+            assert_eq!(status.details.unwrap().retry_after_seconds, 7);
+        }
+    }
+}

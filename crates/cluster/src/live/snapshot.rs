@@ -178,10 +178,9 @@ async fn list_kind(
     list_paginated(client, api.resource_url(), params, progress).await
 }
 
-/// Reads all pages of a list. Restarts once if the continue token expires.
+/// Reads all pages of a list. If the continue token expires, falls back to one unpaged list, as client-go does.
 async fn list_paginated(client: &Client, path: &str, params: &ListParams, progress: &Progress) -> kube::Result<List> {
-    let first_page = params.clone().limit(PAGE_SIZE);
-    let (mut page, mut objects, mut has_expired) = (first_page.clone(), List::default(), false);
+    let (mut page, mut objects, mut has_expired) = (params.clone().limit(PAGE_SIZE), List::default(), false);
     loop {
         let request = Request::new(path).list(&page).map_err(kube::Error::BuildRequest)?;
         match client.request_text(request).await.inspect(|text| progress.add(text.len() as u64)) {
@@ -190,7 +189,7 @@ async fn list_paginated(client: &Client, path: &str, params: &ListParams, progre
                 None => return Ok(objects),
             },
             Err(kube::Error::Api(status)) if status.code == 410 && !has_expired => {
-                (page, has_expired) = (first_page.clone(), true);
+                (page, has_expired) = (params.clone(), true);
                 objects = List::default();
             }
             Err(error) => return Err(error),

@@ -70,3 +70,27 @@ async fn synced_watch_ignores_brief_denial_during_api_server_start() {
     health.report_error("missing permission", true);
     assert_eq!(health.access_error().as_deref(), Some("missing permission"), "the permission was revoked");
 }
+
+#[tokio::test(start_paused = true)]
+async fn list_waits_for_retry_after_and_is_not_abandoned() {
+    for (requested, expected) in [(0, 0), (8, 8), (3600, MAX_RETRY_AFTER.as_secs())] {
+        let (start, requests) = (Instant::now(), Arc::new(Mutex::new(Vec::new())));
+        let log = Arc::clone(&requests);
+        let server = tower::service_fn(move |_: http::Request<kube::client::Body>| {
+            log.lock().push(start.elapsed().as_secs());
+            let is_retry = log.lock().len() > 1;
+            async move {
+                if is_retry {
+                    std::future::pending::<()>().await;
+                }
+                let status = json!({"code": 429, "details": {"retryAfterSeconds": requested}});
+                http::Response::builder().status(429).body(status.to_string())
+            }
+        });
+        let maps: Api<ConfigMap> = Api::all(Client::new(server, "default"));
+        let (sink, health) = (ListCounter(Arc::default()), Health::new("things", Gauge::default()));
+        let watch = run(maps, watcher::Config::default(), |_| Some(()), sink, health, CancellationToken::new());
+        tokio::time::timeout(Duration::from_mins(1), Box::pin(watch)).await.unwrap_err();
+        assert_eq!(*requests.lock(), [0, expected]);
+    }
+}

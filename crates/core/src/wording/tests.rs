@@ -13,3 +13,19 @@ fn list_counts_the_omitted_names() {
         assert_eq!(abbreviated_list(&names[..length]), expected);
     }
 }
+
+#[test]
+fn parser_error_loses_its_value() {
+    let table = [
+        (r#"invalid type: string "a, expected \"b", expected a map"#, "invalid type: string, expected a map"),
+        ("pin: invalid type: integer `1234`, expected a string", "pin: invalid type: integer, expected a string"),
+        (r#"invalid value: string "invalid type: a", expected 1Gi"#, "invalid value, expected 1Gi"),
+        ("unknown variant `a`, expected `b` or `c`", "invalid value, expected `b` or `c`"),
+        ("unknown variant `first line", "invalid value"),
+        ("invalid type: map, expected a list", "invalid type: map, expected a list"),
+        ("missing field `name`", "missing field `name`"),
+    ];
+    for (message, expected) in table {
+        assert_eq!(without_value(message), expected);
+    }
+}

@@ -10,7 +10,8 @@ use belay_decide::probe::EVICTION_ENTRY;
 use belay_forecast::BelayState;
 use belay_objects::{LabelSelector, Meta, Present};
 use belay_plan_types::{Warning, WarningReason};
-use belay_snapshot::{Cluster, RelatedKind, read_to_string};
+use belay_snapshot::parsing::read_text;
+use belay_snapshot::{Cluster, RelatedKind, Source};
 use kube::core::{Selector, SelectorExt as _};
 use serde::Deserialize;
 
@@ -45,7 +46,7 @@ struct EvictionValues {
 
 /// Loads the file for `--config`.
 pub fn load_config(path: &Path) -> anyhow::Result<Box<Config>> {
-    Ok(parse_config(path, &read_to_string(path)?)?)
+    Ok(parse_config(path, &read_text(Source::Path(path.to_owned()))?)?)
 }
 
 pub(super) fn parse_config(path: &Path, text: &str) -> Result<Box<Config>, ConfigError> {

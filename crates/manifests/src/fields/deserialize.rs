@@ -1,5 +1,6 @@
 //! Deserializes a part of a parsed manifest, and reports the path of an invalid value.
 
+use belay_core::wording::without_value;
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeSeed, Error as _, IntoDeserializer, Unexpected, Visitor};
 use serde::{Deserializer, forward_to_deserialize_any};
@@ -22,7 +23,7 @@ pub(super) fn from_value<'de, S: DeserializeSeed<'de>>(
         let erased: &mut dyn erased_serde::Deserializer<'de> = &mut erased;
         seed.deserialize(erased)
     };
-    result.map_err(|error| to_invalid_field(path, &track.path(), &error.to_string()))
+    result.map_err(|error| to_invalid_field(path, &track.path(), &without_value(&error.to_string())))
 }
 
 fn to_invalid_field(start: &Path, rest: &serde_path_to_error::Path, message: &str) -> InvalidField {

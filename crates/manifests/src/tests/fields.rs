@@ -183,3 +183,46 @@ fn invalid_value_is_reported_with_field_and_line() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn error_has_the_line_but_no_value() {
+    let table = [
+        container("env: [KEY=planted]"),
+        container("args: --password planted"),
+        container("resources: {limits: {cpu: planted}}"),
+        container("ports: [{containerPort: planted}]"),
+        container("args: ['planted]"),
+        "apiVersion: v1\nkind: Secret\ndata:\n  key: first\nplanted\n".to_owned(),
+        "apiVersion: v1\nkind: List\nitems: [planted]\n".to_owned(),
+        r#"{"apiVersion": "v1", "kind": "Pod", "metadata": "planted"}"#.to_owned(),
+    ];
+    for text in table {
+        let error = applied(&text).unwrap_err();
+        assert!(error.contains("web.yaml, line ") && !error.contains("planted"), "{error}");
+    }
+}
+
+#[test]
+fn value_can_continue_on_unindented_lines() {
+    let pod = |name: &str| {
+        format!(
+            "apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec:\n  containers:\n  - name: a\n    args: VALUE"
+        )
+    };
+    let other = "apiVersion: example.com/v1\nkind: Settings\nmetadata: {name: a}\nspec:\n  args: VALUE".to_owned();
+    let values = ["[a\n]", "[\n\"a\",\nb\n]", "['{\n  \"a\": 1\n}']", "[\"a\n<p>\"]", "['a\nerror: b']", "['a\nb: c']"];
+    for (first, pods) in [(pod("a"), 2), (other, 1)] {
+        let items = [&first, &pod("b")].map(|item| format!("- {}\n", item.replace('\n', "\n  "))).concat();
+        let layouts = [
+            format!("{first}\n---\n{}\n", pod("b")),
+            format!("apiVersion: v1\nkind: List\nitems:\n{items}"),
+            format!("apiVersion: v1\nitems:\n{items}kind: List\n"),
+        ];
+        for text in layouts.iter().flat_map(|layout| values.map(|value| layout.replace("VALUE", value))) {
+            assert_eq!(applied(&text).map(|applied| applied.pods.len()), Ok(pods), "{text}");
+            for stray in ["error: forbidden\n", "Warning: deprecated\n", "]\n"] {
+                assert!(applied(&format!("{text}{stray}")).is_err(), "{text}{stray}");
+            }
+        }
+    }
+}

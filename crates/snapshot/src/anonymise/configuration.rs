@@ -22,8 +22,8 @@ pub(super) fn renamed(
     for_forecast: bool,
     names: &mut Names,
 ) -> Result<Configuration, String> {
-    let mut kept: Map<String, Value> =
-        serde_saphyr::from_str(&configuration.text).map_err(|error| error.to_string())?;
+    let mut kept: Map<String, Value> = serde_saphyr::from_str(&configuration.text)
+        .map_err(|error| belay_core::wording::without_value(&error.without_snippet().to_string()))?;
     kept.retain(|section, value| match (FORECAST_SECTIONS.iter().find(|(name, _)| name == section), value) {
         (Some((_, keys)), Value::Object(entries)) => {
             entries.retain(|key, _| keys.contains(&key.as_str()));

@@ -1,7 +1,7 @@
 //! Splits block-style YAML documents into objects, using only indentation.
 
-use super::LOG_START;
 use super::collector::{Collector, ListReader};
+use super::{CLOSING_LINE, LOG_START};
 use crate::decode::type_of;
 use crate::error::{Cause, LineError};
 use crate::kinds::TypeMeta;
@@ -83,7 +83,7 @@ fn list_after_items_key(
         if text.rest()[offset..end].trim_ascii() == b"items:" {
             return Err(LineError::at(text.line_at(offset), Cause::SecondList));
         }
-        // A stray line ends the list. It is reported as the next section, unless the list is incomplete.
+        // A stray line ends the list.
         stray_line = stray_lines::check_line(text.rest()[offset..end].trim_ascii_end());
         if stray_line.is_some() {
             break;
@@ -101,7 +101,9 @@ fn list_after_items_key(
         return Err(LineError::at(text.line_at(offset), stray_line.unwrap_or(Cause::Truncated("a list"))));
     }
     text.advance(offset);
-    Ok(())
+    // Any other stray line can continue a value of the last item, so the error belongs to this document.
+    let is_next_section = [CLOSING_LINE, b"null"].iter().any(|start| text.rest().starts_with(start));
+    stray_line.filter(|_| !is_next_section).map_or(Ok(()), |cause| Err(LineError::at(text.line(), cause)))
 }
 
 /// Returns the `apiVersion` and `kind` in a part of a document.

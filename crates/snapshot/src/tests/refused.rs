@@ -14,20 +14,22 @@ fn read_error(bytes: &[u8]) -> String {
     read_bytes("f", bytes).map(|(objects, _)| names(&objects)).unwrap_err()
 }
 
+fn stray_line_error(line: u64) -> String {
+    let advice = "indent or delete it, or export the file again without `2>&1`";
+    format!(", line {line}: this line is not part of an object; {advice}")
+}
+
 #[test]
 fn invalid_input_is_rejected_with_line_and_fix() {
-    let stray_line_error = |text: &str| {
-        format!("{text} is not part of an object; delete this line, or export the file again without `2>&1`")
-    };
     let log = "W1224 10:00:00.000000    1234 warnings.go:70] v1 Endpoints is deprecated";
     let table: Vec<(String, String)> = vec![
         (String::new(), ": input is empty; check whether the command that produced it failed".into()),
         (" \n\n".into(), ": input is empty; check whether the command that produced it failed".into()),
-        ("Warning: v1 Endpoints is deprecated\n".into(), stray_line_error(", line 1: \"Warning: v1 Endpoints is deprecated\"")),
-        (format!("{log}\n"), stray_line_error(&format!(", line 1: {log:?}"))),
-        ("$ kubectl get nodes -o yaml\n".into(), stray_line_error(", line 1: \"$ kubectl get nodes -o yaml\"")),
-        (format!("me@host:~$ kubectl get no -o yaml\n{LIST}"), stray_line_error(", line 1: \"me@host:~$ kubectl get no -o yaml\"")),
-        (format!("{LIST}$ \n"), stray_line_error(", line 7: \"$\"")),
+        ("Warning: v1 Endpoints is deprecated\n".into(), stray_line_error(1)),
+        (format!("{log}\n"), stray_line_error(1)),
+        ("$ kubectl get nodes -o yaml\n".into(), stray_line_error(1)),
+        (format!("me@host:~$ kubectl get no -o yaml\n{LIST}"), stray_line_error(1)),
+        (format!("{LIST}$ \n"), stray_line_error(7)),
         (
             format!("{LIST}Error from server (NotFound): nodepools not found\n"),
             ", line 7: input contains an error message instead of objects: \"Error from server (NotFound): nodepools \
@@ -80,7 +82,7 @@ fn invalid_input_is_rejected_with_line_and_fix() {
         (format!("{LIST}  status: \"\nkind: List\n"), ", line 7: unclosed quote; fix the input, or export it again".into()),
         (
             format!("{LIST}  status: {{allocatable: {{cpu: many}}}}\nkind: List\n"),
-            ", line 7: invalid value: string \"many\", expected a resource quantity, such as 500m, 2 or 1Gi; fix the \
+            ", line 7: invalid value, expected a resource quantity, such as 500m, 2 or 1Gi; fix the \
              input, or export it again"
                 .into(),
         ),
@@ -105,7 +107,7 @@ fn invalid_input_is_rejected_with_line_and_fix() {
         ),
         (
             "{\"apiVersion\": \"v1\", \"kind\": \"Node\",\n\"metadata\": {\"name\": 7}}".into(),
-            ", line 2: invalid type: integer `7`, expected a string; fix the input, or export it again".into(),
+            ", line 2: invalid type: integer, expected a string; fix the input, or export it again".into(),
         ),
         (
             r#"{"apiVersion": "belay.dev/v1alpha1", "kind": "ClusterSnapshot", "format": 9}"#.into(),

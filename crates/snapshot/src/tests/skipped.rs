@@ -42,7 +42,7 @@ fn damaged_input_gives_intact_objects_and_one_warning() {
         (format!("{both:#}\n{closing}"), PartialInput, "cluster-info dump"),
         (format!("{}{closing}\n", yaml(&both)), PartialInput, "cluster-info dump"),
         (format!("{}---\n{}", yaml(&a), yaml(&b).trim_end()), PartialInput, "does not end with a newline"),
-        (with_bad.to_string(), UnreadableObject, "line 1): invalid value: string \"many\""),
+        (with_bad.to_string(), UnreadableObject, "line 1): invalid value, expected"),
         (format!("{with_bad:#}"), UnreadableObject, "Pod shop/x ("),
         (yaml(&with_bad), UnreadableObject, "Pod shop/x ("),
         (format!("{a}\n{}\n{b}\n", bad_pod("x")), UnreadableObject, "Pod shop/x ("),
@@ -50,7 +50,7 @@ fn damaged_input_gives_intact_objects_and_one_warning() {
         (format!("{}---\nmetadata: \"\n---\n{}", yaml(&a), yaml(&b)), UnreadableObject, "all or part of 1 file"),
         (yaml_list(&(item("x") + "  status: \"\n")), UnreadableObject, "f, line 11): unclosed quote"),
         (yaml_list("- metadata:\n    name: x\n"), UnreadableObject, "f, line 7): item has no `kind`"),
-        (format!("$ kubectl get nodes -o yaml\n{}", yaml(&both)), UnreadableObject, "f, line 1: \"$ kubectl"),
+        (format!("$ kubectl get nodes -o yaml\n{}", yaml(&both)), UnreadableObject, "f, line 1: this line is not"),
         (yaml(&both) + "Error from server (Forbidden): pods is forbidden\n", UnreadableObject, "pods is forbidden"),
     ];
     for (text, reason, expected) in table {

@@ -37,7 +37,7 @@ fn invalid_signal_error_includes_key_and_fix() {
     let table: &[(&str, &[&str])] = &[
         ("signalStability: 0s", &["evictionHold.doom.signalStability", "1s to 10m"]),
         ("signalStability: 11m", &["evictionHold.doom.signalStability", "1s to 10m"]),
-        ("signalStability: soon", &["soon", "10m"]),
+        ("signalStability: soon", &["signalStability", "10m"]),
         ("taints: [{key: \"a=b:NoSchedule\"}]", &["evictionHold.doom.taints", "without value and effect"]),
         ("taints: [{key: \"\"}]", &["evictionHold.doom.taints", "not a valid taint key"]),
         ("taints: [{key: a}, {key: a}]", &["evictionHold.doom.taints", "a is listed twice"]),

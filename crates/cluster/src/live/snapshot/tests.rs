@@ -83,32 +83,23 @@ async fn lists_are_paginated_and_forbidden_kinds_are_recorded() {
 }
 
 #[tokio::test]
-async fn expired_list_is_restarted_once() {
-    let expire = |times: usize| {
-        let remaining_expiries = std::sync::atomic::AtomicUsize::new(times);
-        move |request: &RecordedRequest| match (
-            &*request.method_and_path,
-            request.query.get("continue").map(String::as_str),
-        ) {
-            ("GET /version", _) => version(),
-            ("GET /api/v1/pods", None) => page("Pod", &["a"], "2"),
-            ("GET /api/v1/pods", Some(_)) => {
-                let decrement = |left: usize| left.checked_sub(1);
-                let has_expired = remaining_expiries.fetch_update(
-                    std::sync::atomic::Ordering::SeqCst,
-                    std::sync::atomic::Ordering::SeqCst,
-                    decrement,
-                );
-                if has_expired.is_ok() { Reply::Status(410, "too old") } else { page("Pod", &["b"], "") }
-            }
+async fn expired_list_falls_back_to_one_unpaged_list() {
+    let expired = || Reply::Status(410, "too old");
+    for (unpaged, error, pods) in
+        [(page("Pod", &["a", "b"], ""), None, &["a", "b"][..]), (expired(), Some("too old"), &[])]
+    {
+        let (cluster, _) = read(move |request| match &*request.method_and_path {
+            "GET /version" => version(),
+            "GET /api/v1/pods" if request.query.contains_key("continue") => expired(),
+            "GET /api/v1/pods" if request.query.contains_key("limit") => page("Pod", &["deleted"], "2"),
+            "GET /api/v1/pods" => unpaged.clone(),
             _ => empty(),
-        }
-    };
-    let (cluster, _) = read(expire(1)).await;
-    assert_eq!(names(cluster.unwrap()), ["a", "b"]);
-    let (cluster, _) = read(expire(2)).await;
-    let unread = cluster.unwrap().info.header.unwrap().unread;
-    assert_eq!(unread, [Unread { kind: "Pod".into(), message: "too old".into() }]);
+        })
+        .await;
+        let cluster = cluster.unwrap();
+        assert_eq!(cluster.info.why_unread("Pod"), error);
+        assert_eq!(names(cluster), pods);
+    }
 }
 
 #[tokio::test]

@@ -165,7 +165,7 @@ fn page(objects: &[Value], request: &RecordedRequest) -> Reply {
 }
 
 #[tokio::test]
-async fn paged_list_restarts_after_expired_token() {
+async fn list_is_unpaged_after_expired_token() {
     let mock = MockCluster::new().on_karpenter();
     let has_expired = AtomicBool::new(false);
     let served = mock.clone();
@@ -183,10 +183,14 @@ async fn paged_list_restarts_after_expired_token() {
     let fetched = fetch::cluster(&api.client, &config, "belay-system", Clock::wall()).await.unwrap();
     assert_eq!((fetched.cluster.pods_of("uid-of-web").len(), fetched.cluster.pods_of("uid-of-api").len()), (4, 3));
     let asked = api.take_requests();
-    assert!(asked.iter().all(|asked| asked.query["limit"] == "500"), "{asked:?}");
+    assert_eq!(
+        asked.iter().filter(|asked| asked.query.get("limit").is_none_or(|limit| limit != "500")).count(),
+        1,
+        "{asked:?}"
+    );
     let pods: Vec<_> = asked.iter().filter(|asked| asked.method_and_path == ALL_PODS).collect();
     let tokens: Vec<_> = pods.iter().map(|asked| asked.query.get("continue").map_or("", String::as_str)).collect();
-    assert_eq!(tokens, ["", "2", "", "2", "4", "6"]);
+    assert_eq!(tokens, ["", "2", ""]);
 }
 
 #[tokio::test]
