@@ -1,5 +1,7 @@
 //! `belay forecast`, compared with real drains of generated clusters and with public reports of stuck drains.
 
+#[cfg(test)]
+mod damage;
 mod differential;
 mod dump;
 mod faults;
@@ -10,3 +12,4 @@ mod live_gate;
 mod observe;
 pub(crate) mod output;
 mod reports;
+mod revisions;

@@ -206,7 +206,7 @@ pub(super) static STAGES: &[Stage] = &[
     suite("timeouts", Tier::Release, 150, &["setbacks::abandoned::"], [1, 7, 25])
         .subject(&["tests/suites/setbacks/abandoned.rs"]),
     suite("soak", Tier::Release, 400, &["soak::"], [1, 1, 100]).subject(&["tests/src/soak", "tests/suites/soak"]),
-    suite("forecast", Tier::Default, 300, &["forecast::"], [1, 2, 80]).with_simulation(),
+    suite("forecast", Tier::Default, 360, &["forecast::"], [1, 2, 80]).with_simulation(),
     suite("cost-order", Tier::Default, 150, &["cost::order::", "cost::bind::"], [1, 1, 50]),
     suite("e2e", Tier::Default, 300, &["e2e::"], [1, 4, 90]),
     suite("security", Tier::Default, 200, &["security::"], [1, 2, 80]),
