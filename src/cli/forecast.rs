@@ -3,12 +3,14 @@
 //! It reads the cluster or a dump of it, and changes nothing.
 
 mod args;
+mod baseline;
 mod compute;
 #[cfg(test)]
 mod tests;
 
 use std::process::ExitCode;
 
+use belay_core::wording::with_omitted;
 use belay_forecast::Forecast;
 use belay_report::forecast::{github_annotations, markdown, write_screen, write_wide};
 use belay_report::html;
@@ -31,7 +33,8 @@ pub(super) const HELP: &str = "Examples:
   belay forecast --all --output html > forecast.html
   belay forecast --outage zone
   belay forecast --all --baseline last.json --fail-on downtime
-  belay forecast --all --from cluster.json.gz -f rendered.yaml --fail-on downtime
+  belay forecast --all --from cluster.json.gz -f new/ --base old/ --fail-on downtime
+  helm template shop ./chart | belay forecast -f - --assume-cluster
 
 Exit codes:
   0  The forecast was computed, even if a drain is blocked.
@@ -58,7 +61,8 @@ impl HumanReadable for Report<'_> {
     }
 }
 
-pub(super) async fn run(args: ForecastArgs) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(mut args: ForecastArgs) -> anyhow::Result<ExitCode> {
+    args.collect_manifests()?;
     let forecast = Box::pin(compute(&args)).await?;
     match args.output {
         Format::Html => write_out(html::forecast_page(&forecast)?.as_bytes())?,
@@ -80,10 +84,22 @@ fn exit_code(args: &ForecastArgs, forecast: &Forecast) -> anyhow::Result<u8> {
         );
         return Ok(HAS_FINDING);
     }
-    anyhow::ensure!(
-        !forecast.is_input_incomplete,
-        "--fail-on cannot check the input, because a file is truncated, or some nodes, pods, workloads or \
-         PodDisruptionBudgets were not read; fix the cause that the forecast's warnings show, and read the cluster again"
-    );
+    let Some(cause) = unread_input(forecast) else { return Ok(0) };
+    anyhow::ensure!(args.allow_partial, "--fail-on cannot check {cause} To check only the rest, pass --allow-partial");
+    write_err(format!("--allow-partial is set, so the check passes without {cause}"));
     Ok(0)
+}
+
+/// Describes the input that can change the result and was not read.
+fn unread_input(forecast: &Forecast) -> Option<String> {
+    let mut entries =
+        forecast.manifests.iter().flat_map(|account| &account.not_checked).filter(|entry| entry.fails_check);
+    if let Some(first) = entries.next() {
+        return Some(format!("{}. {}", with_omitted(&first.to_string(), entries.count()), first.why));
+    }
+    forecast.is_input_incomplete.then(|| {
+        "a part of the cluster: a file is empty, truncated or skipped, or some nodes, pods, workloads or \
+         PodDisruptionBudgets were not read. Fix the cause that the forecast's warnings show, and export the cluster again."
+            .to_owned()
+    })
 }

@@ -5,7 +5,7 @@ mod impact;
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_decide::evictors::EvictionClient;
-use belay_plan_types::Warning;
+use belay_plan_types::{ManifestAccount, Warning};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +17,9 @@ pub use self::impact::{Fold, Harm, Impact};
 pub struct Forecast {
     /// The overall result.
     pub result: ForecastResult,
+    /// What was done with the manifests. Omitted without `-f`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub manifests: Option<ManifestAccount>,
     /// Duration of all drains if every pod uses its whole grace period. Omitted if a drain is blocked, and for an outage.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub estimated_seconds: Option<u64>,
@@ -52,7 +55,7 @@ pub struct Forecast {
     pub idle_budgets: BTreeSet<String>,
     /// Everything that makes the forecast less certain.
     pub warnings: Vec<Warning>,
-    /// A file is truncated, or some nodes, pods, workloads or PodDisruptionBudgets were not read.
+    /// A file of the cluster's dump, or some nodes, pods, workloads or PodDisruptionBudgets were not read.
     #[serde(skip)]
     pub is_input_incomplete: bool,
     /// Describes the cluster or the files that were read. Empty if the caller does not set it.

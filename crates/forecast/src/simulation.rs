@@ -112,6 +112,7 @@ fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain) -> Forecast {
         nodes,
         findings,
         warnings,
+        manifests: None,
         is_input_incomplete: inventory.model.is_input_incomplete(),
     }
 }
@@ -192,6 +193,7 @@ fn forecast_outages(inventory: &Inventory<'_>, outage: &Outage) -> Result<Foreca
         nodes,
         findings,
         warnings,
+        manifests: None,
         is_input_incomplete: model.is_input_incomplete(),
     })
 }

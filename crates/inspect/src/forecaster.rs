@@ -1,7 +1,7 @@
 //! Runs a forecast, and compares the cluster before and after manifests are applied.
 
 use belay_forecast::{Forecast, NodeSelection, Query};
-use belay_manifests::Manifests;
+use belay_manifests::ChangeSet;
 use belay_plan_types::{Warning, WarningReason};
 use belay_snapshot::{Cluster, InputInfo};
 use jiff::Timestamp;
@@ -39,19 +39,19 @@ impl Forecaster<'_> {
         self.run(prepared)
     }
 
-    /// Forecasts the cluster after the manifests are rolled out. `namespace` applies to those that specify none.
-    pub fn with_manifests(
-        &self,
-        mut cluster: Cluster,
-        manifests: Manifests,
-        namespace: &str,
-    ) -> anyhow::Result<Forecast> {
+    /// Rolls out manifests without a forecast.
+    pub fn install(&self, cluster: &mut Cluster, manifests: ChangeSet) -> anyhow::Result<()> {
+        manifests::apply(cluster, manifests, false, self.configure).map(drop)
+    }
+
+    /// Forecasts the cluster after the manifests are rolled out.
+    pub fn with_manifests(&self, mut cluster: Cluster, manifests: ChangeSet) -> anyhow::Result<Forecast> {
         let (scale_up, covers_all_nodes) = match &self.query {
             Query::Drain(drain) => (drain.scale_up, matches!(drain.nodes, NodeSelection::All)),
             Query::Outage(outage) => (outage.scale_up, outage.names.is_empty()),
         };
         let unchanged = cluster.clone();
-        let applied = manifests::apply(&mut cluster, manifests, namespace, scale_up, self.configure)?;
+        let applied = manifests::apply(&mut cluster, manifests, scale_up, self.configure)?;
         let before = self.unchanged(unchanged)?;
         let has_new_pods = applied.changes.iter().any(|change| change.growth.is_some());
         let assumptions = [
@@ -80,7 +80,7 @@ impl Forecaster<'_> {
             .extend(before.warnings.iter().filter(|warning| warning.reason == WarningReason::PartialInput).cloned());
         let mut after = self.run(prepared)?;
         after.compare_with(&before, &applied.changes);
-        Ok(after)
+        Ok(Forecast { manifests: Some(applied.account), ..after })
     }
 
     fn prepare(&self, cluster: Cluster) -> anyhow::Result<ForecastInput> {

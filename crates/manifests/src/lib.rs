@@ -3,6 +3,8 @@
 //! Manifests are read like cluster dumps, except that objects can lack a namespace or name, status is ignored, and
 //! unknown fields and kinds are reported.
 
+mod account;
+mod change_set;
 mod dependencies;
 mod expand;
 mod fields;
@@ -21,21 +23,28 @@ use std::collections::{BTreeMap, HashMap};
 
 use belay_objects::{DaemonSet, FitQuery, Kind, Object, Pod, QueriedWorkload, RelatedKind};
 use belay_plan_types::Warning;
-use belay_snapshot::parsing::{ManifestFiles, ManifestSource};
+pub use belay_snapshot::parsing::Purpose;
+use belay_snapshot::parsing::{ManifestFiles, ManifestSource, UnreadFile};
 use belay_snapshot::{ReadError, Source};
 use thiserror::Error;
 
+use self::account::Omission;
 use self::dependencies::MissingClaim;
 use self::manifest_object::{Content, Manifest, ManifestId};
 use self::objects::{Key, key, reset_to_created};
 
+pub use self::change_set::ChangeSet;
 pub use self::objects::NewObjects;
 pub use self::overlay::{Overlay, OverlayError};
 
 /// Manifests that were read.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Manifests {
+    /// The names of the sources.
+    names: Vec<String>,
     items: Vec<Manifest>,
+    /// The files and sources that provide no objects.
+    unread_files: Vec<(String, UnreadFile)>,
     /// The sources in which no object can create pods.
     without_pods: Vec<String>,
     /// The warnings about the skipped entries of directories.
@@ -87,31 +96,34 @@ pub enum LimitExceeded {
 }
 
 impl Manifests {
-    /// Reads all sources.
+    /// Reads the kinds that `belay fit` needs from all sources.
     ///
     /// # Errors
     /// Fails if a source cannot be read or does not contain valid objects.
     pub fn read(sources: &[Source]) -> Result<Self, ReadError> {
-        ManifestFiles::read(sources, false).map(Self::from_files)
+        Self::read_for(Purpose::Fit, sources)
     }
 
-    /// Like [`Self::read`], but also reads the kinds that only a forecast needs.
+    /// Reads all sources.
     ///
     /// # Errors
     /// Fails if a source cannot be read or does not contain valid objects.
-    pub fn read_with_related(sources: &[Source]) -> Result<Self, ReadError> {
-        ManifestFiles::read(sources, true).map(Self::from_files)
-    }
-
-    fn from_files(ManifestFiles { sources, warnings }: ManifestFiles<Manifest>) -> Self {
-        let mut all = Self { items: Vec::new(), without_pods: Vec::new(), warnings };
-        for ManifestSource { name, objects } in sources {
+    pub fn read_for(purpose: Purpose, sources: &[Source]) -> Result<Self, ReadError> {
+        let ManifestFiles { sources, warnings } = ManifestFiles::<Manifest>::read(sources, purpose)?;
+        let mut all = Self { warnings, ..Self::default() };
+        for ManifestSource { name, objects, unread_files } in sources {
+            let is_explained = unread_files.iter().any(|(_, why)| !Omission::File(*why).is_harmless());
+            all.unread_files.extend(unread_files);
+            if !is_explained && objects.iter().all(|object| object.id.kind.is_empty()) {
+                all.unread_files.push((name.clone(), UnreadFile::NoObjects));
+            }
+            all.names.push(name.clone());
             if !objects.iter().any(may_create_pods) {
                 all.without_pods.push(name);
             }
             all.items.extend(objects);
         }
-        all
+        Ok(all)
     }
 
     /// Reads manifests from a reader. `name` identifies the input in errors.
@@ -119,7 +131,7 @@ impl Manifests {
     /// # Errors
     /// Fails if the input does not contain valid objects.
     pub fn from_reader(name: &str, text: impl std::io::Read) -> Result<Self, ReadError> {
-        Ok(Self { items: ManifestFiles::read_stream(name, text)?, without_pods: Vec::new(), warnings: Vec::new() })
+        Ok(Self { items: ManifestFiles::read_stream(name, text)?, ..Self::default() })
     }
 
     /// Returns the objects that the manifests would create, with `namespace` as the default. The last duplicate wins.

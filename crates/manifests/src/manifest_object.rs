@@ -1,18 +1,27 @@
 //! Reads one object of a manifest.
 
+mod lifetime;
 mod podless;
+mod unread;
 
 use std::fmt;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::marker::PhantomData;
 
 use belay_core::api_versions::{APPS_V1, BATCH_V1};
-use belay_objects::{Object, RelatedKind, RelatedObject, ScalerSpec};
+use belay_objects::{AppliedFields, Object, RelatedKind, RelatedObject, ScalerSpec};
+use belay_plan_types::NotChecked;
 use belay_snapshot::Cause;
-use belay_snapshot::parsing::{FromManifest, LineError, ObjectType, Syntax, TypeMeta};
+use belay_snapshot::parsing::{FromManifest, LineError, ObjectType, Syntax, TypeMeta, full_yaml, is_unrelated_data};
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
+pub(crate) use self::lifetime::Lifetime;
 use self::podless::is_podless;
+pub(crate) use self::unread::unread_kind;
+use crate::account::Omission;
 use crate::fields::{Document, Field, InvalidField, UnknownField};
-use crate::operators::OperatorKind;
+use crate::operators::{Companion, OperatorKind};
 use crate::workload::{PodSet, WorkloadKind};
 
 /// How to read an object of a manifest.
@@ -69,23 +78,27 @@ impl fmt::Display for ManifestId {
 }
 
 /// An object of a manifest.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Manifest {
     pub(crate) id: ManifestId,
+    pub(crate) api_version: String,
+    /// Equal for two manifests that differ only in their layout, or in whether they specify the namespace.
+    pub(crate) digest: u64,
+    pub(crate) fields: AppliedFields,
+    pub(crate) companions: Vec<Companion>,
     /// Whether it has no `name`, which makes each occurrence a separate object.
     pub(crate) is_generated: bool,
     pub(crate) unknown_fields: Vec<UnknownField>,
     pub(crate) content: Content,
     /// The fields that only a forecast reads, or why the API server would reject them.
     pub(crate) related: Option<Result<RelatedObject, String>>,
-    /// Whether Helm or Argo CD creates the object only for a test or an uninstallation, or runs it to completion.
-    pub(crate) is_temporary: bool,
+    pub(crate) lifetime: Lifetime,
     pub(crate) file: String,
     /// The object's first line.
     pub(crate) line: u64,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Content {
     /// A pod, or an object that creates pods.
     Workload(Vec<PodSet>),
@@ -97,16 +110,42 @@ pub(crate) enum Content {
     Related,
     /// An object of an unknown kind, with the names of the claims and claim templates that its operator may create.
     Uncounted(Vec<String>),
+    /// A document that creates no pods, and that a forecast only counts or lists.
+    Omitted(Omission),
+}
+
+impl Manifest {
+    fn new(id: ManifestId, content: Content, line: u64) -> Self {
+        let (api_version, digest, fields, companions, is_generated, unknown_fields, related, lifetime, file) =
+            <_>::default();
+        Self {
+            id,
+            api_version,
+            digest,
+            fields,
+            companions,
+            is_generated,
+            unknown_fields,
+            content,
+            related,
+            lifetime,
+            file,
+            line,
+        }
+    }
+
+    /// Returns an entry without a cause for this object.
+    pub(crate) fn place(&self) -> NotChecked {
+        let (file, kind, name) = (self.file.clone(), self.id.kind.clone(), self.id.name.clone());
+        NotChecked { file, line: self.line, kind, name, ..NotChecked::default() }
+    }
 }
 
 impl FromManifest for Manifest {
-    fn selects(type_meta: &TypeMeta, with_related: bool) -> bool {
-        let kind = &type_meta.kind;
+    fn selects(type_meta: &TypeMeta) -> bool {
         match ManifestKind::new(type_meta) {
-            ManifestKind::Related => with_related,
-            ManifestKind::Uncounted => {
-                !kind.is_empty() && !is_podless(type_meta.group(), kind) || with_related && resembles_budget(kind)
-            }
+            ManifestKind::Related => false,
+            ManifestKind::Uncounted => !type_meta.kind.is_empty() && !is_podless(type_meta.group(), &type_meta.kind),
             _ => true,
         }
     }
@@ -129,26 +168,55 @@ impl FromManifest for Manifest {
 
     fn read(type_meta: &TypeMeta, text: &str, syntax: Syntax, line: u64) -> Result<Self, LineError> {
         let error_at = |relative_line: u64, cause| LineError::at(line + relative_line - 1, cause);
-        let document = Document::parse(text, syntax).map_err(|error| error_at(error.line, error.flaw.into()))?;
-        let object = document.root();
-        object.check_object();
         let kind = ManifestKind::new(type_meta);
         let group = if let ManifestKind::Object(known) = kind { known.kind.group() } else { type_meta.group() };
         let mut id = ManifestId::new((group, &type_meta.kind), "", "");
-        let result = id
-            .read_name(&object)
-            .and_then(|is_generated| Ok((is_generated, Content::read(kind, &object, &id.name, is_generated)?)));
-        let related = id.related_kind().filter(|_| result.is_ok()).map(|kind| read_related(kind, &object));
-        let is_temporary = is_temporary(&id.kind, &object.value["metadata"]["annotations"]);
+        if matches!(kind, ManifestKind::Uncounted)
+            && unread_kind(group, &id.kind) == Omission::Irrelevant
+            && id.kind != "ServiceAccount"
+        {
+            // A syntax error can mean that the file is truncated, and lacks the objects after this one.
+            full_yaml::read(text, PhantomData::<IgnoredAny>)
+                .map_err(|error| error_at(error.line, error.flaw.into()))?;
+            return Ok(Self::new(id, Content::Omitted(Omission::Irrelevant), line));
+        }
+        let document = Document::parse(text, syntax).map_err(|error| error_at(error.line, error.flaw.into()))?;
+        let object = document.root();
+        if id.kind.is_empty() {
+            let is_data = is_unrelated_data(text) && !object.key("metadata").is_set() && !object.key("spec").is_set();
+            return Ok(Self::new(
+                id,
+                Content::Omitted(if is_data { Omission::Data } else { Omission::NotAnObject }),
+                line,
+            ));
+        }
+        object.check_object();
+        let result = id.read_name(&object).and_then(|is_generated| {
+            let content = Content::read(kind, &object, &id, is_generated)?;
+            Ok(Self {
+                api_version: type_meta.api_version.clone(),
+                digest: digest(object.value),
+                // A custom kind can use the names of these fields for other types.
+                fields: object.parse().ok().flatten().unwrap_or_default(),
+                companions: if let ManifestKind::Operator(kind) = kind {
+                    kind.companions(&object, &id.name)?
+                } else {
+                    Vec::new()
+                },
+                is_generated,
+                related: id.related_kind().map(|kind| read_related(kind, &object)),
+                lifetime: Lifetime::read(&id.kind, object.key("metadata").key("annotations").value),
+                ..Self::new(id.clone(), content, line)
+            })
+        });
         let unknown_fields = document.into_unknown_fields();
         let (relative_line, problem) = match result {
-            Ok((_, Content::Workload(_) | Content::Object(Object::DaemonSet(_)))) if id.name.is_empty() => {
+            Ok(Self { content: Content::Workload(_) | Content::Object(Object::DaemonSet(_)), .. })
+                if id.name.is_empty() =>
+            {
                 (1, format!("{id} has no metadata.name or metadata.generateName"))
             }
-            Ok((is_generated, content)) => {
-                let file = String::new();
-                return Ok(Self { id, is_generated, unknown_fields, content, related, is_temporary, file, line });
-            }
+            Ok(manifest) => return Ok(Self { unknown_fields, ..manifest }),
             Err(InvalidField { path, problem }) if path.is_root() => (1, format!("{id}: {problem}")),
             Err(InvalidField { path, problem }) => (path.line_in(text), format!("{path} of {id}: {problem}")),
         };
@@ -180,20 +248,20 @@ fn read_related(kind: RelatedKind, object: &Field<'_>) -> Result<RelatedObject, 
     }
 }
 
-pub(crate) fn resembles_budget(kind: &str) -> bool {
-    kind.to_ascii_lowercase().starts_with("poddisr")
-}
-
-/// Other hooks remain in the cluster (Helm's `docs/topics/charts_hooks.md`, Argo CD's `docs/user-guide/sync-waves.md`).
-fn is_temporary(kind: &str, annotations: &Value) -> bool {
-    let text = |key: &str| annotations[key].as_str();
-    let Some(events) = text("helm.sh/hook").or_else(|| text("argocd.argoproj.io/hook")) else { return false };
-    matches!(kind, "Pod" | "Job")
-        || !["install", "upgrade", "Sync"].iter().any(|event| events.contains(event))
-        || text("helm.sh/hook-delete-policy").is_some_and(|policy| policy.contains("hook-succeeded"))
+fn digest(object: &Value) -> u64 {
+    let mut object = object.clone();
+    object.get_mut("metadata").and_then(Value::as_object_mut).and_then(|metadata| metadata.remove("namespace"));
+    let mut hasher = DefaultHasher::new();
+    object.hash(&mut hasher);
+    hasher.finish()
 }
 
 impl ManifestId {
+    /// Returns whether the name or the namespace contains a variable or a template expression.
+    pub(crate) fn has_placeholder(&self) -> bool {
+        self.name.contains(['$', '{']) || self.namespace.contains(['$', '{'])
+    }
+
     pub(crate) fn new((group, kind): (&str, &str), namespace: &str, name: &str) -> Self {
         Self { group: group.to_owned(), kind: kind.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() }
     }
@@ -225,7 +293,8 @@ impl ManifestId {
 }
 
 impl Content {
-    fn read(kind: ManifestKind, object: &Field<'_>, name: &str, is_generated: bool) -> Result<Self, InvalidField> {
+    fn read(kind: ManifestKind, object: &Field<'_>, id: &ManifestId, is_generated: bool) -> Result<Self, InvalidField> {
+        let name = id.name.as_str();
         Ok(match kind {
             ManifestKind::Object(ObjectType { kind, upgrade }) => {
                 let mut parsed = object.parse_with(kind)?;
@@ -250,6 +319,9 @@ impl Content {
                 Self::Autoscaler(spec.parse()?.unwrap_or_default())
             }
             ManifestKind::Related => Self::Related,
+            ManifestKind::Uncounted if is_podless(&id.group, &id.kind) => {
+                Self::Omitted(unread_kind(&id.group, &id.kind))
+            }
             ManifestKind::Uncounted => {
                 // Some operators name a claim after the object, such as KubeVirt's DataVolume.
                 let mut names = vec![name.to_owned()];

@@ -41,6 +41,7 @@ pub(super) fn reset_to_created(object: &mut Object, namespace: &str) {
     let is_namespaced = NAMESPACED.contains(&object.kind());
     let meta = object.metadata_mut();
     meta.deletion_timestamp = None;
+    meta.resource_version.clear();
     if !is_namespaced {
         meta.namespace.clear();
     } else if meta.namespace.is_empty() {

@@ -8,6 +8,7 @@
 //! 10%, or 40% for Python and R, and is at least 384Mi.
 
 mod batch;
+mod companions;
 mod postgres;
 mod prometheus;
 mod ray;
@@ -17,6 +18,8 @@ mod table;
 
 use serde_json::Value;
 
+pub(crate) use self::companions::{Companion, CompanionKind};
+pub(crate) use self::postgres::{assign_roles, is_primary};
 use crate::fields::{Field, InvalidField};
 use crate::limits::MAX_POD_SETS;
 use crate::workload::{PodSet, Template, WorkloadKind};

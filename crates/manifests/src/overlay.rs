@@ -2,8 +2,13 @@
 //!
 //! The result lists the pods to delete and to create. The simulation then admits and places the new pods.
 
-mod additions;
 mod definition;
+mod deletions;
+mod history;
+mod merge;
+mod namespaces;
+mod objects;
+mod operators;
 mod pods;
 mod related;
 mod scale_down;
@@ -14,26 +19,27 @@ mod workloads;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use belay_core::api_versions::POLICY_V1BETA1;
 use belay_core::wording::abbreviated_list;
 use belay_objects::{Change, Kind, Object, Pod, Rollout};
-use belay_plan_types::{Warning, WarningReason};
+use belay_plan_types::{ManifestAccount, Warning, WarningReason};
 use belay_snapshot::{Cause, Cluster};
 use jiff::Timestamp;
 use thiserror::Error;
 
+use self::history::History;
 use self::related::RelatedObjects;
-use super::objects::{Key, key};
-use super::warnings::misread_because;
-use super::{Applied, LimitExceeded, Manifests, deduplicate, expand};
-use crate::manifest_object::{Content, Manifest, ManifestId, resembles_budget};
-use crate::workload::WorkloadKind;
+use super::{Applied, ChangeSet, LimitExceeded, account, expand};
+use crate::manifest_object::{Content, Manifest, ManifestId};
+use crate::replicas;
 
 /// What remains to be simulated after manifests were applied.
 #[derive(Debug, Default)]
 pub struct Overlay {
     pub rollout: Rollout,
-    /// The manifests that differ from the cluster, in the order of the input.
+    /// The manifests that differ from the cluster in the order of the input, and then the deleted ones.
     pub changes: Vec<Change>,
+    pub account: ManifestAccount,
     pub warnings: Vec<Warning>,
 }
 
@@ -49,58 +55,62 @@ pub enum OverlayError {
     Invalid(String),
 }
 
-/// The state while manifests are applied.
+/// The state while manifests are applied. It has only the cluster's objects in the manifests' namespaces.
+#[derive(Default)]
 struct Merger {
     related: RelatedObjects,
-    /// The active pods of each workload in the manifests' namespaces.
+    /// The active pods of each workload.
     pods: BTreeMap<ManifestId, Vec<Pod>>,
+    /// The other objects that the scheduling model reads.
+    existing: BTreeMap<ManifestId, Object>,
+    base: BTreeMap<ManifestId, Manifest>,
+    /// The history of each workload that a manifest has replaced.
+    histories: BTreeMap<ManifestId, History>,
     /// When the cluster was read, if known.
     taken_at: Option<Timestamp>,
+    is_cluster_assumed: bool,
     rollout: Rollout,
+    /// The objects of `existing` that are deleted.
+    removed: Vec<Object>,
     changes: HashMap<ManifestId, Change>,
     /// The objects to which each assumption applies.
     assumptions: BTreeMap<&'static str, BTreeSet<String>>,
 }
 
-impl Manifests {
-    /// Applies the [related objects](belay_snapshot::Related) to `cluster`, and returns the other changes. `namespace` is the default.
+impl ChangeSet {
+    /// Applies the deletions and the [related objects](belay_snapshot::Related) to `cluster`, and returns the other changes.
     ///
     /// # Errors
-    /// Fails if the API server would reject a manifest in a way that affects the result, or if a limit is exceeded.
-    pub fn apply_to(self, cluster: &mut Cluster, namespace: &str) -> Result<Overlay, OverlayError> {
-        let mut manifests = deduplicate(self.items, namespace);
-        manifests.retain(|manifest| !manifest.is_temporary);
-        manifests.iter().try_for_each(validate)?;
-        let namespaces: BTreeSet<&str> = manifests.iter().map(|manifest| manifest.id.namespace.as_str()).collect();
-        let related = RelatedObjects::new(&cluster.related, &namespaces);
-        let pods = pods::by_workload(cluster.pods(|namespace, _| namespaces.contains(namespace))?, &related);
-        let existing = cluster.select(|kind, namespace, _| {
-            !matches!(kind, Kind::Pod | Kind::Node | Kind::ResourceSlice) && namespaces.contains(namespace)
-        })?;
-        let mut merger = Merger {
-            related,
-            pods,
-            taken_at: cluster.info.header.as_ref().and_then(|header| header.taken_at),
-            rollout: Rollout::default(),
-            changes: HashMap::new(),
-            assumptions: BTreeMap::new(),
-        };
-
-        manifests.retain(|manifest| !merger.skips(manifest));
-        for manifest in &manifests {
-            merger.merge_related(manifest);
+    /// Fails if a limit is exceeded.
+    pub fn apply_to(self, cluster: &mut Cluster) -> Result<Overlay, OverlayError> {
+        let Self { mut manifests, base, deleted, mut account, mut warnings, assumed_namespace, is_cluster_assumed } =
+            self;
+        let namespaces = manifests.iter().chain(&deleted).map(|manifest| manifest.id.namespace.as_str());
+        let mut merger = Merger { base, is_cluster_assumed, ..Merger::new(cluster, &namespaces.collect())? };
+        let added = manifests.iter().filter(|manifest| !merger.exists(manifest));
+        let added: BTreeSet<ManifestId> = added.map(|manifest| manifest.id.clone()).collect();
+        let (deleted, absent): (Vec<_>, Vec<_>) = deleted.into_iter().partition(|manifest| merger.exists(manifest));
+        for manifest in &absent {
+            account::Omission::Absent.record(manifest.place(), &mut account);
         }
-        let autoscaled = merger.resolve_replicas(&mut manifests);
-        let mut applied = Applied { owners: Some(Vec::new()), ..Applied::default() };
-        expand::add_manifests(&mut applied, &manifests)?;
-        merger.merge_workloads(&manifests, &mut applied);
-        merger.scale_workloads(autoscaled, &existing)?;
-        merger.merge_objects(&manifests, &existing, &mut applied);
+        let missing = added.iter().chain(absent.iter().map(|manifest| &manifest.id));
+        warnings.extend(namespaces::misplaced(missing, assumed_namespace.as_deref(), cluster)?);
+        warnings.extend(merger.merge(&mut manifests, &deleted)?);
 
-        let Merger { related, rollout, mut changes, assumptions, .. } = merger;
+        let Merger { related, base, rollout, removed, mut changes, assumptions, .. } = merger;
         related.store_in(&mut cluster.related)?;
-        let mut warnings = applied.warnings;
-        warnings.extend(self.warnings);
+        cluster.remove(&removed)?;
+        account.deleted = deleted.len();
+        for Manifest { id, digest, .. } in &manifests {
+            if added.contains(id) {
+                account.added += 1;
+            } else if changes.contains_key(id) || base.get(id).is_some_and(|old| old.digest != *digest) {
+                account.changed += 1;
+            } else {
+                account.unchanged += 1;
+            }
+        }
+        warnings.extend(account::warnings(&account));
         warnings.extend(assumptions.into_iter().map(|(assumption, objects)| {
             let names: Vec<&String> = objects.iter().collect();
             Warning::new(WarningReason::AssumedSetting, format!("{}: {assumption}.", abbreviated_list(&names)))
@@ -112,34 +122,68 @@ impl Manifests {
             let namespace = if id.kind == Kind::Namespace.name() { id.name } else { id.namespace };
             Some(Change { kind: id.kind, namespace, file, line, ..change })
         };
-        Ok(Overlay { rollout, changes: manifests.into_iter().filter_map(locate).collect(), warnings })
+        Ok(Overlay {
+            rollout,
+            changes: manifests.into_iter().chain(deleted).filter_map(locate).collect(),
+            account,
+            warnings,
+        })
     }
 }
 
-fn validate(manifest: &Manifest) -> Result<(), OverlayError> {
-    let Manifest { id, file, line, content, related, .. } = manifest;
-    let misread = misread_because(manifest);
-    let problem = match content {
-        Content::Object(Object::Node(_)) => {
-            Some("Nodes cannot be applied; pass the dump to --from and the manifests to -f")
-        }
-        Content::Object(_) | Content::Related | Content::Autoscaler(_) if id.name.is_empty() => {
-            Some("metadata.name is required")
-        }
-        Content::Object(Object::PodDisruptionBudget(budget)) => budget.spec.violation().or(misread.as_deref()),
-        Content::Uncounted(_) if resembles_budget(&id.kind) && !id.group.contains('.') => {
-            Some("use kind PodDisruptionBudget and apiVersion policy/v1")
-        }
-        Content::Uncounted(_) if id.group == "apps" => Some("the API group apps has no such kind"),
-        Content::Workload(sets) if !id.group.contains('.') && sets.iter().any(|set| !set.template.has_containers()) => {
-            Some("the pod template has no containers; pass the complete manifest, and check its indentation")
-        }
-        _ => related.as_ref().and_then(|object| object.as_ref().err()).map(String::as_str),
-    };
-    problem.map_or(Ok(()), |problem| Err(OverlayError::Invalid(format!("{file}, line {line}: {id}: {problem}"))))
-}
-
 impl Merger {
+    fn new(cluster: &Cluster, namespaces: &BTreeSet<&str>) -> Result<Self, Cause> {
+        let related = RelatedObjects::new(&cluster.related, namespaces);
+        let pods = pods::by_workload(cluster.pods(|namespace, _| namespaces.contains(namespace))?, &related);
+        let existing = cluster.select(|kind, namespace, _| {
+            !matches!(kind, Kind::Pod | Kind::Node | Kind::ResourceSlice) && namespaces.contains(namespace)
+        })?;
+        let existing = existing.into_iter().map(|object| {
+            let (kind, metadata) = (object.kind(), object.metadata());
+            (ManifestId::new((kind.group(), kind.name()), &metadata.namespace, &metadata.name), object)
+        });
+        let taken_at = cluster.info.header.as_ref().and_then(|header| header.taken_at);
+        Ok(Self { related, pods, existing: existing.collect(), taken_at, ..Self::default() })
+    }
+
+    fn merge(&mut self, manifests: &mut [Manifest], deleted: &[Manifest]) -> Result<Vec<Warning>, LimitExceeded> {
+        for manifest in deleted {
+            self.delete(manifest);
+        }
+        for manifest in &*manifests {
+            self.merge_related(manifest);
+            if manifest.api_version == POLICY_V1BETA1 {
+                self.assume(&manifest.id, "Kubernetes 1.25 removed policy/v1beta1, so the API server rejects the manifest. Use policy/v1, or render the chart with --api-versions");
+            }
+        }
+        let autoscaled = self.resolve_replicas(manifests);
+        let mut applied = Applied { owners: Some(Vec::new()), ..Applied::default() };
+        expand::add_manifests(&mut applied, manifests)?;
+        self.merge_workloads(manifests, &mut applied);
+        self.scale_workloads(autoscaled)?;
+        for manifest in &*manifests {
+            self.merge_companions(manifest, false);
+        }
+        self.merge_objects(manifests, applied.objects);
+        Ok(applied.warnings)
+    }
+
+    /// Returns whether the cluster has the object, or something that its operator created for it.
+    fn exists(&self, manifest: &Manifest) -> bool {
+        replicas::workloads(manifest).iter().any(|id| {
+            self.existing.contains_key(id) || self.related.objects.contains_key(id) || self.pods.contains_key(id)
+        })
+    }
+
+    fn take_history(&mut self, manifest: &ManifestId, workload: &ManifestId) -> History {
+        let base = self.base.get(manifest).and_then(|base| match &base.content {
+            Content::Workload(sets) if sets.len() == 1 => sets.first().map(|set| set.template.clone()),
+            _ => None,
+        });
+        let base = base.filter(crate::workload::Template::has_containers);
+        History { base, is_from_operator: manifest != workload, ..self.histories.remove(workload).unwrap_or_default() }
+    }
+
     fn assume(&mut self, id: &ManifestId, assumption: &'static str) {
         self.assumptions.entry(assumption).or_default().insert(id.to_string());
     }
@@ -147,48 +191,5 @@ impl Merger {
     /// Records that a manifest differs from the cluster.
     fn change(&mut self, manifest: &ManifestId) -> &mut Change {
         self.changes.entry(manifest.clone()).or_default()
-    }
-
-    /// Returns whether a manifest only runs Jobs, and records that assumption.
-    fn skips(&mut self, manifest: &Manifest) -> bool {
-        let Content::Workload(sets) = &manifest.content else { return false };
-        let is_job = sets.iter().any(|set| matches!(set.controller, WorkloadKind::Job | WorkloadKind::CronJob));
-        if is_job {
-            self.assume(&manifest.id, "the forecast assumes that new Jobs finish before a drain");
-        }
-        is_job
-    }
-
-    /// Adds the objects that the scheduling model reads, unless the cluster already has them.
-    fn merge_objects(&mut self, manifests: &[Manifest], existing: &[Object], applied: &mut Applied) {
-        for object in existing {
-            applied.objects.merge_existing(object);
-        }
-        let existing: HashMap<Key, &Object> = existing.iter().map(|object| (key(object), object)).collect();
-        for manifest in manifests {
-            let Content::Object(object) = &manifest.content else { continue };
-            let key = key(object);
-            let new = applied.objects.get(&key).or((key.0 == Kind::DaemonSet).then_some(object));
-            if new.is_none_or(|new| existing.get(&key).is_some_and(|old| is_unchanged(old, new))) {
-                applied.objects.remove(&key);
-            } else if let Object::DaemonSet(set) = object {
-                self.replace_daemon_set(&manifest.id, set);
-            } else {
-                self.change(&manifest.id);
-            }
-        }
-        self.rollout.objects.extend(std::mem::take(&mut applied.objects).into_objects());
-    }
-}
-
-fn is_unchanged(old: &Object, new: &Object) -> bool {
-    match (old, new) {
-        (Object::PodDisruptionBudget(old), Object::PodDisruptionBudget(new)) => old.spec == new.spec,
-        (Object::ResourceQuota(old), Object::ResourceQuota(new)) => old.spec == new.spec,
-        (Object::DaemonSet(old), Object::DaemonSet(new)) => {
-            new.metadata.annotations.0.iter().all(|(key, value)| old.metadata.annotation(key) == Some(value))
-                && template::is_same(&old.pod(), &new.pod())
-        }
-        _ => old == new,
     }
 }

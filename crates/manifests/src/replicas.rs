@@ -1,13 +1,26 @@
 //! Builds a workload's pods and PersistentVolumeClaims as the Kubernetes controllers and operators would.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use belay_core::labels::{JOB_COMPLETION_INDEX, REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_objects::{Meta, PersistentVolumeClaim, Pod, PvcVolumeSource, Volume};
 
-use crate::manifest_object::ManifestId;
+use crate::limits::MAX_MANIFEST_PODS;
+use crate::manifest_object::{Content, Manifest, ManifestId};
 use crate::workload::{PodSet, Template, WorkloadKind};
+
+/// Returns the manifest's object, and the workloads that its operator creates.
+pub(super) fn workloads(manifest: &Manifest) -> BTreeSet<ManifestId> {
+    let id = &manifest.id;
+    let sets = if let Content::Workload(sets) = &manifest.content { &sets[..] } else { &[] };
+    let created = sets.iter().filter(|set| set.controller != WorkloadKind::Pod).flat_map(|set| {
+        let builder = ReplicaBuilder::new(id, set, &set.template, 0);
+        (0..set.copies.unwrap_or(1).min(MAX_MANIFEST_PODS))
+            .map(move |copy| builder.workload(Position { copy, index: 0 }))
+    });
+    created.chain([id.clone()]).collect()
+}
 
 /// A builder for the pods of one pod set.
 pub(super) struct ReplicaBuilder<'a> {

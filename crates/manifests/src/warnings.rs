@@ -11,7 +11,7 @@ use crate::manifest_object::{Content, Manifest, ManifestId};
 use crate::workload::{PodSet, Template};
 
 /// Maximum number of objects that one message lists.
-const MAX_LISTED: usize = 5;
+pub(crate) const MAX_LISTED: usize = 5;
 
 fn list(ids: &[&ManifestId]) -> String {
     list_at_most(ids, MAX_LISTED)
@@ -38,6 +38,18 @@ pub(super) fn uncounted_kinds(manifests: &[Manifest]) -> Vec<Warning> {
         warning(WarningReason::KindNotCounted, message, &ids)
     });
     warnings.collect()
+}
+
+/// Returns the warnings for the custom resources whose pods a forecast omits.
+pub(super) fn uncounted(manifests: &[Manifest]) -> Vec<Warning> {
+    let without_template = manifests.iter().filter_map(|Manifest { id, content, .. }| {
+        let Content::Workload(sets) = content else { return None };
+        let lacks_template =
+            |set: &&PodSet| !set.is_empty() && !set.template.has_containers() && set.template_source.is_none();
+        let missing: Vec<&PodSet> = sets.iter().filter(lacks_template).collect();
+        (sets.is_empty() || !missing.is_empty()).then(|| no_template(id, &missing))
+    });
+    uncounted_kinds(manifests).into_iter().chain(without_template).collect()
 }
 
 /// Returns the warning for an object of a known custom kind in which `sets`, or all pod sets, have no pod template.

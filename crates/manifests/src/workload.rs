@@ -53,7 +53,7 @@ impl WorkloadKind {
 ///
 /// `name` and `labels` can contain these placeholders: `{name}` of the manifest, `{role}`, the 0-based `{copy}`, the
 /// pod's `{ordinal}`, a `{revision}` hash, and `{shard}`, which is `-shard-{copy}` except in the first copy.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct PodSet {
     /// Which of the manifest's pod templates this is, if its kind can have several.
     pub(crate) role: Option<String>,
@@ -77,6 +77,11 @@ pub(crate) struct PodSet {
 }
 
 impl PodSet {
+    /// Returns whether the set is scaled to zero.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.copies == Some(0) || self.replicas == Some(0)
+    }
+
     /// Reads an object of this kind. `is_generated` is whether the object has only a `generateName`.
     pub(crate) fn read(kind: WorkloadKind, object: &Field<'_>, is_generated: bool) -> Result<Self, InvalidField> {
         let spec = object.get(if kind == WorkloadKind::CronJob { "spec.jobTemplate.spec" } else { "spec" });

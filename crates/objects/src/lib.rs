@@ -4,6 +4,7 @@
 //! named and serialized as in the API. A missing or `null` field has its default value.
 
 mod admission;
+mod applied_fields;
 pub mod autoscaler_flags;
 mod autoscaler_groups;
 mod devices;
@@ -15,6 +16,7 @@ mod instance_type;
 mod karpenter;
 mod karpenter_metrics;
 mod meta;
+mod namespace;
 mod node;
 mod object;
 mod options;
@@ -43,6 +45,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use admission::{
     LimitRange, LimitRangeItem, LimitRangeSpec, PriorityClass, RuntimeClass, RuntimeOverhead, RuntimeScheduling,
 };
+pub use applied_fields::{AppliedFields, SpecField};
 pub use autoscaler_groups::AutoscalerGroup;
 pub use devices::DeviceInterner;
 pub use devices::{
@@ -65,6 +68,7 @@ pub use karpenter::{
 };
 pub use karpenter_metrics::{KarpenterFailures, KarpenterMetrics, ReportedOffering, ReportedType};
 pub use meta::{Annotations, Condition, Meta, Owner};
+pub use namespace::Namespace;
 pub use node::{Node, NodeInfo, NodeSpec, NodeStatus, Resources, Taint};
 pub use object::{Kind, Object};
 pub use options::{Options, Preferences};
@@ -79,7 +83,7 @@ pub use pod_affinity::{
     PreferredPodTerm, SpreadConstraint,
 };
 pub use policy::{
-    DaemonSet, DaemonSetSpec, DaemonSetTemplate, Event, IntOrText, InvolvedObject, Namespace, PodDisruptionBudget,
+    DaemonSet, DaemonSetSpec, DaemonSetTemplate, Event, IntOrText, InvolvedObject, PodDisruptionBudget,
     PodDisruptionBudgetSpec, PodDisruptionBudgetStatus,
 };
 pub use quantity::{ParseQuantityError, Quantity};

@@ -1,4 +1,4 @@
-//! PodDisruptionBudgets, DaemonSets, Namespaces and Events.
+//! PodDisruptionBudgets, DaemonSets and Events.
 
 use std::fmt;
 
@@ -164,11 +164,6 @@ pub struct DaemonSetTemplate {
     pub metadata: Meta,
     #[serde(default, deserialize_with = "or_default")]
     pub spec: PodSpec,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Namespace {
-    pub metadata: Meta,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,6 +13,7 @@ pub use self::full_meta::SETTINGS;
 pub use self::template::{
     HandoverSpec, Named, Probe, TemplateBody, TemplateContainer, TemplateVolume, WorkloadTemplate, WorkloadTemplateMeta,
 };
+use crate::applied_fields::AppliedFields;
 use crate::meta::Meta;
 use crate::pod::PodSpec;
 use crate::pod_affinity::LabelSelector;
@@ -25,9 +26,7 @@ pub struct Workload {
     pub metadata: Meta,
     /// `metadata.generation`.
     pub generation: Option<i64>,
-    /// The [`SETTINGS`] that came from a manifest. Applying a manifest without them removes them, unlike those from
-    /// `kubectl annotate`.
-    pub applied_annotations: Vec<String>,
+    pub applied: AppliedFields,
     pub spec: WorkloadSpec,
     pub status: WorkloadStatus,
 }
@@ -50,10 +49,10 @@ impl Workload {
 
     /// Returns the unfinished update of a StatefulSet, or `None` if there is none or its template is unknown.
     pub fn pending_update(&self) -> Option<PendingUpdate<'_>> {
-        let TemplateBody::Updated(spec) = &self.spec.template.spec else { return None };
+        let spec = self.spec.template.pod_spec()?;
         let partition = self.spec.update_strategy.rolling_update.as_ref().and_then(|update| update.partition);
         let update = PendingUpdate { revision: &self.status.update_revision, partition: partition.unwrap_or(0), spec };
-        (!spec.containers.is_empty()).then_some(update)
+        (!update.revision.is_empty()).then_some(update)
     }
 }
 
@@ -66,8 +65,8 @@ impl Serialize for Workload {
             metadata: &'a Meta,
             #[serde(skip_serializing_if = "is_default")]
             generation: Option<i64>,
-            #[serde(skip_serializing_if = "<[_]>::is_empty")]
-            applied_annotations: &'a [String],
+            #[serde(flatten)]
+            applied: &'a AppliedFields,
         }
         #[derive(Serialize)]
         struct Stored<'a> {
@@ -75,8 +74,8 @@ impl Serialize for Workload {
             spec: &'a WorkloadSpec,
             status: &'a WorkloadStatus,
         }
-        let Self { metadata, generation, applied_annotations, spec, status } = self;
-        let metadata = StoredMeta { metadata, generation: *generation, applied_annotations };
+        let Self { metadata, generation, applied, spec, status } = self;
+        let metadata = StoredMeta { metadata, generation: *generation, applied };
         Stored { metadata, spec, status }.serialize(serializer)
     }
 }

@@ -4,6 +4,7 @@
 
 mod autoscaler;
 mod hourly_price;
+mod manifest_account;
 mod min_savings;
 mod options;
 mod plan;
@@ -16,6 +17,7 @@ mod warning;
 
 pub use autoscaler::AutoscalerVerdict;
 pub use hourly_price::HourlyPrice;
+pub use manifest_account::{ManifestAccount, NotChecked};
 pub use min_savings::MinSavings;
 pub use options::{Coverage, Destinations, Isolation, PlanOptions, Search, ZoneBudget};
 pub use plan::{CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan, ReplacementReport};

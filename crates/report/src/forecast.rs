@@ -67,7 +67,9 @@ fn write_findings(page: &mut Page, forecast: &Forecast, detail: Detail) {
         summary::tone(forecast),
         &format!(". {}", summary::headline(forecast)),
     );
-    page.paragraph(0, &summary::overview(forecast));
+    for line in summary::manifests(forecast).into_iter().chain([summary::overview(forecast)]) {
+        page.paragraph(0, &line);
+    }
     if let Some(line) = summary::preventable(forecast) {
         page.verbatim(0, &line);
     }

@@ -24,7 +24,7 @@ pub enum Answer {
 pub struct Assessment {
     /// One or two sentences for each sign of missing objects. The reader of the input reports damaged files.
     pub gaps: Vec<String>,
-    /// A list of nodes, pods or PodDisruptionBudgets failed, or a file is truncated. Other gaps can be harmless.
+    /// A list of nodes, pods or PodDisruptionBudgets failed, or a file was not read completely. Other gaps can be harmless.
     pub is_known_incomplete: bool,
 }
 

@@ -26,7 +26,8 @@ const CLOSING_LINE: &[u8] = b"Cluster info dumped to ";
 /// Reads one file, and returns `false` if it is empty. Resets [`Collector::file`] first.
 pub(super) fn read_file(mut text: Text<'_>, collector: &mut Collector) -> Result<bool, LineError> {
     collector.file = FileState::default();
-    let is_empty = text.byte(archive::SIGNATURE_BYTES)?.is_none() && text.rest().trim_ascii().is_empty();
+    let is_empty = text.byte(archive::SIGNATURE_BYTES)?.is_none()
+        && text.rest().split(u8::is_ascii_whitespace).all(|word| matches!(word, b"" | b"---"));
     if let Some(cause) = stray_lines::detect_binary(text.rest()) {
         return Err(cause.into());
     }
@@ -40,6 +41,17 @@ fn read(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError>
         let section = next_section(text, collector);
         let (first_line, consumed) = (text.line(), text.consumed());
         let result = match section {
+            Err(error @ LineError { cause: Cause::StrayLine, .. })
+                if !collector.reads_manifests() && stray_lines::is_harmless(text.rest()) =>
+            {
+                skip_to_document(text, first_line + 1)?;
+                if text.line() <= first_line + 1 {
+                    collector.file.stray_line.get_or_insert(error);
+                } else {
+                    collector.skip(error.into())?;
+                }
+                continue;
+            }
             Ok(None) => return Ok(()),
             Ok(Some(Section::Document(syntax))) => read_document(text, collector, syntax),
             Ok(Some(Section::Log)) => skip_log(text),

@@ -34,6 +34,7 @@ mod syntax;
 mod tests;
 mod text;
 mod unread;
+mod untyped;
 mod warnings;
 mod write;
 
@@ -177,6 +178,20 @@ impl Cluster {
         reader.finish()
     }
 
+    /// Creates a cluster that is known to have no other objects.
+    ///
+    /// # Errors
+    /// Fails if the cluster exceeds the size limit.
+    pub fn from_objects(objects: &[Object]) -> Result<Self, Cause> {
+        let read = RelatedKind::ALL.map(|kind| kind.name().to_owned()).into();
+        let forecast = ForecastHeader { read, has_security_contexts: true, ..ForecastHeader::default() };
+        let read = Kind::ALL.iter().map(|kind| kind.name().to_owned()).collect();
+        let mut cluster =
+            Lists::default().finish(Header { read, forecast: Some(Box::new(forecast)), ..Header::new(None) });
+        cluster.update(&[], objects)?;
+        Ok(cluster)
+    }
+
     fn from_collector(mut collector: Collector, mut findings: Findings) -> Self {
         // A forecast reports all related kinds that were not read.
         if !collector.related.is_enabled
@@ -238,6 +253,16 @@ impl Cluster {
         let mut replicas = ReplicaEncoder::default();
         let entries = objects.iter().map(|object| Entry::from_object(object.clone(), &mut replicas));
         self.objects.update(removed, entries.collect::<Result<_, _>>()?)
+    }
+
+    /// Deletes the objects with the same kinds, namespaces and names.
+    ///
+    /// # Errors
+    /// Fails only if Belay has a bug.
+    pub fn remove(&mut self, objects: &[Object]) -> Result<(), Cause> {
+        let keys =
+            objects.iter().map(|object| (object.kind(), &*object.metadata().namespace, &*object.metadata().name));
+        if objects.is_empty() { Ok(()) } else { self.objects.update(keys, Vec::new()) }
     }
 
     /// Returns the objects whose kind, namespace and name are selected.

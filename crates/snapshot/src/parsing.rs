@@ -6,10 +6,11 @@ use crate::error::{Cause, ReadError};
 pub use crate::error::{Flaw, LineError, MISSING_KEY, Malformed};
 pub use crate::kinds::{ObjectType, TypeMeta};
 pub use crate::limits::{MAX_NAMES_PER_WARNING, MAX_OBJECT_BYTES};
-pub use crate::manifest_files::{FromManifest, ManifestFiles, ManifestSource};
+pub use crate::manifest_files::{FromManifest, ManifestFiles, ManifestSource, Purpose, UnreadFile};
 use crate::source::Source;
 pub use crate::stray_lines::detect_binary;
 pub use crate::syntax::{Syntax, read};
+pub use crate::untyped::is_unrelated_data;
 
 /// The full YAML parser.
 pub mod full_yaml {

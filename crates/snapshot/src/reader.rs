@@ -8,10 +8,12 @@ use std::path::Path;
 use super::archive::{self, Format, Member};
 use super::documents::{Collector, read_file};
 use super::error::{Cause, LineError, ReadError};
-use super::source::Source;
+use super::source::{Source, unsupported};
 use super::stream::{self, Progress, RatioLimit};
 use super::warnings::{Finding, Findings};
 use super::{Cluster, layout};
+
+const NOT_AN_OBJECT: &str = "document has no `kind`, so it may be truncated or an error message";
 
 /// Accumulates the objects and the warnings of all sources.
 ///
@@ -48,7 +50,10 @@ impl ClusterReader {
     /// Reads a file, a directory or standard input.
     fn read_source(&mut self, source: &Source) -> Result<(), ReadError> {
         let stored = self.collector.store.len();
-        for file in source.files(&mut self.findings)? {
+        let mut skipped = Vec::new();
+        let files = source.files(&mut skipped)?;
+        unsupported::report(&skipped, &mut self.findings);
+        for file in files {
             let (name, input) = (file.name(), file.open_bytes());
             let result = if file.in_directory {
                 let limit = RatioLimit::default();
@@ -160,14 +165,17 @@ impl ClusterReader {
     ) -> Result<(), LineError> {
         let stored = self.collector.store.len();
         let has_content = read_file(stream::decode(input)?, &mut self.collector)?;
-        let state = std::mem::take(&mut self.collector.file);
+        let mut state = std::mem::take(&mut self.collector.file);
         let (has_objects, mut skipped) = (self.collector.store.len() > stored, state.skipped);
         if is_truncated.get() {
             skipped.truncation = Some(Cause::Gzip(std::io::ErrorKind::UnexpectedEof.into()).into());
             // Such an error is probably in the incomplete last line.
             skipped.text = None;
         }
-        let is_intact = skipped.object_count == 0 && skipped.text.is_none() && skipped.truncation.is_none();
+        let is_intact = skipped.object_count == 0
+            && skipped.text.is_none()
+            && state.stray_line.is_none()
+            && skipped.truncation.is_none();
         if !is_member && is_intact && state.objects == 0 {
             return Err(if has_content { Cause::NoKind } else { Cause::Empty }.into());
         }
@@ -184,7 +192,12 @@ impl ClusterReader {
         if let Some((_, error)) = skipped.objects.into_iter().next() {
             self.object_error.get_or_insert(error.in_file(name));
         }
-        if let Some(error) = skipped.text {
+        if let Some(error) = state.stray_line.take_if(|_| state.objects > 0 && skipped.text.is_none()) {
+            self.findings.describe_file(Finding::UnreadableFile, name, Some(&error));
+            self.file_error.get_or_insert(error.in_file(name));
+        }
+        let message = state.message_line.map(|line| LineError::at(line, Cause::Malformed(NOT_AN_OBJECT.to_owned())));
+        if let Some(error) = state.stray_line.or(skipped.text).or(message) {
             self.add_file_error(Finding::UnreadableFile, name, error);
         }
         if let Some(error) = skipped.truncation {

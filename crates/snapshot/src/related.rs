@@ -68,14 +68,20 @@ impl Related {
             .filter_map(|object| if let RelatedObject::Hold(one) = object { Some(*one) } else { None })
     }
 
-    /// Adds or replaces objects.
+    /// Deletes the `removed` objects, and then adds or replaces `objects`.
     ///
     /// # Errors
     /// Fails if an object has no name, or if the objects exceed the size limit.
-    pub fn update(&mut self, objects: &[(RelatedKind, RelatedObject)]) -> Result<(), Cause> {
+    pub fn update(
+        &mut self,
+        removed: &[(RelatedKind, RelatedObject)],
+        objects: &[(RelatedKind, RelatedObject)],
+    ) -> Result<(), Cause> {
         let entries = objects.iter().filter_map(|(kind, object)| to_entry(*kind, object).transpose());
-        let replaced =
-            objects.iter().map(|(kind, object)| (*kind, &*object.metadata().namespace, &*object.metadata().name));
+        let replaced = removed
+            .iter()
+            .chain(objects)
+            .map(|(kind, object)| (*kind, &*object.metadata().namespace, &*object.metadata().name));
         self.store.update(replaced, entries.collect::<Result<_, _>>()?)
     }
 

@@ -10,7 +10,6 @@ use super::error::{Cause, LineError, ReadError};
 use super::limits;
 use super::stream::open_text;
 use super::text::Text;
-use super::warnings::Findings;
 
 /// Extensions of the files that are read from a directory or an archive.
 const EXTENSIONS: [&str; 3] = [".yaml", ".yml", ".json"];
@@ -70,14 +69,14 @@ impl Source {
         }
     }
 
-    /// Lists the source's files. Files in a directory are sorted by name. Adds skipped entries to `findings`.
-    pub(super) fn files(&self, findings: &mut Findings) -> Result<Vec<InputFile>, ReadError> {
+    /// Lists the source's files. Files in a directory are sorted by name. Adds all other entries to `skipped`.
+    pub(super) fn files(&self, skipped: &mut Vec<PathBuf>) -> Result<Vec<InputFile>, ReadError> {
         let Self::Path(path) = self else { return Ok(vec![InputFile { path: None, in_directory: false }]) };
         if !path.is_dir() {
             return Ok(vec![InputFile { path: Some(path.clone()), in_directory: false }]);
         }
         let mut files = Vec::new();
-        walk(path, &mut files, findings)?;
+        walk(path, &mut files, skipped)?;
         if files.is_empty() {
             return Err(LineError::from(Cause::NoFile).in_file(&path.display().to_string()));
         }
@@ -87,7 +86,7 @@ impl Source {
 
 /// Recursively collects the supported files in a directory. Skips hidden entries, and symlinks to directories because
 /// they can form cycles.
-fn walk(directory: &Path, files: &mut Vec<InputFile>, findings: &mut Findings) -> Result<(), ReadError> {
+fn walk(directory: &Path, files: &mut Vec<InputFile>, skipped: &mut Vec<PathBuf>) -> Result<(), ReadError> {
     let read_error = |error: io::Error| LineError::from(Cause::Io(error)).in_file(&directory.display().to_string());
     let entries = fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let mut entries = entries.map_err(read_error)?;
@@ -96,21 +95,13 @@ fn walk(directory: &Path, files: &mut Vec<InputFile>, findings: &mut Findings) -
         let name = entry.file_name().to_string_lossy().to_lowercase();
         let path = entry.path();
         if name.starts_with('.') {
-            continue;
-        }
-        if entry.file_type().map_err(read_error)?.is_dir() {
-            walk(&path, files, findings)?;
+            skipped.push(path);
+        } else if entry.file_type().map_err(read_error)?.is_dir() {
+            walk(&path, files, skipped)?;
         } else if has_supported_extension(&name) && path.is_file() {
             files.push(InputFile { path: Some(path), in_directory: true });
         } else {
-            let finding = if path.is_file() {
-                unsupported::file(&name, || File::open(&path).ok())
-            } else {
-                unsupported::link(&name)
-            };
-            if let Some(finding) = finding {
-                findings.add_file(finding, &path.display().to_string(), None);
-            }
+            skipped.push(path);
         }
     }
     Ok(())

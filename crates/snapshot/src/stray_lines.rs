@@ -14,9 +14,12 @@ const EXCERPT_CHARS: usize = 80;
 /// Magic numbers of unsupported compression formats: xz, zstd and bzip2.
 const COMPRESSION_MAGIC: [&[u8]; 3] = [b"\xfd7zXZ\0", b"\x28\xb5\x2f\xfd", b"BZh9"];
 
-/// Prefixes of error messages from kubectl and the API server.
-const FAILURES: [&str; 5] = [
+/// Prefixes of error messages from kubectl, Helm, shells and the API server.
+const FAILURES: [&str; 8] = [
     "Error from server",
+    "Error: ",
+    "bash: ",
+    "sh: ",
     "error: ",
     "The connection to the server ",
     "Unable to connect to the server",
@@ -48,7 +51,7 @@ pub(super) fn check_line(line: &[u8]) -> Option<Cause> {
     // Fast path: most lines are ordinary entries.
     let word = line.split(|byte| !byte.is_ascii_alphanumeric()).next().unwrap_or_default();
     let is_entry = line.get(word.len()) == Some(&b':') && !word.is_empty();
-    if is_entry && !matches!(word, b"Warning" | b"error") {
+    if is_entry && !matches!(word, b"Warning" | b"Error" | b"error" | b"bash" | b"sh") {
         return None;
     }
     if line.starts_with(b"\t") {
@@ -86,6 +89,13 @@ pub(super) fn check_line(line: &[u8]) -> Option<Cause> {
 pub(super) fn has_stray_key(json: &str) -> bool {
     let entries: BTreeMap<String, &RawValue> = serde_json::from_str(json).unwrap_or_default();
     entries.keys().any(|key| check_line(format!("{key}: value").as_bytes()).is_some())
+}
+
+/// Returns whether the text starts with a warning or a shell prompt. Any other stray line can mean that an export failed.
+pub(super) fn is_harmless(text: &[u8]) -> bool {
+    let line = String::from_utf8_lossy(text.split(|byte| *byte == b'\n').next().unwrap_or_default());
+    let is_prompt = line.contains(" get ") || line.trim_end().ends_with('$');
+    if is_log(&line) { line.starts_with(['I', 'W']) } else { line.starts_with("Warning: ") || is_prompt }
 }
 
 /// Returns whether the line is a table header, such as `NAME   STATUS   ROLES`.

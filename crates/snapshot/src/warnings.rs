@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use belay_core::wording::and_more;
+use belay_objects::{Kind, RelatedKind};
 use belay_plan_types::{Warning, WarningReason};
 use serde::{Deserialize, Serialize};
 
-use super::error::{Cause, LineError};
+use super::error::LineError;
 use super::limits;
 use super::skipped::Skipped;
 
@@ -22,6 +23,12 @@ const ESSENTIAL_KINDS: [&str; 9] = [
     "Rollout",
     "StatefulSet",
 ];
+
+/// An object whose kind is unknown can be essential.
+fn is_essential(kind: &str) -> bool {
+    let mut known = Kind::ALL.iter().map(|known| known.name()).chain(RelatedKind::ALL.map(RelatedKind::name));
+    ESSENTIAL_KINDS.contains(&kind) || (kind != "ConfigMap" && !known.any(|known| known == kind))
+}
 
 /// Maximum number of findings that one message describes.
 const MAX_DETAILS: usize = 3;
@@ -39,7 +46,7 @@ pub struct InputWarning {
     detail: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     objects: Vec<String>,
-    /// A file is truncated, an essential object cannot be parsed, or a list of nodes, pods or PodDisruptionBudgets failed.
+    /// A file was not read completely, an essential object cannot be parsed, or a list of nodes, pods or PodDisruptionBudgets failed.
     #[serde(default, rename = "knownIncomplete", skip_serializing_if = "std::ops::Not::not")]
     is_known_incomplete: bool,
 }
@@ -165,19 +172,20 @@ impl Findings {
         self.0.entry(finding).or_default();
     }
 
-    /// Records a finding about a file.
+    /// Records a finding about a file. Objects can be missing, unless the file was read to its end.
     pub(super) fn add_file(&mut self, finding: Finding, file: &str, error: Option<&LineError>) {
+        self.describe_file(finding, file, error);
+        self.0.entry(finding).or_default().is_known_incomplete |= finding != Finding::NoFinalNewline;
+    }
+
+    /// Records a finding about a file whose objects were all read.
+    pub(super) fn describe_file(&mut self, finding: Finding, file: &str, error: Option<&LineError>) {
         let description = match error {
             Some(error) if finding == Finding::Truncated => location(file, error),
             Some(error) => format!("{}: {}", location(file, error), error.cause.problem_and_advice().0),
             None => file.to_owned(),
         };
         self.add_example(finding, file, &description);
-        self.0.entry(finding).or_default().is_known_incomplete |= match finding {
-            Finding::Truncated => true,
-            // A file that ends within its first object has nothing readable.
-            _ => error.is_some_and(|error| matches!(error.cause, Cause::Truncated(_) | Cause::Gzip(_))),
-        };
     }
 
     /// Records a support bundle's error file. `is_essential` is set if no result holds without the resource.
@@ -200,7 +208,7 @@ impl Findings {
             let unnamed = skipped.object_count - skipped.objects.len();
             let mut kinds = skipped.objects.iter().filter_map(|(object, _)| object.split(' ').next());
             tally.count += unnamed;
-            tally.is_known_incomplete |= unnamed > 0 || kinds.any(|kind| ESSENTIAL_KINDS.contains(&kind));
+            tally.is_known_incomplete |= unnamed > 0 || kinds.any(is_essential);
         }
     }
 

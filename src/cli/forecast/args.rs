@@ -1,19 +1,21 @@
 //! The flags of `belay forecast`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use belay_core::IntOrPercent;
 use belay_forecast::{Drain, EvictionClient, NodeSelection, Outage, OutageScope, Query, Severity};
 use belay_simulate::drain::{NotFound, check_selector};
+use belay_snapshot::Source;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ColorChoice, ValueEnum, ValueHint};
 
-use crate::cli::LogArgs;
 use crate::cli::connect::{BelayNamespace, ConnectArgs, timeout as parse_timeout};
 use crate::cli::input::InputArgs;
+use crate::cli::{LogArgs, UsageError};
 
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(in crate::cli) struct ForecastArgs {
     /// Nodes to drain, in this order. They remain cordoned. With --outage, the nodes or zones that are lost together.
     #[arg(value_name = "NAME", conflicts_with_all = ["node_pools", "selector", "all"])]
@@ -50,6 +52,12 @@ pub(in crate::cli) struct ForecastArgs {
     /// Apply these manifests first, and report only the findings that they add or make worse. A file, a directory, or - for standard input. Can be repeated.
     #[arg(short = 'f', long = "filename", value_name = "MANIFEST", value_hint = ValueHint::AnyPath, help_heading = "Findings")]
     pub(super) manifests: Vec<PathBuf>,
+    /// The previous revision of the manifests, in any form of -f. Objects and fields that only it has are deleted.
+    #[arg(long, value_name = "MANIFEST", value_hint = ValueHint::AnyPath, requires = "manifests", help_heading = "Findings")]
+    pub(super) base: Vec<PathBuf>,
+    /// Check the manifests without a cluster, in three zones that satisfy every selector, class and claim. Capacity is not checked.
+    #[arg(long, requires = "manifests", conflicts_with_all = ["from", "node_pools", "selector"], help_heading = "Input")]
+    pub(super) assume_cluster: bool,
     /// Accept the findings in this earlier output of -o json, unless they became worse.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Findings")]
     pub(super) baseline: Option<PathBuf>,
@@ -70,6 +78,9 @@ pub(in crate::cli) struct ForecastArgs {
     /// Exit with code 4 if a finding that is not accepted has this severity or a worse one, even if it is uncertain.
     #[arg(long, value_name = "SEVERITY", help_heading = "Findings")]
     pub(super) fail_on: Option<Threshold>,
+    /// Only warn about input that was not read or rendered. Otherwise --fail-on exits with code 1.
+    #[arg(long, help_heading = "Findings")]
+    pub(super) allow_partial: bool,
     #[command(flatten)]
     pub(super) connect: ConnectArgs,
     #[command(flatten)]
@@ -147,6 +158,18 @@ fn client_parser() -> impl TypedValueParser<Value = EvictionClient> {
 }
 
 impl ForecastArgs {
+    /// Moves file names to `-f`, because the shell expands `-f *.yaml` to `-f a.yaml b.yaml`. With `--base`, they are ambiguous.
+    pub(super) fn collect_manifests(&mut self) -> Result<(), UsageError> {
+        let files: Vec<String> = self.names.extract_if(.., |name| Source::is_supported_file(Path::new(name))).collect();
+        if let Some(file) = files.first().filter(|_| self.manifests.is_empty() || !self.base.is_empty()) {
+            return Err(UsageError(format!(
+                "{file} is a file, not a node: pass each file or its directory to -f, --base or --from"
+            )));
+        }
+        self.manifests.extend(files.into_iter().map(PathBuf::from));
+        Ok(())
+    }
+
     pub(super) fn query(&self) -> Query {
         let scale_up = self.scale_up;
         let scope = match self.outage {

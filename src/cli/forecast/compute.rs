@@ -1,37 +1,40 @@
 //! Reads the files that the flags of `belay forecast` specify, and runs the forecast.
 
-use std::path::Path;
+use std::path::PathBuf;
 
 use anyhow::Context as _;
-use belay_forecast::{Baseline, Forecast};
+use belay_forecast::Forecast;
+use belay_inspect::forecast::installation::{Installation, load_config};
 use belay_inspect::forecaster::Forecaster;
-use belay_manifests::Manifests;
-use belay_snapshot::{Source, read_to_string};
+use belay_manifests::{ChangeSet, Manifests, Purpose};
+use belay_snapshot::Source;
 
 use super::args::ForecastArgs;
 use crate::cli::UsageError;
 use crate::cli::source::print_warnings;
 
+const WITHOUT_CLUSTER: &str = "To check manifests without a cluster, pass --assume-cluster. To check them against your \
+    cluster's state, save it with `belay snapshot --file cluster.json.gz`, and pass --from cluster.json.gz";
+
 pub(super) async fn compute(args: &ForecastArgs) -> anyhow::Result<Forecast> {
     // A mistake in a local file shows before the slow read of the cluster.
+    ensure_stdin_once(args)?;
     let types = args.input.load_before_cluster()?;
-    let baseline = args.baseline.as_deref().map(load_baseline).transpose()?;
-    let manifests = read_manifests(args)?;
+    let baseline = args.baseline.as_deref().map(super::baseline::load).transpose()?;
+    let mut manifests = read_manifests(args).await?;
     let source = &args.input.source;
-    let mut read = Box::pin(source.read_with_related(&args.connect, &args.belay, args.config.as_deref())).await;
-    if manifests.is_some() && source.is_live() {
-        read = read.map_err(|error| {
-            anyhow::anyhow!(
-                "{error:#}\n-f needs the cluster's state. To check manifests without access to the cluster, save it \
-with `belay snapshot --file cluster.json.gz`, and pass --from cluster.json.gz"
-            )
-        });
-    }
-    let (cluster, installation) = read?;
-    let namespace = match args.namespaces.first() {
-        Some(first) => first.clone(),
-        None if manifests.is_some() => args.connect.namespace().await,
-        None => String::new(),
+    let (mut cluster, installation, base) = if let Some(manifests) = manifests.as_mut().filter(|_| args.assume_cluster)
+    {
+        let (cluster, base) = manifests.assume_cluster()?;
+        let config = args.config.as_deref().map(load_config).transpose()?;
+        let installation = Installation::find(&cluster, config, &args.belay.belay_namespace)?;
+        (cluster, installation, Some(base))
+    } else {
+        let read = Box::pin(source.read_with_related(&args.connect, &args.belay, args.config.as_deref())).await;
+        let has_alternative = manifests.is_some() && source.is_live();
+        let (cluster, installation) = read
+            .map_err(|error| if has_alternative { anyhow::anyhow!("{error:#}\n{WITHOUT_CLUSTER}") } else { error })?;
+        (cluster, installation, None)
     };
     let forecaster = Forecaster {
         query: args.query(),
@@ -43,8 +46,11 @@ with `belay snapshot --file cluster.json.gz`, and pass --from cluster.json.gz"
         configure: &|input| args.input.apply(input, types.clone()),
         on_failure: &print_warnings,
     };
+    if let Some(base) = base {
+        forecaster.install(&mut cluster, base)?;
+    }
     let mut forecast = match manifests {
-        Some(manifests) => forecaster.with_manifests(cluster, manifests, &namespace)?,
+        Some(manifests) => forecaster.with_manifests(cluster, manifests)?,
         None => forecaster.unchanged(cluster)?,
     };
     if let Some(baseline) = &baseline {
@@ -56,17 +62,30 @@ with `belay snapshot --file cluster.json.gz`, and pass --from cluster.json.gz"
     Ok(forecast)
 }
 
-fn load_baseline(path: &Path) -> anyhow::Result<Baseline> {
-    let read = || anyhow::Ok(serde_json::from_str(&read_to_string(path)?)?);
-    read().with_context(|| {
-        format!("cannot use {} as a baseline, which must be the output of `belay forecast -o json`", path.display())
-    })
+fn ensure_stdin_once(args: &ForecastArgs) -> Result<(), UsageError> {
+    let flags = [&args.manifests[..], &args.base, args.baseline.as_slice()];
+    let readers =
+        flags.into_iter().filter(|paths| paths.iter().any(|path| Source::from(path.clone()) == Source::Stdin));
+    if readers.count() + usize::from(args.input.source.reads_stdin()) > 1 {
+        return Err(UsageError(
+            "standard input can be read only once: pass - to one of -f, --base, --baseline and --from".into(),
+        ));
+    }
+    Ok(())
 }
 
-fn read_manifests(args: &ForecastArgs) -> anyhow::Result<Option<Manifests>> {
-    let sources: Vec<Source> = args.manifests.iter().cloned().map(Source::from).collect();
-    if sources.contains(&Source::Stdin) && args.input.source.reads_stdin() {
-        return Err(UsageError("standard input can be read only once: pass - to either -f or --from".into()).into());
-    }
-    Ok((!sources.is_empty()).then(|| Manifests::read_with_related(&sources)).transpose()?)
+async fn read_manifests(args: &ForecastArgs) -> anyhow::Result<Option<ChangeSet>> {
+    let purpose = if args.fail_on.is_some() || args.allow_partial { Purpose::Check } else { Purpose::Forecast };
+    let read = |paths: &[PathBuf]| {
+        let sources: Vec<Source> = paths.iter().cloned().map(Source::from).collect();
+        (!sources.is_empty()).then(|| Manifests::read_for(purpose, &sources)).transpose()
+    };
+    let Some(manifests) = read(&args.manifests)? else { return Ok(None) };
+    let namespace = match args.namespaces.first() {
+        Some(first) => first.clone(),
+        None if args.assume_cluster => "default".to_owned(),
+        None => args.connect.namespace().await,
+    };
+    let base = read(&args.base).context("--base is invalid (omit it to check the change that repairs it)")?;
+    Ok(Some(ChangeSet::new(manifests, base, &namespace, &args.namespaces)?))
 }

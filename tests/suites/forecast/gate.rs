@@ -1,5 +1,9 @@
 //! `belay forecast` as a gate: manifests, baselines, accepted findings and namespaces.
 
+mod account;
+mod assumed;
+mod merging;
+
 use std::process::Command;
 
 use belay_e2e::world::{belay_binary, merge};
@@ -18,6 +22,15 @@ struct Check {
 }
 
 impl Check {
+    /// Returns the numbers of added, changed, unchanged and deleted objects.
+    fn counts(&self) -> [u64; 4] {
+        ["added", "changed", "unchanged", "deleted"].map(|name| self.json["manifests"][name].as_u64().unwrap())
+    }
+
+    fn warns(&self, text: &str) -> bool {
+        self.json["warnings"].to_string().contains(text)
+    }
+
     /// Returns the findings that are not accepted, as `REASON NAME`, with `:LINE` if they have a source.
     fn list(&self, field: &str) -> Vec<String> {
         let open = self.json[field]
@@ -36,18 +49,31 @@ impl Check {
 
 /// Forecasts a snapshot of the dump. The file `input` has one line for each of `documents`.
 fn check(dump: &Dump, documents: &[Value], args: &str) -> Check {
+    check_files(dump, &[("input", &lines(documents))], &format!("--from snapshot.json {args}"))
+}
+
+fn lines(documents: &[Value]) -> String {
+    documents.iter().map(Value::to_string).collect::<Vec<_>>().join("\n")
+}
+
+/// Runs a forecast in a directory with these files, and with the dump as `snapshot.json`.
+fn check_files(dump: &Dump, files: &[(&str, &str)], args: &str) -> Check {
     let directory = TempDir::new();
     let path = directory.write("dump.json", &dump.to_json());
-    directory.write("input", &documents.iter().map(Value::to_string).collect::<Vec<_>>().join("\n"));
+    for (name, text) in files {
+        std::fs::create_dir_all(path.with_file_name(name).parent().unwrap()).unwrap();
+        directory.write(name, text);
+    }
     let run = |line: &str| {
         Command::new(belay_binary().unwrap())
             .current_dir(path.parent().unwrap())
-            .args(line.split(' '))
+            .env("KUBECONFIG", "missing")
+            .args(line.split_whitespace())
             .output()
             .unwrap()
     };
     assert!(run("snapshot --from dump.json --file snapshot.json").status.success());
-    let output = run(&format!("forecast --from snapshot.json -o json --fail-on warning {args}"));
+    let output = run(&format!("forecast -o json --fail-on warning {args}"));
     Check {
         code: output.status.code().unwrap(),
         json: serde_json::from_slice(&output.stdout).unwrap_or_default(),
@@ -292,6 +318,9 @@ fn invalid_input_is_an_error_with_its_cause() {
         ("-f", manifest("v1", "Node", "node-1", &json!({})), "pass the dump to --from"),
         ("-f", deployment("web", 30_000), "at most 20000"),
         ("-f", manifest("policy/v1", "PodDisruptionBudjet", "web", &json!({})), "use kind PodDisruptionBudget"),
+        ("-f", manifest("policy/v1", "PDB", "web", &json!({})), "use kind PodDisruptionBudget"),
+        ("-f", with(deployment("web", 1), &json!({"metadata": {"namespace": "SHOP"}})), "metadata.namespace"),
+        ("-f", with(deployment("web", 1), &json!({"metadata": {"namespace": "shop."}})), "metadata.namespace"),
         ("-f", budget("web", "minAvailble", 1), "unknown field"),
         ("--baseline", deployment("web", 1), "missing field `findings`"),
     ];

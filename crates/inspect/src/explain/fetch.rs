@@ -294,7 +294,7 @@ impl<'a> Fetcher<'a> {
     async fn settings(&mut self, config: &Config, belay_namespace: &str) -> Settings {
         let mut settings = Settings::from_config(config, belay_namespace);
         match get::<Namespace>(&self.api(Kind::Namespace), self.namespace).await {
-            Ok(Some(Namespace { metadata })) => {
+            Ok(Some(Namespace { metadata, .. })) => {
                 self.warnings.extend(apply_opt_out(&mut settings, self.namespace, &metadata.labels));
             }
             Ok(None) => {}

@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
-use belay_manifests::{Manifests, Overlay};
+use belay_manifests::{ChangeSet, Overlay};
 use belay_objects::{Change, NewPod, Rollout};
-use belay_plan_types::Warning;
+use belay_plan_types::{ManifestAccount, Warning};
 use belay_simulate::fit::{RolledOut, Setback, SetbackCause, roll_out};
 use belay_snapshot::Cluster;
 
@@ -13,6 +13,7 @@ use crate::input::Input;
 /// What applying manifests did to a cluster.
 pub(crate) struct Applied {
     pub(crate) changes: Vec<Change>,
+    pub(crate) account: ManifestAccount,
     pub(crate) setbacks: Vec<Setback>,
     pub(crate) warnings: Vec<Warning>,
 }
@@ -20,13 +21,12 @@ pub(crate) struct Applied {
 /// Applies the manifests to `cluster`. `configure` applies the user's options to each simulation.
 pub(crate) fn apply(
     cluster: &mut Cluster,
-    manifests: Manifests,
-    namespace: &str,
+    manifests: ChangeSet,
     scale_up: bool,
     configure: &dyn Fn(Input) -> Input,
 ) -> anyhow::Result<Applied> {
-    let Overlay { mut rollout, changes, warnings } = manifests.apply_to(cluster, namespace)?;
-    let mut applied = Applied { changes, setbacks: Vec::new(), warnings };
+    let Overlay { mut rollout, changes, account, warnings } = manifests.apply_to(cluster)?;
+    let mut applied = Applied { changes, account, setbacks: Vec::new(), warnings };
     // Each round replaces pods that were preempted in the previous one. They have lower priorities, so the loop ends.
     loop {
         let Input { builder, now, options, .. } = configure(Input::from_cluster(cluster.clone(), &mut |_| {})?);

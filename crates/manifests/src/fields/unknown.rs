@@ -23,7 +23,7 @@ const MAX_LISTED_FIELDS: usize = 4;
 const STATUS: &str = "status";
 
 /// A field that Kubernetes does not know.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct UnknownField {
     path: Path,
     suggestion: String,

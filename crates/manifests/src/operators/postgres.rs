@@ -2,7 +2,7 @@
 
 use belay_core::labels::{CNPG_CLUSTER, CNPG_POD_ROLE, HOSTNAME};
 use belay_objects::{
-    Affinity, ContainerResources, LabelSelector, NodeAffinity, PersistentVolumeClaimSpec, PodAffinity, PodTerm,
+    Affinity, ContainerResources, LabelSelector, NodeAffinity, PersistentVolumeClaimSpec, Pod, PodAffinity, PodTerm,
     PreferredPodTerm,
 };
 use k8s_openapi::api::core::v1 as api;
@@ -12,6 +12,31 @@ use crate::fields::{Field, InvalidField};
 use crate::workload::{Template, container};
 
 pub(super) const INSTANCE_LABEL: (&str, &str) = (CNPG_POD_ROLE, "instance");
+
+pub(super) const ROLE_LABEL: &str = "cnpg.io/instanceRole";
+pub(super) const PRIMARY: &str = "primary";
+pub(super) const REPLICA: &str = "replica";
+
+/// The operator also sets the label that its older versions select.
+const ROLE_LABELS: [&str; 2] = [ROLE_LABEL, "role"];
+
+pub(crate) fn is_primary(pod: &Pod) -> bool {
+    ROLE_LABELS.iter().any(|key| pod.metadata.label(key) == Some(PRIMARY))
+}
+
+/// Makes one of a Cluster's `pods` the primary: the one that is the `running` primary, or otherwise the first.
+pub(crate) fn assign_roles(pods: &mut [Pod], running: &[Pod]) {
+    let position = |name: &str| pods.iter().position(|pod| pod.metadata.name == name);
+    let current = running.iter().find(|pod| is_primary(pod)).and_then(|pod| position(&pod.metadata.name));
+    // After a failover, the primary can have a higher number. It then takes the place of a missing instance.
+    let missing = || pods.iter().position(|pod| running.iter().all(|old| old.metadata.name != pod.metadata.name));
+    let primary = current.or_else(missing).unwrap_or(0);
+    let instances = pods.iter_mut().filter(|pod| pod.metadata.label(INSTANCE_LABEL.0) == Some(INSTANCE_LABEL.1));
+    for (index, pod) in instances.enumerate() {
+        let role = if index == primary { PRIMARY } else { REPLICA };
+        pod.metadata.labels.extend(ROLE_LABELS.map(|key| (key.to_owned(), role.to_owned())));
+    }
+}
 
 pub(super) fn instance(scope: &Scope<'_>) -> Result<Template, InvalidField> {
     let (spec, placement) = (&scope.spec, scope.spec.get("affinity"));

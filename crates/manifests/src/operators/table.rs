@@ -7,6 +7,11 @@ use belay_core::labels::{
 use super::{Count, Each, OperatorKind, PodSource, Role, batch, postgres, prometheus, ray, serving, spark};
 use crate::workload::WorkloadKind;
 
+pub(super) const RAY_CLUSTER: &str = "ray.io/cluster";
+pub(super) const RAY_HEAD_LABEL: (&str, &str) = ("ray.io/node-type", "head");
+pub(super) const LEADER_WORKER_SET_NAME: &str = "leaderworkerset.sigs.k8s.io/name";
+pub(super) const POOLER_NAME: &str = "cnpg.io/poolerName";
+
 pub(super) const KINDS: &[OperatorKind] = &[
     OperatorKind { group: "ray.io", kind: "RayCluster", roles: &[RAY_HEAD, RAY_WORKERS] },
     OperatorKind {
@@ -68,12 +73,7 @@ const RAY_HEAD: Role = Role {
     each: Each::Named("head"),
     replicas: Count::Computed(ray::head_count),
     pod: PodSource::Built(ray::head),
-    labels: &[
-        ("ray.io/cluster", "{name}"),
-        ("ray.io/group", "headgroup"),
-        ("ray.io/is-ray-node", "yes"),
-        ("ray.io/node-type", "head"),
-    ],
+    labels: &[(RAY_CLUSTER, "{name}"), ("ray.io/group", "headgroup"), ("ray.io/is-ray-node", "yes"), RAY_HEAD_LABEL],
     ..ONE_POD
 };
 
@@ -82,7 +82,7 @@ const RAY_WORKERS: Role = Role {
     copies: Count::Computed(ray::worker_replicas),
     replicas: Count::Field("numOfHosts", 1),
     labels: &[
-        ("ray.io/cluster", "{name}"),
+        (RAY_CLUSTER, "{name}"),
         ("ray.io/group", "{role}"),
         ("ray.io/is-ray-node", "yes"),
         ("ray.io/node-type", "worker"),
@@ -127,7 +127,7 @@ const LEADERS: Role = Role {
     labels: &[
         ("leaderworkerset.sigs.k8s.io/group-index", "{ordinal}"),
         ("leaderworkerset.sigs.k8s.io/group-key", "{name}-{ordinal}"),
-        ("leaderworkerset.sigs.k8s.io/name", "{name}"),
+        (LEADER_WORKER_SET_NAME, "{name}"),
         ("leaderworkerset.sigs.k8s.io/worker-index", "0"),
     ],
     ..ONE_POD
@@ -142,7 +142,7 @@ const WORKERS: Role = Role {
     labels: &[
         ("leaderworkerset.sigs.k8s.io/group-index", "{copy}"),
         ("leaderworkerset.sigs.k8s.io/group-key", "{name}-{copy}"),
-        ("leaderworkerset.sigs.k8s.io/name", "{name}"),
+        (LEADER_WORKER_SET_NAME, "{name}"),
         ("leaderworkerset.sigs.k8s.io/worker-index", "{ordinal}"),
     ],
     ..LEADERS
@@ -194,6 +194,7 @@ const SPARK_EXECUTORS: Role =
 const KNATIVE_REVISION: Role = Role {
     replicas: Count::Computed(serving::knative_replicas),
     pod: PodSource::Built(serving::knative_revision),
+    name: "{name}-deployment",
     controller: WorkloadKind::Deployment,
     labels: &[
         ("serving.knative.dev/configuration", "{name}"),
@@ -273,7 +274,8 @@ const POSTGRES_INSTANCES: Role = Role {
 const POSTGRES_POOLER: Role = Role {
     replicas: Count::Scale("instances"),
     pod: PodSource::Built(postgres::pooler),
+    name: "{name}",
     controller: WorkloadKind::Deployment,
-    labels: &[(CNPG_POD_ROLE, "pooler"), ("cnpg.io/poolerName", "{name}")],
+    labels: &[(CNPG_POD_ROLE, "pooler"), (POOLER_NAME, "{name}")],
     ..ONE_POD
 };

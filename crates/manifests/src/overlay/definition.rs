@@ -10,16 +10,22 @@ pub(super) fn is_redefined(old: &RelatedObject, new: &RelatedObject) -> bool {
         (RelatedObject::Workload(old), RelatedObject::Workload(new)) => {
             let mut specified = new.spec.clone();
             // These fields are compared with the running pods instead, because older snapshots omit parts of them.
-            if let TemplateBody::Handover(spec) = &mut specified.template.spec {
-                spec.containers.clear();
-                spec.volumes.clear();
-                spec.affinity.pod_affinity = <_>::default();
+            specified.template.metadata.annotations.clear();
+            match &mut specified.template.spec {
+                TemplateBody::Handover(spec) => {
+                    (spec.containers, spec.volumes, spec.affinity.pod_affinity) = <_>::default();
+                }
+                body => *body = TemplateBody::Omitted,
             }
             old.spec.selector != new.spec.selector || differs(&old.spec, &specified)
         }
-        (RelatedObject::Scaler(old), RelatedObject::Scaler(new)) => differs(&old.spec, &new.spec),
+        (RelatedObject::Scaler(old), RelatedObject::Scaler(new)) => {
+            old.spec.range() != new.spec.range() || differs(&old.spec, &new.spec)
+        }
         (RelatedObject::Service(old), RelatedObject::Service(new)) => {
-            old.spec.selector != new.spec.selector || differs(&old.spec, &new.spec)
+            old.spec.selector != new.spec.selector
+                || old.spec.is_local_load_balancer() != new.spec.is_local_load_balancer()
+                || differs(&old.spec, &new.spec)
         }
         (RelatedObject::WebhookConfiguration(old), RelatedObject::WebhookConfiguration(new)) => {
             differs(&old.webhooks, &new.webhooks)

@@ -4,13 +4,16 @@ use std::collections::{BTreeMap, HashMap};
 
 use belay_core::PodPhase;
 use belay_core::eviction::Controller;
-use belay_objects::{DaemonSet, Meta, NewPod, Pod, WorkloadRef};
+use belay_objects::{Meta, NewPod, Pod, WorkloadRef};
 
-use super::additions::{copy_labels, copy_sidecars};
 use super::related::RelatedObjects;
-use super::template::{REVISION_LABELS, has_extra_container};
+use super::template::REVISION_LABELS;
 use super::{Merger, scale_down};
 use crate::manifest_object::ManifestId;
+use crate::operators::is_primary;
+
+const UNKNOWN_TEMPLATE: &str = "the input lacks the template of the running pods, so Belay estimates what admission \
+    added to them. Pass --base, or run `belay snapshot` again";
 
 /// Groups the pods that count as replicas. A detached pod has already been replaced.
 pub(super) fn by_workload(pods: Vec<Pod>, related: &RelatedObjects) -> BTreeMap<ManifestId, Vec<Pod>> {
@@ -28,8 +31,19 @@ pub(super) fn by_workload(pods: Vec<Pod>, related: &RelatedObjects) -> BTreeMap<
     groups
 }
 
+/// Returns the labels that all pods have.
+pub(super) fn shared_labels(pods: &[Pod]) -> BTreeMap<String, String> {
+    let mut shared = pods.first().map(|pod| pod.metadata.labels.clone()).unwrap_or_default();
+    // Only one pod has the role of the primary.
+    shared.retain(|key, value| {
+        !matches!(&**value, "primary" | "master" | "leader")
+            && pods.iter().all(|pod| pod.metadata.label(key) == Some(value))
+    });
+    shared
+}
+
 /// Returns a pod's requests in the unit of [`super::Change::growth`].
-fn size(pod: &Pod) -> i64 {
+pub(super) fn size(pod: &Pod) -> i64 {
     let amounts = pod.spec.containers.iter().flat_map(|container| {
         let resources = &container.resources;
         let amount =
@@ -55,8 +69,11 @@ impl Merger {
             // The first pod stands for the others.
             running.sort_by_key(|pod| (pod.spec.node_name.is_empty(), !pod.status.is_ready()));
         }
-        let (template, first) =
-            (self.related.old_templates.remove(workload).unwrap_or_default(), running.first().cloned());
+        if workload.related_kind().is_none() {
+            running.sort_by_key(|pod| !is_primary(pod));
+        }
+        let history = self.take_history(manifest, workload);
+        let (first, shared) = (running.first().cloned(), shared_labels(&running));
         let positions: HashMap<&str, usize> = desired.iter().map(|pod| &*pod.metadata.name).zip(0..).collect();
         let mut predecessors: Vec<Option<Pod>> = vec![None; desired.len()];
         let mut others = Vec::new();
@@ -72,11 +89,13 @@ impl Merger {
         for (mut pod, predecessor) in desired.into_iter().zip(predecessors) {
             let has_identity = workload.kind == "StatefulSet";
             let predecessor = predecessor.or_else(|| if has_identity { None } else { others.next() });
-            if let Some(old) = &predecessor {
-                copy_labels(&template, old, &mut pod);
-            }
+            history.restore_labels(&mut pod, predecessor.as_ref().map_or(&shared, |old| &old.metadata.labels));
             if let Some(old) = predecessor.as_ref().or(first.as_ref()) {
-                copy_sidecars(&template, old, &mut pod);
+                let source = self.related.template_of(old);
+                history.restore(&mut pod, old, source);
+                if source.is_none() && history.base.is_none() && history.may_misjudge(old, &pod) {
+                    self.assume(workload, UNKNOWN_TEMPLATE);
+                }
             }
             match predecessor {
                 Some(old) if is_current(&old, &pod) => {
@@ -85,9 +104,6 @@ impl Merger {
                 Some(old) => {
                     if self.related.spec(workload).is_some_and(|spec| spec.update_strategy.type_ == "OnDelete") {
                         self.assume(workload, "the update strategy is OnDelete, and the forecast assumes that you have deleted the old pods");
-                    }
-                    if template.containers.is_none() && has_extra_container(&old.spec, &pod.spec) {
-                        self.assume(workload, "the running pods have more containers than the manifest, and the new pods get no injected sidecars");
                     }
                     created.push(NewPod::replacing(&old, pod));
                     deleted.push(old);
@@ -123,12 +139,5 @@ impl Merger {
         }
         self.rollout.created.extend(created);
         self.rollout.deleted.extend(deleted);
-    }
-
-    pub(super) fn replace_daemon_set(&mut self, id: &ManifestId, set: &DaemonSet) {
-        let running = self.pods.remove(id).unwrap_or_default();
-        self.change(id).growth = Some(size(&set.pod()).saturating_sub(running.first().map_or(0, size)));
-        self.rollout.deleted.extend(running);
-        self.rollout.daemon_sets.push(set.clone());
     }
 }

@@ -3,23 +3,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::annotations::{DEPLOYMENT_REVISION, RESTART, ROLLOUT_REVISION};
+use belay_core::labels::REVISION_HASH;
 use belay_objects::{
-    IntOrText, Meta, Owner, RelatedKind, RelatedObject, ReplicaSetOwners, SETTINGS, TargetRef, TemplateBody, Workload,
-    WorkloadSpec, WorkloadStatus, WorkloadTemplate,
+    AppliedFields, IntOrText, Meta, Owner, Pod, RelatedKind, RelatedObject, ReplicaSetOwners, SETTINGS, SpecField,
+    TargetRef, Workload, WorkloadSpec, WorkloadStatus, WorkloadTemplate,
 };
 use belay_snapshot::{Cause, Related};
 
 use super::Merger;
 use super::definition::is_redefined;
+use super::history::History;
 use crate::manifest_object::{Manifest, ManifestId};
 
 /// The related objects in the manifests' namespaces.
 #[derive(Default)]
 pub(super) struct RelatedObjects {
-    objects: BTreeMap<ManifestId, RelatedObject>,
+    pub(super) objects: BTreeMap<ManifestId, RelatedObject>,
     pub(super) set_owners: ReplicaSetOwners,
-    /// The pod templates that manifests have replaced.
-    pub(super) old_templates: BTreeMap<ManifestId, WorkloadTemplate>,
+    /// The controllers with a complete pod template, as they were before any manifest was applied.
+    controllers: BTreeMap<ManifestId, Workload>,
+    removed: Vec<(RelatedKind, RelatedObject)>,
 }
 
 /// The limits that an autoscaler sets for a workload.
@@ -36,12 +39,12 @@ impl Bounds {
     }
 }
 
-fn id_of(kind: RelatedKind, namespace: &str, name: &str) -> ManifestId {
+pub(super) fn id_of(kind: RelatedKind, namespace: &str, name: &str) -> ManifestId {
     ManifestId::new((kind.group(), kind.name()), namespace, name)
 }
 
 /// Returns the metadata of an object that the cluster does not have yet.
-fn new_metadata(id: &ManifestId) -> Meta {
+pub(super) fn new_metadata(id: &ManifestId) -> Meta {
     Meta { namespace: id.namespace.clone(), name: id.name.clone(), uid: id.path(), ..Meta::default() }
 }
 
@@ -56,7 +59,23 @@ fn target(namespace: &str, object: &RelatedObject) -> Option<ManifestId> {
     (!reference.name.is_empty()).then(|| id_of(kind, namespace, &reference.name))
 }
 
-fn owner(id: &ManifestId) -> Owner {
+/// Returns the workloads and webhooks that a change to this object affects.
+pub(super) fn subjects(id: &ManifestId, object: &RelatedObject) -> Vec<String> {
+    match object {
+        RelatedObject::WebhookConfiguration(one) => {
+            one.webhooks.iter().map(|webhook| format!("Webhook/{}", webhook.name)).collect()
+        }
+        _ => target(&id.namespace, object).iter().map(ManifestId::path).collect(),
+    }
+}
+
+/// Removes the labels and annotations that an earlier manifest set.
+pub(super) fn remove_applied(metadata: &mut Meta, applied: &AppliedFields) {
+    metadata.labels.retain(|key, _| !applied.labels.contains(key));
+    metadata.annotations.0.retain(|key, _| !applied.annotations.contains(key));
+}
+
+pub(super) fn owner(id: &ManifestId) -> Owner {
     Owner {
         api_version: id.related_kind().map_or_else(|| format!("{}/v1", id.group), |kind| kind.api_version().to_owned()),
         kind: id.kind.clone(),
@@ -75,10 +94,30 @@ impl RelatedObjects {
                 if kind == RelatedKind::ReplicaSet {
                     all.set_owners.add(metadata);
                 }
-                all.objects.insert(id_of(kind, &metadata.namespace, &metadata.name), object);
+                let id = id_of(kind, &metadata.namespace, &metadata.name);
+                if let RelatedObject::Workload(workload) = &object
+                    && workload.spec.template.pod_spec().is_some()
+                {
+                    all.controllers.insert(id.clone(), Workload::clone(workload));
+                }
+                all.objects.insert(id, object);
             }
         }
         all
+    }
+
+    /// Returns the template from which a running pod was created, if the input has it.
+    pub(super) fn template_of(&self, pod: &Pod) -> Option<&WorkloadTemplate> {
+        let owner = pod.metadata.controller()?;
+        let kind = RelatedKind::ALL.into_iter().find(|kind| kind.name() == owner.kind)?;
+        let controller = self.controllers.get(&id_of(kind, &pod.metadata.namespace, &owner.name))?;
+        let is_current =
+            controller.pending_update().is_none_or(|update| pod.metadata.label(REVISION_HASH) == Some(update.revision));
+        is_current.then_some(&controller.spec.template)
+    }
+
+    pub(super) fn remove(&mut self, id: &ManifestId) {
+        self.removed.extend(id.related_kind().zip(self.objects.remove(id)));
     }
 
     pub(super) fn replicas(&self, workload: &ManifestId) -> Option<u64> {
@@ -121,10 +160,7 @@ impl RelatedObjects {
         let (revision, observed_generation) = match kind {
             RelatedKind::Deployment => (DEPLOYMENT_REVISION, IntOrText::Int(1)),
             RelatedKind::Rollout => (ROLLOUT_REVISION, IntOrText::Text("1".to_owned())),
-            _ => {
-                workload.spec.template.spec = TemplateBody::Omitted;
-                return Some(direct);
-            }
+            _ => return Some(direct),
         };
         workload.generation = Some(1);
         workload.metadata.annotations.0.insert(revision.to_owned(), "1".to_owned());
@@ -152,7 +188,7 @@ impl RelatedObjects {
 
     pub(super) fn store_in(self, related: &mut Related) -> Result<(), Cause> {
         let objects = self.objects.into_iter().filter_map(|(id, object)| Some((id.related_kind()?, object)));
-        related.update(&objects.collect::<Vec<_>>())
+        related.update(&self.removed, &objects.collect::<Vec<_>>())
     }
 }
 
@@ -163,60 +199,60 @@ impl Merger {
         let id = &manifest.id;
         let old = self.related.objects.remove(id);
         let mut is_changed = old.as_ref().is_none_or(|old| is_redefined(old, &new));
-        let targets: Vec<String> =
-            old.iter().chain([&new]).filter_map(|object| Some(target(&id.namespace, object)?.path())).collect();
+        let affected: Vec<String> = old.iter().chain([&new]).flat_map(|object| subjects(id, object)).collect();
+        let mut applied = self.base.get(id).map(|base| base.fields.clone()).unwrap_or_default();
+        if let Some(RelatedObject::Workload(old)) = &old {
+            applied.union_with(old.applied.clone());
+        }
 
         let mut metadata = old.as_ref().map_or_else(|| new_metadata(id), |old| old.metadata().clone());
-        if let (Some(RelatedObject::Workload(old)), RelatedObject::Workload(new)) = (old, &mut new) {
-            is_changed |= self.merge_settings(id, &old, &new.metadata, &mut metadata);
-            keep_unspecified_fields(id, &old, new);
-            self.related.old_templates.insert(id.clone(), old.spec.template);
-        }
+        remove_applied(&mut metadata, &applied);
         let Meta { labels, annotations, .. } = std::mem::take(new.metadata_mut());
+        if SETTINGS.iter().any(|key| metadata.annotation(key).is_some() && !annotations.0.contains_key(*key)) {
+            self.assume(
+                id,
+                "the cluster has a belay.dev/ annotation that the manifest lacks, and it is assumed to remain",
+            );
+        }
         metadata.labels.extend(labels);
         metadata.annotations.0.extend(annotations.0);
         *new.metadata_mut() = metadata;
 
+        if let (Some(RelatedObject::Workload(old)), RelatedObject::Workload(new)) = (old, &mut new) {
+            keep_unspecified_fields(id, &old, &applied, new);
+            let was_paused = old.spec.paused == Some(true);
+            is_changed |= was_paused != (new.spec.paused == Some(true))
+                || old.metadata.labels != new.metadata.labels
+                || SETTINGS.iter().any(|key| old.metadata.annotation(key) != new.metadata.annotation(key));
+            self.histories
+                .insert(id.clone(), History { template: old.spec.template, applied, was_paused, ..History::default() });
+        }
         if is_changed {
-            let subjects = &mut self.change(id).subjects;
-            subjects.extend(targets);
-            if let RelatedObject::WebhookConfiguration(configuration) = &new {
-                subjects.extend(configuration.webhooks.iter().map(|webhook| format!("Webhook/{}", webhook.name)));
-            }
+            self.change(id).subjects.extend(affected);
         }
         self.related.objects.insert(id.clone(), new);
-    }
-
-    /// Removes from `merged` the settings that an earlier manifest set. Returns whether a setting changes.
-    fn merge_settings(&mut self, id: &ManifestId, old: &Workload, new: &Meta, merged: &mut Meta) -> bool {
-        let mut is_changed = false;
-        for key in SETTINGS {
-            let (before, after) = (old.metadata.annotation(key), new.annotation(key));
-            if after.is_some() || old.applied_annotations.iter().any(|applied| applied == key) {
-                is_changed |= before != after;
-                merged.annotations.0.remove(key);
-            } else if before.is_some() {
-                self.assume(
-                    id,
-                    "the cluster has a belay.dev/ annotation that the manifest lacks, and it is assumed to remain",
-                );
-            }
-        }
-        is_changed
     }
 }
 
 /// Copies the fields that controllers and `kubectl` set, unless the manifest specifies them.
-fn keep_unspecified_fields(id: &ManifestId, old: &Workload, new: &mut Workload) {
+fn keep_unspecified_fields(id: &ManifestId, old: &Workload, applied: &AppliedFields, new: &mut Workload) {
     new.generation = old.generation;
-    new.applied_annotations.clone_from(&old.applied_annotations);
     // A StatefulSet's status only describes an update to the template that the manifest replaces.
     if id.related_kind() != Some(RelatedKind::StatefulSet) {
         new.status.clone_from(&old.status);
     }
     let (old, new) = (&old.spec, &mut new.spec);
+    // `resolve_replicas` decides whether the count is reset.
     new.replicas = new.replicas.or(old.replicas);
-    new.paused = new.paused.or(old.paused);
+    if applied.has(SpecField::Paused) != Some(true) {
+        new.paused = new.paused.or(old.paused);
+    }
+    if applied.has(SpecField::MinReadySeconds) == Some(false) {
+        new.min_ready_seconds = new.min_ready_seconds.or(old.min_ready_seconds);
+    }
+    if applied.has(SpecField::Strategy) == Some(false) && new.strategy == <_>::default() {
+        new.strategy.clone_from(&old.strategy);
+    }
     if let Some(restart) = old.template.metadata.annotations.get(RESTART) {
         new.template.metadata.annotations.entry(RESTART.to_owned()).or_insert_with(|| restart.clone());
     }

@@ -1,12 +1,17 @@
 //! Decides whether a running pod is from a manifest's template, in the fields that Belay reads.
 //!
-//! The input does not have the templates of running pods, so the comparison ignores what Kubernetes adds to a pod. If it
-//! finds a difference that does not exist, the pod is replaced on its own node, which rarely changes a finding.
+//! The comparison ignores what Kubernetes adds to a pod. If it finds a difference that does not exist, the pod is
+//! replaced on its own node, which rarely changes a finding.
+
+use std::collections::BTreeSet;
 
 use belay_core::annotations::{DELETION_COST, REPLACEMENT_FINISHED};
 use belay_core::labels::{REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_core::taints::{NOT_READY, UNREACHABLE};
 use belay_objects::{Container, Hook, Meta, Pod, PodSpec, Volume};
+
+use super::history::without_defaults;
+use crate::operators::is_primary;
 
 /// The labels whose value identifies a pod's template.
 pub(super) const REVISION_LABELS: [&str; 3] = [TEMPLATE_HASH_LABEL, ROLLOUT_HASH_LABEL, REVISION_HASH];
@@ -16,7 +21,7 @@ const ADDED_LABELS: [&str; 4] =
     ["apps.kubernetes.io/", "belay.dev/", "statefulset.kubernetes.io/", "topology.kubernetes.io/"];
 
 /// The taints that the DefaultTolerationSeconds admission plugin tolerates.
-const ADDED_TOLERATIONS: [&str; 2] = [NOT_READY, UNREACHABLE];
+pub(super) const ADDED_TOLERATIONS: [&str; 2] = [NOT_READY, UNREACHABLE];
 
 pub(super) fn is_controller_label(key: &str) -> bool {
     REVISION_LABELS.contains(&key) || ADDED_LABELS.iter().any(|prefix| key.starts_with(prefix))
@@ -37,6 +42,7 @@ fn has_same_pre_stop_delay(running: &PodSpec, desired: &PodSpec) -> bool {
 
 /// Compares only what an operator copies from its custom resource, because Belay does not know the rest of its template.
 pub(super) fn is_same_for_operator(running: &Pod, desired: &Pod) -> bool {
+    let has_same_role = is_primary(running) == is_primary(desired);
     let (running, desired) = (&running.spec, &desired.spec);
     let has_requests = |wanted: &Container| {
         wanted.resources.requests.is_empty()
@@ -45,12 +51,20 @@ pub(super) fn is_same_for_operator(running: &Pod, desired: &Pod) -> bool {
                 .iter()
                 .all(|one| one.name != wanted.name || one.resources.requests == wanted.resources.requests)
     };
-    running.node_selector == desired.node_selector && desired.containers.iter().all(has_requests)
-}
-
-/// Returns whether a running pod has a container that the template lacks.
-pub(super) fn has_extra_container(running: &PodSpec, desired: &PodSpec) -> bool {
-    running.containers.len() + running.init_containers.len() > desired.containers.len() + desired.init_containers.len()
+    // An operator writes the selectors of these rules in its own form.
+    let rules = |spec: &PodSpec| {
+        let terms = spec.affinity.pod_anti_affinity.required.iter().chain(&spec.affinity.pod_affinity.required);
+        let spread = spec.topology_spread_constraints.iter().filter(|one| one.when_unsatisfiable == "DoNotSchedule");
+        let spread = spread.map(|one| (one.topology_key.clone(), one.max_skew));
+        terms.map(|term| (term.topology_key.clone(), 0)).chain(spread).collect::<BTreeSet<_>>()
+    };
+    has_same_role
+        && rules(running) == rules(desired)
+        && running.affinity.node_affinity.required == desired.affinity.node_affinity.required
+        && running.tolerations.iter().all(|toleration| desired.tolerations.contains(toleration))
+        && (desired.priority_class_name.is_empty() || desired.priority_class_name == running.priority_class_name)
+        && running.node_selector == desired.node_selector
+        && desired.containers.iter().all(has_requests)
 }
 
 fn normalized(pod: &Pod) -> (Meta, PodSpec) {
@@ -63,12 +77,10 @@ fn normalized(pod: &Pod) -> (Meta, PodSpec) {
         overhead: <_>::default(),
         priority: 0,
         preemption_policy: String::new(),
-        scheduler_name: pod.spec.other_scheduler().to_owned(),
         restart_policy: String::new(),
         security_context: None,
         os: None,
-        termination_grace_period_seconds: pod.spec.termination_grace_period_seconds.filter(|seconds| *seconds != 30),
-        ..pod.spec.clone()
+        ..without_defaults(&pod.spec)
     };
     spec.tolerations.retain(|toleration| !ADDED_TOLERATIONS.contains(&&*toleration.key));
     spec.volumes.retain(|volume| *volume != Volume { name: volume.name.clone(), ..Volume::default() });

@@ -3,6 +3,7 @@ use belay_testing::TempDir;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::{Manifests, Purpose};
 
 const SPEC: &str = "{containers: [{name: main}]}";
 
@@ -26,8 +27,8 @@ fn apply(pods: &[Value], fields: &str, pod_spec: &str) -> Result<(Overlay, Clust
     let dir = TempDir::new();
     let dump = Source::from(dir.write("cluster.json", &json!([pods, &[deployment]].concat()).to_string()));
     let mut cluster = Cluster::read_with_related(&[dump], &Progress::default()).unwrap();
-    let manifests = Manifests::read_with_related(&[Source::from(dir.write("web.yaml", &manifest))]).unwrap();
-    Ok((manifests.apply_to(&mut cluster, "shop")?, cluster))
+    let manifests = Manifests::read_for(Purpose::Forecast, &[Source::from(dir.write("web.yaml", &manifest))]).unwrap();
+    Ok((ChangeSet::new(manifests, None, "shop", &[])?.apply_to(&mut cluster)?, cluster))
 }
 
 fn pods(costs: [&str; 3]) -> Vec<Value> {

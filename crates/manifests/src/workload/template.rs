@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use crate::fields::{Field, InvalidField};
 
 /// A pod template.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Template {
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) annotations: Annotations,

@@ -1,15 +1,16 @@
-//! Reads the metadata of a workload or an autoscaler, and derives which settings came from a manifest.
+//! Reads the metadata of a workload, an autoscaler or a Namespace, and derives which fields came from a manifest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 
 use belay_core::annotations::{
     ACCEPT_FINDINGS, DEPLOYMENT_REVISION, HANDOVER, KEDA_PAUSED, KEDA_PAUSED_REPLICAS, ROLLOUT_REVISION,
 };
 use belay_core::managers::{ARGO_CD_TRACKING_ID, CONFIG_SYNC, HELM_RELEASE_NAME};
 use jiff::Timestamp;
-use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 
+use crate::applied_fields::{AppliedFields, SpecField};
 use crate::meta::{Annotations, Meta, Owner, RetainedKeys};
 use crate::or_default;
 
@@ -44,6 +45,7 @@ pub(crate) struct FullMeta {
     uid: Option<String>,
     resource_version: Option<String>,
     creation_timestamp: Option<Timestamp>,
+    pub(crate) deletion_timestamp: Option<Timestamp>,
     pub(super) generation: Option<i64>,
     #[serde(deserialize_with = "or_default")]
     labels: BTreeMap<String, String>,
@@ -54,7 +56,9 @@ pub(crate) struct FullMeta {
     #[serde(deserialize_with = "or_default")]
     managed_fields: Vec<ManagedFields>,
     #[serde(deserialize_with = "or_default")]
-    applied_annotations: Vec<String>,
+    applied_annotations: BTreeSet<String>,
+    applied_labels: BTreeSet<String>,
+    applied_fields: BTreeSet<SpecField>,
 }
 
 #[derive(Default)]
@@ -70,45 +74,39 @@ impl<'de> Deserialize<'de> for ReadAnnotations {
 struct ManagedFields {
     manager: Option<String>,
     operation: Option<String>,
-    #[serde(rename = "fieldsV1")]
-    fields: Option<OwnedFields>,
-}
-
-#[derive(Deserialize)]
-struct OwnedFields {
-    #[serde(rename = "f:metadata")]
-    metadata: Option<OwnedMeta>,
-}
-
-#[derive(Deserialize)]
-struct OwnedMeta {
-    #[serde(default, rename = "f:annotations", deserialize_with = "or_default")]
-    annotations: BTreeMap<String, Option<IgnoredAny>>,
+    #[serde(default, rename = "fieldsV1")]
+    fields: AppliedFields,
 }
 
 impl ManagedFields {
-    fn has_applied(&self, annotation: &str) -> bool {
-        let applies = self.operation.as_deref() == Some("Apply")
-            || self.manager.as_deref().is_some_and(|manager| APPLIERS.contains(&manager));
-        let owned = self.fields.as_ref().and_then(|fields| fields.metadata.as_ref());
-        applies && owned.is_some_and(|owned| owned.annotations.contains_key(&format!("f:{annotation}")))
+    fn is_from_manifest(&self) -> bool {
+        self.operation.as_deref() == Some("Apply")
+            || self.manager.as_deref().is_some_and(|name| APPLIERS.contains(&name))
     }
 }
 
 impl FullMeta {
-    /// Returns the value of [`Workload::applied_annotations`](super::Workload::applied_annotations).
-    pub(super) fn applied_settings(&self) -> Vec<String> {
-        let annotations = &self.annotations.0;
-        let is_applied = |key: &str| {
-            self.applied_annotations.iter().any(|stored| stored == key)
-                || annotations.get(LAST_APPLIED).is_some_and(|manifest| manifest.contains(&format!("\"{key}\":")))
-                || self.managed_fields.iter().any(|fields| fields.has_applied(key))
+    /// Returns the fields that came from a manifest. Of the annotations, it has only the [`SETTINGS`].
+    pub(crate) fn take_applied(&mut self) -> AppliedFields {
+        let mut applied = AppliedFields {
+            annotations: take(&mut self.applied_annotations),
+            labels: take(&mut self.applied_labels),
+            spec: take(&mut self.applied_fields),
         };
-        SETTINGS
-            .into_iter()
-            .filter(|key| annotations.contains_key(*key) && is_applied(key))
-            .map(str::to_owned)
-            .collect()
+        let last_applied = self.annotations.0.get(LAST_APPLIED).and_then(|json| serde_json::from_str(json).ok());
+        let managers = self.managed_fields.drain(..).filter(ManagedFields::is_from_manifest).map(|entry| entry.fields);
+        let (complete, partial): (Vec<_>, Vec<_>) =
+            managers.partition(|fields| fields.spec.contains(&SpecField::Template));
+        // A manager without the pod template applies another manifest, so its fields remain.
+        let (own, foreign) = if complete.is_empty() { (partial, Vec::new()) } else { (complete, partial) };
+        for fields in own {
+            applied.union_with(fields);
+        }
+        applied.spec.retain(|field| foreign.iter().all(|other| !other.spec.contains(field)));
+        applied.union_with(last_applied.unwrap_or_default());
+        applied.annotations.retain(|key| SETTINGS.contains(&&**key) && self.annotations.0.contains_key(key));
+        applied.labels.retain(|key| self.labels.contains_key(key));
+        applied
     }
 
     pub(crate) fn into_meta(mut self) -> Meta {

@@ -61,7 +61,7 @@ impl From<PodSpec> for Parts {
         Self {
             containers: containers.map(|container| Named { name: container.name.clone() }).collect(),
             volumes: spec.volumes.iter().map(|volume| Named { name: volume.name.clone() }).collect(),
-            body: TemplateBody::Updated(Box::new(spec)),
+            body: TemplateBody::Pod(Box::new(spec)),
         }
     }
 }
@@ -83,10 +83,10 @@ impl<S: Into<Parts>> FullTemplate<S> {
 
 impl<S: Into<Parts>> FullWorkload<S> {
     fn into_workload(self) -> Workload {
-        let Self { metadata, spec, status } = self;
+        let Self { mut metadata, spec, status } = self;
         Workload {
             generation: metadata.generation,
-            applied_annotations: metadata.applied_settings(),
+            applied: metadata.take_applied(),
             metadata: metadata.into_meta(),
             spec: WorkloadSpec {
                 replicas: spec.replicas,
@@ -107,17 +107,15 @@ impl<S: Into<Parts>> FullWorkload<S> {
 impl Workload {
     /// Reads a workload of this kind.
     pub(crate) fn read<'de, D: Deserializer<'de>>(kind: RelatedKind, from: D) -> Result<Self, D::Error> {
-        let mut workload = match kind {
-            RelatedKind::StatefulSet => FullWorkload::<PodSpec>::deserialize(from)?.into_workload(),
-            _ => FullWorkload::<HandoverSpec>::deserialize(from)?.into_workload(),
-        };
-        if !matches!(kind, RelatedKind::Deployment | RelatedKind::Rollout) {
-            workload.drop_handover_fields(kind);
+        if matches!(kind, RelatedKind::Deployment | RelatedKind::Rollout) {
+            return Ok(FullWorkload::<HandoverSpec>::deserialize(from)?.into_workload());
         }
+        let mut workload = FullWorkload::<PodSpec>::deserialize(from)?.into_workload();
+        workload.drop_handover_fields(kind);
         Ok(workload)
     }
 
-    /// Removes what only a handover reads, and the template unless pods can be from an older one.
+    /// Removes what only a handover reads.
     fn drop_handover_fields(&mut self, kind: RelatedKind) {
         let (spec, status) = (&mut self.spec, take(&mut self.status));
         // After an update is reverted, the revisions are equal, although pods can still be from the reverted template.
@@ -130,12 +128,12 @@ impl Workload {
         }
         if kind == RelatedKind::ReplicaSet {
             let metadata = WorkloadTemplateMeta { labels: <_>::default(), ..take(&mut spec.template.metadata) };
-            spec.template = WorkloadTemplate { metadata, ..WorkloadTemplate::default() };
+            spec.template =
+                WorkloadTemplate { metadata, spec: take(&mut spec.template.spec), ..WorkloadTemplate::default() };
             self.status.conditions = status.conditions;
         } else if kind == RelatedKind::StatefulSet && is_updating {
             self.status.update_revision = status.update_revision;
         } else {
-            spec.template.spec = TemplateBody::Omitted;
             spec.update_strategy.rolling_update = None;
         }
     }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use belay_core::annotations::RESTART;
+use belay_core::annotations::{ACCEPT_FINDINGS, RESTART, SAFE_TO_EVICT};
+use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::pre_stop;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -26,6 +27,12 @@ pub struct WorkloadTemplate {
 }
 
 impl WorkloadTemplate {
+    /// Returns the complete pod spec, if it is known.
+    pub fn pod_spec(&self) -> Option<&PodSpec> {
+        let TemplateBody::Pod(spec) = &self.spec else { return None };
+        (!spec.containers.is_empty()).then_some(spec)
+    }
+
     /// Returns whether the template is known to have no container with this name.
     pub fn lacks_container(&self, name: &str) -> bool {
         lacks(self.containers.as_deref(), name)
@@ -54,22 +61,26 @@ pub struct Named {
 pub struct WorkloadTemplateMeta {
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub labels: BTreeMap<String, String>,
-    /// Only [`RESTART`].
-    #[serde(default, deserialize_with = "restart_annotation", skip_serializing_if = "is_default")]
+    /// Only [`RESTART`], and the keys that affect an eviction or its findings.
+    #[serde(default, deserialize_with = "retained_annotations", skip_serializing_if = "is_default")]
     pub annotations: BTreeMap<String, String>,
 }
 
-fn restart_annotation<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
+impl WorkloadTemplateMeta {
+    pub const RETAINED_KEYS: [&str; 4] = [RESTART, ACCEPT_FINDINGS, DO_NOT_DISRUPT, SAFE_TO_EVICT];
+}
+
+fn retained_annotations<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
     struct Retained(BTreeMap<String, String>);
     impl<'de> Deserialize<'de> for Retained {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            deserializer.deserialize_map(RetainedKeys(&[RESTART])).map(Self)
+            deserializer.deserialize_map(RetainedKeys(&WorkloadTemplateMeta::RETAINED_KEYS)).map(Self)
         }
     }
     Ok(Option::<Retained>::deserialize(deserializer)?.map(|retained| retained.0).unwrap_or_default())
 }
 
-/// What is retained of a template's `spec`. In most cases the running pods show the rest.
+/// What is retained of a template's `spec`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum TemplateBody {
@@ -77,8 +88,9 @@ pub enum TemplateBody {
     Omitted,
     /// For a Deployment or a Rollout.
     Handover(Box<HandoverSpec>),
-    /// For a StatefulSet with an unfinished update.
-    Updated(Box<PodSpec>),
+    /// For a controller that creates pods directly. Snapshots up to version 0.3 have it only for a StatefulSet with an
+    /// unfinished update.
+    Pod(Box<PodSpec>),
 }
 
 /// The fields of a pod spec that affect a handover. The webhook reads them from the API, and a snapshot stores them.

@@ -22,7 +22,7 @@ fn every_kind_round_trips_without_commands_or_secrets() {
     let mut object =
         with_template(&json!({"containers": [container], "initContainers": [{"name": "init"}], "volumes": volumes}));
     object["metadata"]["annotations"] = json!({"belay.dev/handover": "Auto", "note": "hunter2",
-        "kubectl.kubernetes.io/last-applied-configuration": r#"{"belay.dev/handover":"hunter2"}"#});
+        "kubectl.kubernetes.io/last-applied-configuration": r#"{"metadata":{"annotations":{"belay.dev/handover":"hunter2"}}}"#});
     object["spec"]["template"]["metadata"] = json!({"annotations": {"note": "hunter2", "belay.dev/restart": "a"}});
     object["status"] = json!({"currentRevision": "a", "updateRevision": "b"});
     for kind in
@@ -32,7 +32,7 @@ fn every_kind_round_trips_without_commands_or_secrets() {
         assert!(!stored.to_string().contains("hunter2"), "{stored}");
         let reread = read(kind, &stored);
         assert_eq!(json!(reread), stored);
-        assert_eq!(reread.applied_annotations, ["belay.dev/handover"]);
+        assert_eq!(Vec::from_iter(&reread.applied.annotations), ["belay.dev/handover"]);
         let template = &reread.spec.template;
         let is_missing =
             [template.lacks_container("init"), template.lacks_volume("tmp"), template.lacks_container("proxy")];
@@ -50,7 +50,7 @@ fn setting_is_applied_only_if_a_manifest_set_it() {
         let object = json!({"metadata": {"annotations": {"belay.dev/handover": "Auto"},
             "managedFields": [{"manager": manager, "operation": operation, "fieldsV1": fields}]}});
         assert_eq!(
-            read(RelatedKind::Deployment, &object).applied_annotations.len(),
+            read(RelatedKind::Deployment, &object).applied.annotations.len(),
             usize::from(is_applied),
             "{manager}"
         );

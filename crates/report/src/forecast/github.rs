@@ -9,31 +9,36 @@ use belay_plan_types::WarningReason;
 use super::summary;
 use crate::page::escape_invisible;
 
-/// Returns one annotation for each finding that is not accepted, and one notice with the rest of the result.
+/// GitHub shows this many errors and this many warnings per step (`docs/problem-matchers.md` in actions/toolkit).
+const MAX_PER_LEVEL: usize = 10;
+
+/// Returns a notice with the result, and one annotation for each finding that is not accepted.
 pub fn github_annotations(forecast: &Forecast) -> String {
-    let mut notes = vec![
-        summary::overview(forecast),
-        format!("Result for the whole cluster: {:?}. {}", forecast.result, summary::headline(forecast)),
-    ];
-    notes.extend(
-        forecast
-            .removed
-            .iter()
-            .flatten()
-            .map(|one| format!("Removed by the manifests: {:?}: {}", one.reason, one.workload)),
-    );
     // These warnings can mean that a mistake in the job or in a manifest has disabled the check.
-    let (mistakes, others): (Vec<_>, Vec<_>) = forecast.warnings.iter().partition(|warning| {
-        matches!(
-            warning.reason,
-            WarningReason::UnusedSetting | WarningReason::UnknownField | WarningReason::UnreadableObject
-        )
+    let (mistakes, others): (Vec<_>, Vec<_>) = forecast.warnings.iter().partition(|warning| match warning.reason {
+        WarningReason::UnusedSetting | WarningReason::UnknownField | WarningReason::UnreadableObject => true,
+        WarningReason::PartialInput => summary::is_unchecked(forecast),
+        _ => false,
     });
-    notes.extend(others.iter().map(|warning| warning.message.clone()));
-    let mistakes =
-        mistakes.iter().map(|warning| format!("::warning title=Belay forecast::{}\n", data(&warning.message)));
-    let notice = format!("::notice title=Belay forecast::{}\n", data(&notes.join("\n")));
-    forecast.open_findings().map(annotation).chain(mistakes).chain([notice]).collect()
+    let (warnings, errors): (Vec<_>, Vec<_>) =
+        forecast.open_findings().partition(|one| one.severity == Severity::Warning);
+    let hidden =
+        errors.len().saturating_sub(MAX_PER_LEVEL) + (mistakes.len() + warnings.len()).saturating_sub(MAX_PER_LEVEL);
+
+    let mut notes = Vec::from_iter(summary::manifests(forecast));
+    notes.push(summary::overview(forecast));
+    notes.push(format!("Result for the whole cluster: {:?}. {}", forecast.result, summary::headline(forecast)));
+    notes.extend((hidden > 0).then(|| {
+        format!("GitHub shows only {MAX_PER_LEVEL} errors and {MAX_PER_LEVEL} warnings per step. The step's log has {hidden} more.")
+    }));
+    let removed = forecast.removed.iter().flatten();
+    notes.extend(removed.map(|one| format!("Removed by the manifests: {:?}: {}", one.reason, one.workload)));
+    notes.extend(others.iter().map(|warning| warning.message.clone()).chain(summary::assumptions(forecast)));
+
+    let command = |level: &str, text: &str| format!("::{level} title=Belay forecast::{}\n", data(text));
+    let mistakes = mistakes.iter().map(|warning| command("warning", &warning.message));
+    let findings = errors.into_iter().chain(warnings).map(annotation);
+    [command("notice", &notes.join("\n"))].into_iter().chain(mistakes).chain(findings).collect()
 }
 
 fn annotation(Finding { severity, reason, workload, certain, message, fix, source, .. }: &Finding) -> String {

@@ -19,6 +19,7 @@ pub fn markdown(forecast: &Forecast) -> String {
         format!("## Belay forecast\n\n**{}**", text(&summary::overview(forecast))),
         format!("Result for the whole cluster: {:?}. {}", forecast.result, text(&summary::headline(forecast))),
     ];
+    blocks.splice(1..1, summary::manifests(forecast));
     blocks.extend(summary::preventable(forecast).map(|line| text(&line)));
     for section in sections(forecast, Detail::Collapsed) {
         blocks.push(format!("### {}", section.title));

@@ -75,6 +75,7 @@ pub(crate) fn blocked(prefix: &str) -> Forecast {
             Finding { certain: false, ..finding(Severity::Downtime, FindingReason::NoReplicaLeft, &named("web")) },
         ],
         warnings: vec![Warning::new(WarningReason::PartialInput, named("The input is incomplete."))],
+        manifests: None,
         is_input_incomplete: false,
         longest_wait: None,
         preventable: Some(0),

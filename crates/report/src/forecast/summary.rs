@@ -2,12 +2,13 @@
 
 use std::collections::HashSet;
 
+use belay_core::wording::list_at_most;
 pub(crate) use belay_forecast::duration;
 use belay_forecast::{
     BelayState, ClientSettings, FindingReason, Forecast, ForecastResult, HANDOVER_ANNOTATION, NodeResult, OPT_IN,
     PodForecast, Severity,
 };
-use belay_plan_types::WarningReason;
+use belay_plan_types::{ManifestAccount, WarningReason};
 
 use crate::page::Tone;
 use crate::words::{abbreviated_list, counted, grouped};
@@ -52,11 +53,14 @@ pub(crate) fn overview(forecast: &Forecast) -> String {
     let accepted = forecast.findings.len() - forecast.open_findings().count();
     let mut sentences = vec![match (counts.is_empty(), forecast.removed.is_some()) {
         (true, false) if accepted == 0 => "No findings.".to_owned(),
+        (true, _) if is_unchecked(forecast) => "The check is incomplete, so it can miss findings.".to_owned(),
         (true, _) => "No new findings.".to_owned(),
         (false, false) => format!("Workloads: {}.", counts.join(", ")),
         (false, true) => format!("Workloads with new findings: {}.", counts.join(", ")),
     }];
-    sentences.extend((accepted > 0).then(|| format!("{} accepted.", counted(accepted, "finding"))));
+    let origin = if forecast.manifests.is_some() { "earlier or accepted finding" } else { "finding" };
+    let verb = if forecast.manifests.is_some() { "omitted" } else { "accepted" };
+    sentences.extend((accepted > 0).then(|| format!("{} {verb}.", counted(accepted, origin))));
     let omitted = forecast.omitted.iter().filter(|finding| !finding.accepted).count();
     let noun = if forecast.removed.is_some() { "new finding" } else { "finding" };
     sentences.extend((omitted > 0).then(|| format!("{} outside the namespaces of -n.", counted(omitted, noun))));
@@ -69,6 +73,22 @@ pub(crate) fn overview(forecast: &Forecast) -> String {
         format!("A drain can wait {} for pod {}{}.", duration(wait.seconds), wait.pod, cause.unwrap_or_default())
     }));
     sentences.join(" ")
+}
+
+/// Returns whether input that can change the result was not read.
+pub(super) fn is_unchecked(forecast: &Forecast) -> bool {
+    forecast.is_input_incomplete || forecast.manifests.as_ref().is_some_and(|account| !account.is_complete())
+}
+
+/// Counts what was done with the manifests.
+pub(crate) fn manifests(forecast: &Forecast) -> Option<String> {
+    let ManifestAccount { added, changed, unchanged, deleted, irrelevant, not_checked } =
+        forecast.manifests.as_ref()?;
+    Some(format!(
+        "Manifests: {added} added, {changed} changed, {deleted} deleted, {unchanged} unchanged, {irrelevant} irrelevant, \
+         {} not checked.",
+        not_checked.len()
+    ))
 }
 
 /// Returns the line that counts the workloads that a handover would save.
@@ -124,8 +144,18 @@ fn explanation(forecast: &Forecast) -> String {
     }
 }
 
-/// Describes the assumed eviction client and whether Belay takes part, or what an outage assumes.
+/// Lists the input that was omitted without a warning, and describes the scenario.
 pub(crate) fn assumptions(forecast: &Forecast) -> Vec<String> {
+    let omitted = forecast.manifests.iter().flat_map(|account| &account.not_checked).filter(|entry| !entry.fails_check);
+    let omitted = grouped(omitted, |entry| &entry.why).into_iter();
+    omitted
+        .map(|(why, entries)| format!("Not checked: {}. {why}", list_at_most(entries, 5)))
+        .chain(scenario(forecast))
+        .collect()
+}
+
+/// Describes the assumed eviction client and whether Belay takes part, or what an outage assumes.
+fn scenario(forecast: &Forecast) -> Vec<String> {
     let Some(client) = &forecast.evictor else {
         return vec![
             "An outage deletes the nodes and their pods. PodDisruptionBudgets and Belay's holds do not apply."

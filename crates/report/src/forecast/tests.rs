@@ -224,8 +224,8 @@ fn each_open_finding_is_one_workflow_command() {
     assert_eq!(
         commands,
         [
+            Some("notice title=Belay forecast"),
             Some("error file=a%2Cb%3A%3Ac%25%0A.yaml,line=7,title=Blocked%3A BudgetAllowsNone"),
-            Some("notice title=Belay forecast")
         ]
     );
 }

@@ -45,7 +45,8 @@ pub fn forecast_page(forecast: &Forecast) -> askama::Result<String> {
         style_digest: sha256(style),
         verdict: format!("{:?}", forecast.result),
         headline: summary::headline(forecast),
-        overview: summary::overview(forecast),
+        overview: summary::manifests(forecast).map(|counts| counts + " ").unwrap_or_default()
+            + &summary::overview(forecast),
         preventable: summary::preventable(forecast),
         summary: findings::sections(forecast, Detail::Collapsed),
         warnings: &forecast.warnings,

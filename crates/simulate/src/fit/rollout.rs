@@ -74,7 +74,12 @@ pub fn roll_out(
     objects.extend(targets.quotas.objects().cloned().map(Object::from));
     let mut warnings = targets.warnings.clone();
     let report = describe::describe(&cluster, &scheduler, &queue, &results, targets, &stalls);
-    warnings.extend(report.warnings.into_iter().filter(|warning| warning.reason == WarningReason::StorageCapacity));
+    warnings.extend(
+        report
+            .warnings
+            .into_iter()
+            .filter(|warning| matches!(warning.reason, WarningReason::StorageCapacity | WarningReason::AssumedSetting)),
+    );
 
     let mut new_nodes = HashMap::new();
     for pool in report.fresh_nodes.iter().filter(|_| scale_up) {

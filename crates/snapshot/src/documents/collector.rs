@@ -17,6 +17,7 @@ use crate::skipped::{self, Skipped, Unreadable, is_well_formed};
 use crate::store::Store;
 use crate::syntax::Syntax;
 use crate::text::Text;
+use crate::untyped::is_unrelated_data;
 use crate::warnings::InputWarning;
 
 const UNSPLITTABLE_LIST: &str = "this list is too large to parse unless each item starts on a separate line";
@@ -27,8 +28,9 @@ type Manifest = Box<dyn Any + Send>;
 /// The functions of a [`FromManifest`](crate::parsing::FromManifest) type.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ManifestReader {
-    pub(crate) with_related: bool,
-    pub(crate) selects: fn(&TypeMeta, bool) -> bool,
+    /// Whether every document is read, even one without a `kind`.
+    pub(crate) reads_all: bool,
+    pub(crate) selects: fn(&TypeMeta) -> bool,
     pub(crate) check_type: fn(&TypeMeta) -> Result<(), Cause>,
     pub(crate) read: fn(&TypeMeta, &str, Syntax, u64) -> Result<Manifest, LineError>,
 }
@@ -62,6 +64,10 @@ pub(crate) struct FileState {
     /// Number of objects with a `kind`, including ignored ones.
     pub(crate) objects: usize,
     pub(crate) skipped: Skipped,
+    /// The first single line between documents, such as a shell prompt. It hides no object.
+    pub(crate) stray_line: Option<LineError>,
+    /// The line of the first document that is neither an object nor unrelated data.
+    pub(crate) message_line: Option<u64>,
     /// Whether a YAML object ended without a line feed, which is the only sign that such input is truncated.
     pub(crate) may_be_truncated: bool,
     /// Whether the file has the closing line of `kubectl cluster-info dump`.
@@ -86,7 +92,7 @@ impl Collector {
         Self { manifest_reader: Some(reader), ..Self::default() }
     }
 
-    fn reads_manifests(&self) -> bool {
+    pub(super) fn reads_manifests(&self) -> bool {
         self.manifest_reader.is_some()
     }
 
@@ -94,8 +100,9 @@ impl Collector {
         match self.manifest_reader {
             Some(reader) => match type_meta.read_as() {
                 read_as @ (ReadAs::List | ReadAs::Status) => read_as,
+                _ if reader.reads_all => ReadAs::Manifest,
                 ReadAs::ConfigMap | ReadAs::Header => ReadAs::Other,
-                _ if (reader.selects)(type_meta, reader.with_related) => ReadAs::Manifest,
+                _ if (reader.selects)(type_meta) => ReadAs::Manifest,
                 _ => ReadAs::Other,
             },
             None if self.related.is_enabled => type_meta.read_with_related_as(),
@@ -144,7 +151,10 @@ impl Collector {
 
     /// Returns how to read an object without a `kind`, if its fields show that.
     fn infer(&self, text: &str, syntax: Syntax) -> Option<ReadAs> {
-        if self.reads_manifests() { None } else { infer_kind(text, syntax).map(|kind| ReadAs::Object(kind, None)) }
+        match self.manifest_reader {
+            Some(reader) => reader.reads_all.then_some(ReadAs::Manifest),
+            None => infer_kind(text, syntax).map(|kind| ReadAs::Object(kind, None)),
+        }
     }
 
     /// Reads a document that is one object.
@@ -160,13 +170,26 @@ impl Collector {
                 let problem = format!("object with apiVersion {:?} has no kind", type_.api_version);
                 Err(LineError::at(line, Cause::InvalidManifest(problem)))
             }
-            _ if type_.kind.is_empty() => {
-                self.infer(text, syntax).map_or(Ok(()), |read_as| self.object(text, syntax, read_as, line))
-            }
             ReadAs::Manifest => self.manifest(&type_, text, syntax, line),
+            _ if type_.kind.is_empty() => {
+                let inferred = self.infer(text, syntax);
+                if inferred.is_none() && !is_unrelated_data(text) {
+                    self.file.message_line.get_or_insert(line);
+                }
+                inferred.map_or(Ok(()), |read_as| self.object(text, syntax, read_as, line))
+            }
             // The list may have items in a form that the splitter did not recognize.
             ReadAs::List => Err(LineError::at(line, Cause::Malformed(UNSPLITTABLE_LIST.to_owned()))),
-            read_as => self.object(text, syntax, read_as, line),
+            read_as => {
+                let unreadable = self.file.skipped.object_count;
+                self.object(text, syntax, read_as, line)?;
+                // The fast parser does not validate the fields and objects that it skips.
+                let is_cut = self.file.may_be_truncated
+                    && syntax == Syntax::Block
+                    && self.file.skipped.object_count == unreadable
+                    && !(text.contains("metadata") && is_well_formed(text));
+                if is_cut { self.skip(LineError::at(line, Cause::Truncated("a document")).into()) } else { Ok(()) }
+            }
         }
     }
 
@@ -176,7 +199,7 @@ impl Collector {
     }
 
     fn manifest(&mut self, type_meta: &TypeMeta, text: &str, syntax: Syntax, line: u64) -> Result<(), LineError> {
-        self.file.objects += 1;
+        self.file.objects += usize::from(!type_meta.kind.is_empty());
         if text.len() > limits::MAX_MANIFEST_BYTES {
             return Err(LineError::at(line, Cause::ManifestTooLarge));
         }

@@ -1,9 +1,11 @@
 //! Decides which skipped entries of a directory or an archive are reported.
 
+use std::fs::File;
 use std::io::Read;
+use std::path::Path;
 
 use crate::stream::GZIP;
-use crate::warnings::Finding;
+use crate::warnings::{Finding, Findings};
 
 /// Extensions of exports and archives. They can be followed by others, as in `pods.yaml.txt`.
 const EXTENSIONS: [&str; 14] =
@@ -15,6 +17,21 @@ const PREFIX_BYTES: u64 = 512;
 /// Returns whether an archive member may be read or reported.
 pub(crate) fn is_relevant(path: &str) -> bool {
     super::is_supported_member(path) || reportable_name(path).is_some()
+}
+
+/// Returns the finding for a skipped entry of a directory.
+pub(crate) fn entry(path: &Path) -> Option<Finding> {
+    let name = path.file_name()?.to_string_lossy();
+    if path.is_file() { file(&name, || File::open(path).ok()) } else { link(&name) }
+}
+
+/// Adds the findings for the skipped entries of a directory.
+pub(crate) fn report(skipped: &[impl AsRef<Path>], findings: &mut Findings) {
+    for path in skipped.iter().map(AsRef::as_ref) {
+        if let Some(finding) = entry(path) {
+            findings.add_file(finding, &path.display().to_string(), None);
+        }
+    }
 }
 
 /// Returns the finding for an entry that is neither a directory nor a regular file.

@@ -96,7 +96,7 @@ fn directory_and_archives_give_the_same_objects_and_warnings() {
 fn truncated_file_or_failed_essential_list_is_known_to_be_incomplete() {
     let table = [
         (("b/version.yaml", "version: 1\n"), false),
-        (("b/pods.yaml", ""), false),
+        (("b/pods.yaml", ""), true),
         (("b/cluster-resources/pvs-errors.json", "[]"), false),
         (("b/cluster-resources/pod-disruption-budgets-errors.json", "[]"), true),
         (("b/budget.json", "{\"kind\": "), true),

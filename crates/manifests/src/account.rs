@@ -1,0 +1,157 @@
+//! The reasons for which a file or an object is not applied, and whether each fails a check.
+
+use std::collections::BTreeMap;
+
+use belay_core::wording::list_at_most;
+use belay_plan_types::{ManifestAccount, NotChecked, Warning, WarningReason};
+use belay_snapshot::parsing::UnreadFile;
+
+use crate::warnings::MAX_LISTED;
+
+/// Why a file or an object is not applied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Omission {
+    /// The object cannot affect a drain.
+    Irrelevant,
+    File(UnreadFile),
+    HelmRelease,
+    FluxKustomization,
+    Application,
+    /// A document without a `kind`, which is unrelated data.
+    Data,
+    /// Any other document without a `kind`.
+    NotAnObject,
+    /// A built-in API group has no such kind.
+    UnknownKind,
+    /// Belay has no rules for the kind.
+    OtherKind,
+    Job,
+    /// A custom resource has no pod template that Belay can read.
+    NoTemplate,
+    /// A Rollout's template is in a Deployment that the manifests lack.
+    MissingWorkloadRef,
+    /// A later definition in the same file replaces the object.
+    Replaced,
+    /// This other file defines the object differently.
+    Conflict(String),
+    OutsideNamespaces,
+    /// Only `--base` has the object, but it remains in the simulation.
+    NotDeleted,
+    /// `--assume-cluster` replaces the object.
+    Assumed,
+    /// Only `--base` has the object, and the cluster does not.
+    Absent,
+    /// The unread part of `--base` can hide a deletion.
+    InBase(Box<Self>),
+}
+
+impl Omission {
+    /// Returns whether a check can pass without the input.
+    pub(crate) fn is_harmless(&self) -> bool {
+        matches!(
+            self,
+            Self::Irrelevant
+                | Self::File(UnreadFile::Irrelevant | UnreadFile::NoDocuments | UnreadFile::OtherFormat)
+                | Self::Data
+                | Self::OtherKind
+                | Self::Job
+                | Self::NoTemplate
+                | Self::Replaced
+                | Self::NotDeleted
+                | Self::Assumed
+                | Self::Absent
+        )
+    }
+
+    /// Returns the cause and the advice, or `None` if the input is irrelevant.
+    fn why(&self) -> Option<String> {
+        let text = match self {
+            Self::Irrelevant | Self::File(UnreadFile::Irrelevant) => return None,
+            Self::File(UnreadFile::Kustomization) => {
+                "Belay does not render a kustomization. Pass the output of `kubectl kustomize DIRECTORY`."
+            }
+            Self::File(UnreadFile::Chart) => {
+                "Belay does not render a Helm chart. Pass the output of `helm template RELEASE CHART`."
+            }
+            Self::File(UnreadFile::Template) => {
+                "The input is a template. Render it with its tool, such as `helm template`, and pass the output."
+            }
+            Self::File(UnreadFile::Empty) => "The input is empty. Check whether the command that renders it failed.",
+            Self::File(UnreadFile::NoObjects) => {
+                "The input has no Kubernetes objects. Render the manifests, for example with `helm template` or \
+                 `kubectl kustomize`, and pass the output."
+            }
+            Self::File(UnreadFile::NoDocuments) => "The file has no objects.",
+            Self::File(UnreadFile::MayHaveObjects) => {
+                "In a directory, Belay reads only visible .yaml, .yml and .json files. Rename or remove the entry."
+            }
+            Self::File(UnreadFile::OtherFormat) => "The entry is hidden, or is not YAML or JSON.",
+            Self::HelmRelease => {
+                "Belay does not render a HelmRelease. Pass the output of `helm template` with its chart and values."
+            }
+            Self::FluxKustomization => {
+                "Belay does not render a Flux Kustomization. Pass the output of `flux build kustomization NAME`."
+            }
+            Self::Application => {
+                "Belay does not render an Argo CD application. Pass the output of `argocd app manifests NAME`."
+            }
+            Self::Data => "The document has no kind.",
+            Self::NotAnObject => {
+                "The document has no kind, so it may be truncated or an error message. Render or remove it."
+            }
+            Self::UnknownKind => "Kubernetes has no such kind in this apiVersion. Correct the manifest.",
+            Self::OtherKind => "Belay has no rules for this kind.",
+            Self::Job => "The forecast assumes that new Jobs finish before a drain.",
+            Self::NoTemplate => "Belay found no pod template that it can read.",
+            Self::MissingWorkloadRef => "The pod template is missing. Also pass the Deployment of its workloadRef.",
+            Self::Replaced => "A later definition in the same file replaces this one.",
+            Self::Conflict(file) => {
+                return Some(format!(
+                    "{file} defines the object differently. Render and check one environment at a time."
+                ));
+            }
+            Self::OutsideNamespaces => {
+                "-n excludes all workloads of the manifests. Pass the namespace for which they were rendered."
+            }
+            Self::NotDeleted => "Only --base has the object, but the forecast does not delete it.",
+            Self::Absent => "Only --base has the object, but the cluster does not, so nothing was deleted.",
+            Self::InBase(why) => {
+                return Some(format!(
+                    "{} This is in --base, which you can omit if the change deletes nothing.",
+                    why.why()?
+                ));
+            }
+            Self::File(UnreadFile::ErrorMessage) => {
+                "The input contains an error message. Fix the command that renders it."
+            }
+            Self::Assumed => "--assume-cluster does not check capacity, classes or volumes.",
+        };
+        Some(text.to_owned())
+    }
+
+    /// Counts or lists the input at `place`.
+    pub(crate) fn record(&self, place: NotChecked, account: &mut ManifestAccount) {
+        match self.why() {
+            Some(why) => account.not_checked.push(NotChecked { why, fails_check: !self.is_harmless(), ..place }),
+            None => account.irrelevant += 1,
+        }
+    }
+}
+
+/// Returns the place of an entire file.
+pub(crate) fn file(name: String) -> NotChecked {
+    NotChecked { file: name, line: 1, ..NotChecked::default() }
+}
+
+/// Returns one warning for each cause that fails a check.
+pub(crate) fn warnings(account: &ManifestAccount) -> Vec<Warning> {
+    let mut by_cause: BTreeMap<&str, Vec<&NotChecked>> = BTreeMap::new();
+    for entry in account.not_checked.iter().filter(|entry| entry.fails_check) {
+        by_cause.entry(&entry.why).or_default().push(entry);
+    }
+    let warnings = by_cause.into_iter().map(|(why, entries)| {
+        let message = format!("Not checked: {}. {why}", list_at_most(&entries, MAX_LISTED));
+        Warning::new(WarningReason::PartialInput, message).with_objects(entries.iter().map(|entry| &entry.file))
+    });
+    warnings.collect()
+}

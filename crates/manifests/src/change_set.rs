@@ -1,0 +1,158 @@
+//! Selects the manifests that a forecast applies and deletes, and accounts for all other input.
+
+mod assumed;
+mod validate;
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use belay_core::wording::abbreviated_list;
+use belay_objects::Object;
+use belay_plan_types::{ManifestAccount, NotChecked, Warning};
+use belay_snapshot::parsing::UnreadFile;
+
+use crate::account::{self, Omission};
+use crate::manifest_object::{Content, Lifetime, Manifest, ManifestId, unread_kind};
+use crate::overlay::OverlayError;
+use crate::workload::WorkloadKind;
+use crate::{Manifests, may_create_pods, set_namespace, warnings};
+
+/// The manifests to apply to a cluster, and the revision that they replace.
+#[derive(Debug, Default)]
+pub struct ChangeSet {
+    pub(crate) manifests: Vec<Manifest>,
+    /// The earlier versions of `manifests`.
+    pub(crate) base: BTreeMap<ManifestId, Manifest>,
+    /// The objects that only the base revision has.
+    pub(crate) deleted: Vec<Manifest>,
+    /// The input that is not applied.
+    pub(crate) account: ManifestAccount,
+    pub(crate) warnings: Vec<Warning>,
+    /// The default namespace, unless the user specified it.
+    pub(crate) assumed_namespace: Option<String>,
+    pub(crate) is_cluster_assumed: bool,
+}
+
+impl ChangeSet {
+    /// Compares the revisions. `namespace` is the default, and `selected` are the namespaces whose findings are reported.
+    ///
+    /// # Errors
+    /// Fails if the API server would reject a manifest in a way that affects the result.
+    pub fn new(
+        mut manifests: Manifests,
+        base: Option<Manifests>,
+        namespace: &str,
+        selected: &[String],
+    ) -> Result<Self, OverlayError> {
+        manifests.items.iter_mut().for_each(|manifest| set_namespace(manifest, namespace));
+        let mut set = Self {
+            warnings: warnings::uncounted(&manifests.items),
+            assumed_namespace: selected.is_empty().then(|| namespace.to_owned()),
+            ..Self::default()
+        };
+        let present: HashSet<ManifestId> = manifests.items.iter().map(|manifest| manifest.id.clone()).collect();
+        let (input, invalid) = (abbreviated_list(&manifests.names), manifests.items.iter().find_map(validate::error));
+        set.manifests = select(manifests, &mut |why, place, _| why.record(place, &mut set.account));
+        if let Some(error) = invalid {
+            // A patch of a kustomization, for example, is not a valid object.
+            let causes = account::warnings(&set.account).into_iter().take(1).map(|warning| warning.message);
+            return Err(OverlayError::Invalid([error].into_iter().chain(causes).collect::<Vec<_>>().join(". ")));
+        }
+        if let Some(base) = base {
+            set.add_base(base, namespace, &present);
+        }
+        if set.is_outside(selected) {
+            Omission::OutsideNamespaces.record(account::file(input), &mut set.account);
+        }
+        Ok(set)
+    }
+
+    /// Adds the base revision. `present` are the objects of the new revision, including those that are not applied.
+    fn add_base(&mut self, mut base: Manifests, namespace: &str, present: &HashSet<ManifestId>) {
+        base.items.iter_mut().for_each(|manifest| set_namespace(manifest, namespace));
+        let manifests = select(base, &mut |why, place, id| {
+            let is_removed = id.is_some_and(|id| !present.contains(id));
+            if !why.is_harmless() {
+                Omission::InBase(Box::new(why)).record(place, &mut self.account);
+            } else if is_removed {
+                // The API server rejects the pods of a missing ServiceAccount.
+                let why = if place.kind == "ServiceAccount" { Omission::NotDeleted } else { why };
+                why.record(place, &mut self.account);
+            }
+        });
+        for manifest in manifests.into_iter().filter(|manifest| !manifest.is_generated) {
+            let is_present = present.contains(&manifest.id);
+            // Deleting a Namespace with its contents would hide the findings of the manifests that still use it.
+            let is_kept = manifest.lifetime == Lifetime::Kept
+                || matches!(manifest.content, Content::Object(Object::Namespace(_)));
+            if !is_present && is_kept {
+                Omission::NotDeleted.record(manifest.place(), &mut self.account);
+            }
+            if is_present || is_kept {
+                self.base.insert(manifest.id.clone(), manifest);
+            } else {
+                self.deleted.push(manifest);
+            }
+        }
+    }
+
+    /// Returns whether `selected` excludes all workloads, or all namespaced objects if there is no workload.
+    fn is_outside(&self, selected: &[String]) -> bool {
+        let namespaced = self.manifests.iter().chain(&self.deleted).filter(|one| !one.id.namespace.is_empty());
+        let (workloads, others): (Vec<_>, Vec<_>) = namespaced.partition(|manifest| may_create_pods(manifest));
+        let subjects = if workloads.is_empty() { others } else { workloads };
+        !selected.is_empty() && !subjects.is_empty() && subjects.iter().all(|one| !selected.contains(&one.id.namespace))
+    }
+}
+
+/// Returns the manifests that can be applied. Calls `omit` for every other file and object.
+fn select(all: Manifests, omit: &mut dyn FnMut(Omission, NotChecked, Option<&ManifestId>)) -> Vec<Manifest> {
+    let Manifests { items, unread_files, .. } = all;
+    for (name, why) in unread_files {
+        omit(Omission::File(why), account::file(name), None);
+    }
+    let ids: HashSet<ManifestId> = items.iter().map(|manifest| manifest.id.clone()).collect();
+    let (mut selected, mut indexes) = (Vec::<Manifest>::new(), HashMap::new());
+    for manifest in items {
+        if let Some(why) = omission(&manifest, &ids) {
+            omit(why, manifest.place(), Some(&manifest.id));
+            continue;
+        }
+        let next = selected.len();
+        let index = if manifest.is_generated { next } else { *indexes.entry(manifest.id.clone()).or_insert(next) };
+        let Some(earlier) = selected.get_mut(index) else {
+            selected.push(manifest);
+            continue;
+        };
+        let why = if earlier.digest == manifest.digest {
+            Omission::Irrelevant
+        } else if earlier.file == manifest.file {
+            Omission::Replaced
+        } else {
+            Omission::Conflict(manifest.file.clone())
+        };
+        omit(why, earlier.place(), None);
+        *earlier = manifest;
+    }
+    selected
+}
+
+/// Returns why an object is not applied. `ids` are all objects of its revision.
+fn omission(manifest: &Manifest, ids: &HashSet<ManifestId>) -> Option<Omission> {
+    let id = &manifest.id;
+    let lacks_deployment =
+        |name: &str| !ids.contains(&ManifestId::new(WorkloadKind::Deployment.group_and_kind(), &id.namespace, name));
+    match &manifest.content {
+        Content::Omitted(why) => Some(why.clone()),
+        _ if manifest.lifetime == Lifetime::Temporary => Some(Omission::Irrelevant),
+        Content::Uncounted(_) => Some(unread_kind(&id.group, &id.kind)),
+        _ if id.has_placeholder() => Some(Omission::File(UnreadFile::Template)),
+        Content::Workload(sets) if sets.is_empty() => Some(Omission::NoTemplate),
+        Content::Workload(sets) => sets.iter().find_map(|set| match set.template_source.as_deref() {
+            _ if matches!(set.controller, WorkloadKind::Job | WorkloadKind::CronJob) => Some(Omission::Job),
+            _ if set.template.has_containers() || set.is_empty() => None,
+            Some(name) => lacks_deployment(name).then_some(Omission::MissingWorkloadRef),
+            None => Some(Omission::NoTemplate),
+        }),
+        Content::Object(_) | Content::Autoscaler(_) | Content::Related => None,
+    }
+}

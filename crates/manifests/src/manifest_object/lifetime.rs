@@ -1,0 +1,38 @@
+//! Reads from an object's annotations how long Helm, Argo CD and Flux leave it in the cluster.
+
+use serde_json::Value;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Lifetime {
+    /// The object is deleted when a revision omits it.
+    #[default]
+    Managed,
+    /// The object remains when a revision omits it.
+    Kept,
+    /// The object exists only for a test or an uninstallation, or runs to completion.
+    Temporary,
+}
+
+impl Lifetime {
+    /// Sources: Helm's `docs/topics/charts_hooks.md`, Argo CD's `docs/user-guide/sync-waves.md` and `sync-options.md`, and
+    /// `docs/spec/v1/kustomizations.md` of Flux's kustomize-controller.
+    pub(super) fn read(kind: &str, annotations: &Value) -> Self {
+        let text = |key: &str| annotations[key].as_str();
+        let has = |key: &str, word: &str| text(key).is_some_and(|value| value.contains(word));
+        let hook = text("helm.sh/hook").or_else(|| text("argocd.argoproj.io/hook"));
+        let is_temporary = hook.is_some_and(|events| {
+            matches!(kind, "Pod" | "Job")
+                || !["install", "upgrade", "Sync"].iter().any(|event| events.contains(event))
+                || has("helm.sh/hook-delete-policy", "hook-succeeded")
+        });
+        let is_kept = hook.is_some()
+            || has("helm.sh/resource-policy", "keep")
+            || has("argocd.argoproj.io/sync-options", "Prune=false")
+            || has("kustomize.toolkit.fluxcd.io/prune", "disabled");
+        match (is_temporary, is_kept) {
+            (true, _) => Self::Temporary,
+            (false, true) => Self::Kept,
+            (false, false) => Self::Managed,
+        }
+    }
+}

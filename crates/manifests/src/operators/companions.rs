@@ -1,0 +1,80 @@
+//! The PodDisruptionBudgets and Services that operators create for their pods.
+
+use std::collections::BTreeMap;
+
+use belay_core::labels::{APP_NAME, CNPG_CLUSTER};
+
+use super::OperatorKind;
+use super::postgres::{INSTANCE_LABEL, PRIMARY, REPLICA, ROLE_LABEL};
+use super::table::{LEADER_WORKER_SET_NAME, POOLER_NAME, RAY_CLUSTER, RAY_HEAD_LABEL};
+use crate::fields::{Field, InvalidField};
+
+/// An object that an operator creates in the namespace of its custom resource.
+#[derive(Clone, Debug)]
+pub(crate) struct Companion {
+    pub(crate) name: String,
+    pub(crate) selector: BTreeMap<String, String>,
+    pub(crate) kind: CompanionKind,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CompanionKind {
+    Service,
+    /// The operator deletes the budget if `min_available` is `None`.
+    Budget {
+        min_available: Option<i32>,
+    },
+}
+
+fn companion(kind: CompanionKind, name: String, selector: &[(&str, &str)]) -> Companion {
+    Companion {
+        name,
+        selector: selector.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        kind,
+    }
+}
+
+fn service(name: String, selector: &[(&str, &str)]) -> Companion {
+    companion(CompanionKind::Service, name, selector)
+}
+
+impl OperatorKind {
+    /// Returns the companions of an object. The Services of batch jobs only provide DNS names, so they are omitted.
+    pub(crate) fn companions(&self, object: &Field<'_>, name: &str) -> Result<Vec<Companion>, InvalidField> {
+        // All objects of a kind in a namespace share Prometheus Operator's governing Service.
+        let operated = |program: &str| vec![service(format!("{program}-operated"), &[(APP_NAME, program)])];
+        Ok(match self.kind {
+            "Cluster" => postgres(&object.get("spec"), name)?,
+            "Pooler" => vec![service(name.to_owned(), &[(POOLER_NAME, name)])],
+            "Prometheus" => operated("prometheus"),
+            "PrometheusAgent" => operated("prometheus-agent"),
+            "Alertmanager" => operated("alertmanager"),
+            "ThanosRuler" => operated("thanos-ruler"),
+            "RayCluster" | "RayService" => {
+                vec![service(format!("{name}-head-svc"), &[(RAY_CLUSTER, name), RAY_HEAD_LABEL])]
+            }
+            "LeaderWorkerSet" => vec![service(name.to_owned(), &[(LEADER_WORKER_SET_NAME, name)])],
+            _ => Vec::new(),
+        })
+    }
+}
+
+/// Sources: CloudNativePG's `pkg/specs/poddisruptionbudget.go` and `services.go`, and `reconcilePodDisruptionBudget` in
+/// `internal/controller/cluster_create.go`.
+fn postgres(spec: &Field<'_>, name: &str) -> Result<Vec<Companion>, InvalidField> {
+    let instances: i32 = spec.get("instances").parse()?.unwrap_or(1);
+    let is_enabled = spec.get("enablePDB").parse()? != Some(false);
+    let window = spec.get("nodeMaintenanceWindow");
+    let is_in_maintenance = window.get("inProgress").is_true()? && window.get("reusePVC").parse()? != Some(false);
+    let budget = |is_created: bool, count: i32| CompanionKind::Budget {
+        min_available: (is_enabled && is_created).then_some(count),
+    };
+    let [primary, replicas] = [PRIMARY, REPLICA].map(|role| [(CNPG_CLUSTER, name), (ROLE_LABEL, role)]);
+    Ok(vec![
+        companion(budget(instances > 1 || !is_in_maintenance, 1), format!("{name}-primary"), &primary),
+        companion(budget(instances > 2 && !is_in_maintenance, instances.saturating_sub(2)), name.to_owned(), &replicas),
+        service(format!("{name}-rw"), &primary),
+        service(format!("{name}-ro"), &replicas),
+        service(format!("{name}-r"), &[(CNPG_CLUSTER, name), INSTANCE_LABEL]),
+    ])
+}

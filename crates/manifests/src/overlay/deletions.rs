@@ -1,0 +1,46 @@
+//! Deletes the objects that only the base revision has, and what the garbage collector deletes with them.
+
+use belay_objects::{Object, Pod, RelatedKind};
+
+use super::Merger;
+use super::related::{id_of, subjects};
+use crate::manifest_object::{Manifest, ManifestId};
+use crate::replicas::workloads;
+
+impl Merger {
+    pub(super) fn delete(&mut self, manifest: &Manifest) {
+        let id = &manifest.id;
+        let mut affected = self.related.objects.get(id).map(|object| subjects(id, object)).unwrap_or_default();
+        if let Some(object) = self.existing.remove(id) {
+            affected.extend(self.protected_by(&object));
+            self.removed.push(object);
+        }
+        self.change(id).subjects.extend(affected);
+        self.merge_companions(manifest, true);
+        for workload in workloads(manifest) {
+            self.delete_workload(&workload);
+        }
+    }
+
+    /// Deletes a related object. For a workload, also deletes its ReplicaSets and pods.
+    pub(super) fn delete_workload(&mut self, id: &ManifestId) {
+        self.related.remove(id);
+        for pod in self.pods.remove(id).into_iter().flatten() {
+            if let Some(set) = pod.metadata.controller().filter(|owner| owner.kind == RelatedKind::ReplicaSet.name()) {
+                self.related.remove(&id_of(RelatedKind::ReplicaSet, &id.namespace, &set.name));
+            }
+            self.rollout.deleted.push(pod);
+        }
+    }
+
+    /// Returns the workloads that match a budget's `matchLabels`. This only locates the source of a finding.
+    fn protected_by(&self, object: &Object) -> Vec<String> {
+        let Object::PodDisruptionBudget(budget) = object else { return Vec::new() };
+        let is_selected = |pod: &Pod| {
+            let mut labels = budget.spec.selector.iter().flat_map(|selector| &selector.match_labels);
+            pod.metadata.namespace == budget.metadata.namespace
+                && labels.all(|(key, value)| pod.metadata.label(key) == Some(value))
+        };
+        self.pods.iter().filter(|(_, pods)| pods.first().is_some_and(is_selected)).map(|(id, _)| id.path()).collect()
+    }
+}

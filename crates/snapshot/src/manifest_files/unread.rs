@@ -1,0 +1,102 @@
+//! Decides why a file among manifests provides no objects.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
+use crate::error::Cause;
+use crate::source::{InputFile, Source, unsupported};
+
+/// The extensions of languages that generate manifests.
+const TEMPLATE_EXTENSIONS: [&str; 11] =
+    ["cue", "dhall", "gotmpl", "j2", "jinja", "jinja2", "jsonnet", "libsonnet", "pkl", "tmpl", "tpl"];
+
+/// The number of leading bytes that are searched for objects and template expressions.
+const SEARCHED_BYTES: u64 = 64 << 10;
+
+/// Why a file provides no objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnreadFile {
+    /// Documentation, or the data of Git.
+    Irrelevant,
+    Kustomization,
+    Chart,
+    Template,
+    Empty,
+    ErrorMessage,
+    /// The user specified the file or directory, but it has no object.
+    NoObjects,
+    /// It is in a directory, and has only comments or an empty list.
+    NoDocuments,
+    /// Its name is not that of a manifest, but it may contain objects.
+    MayHaveObjects,
+    /// Neither its name nor its content is that of a manifest.
+    OtherFormat,
+}
+
+impl UnreadFile {
+    /// Recognizes the files whose name tells Kustomize or Helm to render a directory.
+    pub(super) fn from_name(path: &Path) -> Option<Self> {
+        match path.file_name()?.to_str()? {
+            "kustomization.yaml" | "kustomization.yml" | "Kustomization" => Some(Self::Kustomization),
+            "Chart.yaml" => Some(Self::Chart),
+            "helmfile.yaml" => Some(Self::Template),
+            _ => None,
+        }
+    }
+
+    /// Classifies an entry of a directory that is not read.
+    pub(super) fn from_skipped(path: &Path) -> Self {
+        let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+        let extension = name.rsplit_once('.').map_or("", |(_, extension)| extension);
+        let is_documentation = matches!(extension, "md" | "rst" | "adoc") || name == "license";
+        if let Some(unread) = Self::from_name(path) {
+            unread
+        } else if TEMPLATE_EXTENSIONS.contains(&extension) {
+            Self::Template
+        } else if unsupported::entry(path).is_some() {
+            Self::MayHaveObjects
+        } else if is_documentation || matches!(&*name, ".git" | ".gitattributes" | ".gitignore" | ".gitkeep") {
+            Self::Irrelevant
+        } else if may_have_objects(path) {
+            Self::MayHaveObjects
+        } else {
+            Self::OtherFormat
+        }
+    }
+
+    /// Returns the reason if an error means that the file is empty or not rendered, rather than wrong.
+    pub(super) fn from_error(file: &InputFile, cause: &Cause) -> Option<Self> {
+        match cause {
+            Cause::Empty => Some(Self::Empty),
+            Cause::Failure(_) => Some(Self::ErrorMessage),
+            Cause::NoKind => Some(Self::NoObjects),
+            Cause::HelmTemplate => Some(Self::Chart),
+            // A valid manifest can have such expressions in its strings, but does not start a value with one.
+            _ => {
+                let text = prefix(file.path().filter(|path| path.is_file())?)?;
+                let has_expression =
+                    |line: &str| line.starts_with("{{") || line.starts_with("{%") || line.contains(": {{");
+                text.lines().any(has_expression).then_some(Self::Template)
+            }
+        }
+    }
+}
+
+fn may_have_objects(path: &Path) -> bool {
+    let has_object = |path: &Path| path.is_file() && prefix(path).is_none_or(|text| text.lines().any(starts_object));
+    match Source::Path(path.to_owned()).files(&mut Vec::new()) {
+        Ok(files) => files.iter().filter_map(InputFile::path).any(has_object),
+        Err(error) => !matches!(error.cause, Cause::NoFile),
+    }
+}
+
+fn starts_object(line: &str) -> bool {
+    line.trim_start_matches([' ', '{', '[', '-', '"']).starts_with("apiVersion")
+}
+
+fn prefix(path: &Path) -> Option<String> {
+    let mut bytes = Vec::new();
+    File::open(path).ok()?.take(SEARCHED_BYTES).read_to_end(&mut bytes).ok()?;
+    Some(String::from_utf8_lossy(&bytes).into_owned())
+}

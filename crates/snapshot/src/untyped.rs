@@ -1,0 +1,34 @@
+//! Decides whether a document without a `kind` is unrelated data. Many error messages are valid YAML or JSON.
+
+use std::marker::PhantomData;
+
+use serde_json::Value;
+
+use crate::full_yaml;
+
+/// Maximum size of an error message. Larger documents are not parsed again.
+const MAX_MESSAGE_BYTES: usize = 16 << 10;
+
+/// The keys with which programs and HTTP APIs introduce an error.
+const ERROR_KEYS: [&str; 12] =
+    ["bash", "code", "detail", "error", "errors", "fatal", "message", "panic", "sh", "usage", "warning", "zsh"];
+
+/// Returns whether the document has the form of data, such as Helm values: its keys are identifiers, and it is either
+/// nested or has no sentence. Otherwise it can be an error message, or the start of an object.
+pub fn is_unrelated_data(text: &str) -> bool {
+    if text.len() > MAX_MESSAGE_BYTES {
+        return true;
+    }
+    let fields = match full_yaml::read_erased(text, PhantomData::<Value>) {
+        Ok(Value::Object(fields)) => fields,
+        other => return other.is_ok_and(|value| !is_sentence(&value)),
+    };
+    let is_identifier =
+        |key: &String| !key.contains(' ') && key != "apiVersion" && !ERROR_KEYS.contains(&&*key.to_lowercase());
+    let is_nested = fields.values().any(|value| value.is_object() || value.is_array());
+    fields.keys().all(is_identifier) && (is_nested || !fields.values().any(is_sentence))
+}
+
+fn is_sentence(value: &Value) -> bool {
+    value.as_str().is_some_and(|text| text.contains(' '))
+}
