@@ -6,7 +6,7 @@ use belay_core::wording::list_at_most;
 use belay_plan_types::{ManifestAccount, NotChecked, Warning, WarningReason};
 use belay_snapshot::parsing::UnreadFile;
 
-use crate::warnings::MAX_LISTED;
+use crate::limits::MAX_LISTED;
 
 /// Why a file or an object is not applied.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,9 +12,13 @@ use belay_snapshot::parsing::UnreadFile;
 
 use crate::account::{self, Omission};
 use crate::manifest_object::{Content, Lifetime, Manifest, ManifestId, unread_kind};
-use crate::overlay::OverlayError;
 use crate::workload::WorkloadKind;
 use crate::{Manifests, may_create_pods, set_namespace, warnings};
+
+/// An error for a manifest that the API server would reject. Its message starts with the file and the line.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidManifest(String);
 
 /// The manifests to apply to a cluster, and the revision that they replace.
 #[derive(Debug, Default)]
@@ -42,7 +46,7 @@ impl ChangeSet {
         base: Option<Manifests>,
         namespace: &str,
         selected: &[String],
-    ) -> Result<Self, OverlayError> {
+    ) -> Result<Self, InvalidManifest> {
         manifests.items.iter_mut().for_each(|manifest| set_namespace(manifest, namespace));
         let mut set = Self {
             warnings: warnings::uncounted(&manifests.items),
@@ -55,7 +59,7 @@ impl ChangeSet {
         if let Some(error) = invalid {
             // A patch of a kustomization, for example, is not a valid object.
             let causes = account::warnings(&set.account).into_iter().take(1).map(|warning| warning.message);
-            return Err(OverlayError::Invalid([error].into_iter().chain(causes).collect::<Vec<_>>().join(". ")));
+            return Err(InvalidManifest([error].into_iter().chain(causes).collect::<Vec<_>>().join(". ")));
         }
         if let Some(base) = base {
             set.add_base(base, namespace, &present);

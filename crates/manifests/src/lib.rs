@@ -33,7 +33,7 @@ use self::dependencies::MissingClaim;
 use self::manifest_object::{Content, Manifest, ManifestId};
 use self::objects::{Key, key, reset_to_created};
 
-pub use self::change_set::ChangeSet;
+pub use self::change_set::{ChangeSet, InvalidManifest};
 pub use self::objects::NewObjects;
 pub use self::overlay::{Overlay, OverlayError};
 

@@ -11,3 +11,6 @@ pub(crate) const MAX_MANIFEST_PODS: u64 = 20_000;
 
 /// Maximum total size of those pods in snapshot form: about ten times their typical size.
 pub(crate) const MAX_MANIFEST_POD_BYTES: u64 = 256 << 20;
+
+/// Maximum number of objects that one message lists.
+pub(crate) const MAX_LISTED: usize = 5;

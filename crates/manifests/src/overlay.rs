@@ -50,9 +50,6 @@ pub enum OverlayError {
     Limit(#[from] LimitExceeded),
     #[error(transparent)]
     Store(#[from] Cause),
-    /// A message that starts with the file and the line.
-    #[error("{0}")]
-    Invalid(String),
 }
 
 /// The state while manifests are applied. It has only the cluster's objects in the manifests' namespaces.

@@ -7,11 +7,9 @@ use belay_objects::Object;
 use belay_plan_types::{Warning, WarningReason};
 use belay_snapshot::parsing::MAX_NAMES_PER_WARNING;
 
+use crate::limits::MAX_LISTED;
 use crate::manifest_object::{Content, Manifest, ManifestId};
 use crate::workload::{PodSet, Template};
-
-/// Maximum number of objects that one message lists.
-pub(crate) const MAX_LISTED: usize = 5;
 
 fn list(ids: &[&ManifestId]) -> String {
     list_at_most(ids, MAX_LISTED)

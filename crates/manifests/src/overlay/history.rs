@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use belay_objects::{
-    AppliedFields, LabelSelector, Pod, PodSpec, SpecField, TemplateBody, WorkloadTemplate, WorkloadTemplateMeta,
-};
+use belay_objects::{AppliedFields, Pod, PodSpec, SpecField, TemplateBody, WorkloadTemplate, WorkloadTemplateMeta};
 
 use super::merge::Editor;
-use super::template::{ADDED_TOLERATIONS, is_controller_label};
+use super::template::{ADDED_TOLERATIONS, is_controller_label, without_defaults};
 use crate::workload::Template;
 
 /// What is known about the earlier templates of a workload.
@@ -127,35 +125,4 @@ impl History {
 
 fn is_unset<T: Default + PartialEq>(field: &T) -> bool {
     *field == T::default()
-}
-
-/// Removes the API server's defaults, and the expressions that it derives from a pod's labels
-/// (`mutatePodAffinity` in `pkg/registry/core/pod/strategy.go`).
-pub(super) fn without_defaults(spec: &PodSpec) -> PodSpec {
-    fn remove_keys(selector: &mut Option<LabelSelector>, keys: &[String]) {
-        if let Some(selector) = selector {
-            selector.match_expressions.retain(|expression| !keys.contains(&expression.key));
-        }
-    }
-    let mut spec = PodSpec {
-        scheduler_name: spec.other_scheduler().to_owned(),
-        termination_grace_period_seconds: spec.termination_grace_period_seconds.filter(|seconds| *seconds != 30),
-        ..spec.clone()
-    };
-    for constraint in &mut spec.topology_spread_constraints {
-        remove_keys(&mut constraint.label_selector, &constraint.match_label_keys);
-    }
-    for affinity in [&mut spec.affinity.pod_affinity, &mut spec.affinity.pod_anti_affinity] {
-        for term in
-            affinity.required.iter_mut().chain(affinity.preferred.iter_mut().map(|one| &mut one.pod_affinity_term))
-        {
-            remove_keys(&mut term.label_selector, &term.match_label_keys);
-        }
-    }
-    for port in
-        spec.containers.iter_mut().flat_map(|container| &mut container.ports).filter(|port| port.protocol == "TCP")
-    {
-        port.protocol.clear();
-    }
-    spec
 }

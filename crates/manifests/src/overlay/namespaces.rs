@@ -7,8 +7,8 @@ use belay_objects::{Kind, RelatedKind};
 use belay_plan_types::{Warning, WarningReason};
 use belay_snapshot::{Cause, Cluster};
 
+use crate::limits::MAX_LISTED;
 use crate::manifest_object::ManifestId;
-use crate::warnings::MAX_LISTED;
 
 /// Returns a warning if an object that is `missing` in `default` or in the `assumed` namespace exists in another one.
 pub(super) fn misplaced<'a>(

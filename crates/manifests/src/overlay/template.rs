@@ -8,9 +8,8 @@ use std::collections::BTreeSet;
 use belay_core::annotations::{DELETION_COST, REPLACEMENT_FINISHED};
 use belay_core::labels::{REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_core::taints::{NOT_READY, UNREACHABLE};
-use belay_objects::{Container, Hook, Meta, Pod, PodSpec, Volume};
+use belay_objects::{Container, Hook, LabelSelector, Meta, Pod, PodSpec, Volume};
 
-use super::history::without_defaults;
 use crate::operators::is_primary;
 
 /// The labels whose value identifies a pod's template.
@@ -96,4 +95,35 @@ fn normalized(pod: &Pod) -> (Meta, PodSpec) {
         *container = Container { resources, ports, restart_policy, lifecycle, ..Container::default() };
     }
     (meta, spec)
+}
+
+/// Removes the API server's defaults, and the expressions that it derives from a pod's labels
+/// (`mutatePodAffinity` in `pkg/registry/core/pod/strategy.go`).
+pub(super) fn without_defaults(spec: &PodSpec) -> PodSpec {
+    fn remove_keys(selector: &mut Option<LabelSelector>, keys: &[String]) {
+        if let Some(selector) = selector {
+            selector.match_expressions.retain(|expression| !keys.contains(&expression.key));
+        }
+    }
+    let mut spec = PodSpec {
+        scheduler_name: spec.other_scheduler().to_owned(),
+        termination_grace_period_seconds: spec.termination_grace_period_seconds.filter(|seconds| *seconds != 30),
+        ..spec.clone()
+    };
+    for constraint in &mut spec.topology_spread_constraints {
+        remove_keys(&mut constraint.label_selector, &constraint.match_label_keys);
+    }
+    for affinity in [&mut spec.affinity.pod_affinity, &mut spec.affinity.pod_anti_affinity] {
+        for term in
+            affinity.required.iter_mut().chain(affinity.preferred.iter_mut().map(|one| &mut one.pod_affinity_term))
+        {
+            remove_keys(&mut term.label_selector, &term.match_label_keys);
+        }
+    }
+    for port in
+        spec.containers.iter_mut().flat_map(|container| &mut container.ports).filter(|port| port.protocol == "TCP")
+    {
+        port.protocol.clear();
+    }
+    spec
 }

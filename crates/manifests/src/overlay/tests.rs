@@ -3,7 +3,7 @@ use belay_testing::TempDir;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{Manifests, Purpose};
+use crate::{InvalidManifest, Manifests, Purpose};
 
 const SPEC: &str = "{containers: [{name: main}]}";
 
@@ -16,7 +16,7 @@ fn pod(name: &str, node: &str, cost: &str) -> Value {
 }
 
 /// Applies a Deployment with these fields to one with three replicas.
-fn apply(pods: &[Value], fields: &str, pod_spec: &str) -> Result<(Overlay, Cluster), OverlayError> {
+fn apply(pods: &[Value], fields: &str, pod_spec: &str) -> Result<(Overlay, Cluster), InvalidManifest> {
     let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "main"}]}});
     let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"namespace": "shop", "name": "web"},
         "spec": {"replicas": 3, "template": template}});
@@ -28,7 +28,7 @@ fn apply(pods: &[Value], fields: &str, pod_spec: &str) -> Result<(Overlay, Clust
     let dump = Source::from(dir.write("cluster.json", &json!([pods, &[deployment]].concat()).to_string()));
     let mut cluster = Cluster::read_with_related(&[dump], &Progress::default()).unwrap();
     let manifests = Manifests::read_for(Purpose::Forecast, &[Source::from(dir.write("web.yaml", &manifest))]).unwrap();
-    Ok((ChangeSet::new(manifests, None, "shop", &[])?.apply_to(&mut cluster)?, cluster))
+    Ok((ChangeSet::new(manifests, None, "shop", &[])?.apply_to(&mut cluster).unwrap(), cluster))
 }
 
 fn pods(costs: [&str; 3]) -> Vec<Value> {
