@@ -5,6 +5,7 @@
 //! webhook must stop writing first ([`stop`]), or they would restore what the cleanup removes.
 
 mod commands;
+mod drains;
 mod holds;
 mod report;
 mod stop;
@@ -66,12 +67,18 @@ pub(crate) struct Keep<'a> {
     pub(crate) deletion_costs: bool,
     pub(crate) handovers: bool,
     pub(crate) held_pods: bool,
+    /// What `belay drain` wrote. It does not belong to the installation, so it is kept in every namespace.
+    pub(crate) drains: bool,
 }
 
 impl Keep<'_> {
     /// Returns what to keep in one namespace.
     fn in_namespace(self, namespace: &str) -> Self {
-        if is_in_scope(self.scope, namespace) { self } else { Self { scope: self.scope, ..Self::default() } }
+        if is_in_scope(self.scope, namespace) {
+            self
+        } else {
+            Self { scope: self.scope, drains: self.drains, ..Self::default() }
+        }
     }
 
     /// Returns whether to keep a key that Belay set to `value`.
@@ -130,8 +137,9 @@ pub(crate) async fn run(installation: &Installation<'_>, options: &Options<'_>) 
         matches!(&command_leftovers, Ok(Some(leftover_objects)) if options.as_hook || !leftover_objects.is_empty());
     if options.dry_run || (dry_pass.found() + eviction_state.found == 0 && !may_have_command) {
         let command_objects = command_leftovers.as_ref().ok().cloned().flatten().unwrap_or_default();
+        let nodes = drains::pass(client, options.keep, options.dry_run).await?;
         let objects =
-            [dry_pass.surges.objects, dry_pass.pods.objects, eviction_state.objects, command_objects].concat();
+            [dry_pass.surges.objects, dry_pass.pods.objects, eviction_state.objects, command_objects, nodes].concat();
         return (options.report)(&Report::new(options.dry_run, objects)).and(command_leftovers.map(drop));
     }
     installation.await_rollout().await?;
@@ -165,6 +173,7 @@ async fn clean(client: &Client, options: &Options<'_>) -> anyhow::Result<()> {
             // Delete the EvictionHolds only once, after the last pass. A running webhook recreates them as long as a
             // drain continues, so passes that included them might never find nothing.
             report.add(clean_holds(client, Some(&rate), options).await?.objects);
+            report.add(drains::pass(client, options.keep, false).await?);
             return (options.report)(&report).and(undo_result);
         }
         // A rejected write would be rejected again in the next pass.
@@ -273,7 +282,9 @@ async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep<'_>) -> an
         for pod in &pods.items {
             let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
             let keep = keep.in_namespace(namespace);
-            let mut changes = if keep.held_pods { Changes::default() } else { held_pod::unmark(&pod.metadata) };
+            let is_drained = keep.drains && pod.metadata.labels.as_ref().is_some_and(held_pod::is_held_by_drain);
+            let mut changes =
+                if keep.held_pods || is_drained { Changes::default() } else { held_pod::unmark(&pod.metadata) };
             changes.keys.extend(cleanup_changes(&pod.metadata, keep).into_iter().flatten());
             if changes.is_empty() {
                 continue;

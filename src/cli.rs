@@ -5,6 +5,7 @@ mod cleanup;
 mod completions;
 mod connect;
 mod crds;
+mod drain;
 mod explain;
 mod fit;
 mod forecast;
@@ -52,6 +53,7 @@ struct Cli {
 
 const HELP: &str = "Examples:
   belay forecast --all
+  belay drain node-1
   belay explain pod runner-abc12 -n ci
   belay plan
   belay probe
@@ -63,7 +65,8 @@ Exit codes:
   1  The command failed.
   2  Invalid arguments.
   3  The API server cannot reach the webhook (probe only).
-  4  A finding has the severity of --fail-on, or a worse one (forecast only).";
+  4  A finding has the severity of --fail-on, or a worse one (forecast and drain).
+  5  A drain stopped partway.";
 
 #[derive(Debug, Subcommand)]
 enum Command {
@@ -77,6 +80,14 @@ enum Command {
     /// configurations, HandoverPolicies and EvictionHolds, and warns if it cannot.
     #[command(after_help = forecast::HELP)]
     Forecast(forecast::ForecastArgs),
+    /// Drain nodes one at a time, and start replacements before evictions that would cause downtime.
+    ///
+    /// Shows the forecast and asks before it changes anything. It never deletes a pod directly, and never bypasses a
+    /// PodDisruptionBudget. Belay does not have to be installed.
+    ///
+    /// Requires the permissions in docs/examples/drain-role.yaml.
+    #[command(after_help = drain::HELP)]
+    Drain(drain::DrainArgs),
     /// Show the state of a pod, node or workload, and how evictions and scale-downs would affect it.
     ///
     /// Reads the cluster with your permissions and uses the same decision logic as the webhook and the controller. It
@@ -208,6 +219,7 @@ impl Cli {
                 logging::start(&args.log).and_then(|()| block_on(explain::run(args))).map(success)
             }
             Command::Forecast(args) => logging::start(&args.log).and_then(|()| block_on(forecast::run(args))),
+            Command::Drain(args) => logging::start(&args.log).and_then(|()| block_on(drain::run(args))),
             Command::Plan(args) => logging::start(&args.log).and_then(|()| block_on(plan::run(args))).map(success),
             Command::Fit(args) => logging::start(&args.log).and_then(|()| block_on(fit::run(args))).map(success),
             Command::Template(args) => {

@@ -295,7 +295,7 @@ fn keys_of_enabled_capabilities_are_kept() {
         Keep { deletion_costs: true, ..Keep::default() },
         Keep { handovers: true, ..Keep::default() },
     );
-    let all = Keep { busy_hints: true, deletion_costs: true, handovers: true, held_pods: true, scope: &[] };
+    let all = Keep { busy_hints: true, deletion_costs: true, handovers: true, held_pods: true, ..Keep::default() };
     // The keys removed from a pod with a rank, and from a pod that is being handed over.
     let table: [(Keep<'_>, &[&str], &[&str]); 5] = [
         (Keep::default(), &[COST, HINT], &[COST, HINT]),

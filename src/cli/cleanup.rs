@@ -110,6 +110,7 @@ pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
             deletion_costs,
             handovers,
             held_pods: handovers || args.keep_held_pods,
+            drains: args.as_hook || handovers || args.keep_held_pods,
         },
         keep_holds: args.keep_holds,
         keep_consolidation: args.keep_consolidation,

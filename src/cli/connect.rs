@@ -47,7 +47,7 @@ pub(super) struct ConnectArgs {
     groups: Vec<String>,
     /// How long to wait for a response to each request, such as 10s or 2m. 0 disables the timeout.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = timeout, help_heading = HEADING)]
-    request_timeout: Duration,
+    pub(super) request_timeout: Duration,
     #[arg(skip)]
     connection: Connection,
 }

@@ -2,8 +2,8 @@
 //!
 //! It reads the cluster or a dump of it, and changes nothing.
 
-mod args;
-mod baseline;
+pub(super) mod args;
+pub(super) mod baseline;
 mod compute;
 #[cfg(test)]
 mod tests;
@@ -23,7 +23,7 @@ use args::Format;
 use compute::compute;
 
 /// Exit code for a finding that `--fail-on` selects.
-const HAS_FINDING: u8 = 4;
+pub(super) const HAS_FINDING: u8 = 4;
 
 pub(super) const HELP: &str = "Examples:
   belay forecast

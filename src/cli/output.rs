@@ -59,7 +59,7 @@ impl OutputArgs {
         self.output == Output::Json
     }
 
-    fn page(self) -> Page {
+    pub(super) fn page(self) -> Page {
         let out = std::io::stdout();
         let is_terminal = out.is_terminal();
         let variable = |name| std::env::var_os(name);

@@ -178,6 +178,7 @@ fn crates_do_not_depend_on_what_their_layer_forbids() {
         ("webhook-certs", "rcgen", IO),
         ("crates/api", "kube", &["belay-cluster", "tokio"]),
         ("crates/inspect", "belay-forecast", &["belay-controllers", "belay-webhook", "clap"]),
+        ("crates/drain", "belay-decide", &["belay-controllers", "belay-webhook", "clap"]),
         ("crates/webhook", "belay-cluster", &["belay-controllers"]),
         ("crates/controllers", "belay-cluster", &["belay-webhook"]),
         ("tests", "kube", &["belay-api", "belay-cluster", "belay-decide", "belay-objects", "belay-simulate"]),
@@ -196,7 +197,10 @@ fn crates_do_not_depend_on_what_their_layer_forbids() {
 fn only_listed_crates_depend_on_the_simulator_or_the_planner() {
     for (library, expected) in [
         ("belay-planner", "belay belay-controllers"),
-        ("belay-simulate", "belay belay-controllers belay-forecast belay-inspect belay-planner belay-report"),
+        (
+            "belay-simulate",
+            "belay belay-controllers belay-drain belay-forecast belay-inspect belay-planner belay-report",
+        ),
     ] {
         assert_eq!(dependents(library).into_iter().collect::<Vec<_>>().join(" "), expected, "{library}");
     }
@@ -204,7 +208,8 @@ fn only_listed_crates_depend_on_the_simulator_or_the_planner() {
 
 #[test]
 fn webhook_depends_on_neither_manifests_nor_price_files() {
-    for (library, expected) in [("belay-manifests", "belay belay-inspect"), ("belay-prices", "belay belay-controllers")]
+    for (library, expected) in
+        [("belay-manifests", "belay belay-drain belay-inspect"), ("belay-prices", "belay belay-controllers")]
     {
         assert_eq!(dependents(library).into_iter().collect::<Vec<_>>().join(" "), expected, "{library}");
     }

@@ -46,7 +46,7 @@ pub use error::ApplyError;
 use events::{EVENT_QUEUE, QueuedEvent, publish_all};
 pub use patches::min_ready_patch;
 use patches::{responder_patch, template_patch};
-pub use pods::{patch_held_pod, patch_pod};
+pub use pods::{patch_held_pod, patch_pod, request_eviction, update_held_pod};
 use surges::{copy_patch, record_patch, replicas_patch, surge_patch};
 pub use surges::{scaled_object, scaler_display_name, scaler_resource, write_surge};
 
@@ -196,11 +196,11 @@ impl Applier {
                 self.write("Pod", describe_pod(pod), self.patch_pod(pod, changes)).await
             }
             Action::MarkPod { pod, detach } => {
-                let write = pods::update_held_pod(&self.client, pod, |meta| held_pod::mark(meta, detach.as_ref()));
+                let write = update_held_pod(&self.client, pod, |meta| held_pod::mark(meta, detach.as_ref()));
                 self.write("Pod", describe_pod(pod), write).await.map(|()| None)
             }
             Action::UnmarkPod { pod } => {
-                let write = pods::update_held_pod(&self.client, pod, held_pod::unmark);
+                let write = update_held_pod(&self.client, pod, held_pod::unmark);
                 self.write("Pod", describe_pod(pod), write).await.map(|()| None)
             }
             Action::EvictPod { pod, grace_period_seconds } => {

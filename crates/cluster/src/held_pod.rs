@@ -15,6 +15,9 @@ use belay_decide::ownership::Key;
 use belay_decide::view::HoldMark;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
+/// The value of [`HELD_LABEL`] on a pod that `belay drain` detached.
+const BY_DRAIN: &str = "drain";
+
 /// Annotation with the owner reference to the pod's ReplicaSet, as JSON.
 const DETACHED_FROM: &str = "belay.dev/detached-from";
 
@@ -86,7 +89,9 @@ pub fn detached_from(meta: &ObjectMeta) -> Option<OwnerReference> {
 pub fn read(meta: &ObjectMeta) -> Option<HoldMark> {
     if is_detached(meta) {
         let since = annotation(meta, DETACHED_SINCE).and_then(|text| text.parse::<jiff::Timestamp>().ok());
-        return Some(HoldMark::Detached { since: since.unwrap_or_default().as_second() });
+        let (since, is_drained) =
+            (since.unwrap_or_default().as_second(), meta.labels.as_ref().is_some_and(is_held_by_drain));
+        return Some(if is_drained { HoldMark::Drained { since } } else { HoldMark::Detached { since } });
     }
     (has_label(meta, HELD_LABEL) || has_label(meta, DETACHED)).then_some(HoldMark::Labeled)
 }
@@ -121,6 +126,18 @@ pub fn mark(meta: &ObjectMeta, detach: Option<&Detachment>) -> Changes {
         changes.set(Key::annotation(key), value);
     }
     changes
+}
+
+/// Returns the changes with which `belay drain` detaches a pod. A pod that is already detached keeps its holder.
+pub fn mark_for_drain(meta: &ObjectMeta, detachment: &Detachment) -> Changes {
+    let mut changes = mark(meta, Some(detachment));
+    changes.set(Key::label(HELD_LABEL), BY_DRAIN);
+    if changes.owners.is_some() { changes } else { Changes::default() }
+}
+
+/// Returns whether `belay drain` marked the pod with these labels.
+pub fn is_held_by_drain(labels: &BTreeMap<String, String>) -> bool {
+    labels.get(HELD_LABEL).is_some_and(|value| value == BY_DRAIN)
 }
 
 /// Returns the annotations of other tools that Belay added, and that no client has changed since.

@@ -22,6 +22,7 @@ mod restart;
 mod revisions;
 pub mod scale;
 pub mod situation;
+pub mod standalone;
 pub mod step;
 #[cfg(test)]
 mod tests;

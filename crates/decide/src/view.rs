@@ -74,6 +74,8 @@ pub enum HoldMark {
         /// When its hold was created, in Unix seconds by the API server's clock.
         since: i64,
     },
+    /// Like `Detached`, but by `belay drain`, whose holds are not in the API.
+    Drained { since: i64 },
 }
 
 impl PodView {
@@ -102,7 +104,7 @@ impl PodView {
 
     /// Returns whether Belay detached the pod from its ReplicaSet.
     pub fn is_detached(&self) -> bool {
-        matches!(self.hold_mark, Some(HoldMark::Detached { .. }))
+        matches!(self.hold_mark, Some(HoldMark::Detached { .. } | HoldMark::Drained { .. }))
     }
 
     /// Returns a reference to the pod for use in a write. Only the UID is a precondition.

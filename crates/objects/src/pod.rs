@@ -262,6 +262,15 @@ pub struct Volume {
 }
 
 impl Volume {
+    /// Returns the name of the PersistentVolumeClaim behind this volume of `pod`, if it has one.
+    pub fn claim_name(&self, pod: &Meta) -> Option<String> {
+        match (&self.persistent_volume_claim, &self.ephemeral) {
+            (Some(claim), _) => Some(claim.claim_name.clone()),
+            (None, Some(_)) => Some(format!("{}-{}", pod.name, self.name)),
+            (None, None) => None,
+        }
+    }
+
     /// Returns whether the volume's data is on the node's disk.
     pub fn is_on_local_disk(&self) -> bool {
         self.host_path.is_some() || self.empty_dir.as_ref().is_some_and(|dir| dir.medium != "Memory")

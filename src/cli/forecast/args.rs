@@ -115,7 +115,7 @@ enum Scope {
 
 /// The values of `--fail-on`.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-pub(super) enum Threshold {
+pub(in crate::cli) enum Threshold {
     Blocked,
     Downtime,
     DataLoss,
@@ -123,7 +123,7 @@ pub(super) enum Threshold {
 }
 
 impl Threshold {
-    pub(super) fn severity(self) -> Severity {
+    pub(in crate::cli) fn severity(self) -> Severity {
         match self {
             Self::Blocked => Severity::Blocked,
             Self::Downtime => Severity::Downtime,
@@ -133,7 +133,7 @@ impl Threshold {
     }
 }
 
-fn parse_selector(text: &str) -> Result<String, NotFound> {
+pub(in crate::cli) fn parse_selector(text: &str) -> Result<String, NotFound> {
     check_selector(text).map(|()| text.to_owned())
 }
 
@@ -177,32 +177,35 @@ impl ForecastArgs {
             Some(Scope::Zone) => OutageScope::Zone,
             None => {
                 return Query::Drain(Drain {
-                    nodes: self.nodes(),
+                    nodes: node_selection(&self.names, &self.node_pools, self.selector.as_deref()),
                     client: self.evictor,
                     surge: self.surge,
                     parallel: self.parallel,
-                    timeout_seconds: self
-                        .timeout
-                        .map(|timeout| timeout.as_secs() + u64::from(timeout.subsec_nanos() > 0)),
+                    timeout_seconds: self.timeout.map(whole_seconds),
                     scale_up,
                 });
             }
         };
-        let names = if scope == OutageScope::Node { self.node_names() } else { self.names.clone() };
+        let names = if scope == OutageScope::Node { node_names(&self.names) } else { self.names.clone() };
         Query::Outage(Outage { scope, names, scale_up })
     }
+}
 
-    fn nodes(&self) -> NodeSelection {
-        match &self.selector {
-            Some(selector) => NodeSelection::Selector(selector.clone()),
-            None if self.all || (self.names.is_empty() && self.node_pools.is_empty()) => NodeSelection::All,
-            None if self.node_pools.is_empty() => NodeSelection::Named(self.node_names()),
-            None => NodeSelection::Pools(self.node_pools.clone()),
-        }
-    }
+pub(in crate::cli) fn whole_seconds(time: Duration) -> u64 {
+    time.as_secs() + u64::from(time.subsec_nanos() > 0)
+}
 
-    /// Returns the names without the prefix that `kubectl get nodes --output name` prints.
-    fn node_names(&self) -> Vec<String> {
-        self.names.iter().map(|name| name.strip_prefix("node/").unwrap_or(name).to_owned()).collect()
+/// Returns the nodes that the flags select. At most one of them is set.
+pub(in crate::cli) fn node_selection(names: &[String], pools: &[String], selector: Option<&str>) -> NodeSelection {
+    match (selector, names, pools) {
+        (Some(selector), ..) => NodeSelection::Selector(selector.to_owned()),
+        (None, [], []) => NodeSelection::All,
+        (None, _, []) => NodeSelection::Named(node_names(names)),
+        (None, ..) => NodeSelection::Pools(pools.to_vec()),
     }
+}
+
+/// Returns the names without the prefix that `kubectl get nodes --output name` prints.
+fn node_names(names: &[String]) -> Vec<String> {
+    names.iter().map(|name| name.strip_prefix("node/").unwrap_or(name).to_owned()).collect()
 }

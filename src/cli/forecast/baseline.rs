@@ -12,7 +12,7 @@ use belay_snapshot::Cause;
 use belay_snapshot::parsing::read_text;
 
 /// Loads the JSON of an earlier forecast. `-` is standard input.
-pub(super) fn load(path: &Path) -> anyhow::Result<Baseline> {
+pub(in crate::cli) fn load(path: &Path) -> anyhow::Result<Baseline> {
     let read = || parse(&read_text(path.to_owned().into())?);
     read().with_context(|| {
         format!("cannot use {} as a baseline, which must be the output of `belay forecast -o json`", path.display())

@@ -61,6 +61,19 @@ impl ApplyError {
         matches!(self, Self::Forbidden { message, .. } if message.contains(" cannot patch ") || message.contains("Unauthorized"))
     }
 
+    /// Returns whether the `NamespaceLifecycle` admission plugin denied the request.
+    pub fn is_namespace_terminating(&self) -> bool {
+        matches!(self, Self::Forbidden { message, .. } if message.contains("being terminated"))
+    }
+
+    /// Describes the error of a request with a user's credentials, for which the chart's RBAC is irrelevant.
+    pub fn for_user(self) -> String {
+        match self {
+            Self::Forbidden { object, message } => Self::Refused { object, message }.to_string(),
+            other => other.to_string(),
+        }
+    }
+
     /// Makes a denial by the chart's policy transient, so that the write is retried and its handover or command continues.
     pub(super) fn during_upgrade(self) -> Self {
         match self {

@@ -44,7 +44,7 @@ pub(super) fn held_pod_patch(pod: &ObjectRef, changes: &Changes) -> serde_json::
 
 /// Reads a pod, and writes the changes that `decide` returns for its metadata. The cache has too few of its fields. Does
 /// nothing if the pod is terminating or gone.
-pub(super) async fn update_held_pod(
+pub async fn update_held_pod(
     client: &Client,
     pod: &ObjectRef,
     decide: impl Fn(&ObjectMeta) -> Changes,
@@ -69,6 +69,14 @@ pub(super) async fn update_held_pod(
 
 /// Requests an eviction. Returns `false` if a PodDisruptionBudget or a hold denies it, or the pod no longer exists.
 pub(super) async fn evict(client: &Client, pod: &ObjectRef, grace_period_seconds: Option<i64>) -> kube::Result<bool> {
+    match request_eviction(client, pod, grace_period_seconds).await {
+        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 429) => Ok(false),
+        result => result.map(|()| true),
+    }
+}
+
+/// Requests the eviction of the pod with this UID. A denial is an error.
+pub async fn request_eviction(client: &Client, pod: &ObjectRef, grace_period_seconds: Option<i64>) -> kube::Result<()> {
     let mut eviction = json!({
         "apiVersion": POLICY_V1, "kind": "Eviction", "metadata": { "namespace": pod.namespace, "name": pod.name },
         "deleteOptions": { "preconditions": { "uid": pod.uid } },
@@ -77,10 +85,7 @@ pub(super) async fn evict(client: &Client, pod: &ObjectRef, grace_period_seconds
         eviction["deleteOptions"]["gracePeriodSeconds"] = seconds.into();
     }
     let (pods, params) = (Api::<Pod>::namespaced(client.clone(), &pod.namespace), PostParams::default());
-    match pods.create_subresource::<_, serde_json::Value>("eviction", &pod.name, &params, &eviction).await {
-        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 429) => Ok(false),
-        result => result.map(|_| true),
-    }
+    pods.create_subresource::<_, serde_json::Value>("eviction", &pod.name, &params, &eviction).await.map(drop)
 }
 
 /// Builds a merge patch for labels and annotations, with UID and resourceVersion preconditions.

@@ -45,11 +45,22 @@ pub async fn outlook(
     now: Timestamp,
 ) -> Result<Outlook, ApplyError> {
     let budget_denies = unless_forbidden(budget_denies(client, namespace, query).await)?;
-    let mut outlook = Outlook { budget_denies, is_node_being_added: is_node_launching, ..Outlook::default() };
     // One reason is enough, and listing Events is expensive.
     if budget_denies {
-        return Ok(outlook);
+        return Ok(Outlook { budget_denies, is_node_being_added: is_node_launching, ..Outlook::default() });
     }
+    progress(client, namespace, query, is_node_launching, now).await
+}
+
+/// Like [`outlook`], but reads only the evidence that a replacement makes progress.
+pub async fn progress(
+    client: &Client,
+    namespace: &str,
+    query: &OutlookQuery,
+    is_node_launching: bool,
+    now: Timestamp,
+) -> Result<Outlook, ApplyError> {
+    let mut outlook = Outlook { is_node_being_added: is_node_launching, ..Outlook::default() };
     if !is_node_launching && !query.unschedulable.is_empty() {
         outlook.is_node_being_added = unless_forbidden(is_node_being_added(client, namespace, query, now).await)?;
     }

@@ -81,7 +81,7 @@ pub(super) fn lacks_pods(workload: &Workload<'_>, victim: &PodView) -> bool {
 
 fn detached_since(pod: &PodView) -> Option<i64> {
     match pod.hold_mark? {
-        HoldMark::Detached { since } => Some(since),
+        HoldMark::Detached { since } | HoldMark::Drained { since } => Some(since),
         HoldMark::Labeled => None,
     }
 }

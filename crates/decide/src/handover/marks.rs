@@ -17,8 +17,8 @@ use super::detach::{desired_pods, is_still_replaced, lacks_pods};
 use super::method::SWITCHING;
 use super::plan::{Input, Plan};
 use crate::action::Action;
-use crate::view::PodView;
 use crate::view::hold::{HoldView, Mode, Outcome, Phase};
+use crate::view::{HoldMark, PodView};
 
 /// Label of a held pod.
 pub const HELD_LABEL: &str = "belay.dev/held";
@@ -27,21 +27,34 @@ pub const HELD_LABEL: &str = "belay.dev/held";
 /// observes the replacement. Returning the pod sooner would make its ReplicaSet delete the replacement.
 pub const LINGER: SignedDuration = SignedDuration::from_mins(1);
 
+/// Twice the default timeout of `belay drain`.
+const DRAIN_OVERDUE_SECONDS: i64 = 3600;
+
 /// The limits of the pause between Belay's eviction requests for a detached pod. It grows with the time since the release.
 const MIN_EVICTION_RETRY: SignedDuration = SignedDuration::from_secs(1);
 const MAX_EVICTION_RETRY: SignedDuration = SignedDuration::from_secs(20);
 
 /// Marks newly held pods, and evicts or restores the marked pods of released holds.
 pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
+    // The hold of an earlier drain must not return a pod that `belay drain` has detached since.
+    let mut own = input.clone();
+    own.holds.retain(|(_, victim)| !victim.is_some_and(is_drained));
+    finish_released(&own, plan);
     for (hold, victim) in input.holds.iter().copied() {
         let Some(victim) = victim.filter(|victim| !victim.terminating) else { continue };
-        if victim.hold_mark.is_some() && hold.status.phase.is_released() {
-            let action = finish(input, hold, victim, plan);
-            plan.add(action.into_iter().collect());
-        } else if victim.hold_mark.is_none() && needs_mark(input, hold, plan) {
+        if victim.hold_mark.is_none() && needs_mark(input, hold, plan) {
             // This must precede the write that creates the replacement, but its failure must not prevent that write.
             plan.sequences.insert(0, vec![Action::MarkPod { pod: victim.object(), detach: None }]);
         }
+    }
+}
+
+/// Evicts or restores the marked pods of released holds.
+pub(super) fn finish_released(input: &Input<'_>, plan: &mut Plan) {
+    for (hold, victim) in input.holds.iter().copied().filter(|(hold, _)| hold.status.phase.is_released()) {
+        let Some(victim) = victim.filter(|victim| !victim.terminating && victim.hold_mark.is_some()) else { continue };
+        let action = finish(input, hold, victim, plan);
+        plan.add(action.into_iter().collect());
     }
 }
 
@@ -96,8 +109,16 @@ fn finish(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan)
         .then(|| Action::EvictPod { pod: victim.object(), grace_period_seconds: hold.spec.grace_period_seconds })
 }
 
+/// Returns whether `belay drain` detached the pod. Only that command and `belay cleanup` return it.
+pub fn is_drained(pod: &PodView) -> bool {
+    matches!(pod.hold_mark, Some(HoldMark::Drained { .. }))
+}
+
 /// Returns whether a pod should have been evicted or returned by now.
 pub fn is_overdue(pod: &PodView, hold: Option<&HoldView>, now: Timestamp) -> bool {
+    if let Some(HoldMark::Drained { since }) = pod.hold_mark {
+        return pod.is_active() && now.as_second() - since > DRAIN_OVERDUE_SECONDS;
+    }
     pod.is_detached() && pod.is_active() && hold.is_none_or(|hold| now.duration_since(hold.spec.deadline) > LINGER)
 }
 

@@ -126,17 +126,7 @@ impl PodEntry {
 
 /// Returns the names of a pod's PersistentVolumeClaims.
 pub(super) fn volume_claim_names(meta: &objects::Meta, spec: &objects::PodSpec) -> impl Iterator<Item = String> {
-    spec.volumes.iter().filter_map(move |volume| volume_claim_name(meta, volume))
-}
-
-/// Returns the name of the PersistentVolumeClaim behind a volume of the pod, if it has one.
-pub(super) fn volume_claim_name(meta: &objects::Meta, volume: &objects::Volume) -> Option<String> {
-    match (&volume.persistent_volume_claim, &volume.ephemeral) {
-        (Some(claim), _) => Some(claim.claim_name.clone()),
-        // The name that the ephemeral volume controller gives the PersistentVolumeClaim.
-        (None, Some(_)) => Some(format!("{}-{}", meta.name, volume.name)),
-        (None, None) => None,
-    }
+    spec.volumes.iter().filter_map(move |volume| volume.claim_name(meta))
 }
 
 fn eviction_cost(meta: &objects::Meta, priority: i32) -> f64 {

@@ -38,9 +38,9 @@ impl Index {
     /// Returns the marked pods in a namespace that have no hold.
     pub fn stray_pods(&self, namespace: &str) -> Vec<ObjectRef> {
         let state = self.state.read();
-        let strays = state
-            .marked_pods()
-            .filter(|(pod, hold)| *pod.namespace == *namespace && !pod.terminating && hold.is_none());
+        let strays = state.marked_pods().filter(|(pod, hold)| {
+            *pod.namespace == *namespace && !pod.terminating && hold.is_none() && !marks::is_drained(pod)
+        });
         strays.map(|(pod, _)| pod.object()).collect()
     }
 

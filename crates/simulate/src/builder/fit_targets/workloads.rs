@@ -7,7 +7,6 @@ use belay_objects::{DeviceRequest, Kind, Meta, PersistentVolumeClaim, PodSpec, Q
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::builder::pod::volume_claim_name;
 use crate::builder::{Builder, requests};
 
 /// What Belay read from one pod template of a manifest.
@@ -68,7 +67,7 @@ impl Builder {
             WorkloadClaim { kind: Kind::ResourceClaim.name().to_owned(), name: claim.name.clone(), request }
         });
         let volumes = spec.volumes.iter().filter_map(|volume| {
-            let claim = self.storage.claims.get(&format!("{}/{}", meta.namespace, volume_claim_name(meta, volume)?));
+            let claim = self.storage.claims.get(&format!("{}/{}", meta.namespace, volume.claim_name(meta)?));
             let request = claim.and_then(|claim| self.describe_storage(claim));
             let kind = Kind::PersistentVolumeClaim.name().to_owned();
             Some(WorkloadClaim { kind, name: volume.name.clone(), request })

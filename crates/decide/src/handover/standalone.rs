@@ -1,0 +1,115 @@
+//! Detach handovers without a webhook or a controller. `belay drain` drives them, and keeps their holds in memory.
+
+use std::fmt;
+
+use jiff::Timestamp;
+
+use super::plan::{HandoverRules, Input, Outlook, Plan};
+use super::situation::Workload;
+use super::{detach, marks, method, wait};
+use crate::policy::{self, Mode, Protection, Settings, Source, Unsupported};
+use crate::view::hold::{
+    HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, WaitReason, WorkloadRef, hold_name,
+};
+use crate::view::{DeploymentView, PodView, Spread, Strategy};
+
+/// Why a workload is not handed over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Skip {
+    OptedOut,
+    /// The workload's owner did not opt in, and its strategy shows that it must not have an additional pod.
+    NoSurge,
+    RequiredSpread,
+    Unsupported(Unsupported),
+}
+
+impl fmt::Display for Skip {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OptedOut => write!(f, "its annotation {} is Off", policy::HANDOVER_ANNOTATION),
+            Self::NoSurge => f.write_str("its strategy, Recreate or maxSurge: 0, allows no additional pod"),
+            Self::RequiredSpread => f.write_str("its required topology spread would count the old pod"),
+            Self::Unsupported(why) => f.write_str(&why.advice()),
+        }
+    }
+}
+
+pub fn settings() -> Settings {
+    Settings { mode: Mode::Detach, ..Settings::default() }
+}
+
+/// Checks whether the workload's pods can be handed over.
+pub fn check(workload: &Workload<'_>) -> Result<(), Skip> {
+    let deployment = workload.deployment;
+    if policy::is_opted_out(deployment.handover.as_deref()) {
+        Err(Skip::OptedOut)
+    } else if !matches!(deployment.strategy, Strategy::RollingUpdate { max_surge, .. } if !max_surge.is_zero()) {
+        Err(Skip::NoSurge)
+    } else if deployment.template.spread == Some(Spread::Required) && deployment.replicas > 1 {
+        Err(Skip::RequiredSpread)
+    } else {
+        workload.supported(&settings()).map_err(Skip::Unsupported)
+    }
+}
+
+/// Returns a new hold. It has no deadline, because the caller limits the whole drain.
+pub fn hold(deployment: &DeploymentView, pod: &PodView, now: Timestamp) -> HoldView {
+    let spec = HoldSpec {
+        victim_name: pod.name.to_string(),
+        victim_uid: pod.uid.to_string(),
+        victim_node: pod.node.as_deref().unwrap_or_default().to_owned(),
+        victim_hash: pod.template_hash.as_deref().unwrap_or_default().to_owned(),
+        reason: HoldReason::Handover,
+        workload: WorkloadRef::from_view(deployment),
+        evictor: String::new(),
+        tainted_by: None,
+        trigger: HoldTrigger::Eviction,
+        grace_period_seconds: None,
+        requested_at: now,
+        deadline: Timestamp::MAX,
+    };
+    HoldView {
+        namespace: pod.namespace.to_string(),
+        name: hold_name(spec.reason, &pod.name, &pod.uid),
+        uid: spec.victim_uid.clone(),
+        resource_version: String::new(),
+        created_at: now,
+        spec,
+        status: HoldStatus::default(),
+    }
+}
+
+/// Decides the next writes for a workload's holds. Each call is an eviction request, so no hold is abandoned.
+pub fn reconcile(workload: &Workload<'_>, holds: &mut [HoldView], outlook: Option<Outlook>, now: Timestamp) -> Plan {
+    for hold in &mut *holds {
+        hold.status.last_requested_at = Some(now);
+    }
+    let victim = |hold: &HoldView| workload.pods.iter().copied().find(|pod| *pod.uid == hold.spec.victim_uid);
+    let protection = Protection { source: Source::Default, settings: settings() };
+    let input = Input {
+        workload: Some(workload),
+        protection: Some(&protection),
+        holds: holds.iter().map(|hold| (hold, victim(hold))).collect(),
+        live: None,
+        outlook,
+        refused: None,
+        rules: &HandoverRules::default(),
+        now,
+    };
+    let open: Vec<_> = input.holds.iter().copied().filter(|(hold, _)| !hold.status.phase.is_released()).collect();
+    let mut plan = Plan::default();
+    detach::reconcile(&input, workload, &protection.settings, true, &open, &mut plan);
+    wait::reconcile(&input, workload, &protection.settings, &mut plan);
+    marks::finish_released(&input, &mut plan);
+    method::record(&input, &mut plan);
+    plan
+}
+
+/// Returns whether a drain continues with a hold in this state. A controller would also wait for a workload's last
+/// pod, or allow its eviction, but here a user can decide.
+pub fn is_on_track(status: &HoldStatus) -> bool {
+    match status.outcome {
+        Some(outcome) => matches!(outcome, Outcome::HandedOver | Outcome::VictimGone | Outcome::NotNeeded),
+        None => status.wait.is_none_or(|wait| wait.reason == WaitReason::Progress),
+    }
+}

@@ -1,0 +1,160 @@
+//! The annotation with which a run claims the node that it is draining, and the detached pods on that node.
+//!
+//! A run renews its claim continuously. Another run treats a claim that does not change as abandoned, so the two need no
+//! common clock.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, RandomState};
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, ensure};
+use belay_cluster::apply::{ApplyError, FIELD_MANAGER};
+use belay_cluster::clock::Clock;
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::Client;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::node;
+use crate::options::Options;
+
+/// The annotation of a Node that `belay drain` is working on.
+pub const CLAIM_ANNOTATION: &str = "belay.dev/drain";
+
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
+const ABANDONED_AFTER: Duration = Duration::from_secs(12);
+
+/// After this time, the same command is another maintenance, which must not skip any node.
+const RESUMABLE_FOR: SignedDuration = SignedDuration::from_hours(24);
+
+/// Claims by the name of their node.
+pub(crate) type Claims = BTreeMap<String, Claim>;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Claim {
+    /// A random identifier of the run.
+    run: String,
+    /// A digest of the selection and of `--exec`, whose text can contain secrets.
+    command: String,
+    renewed_at: Timestamp,
+}
+
+fn digest(options: &Options) -> String {
+    let command = (format!("{:?}", options.query.nodes), &options.exec);
+    format!("{:016x}", BuildHasherDefault::<DefaultHasher>::default().hash_one(command))
+}
+
+impl Claim {
+    /// An annotation that cannot be parsed is a claim that is never renewed.
+    fn read(node: &ObjectMeta) -> Option<Self> {
+        Some(serde_json::from_str(node.annotations.as_ref()?.get(CLAIM_ANNOTATION)?).unwrap_or_default())
+    }
+
+    /// Returns whether a run with these options can skip the nodes before the claimed one.
+    pub(crate) fn continues(&self, options: &Options, now: Timestamp) -> bool {
+        options.exec.is_some() && self.command == digest(options) && now.duration_since(self.renewed_at) < RESUMABLE_FOR
+    }
+}
+
+pub(crate) async fn list(client: &Client) -> anyhow::Result<Claims> {
+    let nodes =
+        node::list(client).await.map_err(|error| anyhow!(error.for_user())).context("cannot read the cluster")?;
+    Ok(nodes.into_iter().filter_map(|node| Some((node.name.clone()?, Claim::read(&node)?))).collect())
+}
+
+/// Returns the error for a node that another run has claimed.
+pub(crate) fn taken(node: &str) -> String {
+    format!("another `belay drain` is working on node {node}; wait until it has finished")
+}
+
+/// Observes the claims, and fails if one of them changes.
+pub(crate) async fn ensure_abandoned(client: &Client, claims: &Claims) -> anyhow::Result<()> {
+    let started = Instant::now();
+    while !claims.is_empty() && started.elapsed() < ABANDONED_AFTER {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        for (name, claim) in claims {
+            let current = node::metadata(client, name).await?;
+            ensure!(current.is_none_or(|node| Claim::read(&node).as_ref() == Some(claim)), taken(name));
+        }
+    }
+    Ok(())
+}
+
+/// The result of a write to a node's claim.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Written {
+    /// The API server's clock was ahead of the local one by this much.
+    Done(SignedDuration),
+    NodeDeleted,
+    /// Another run has the claim, so nothing was written.
+    Taken,
+}
+
+/// The writer of one run's claims.
+#[derive(Clone)]
+pub(crate) struct Claimant {
+    client: Client,
+    own: Claim,
+    /// The claims of crashed runs, which this run can replace.
+    abandoned: Claims,
+}
+
+impl Claimant {
+    pub(crate) fn new(options: &Options, abandoned: Claims) -> Self {
+        let run = format!("{:016x}", RandomState::new().hash_one(std::process::id()));
+        Self {
+            client: options.client.clone(),
+            own: Claim { run, command: digest(options), ..Claim::default() },
+            abandoned,
+        }
+    }
+
+    /// Creates or renews the claim on a node.
+    pub(crate) async fn claim(&self, name: &str) -> Result<Written, ApplyError> {
+        self.write(name, Some(json!(Claim { renewed_at: Clock::wall(), ..self.own.clone() }).to_string())).await
+    }
+
+    pub(crate) async fn release(&self, name: &str) -> Result<Written, ApplyError> {
+        self.write(name, None).await
+    }
+
+    /// Returns whether another run has claimed the node.
+    pub(crate) fn is_taken(&self, name: &str, node: &ObjectMeta) -> bool {
+        Claim::read(node).is_some_and(|claim| claim.run != self.own.run && self.abandoned.get(name) != Some(&claim))
+    }
+
+    async fn write(&self, name: &str, value: Option<String>) -> Result<Written, ApplyError> {
+        let Some(current) = node::metadata(&self.client, name).await? else { return Ok(Written::NodeDeleted) };
+        if self.is_taken(name, &current) {
+            return Ok(Written::Taken);
+        }
+        let metadata = json!({"resourceVersion": current.resource_version, "annotations": {CLAIM_ANNOTATION: value}});
+        let Some(written) = node::patch(&self.client, name, &json!({"metadata": metadata})).await? else {
+            return Ok(Written::NodeDeleted);
+        };
+        let entries =
+            written.managed_fields.into_iter().flatten().filter(|one| one.manager.as_deref() == Some(FIELD_MANAGER));
+        let skew = entries.filter_map(|one| one.time).map(|time| time.0.duration_since(Clock::wall())).max();
+        // The server's time is truncated to seconds.
+        Ok(Written::Done(skew.filter(|skew| skew.as_secs().abs() > 2).unwrap_or_default()))
+    }
+
+    /// Renews the claim until the handle is dropped. Cancels `lost` if another run has replaced the claim.
+    pub(crate) fn keep(self, name: String, lost: CancellationToken) -> AbortOnDropHandle<()> {
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(RENEWAL_INTERVAL).await;
+                match self.claim(&name).await {
+                    Ok(Written::Taken) => return lost.cancel(),
+                    Ok(Written::Done(_) | Written::NodeDeleted) => {}
+                    Err(error) => tracing::debug!(%error, "failed to renew the claim on a node; retrying"),
+                }
+            }
+        }))
+    }
+}

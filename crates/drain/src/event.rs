@@ -1,0 +1,80 @@
+//! What a run reports. The names are part of the output of `-o json`.
+
+use std::fmt;
+
+use serde::Serialize;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub(crate) enum EventKind {
+    Forecast,
+    Refused,
+    Resumed,
+    Waiting,
+    Cordoned,
+    Detached,
+    Evicted,
+    Deleted,
+    Returned,
+    Drained,
+    ExecStarted,
+    ExecFinished,
+    Uncordoned,
+    NodeFinished,
+    Warning,
+    Stopped,
+    Summary,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Event {
+    #[serde(rename = "event")]
+    pub(crate) kind: EventKind,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) node: Option<String>,
+    /// `NAMESPACE/NAME`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pod: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) message: Option<String>,
+}
+
+impl Event {
+    pub(crate) fn new(kind: EventKind, node: Option<&str>) -> Self {
+        Self { kind, node: node.map(str::to_owned), pod: None, message: None }
+    }
+
+    pub(crate) fn with(self, message: impl Into<String>) -> Self {
+        Self { message: Some(message.into()), ..self }
+    }
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.node.iter().try_for_each(|node| write!(f, "{node} "))?;
+        write!(f, "{:?}", self.kind)?;
+        self.pod.iter().try_for_each(|pod| write!(f, " {pod}"))?;
+        self.message.iter().try_for_each(|message| write!(f, ": {message}"))
+    }
+}
+
+/// Something that the current node's drain is waiting for.
+#[derive(Clone, Debug)]
+pub(crate) struct Wait {
+    /// `NAMESPACE/NAME`.
+    pub(crate) pod: Option<String>,
+    pub(crate) message: String,
+}
+
+impl Wait {
+    /// Returns a single wait that is not about a pod.
+    pub(crate) fn only(message: impl Into<String>) -> Vec<Self> {
+        vec![Self { pod: None, message: message.into() }]
+    }
+}
+
+impl fmt::Display for Wait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.pod.iter().try_for_each(|pod| write!(f, "{pod}: "))?;
+        f.write_str(&self.message)
+    }
+}

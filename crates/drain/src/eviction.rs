@@ -1,0 +1,135 @@
+//! Removes pods from the current node: first those that are handed over, and then the others.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use belay_cluster::apply::{ApplyError, describe_pod, request_eviction, with_custom_timeout};
+use belay_cluster::held_pod::is_held_by_drain;
+use belay_cluster::live::commands::pod_view;
+use belay_inspect::drain_plan::PlannedHandover;
+use belay_objects::Pod;
+use futures::StreamExt as _;
+use tokio::time::Instant;
+
+use crate::availability::workload_of;
+use crate::event::{EventKind, Wait};
+use crate::handovers::{Handovers, advice};
+use crate::node;
+use crate::session::{Session, Stop};
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+const CONCURRENT_REQUESTS: usize = 16;
+
+/// Longer than the 30 seconds for which the API server can wait for an admission webhook.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
+
+/// Returns `NAMESPACE/NAME`.
+pub(crate) fn name_of(pod: &Pod) -> String {
+    format!("{}/{}", pod.metadata.namespace, pod.metadata.name)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Method {
+    Detach,
+    /// The installed Belay hands the pod over when its eviction is requested.
+    Webhook,
+    /// The pod is evicted after the others, which may need it, have terminated.
+    Plain,
+}
+
+/// Evicts the pods, and waits until they are gone.
+pub(crate) async fn remove(session: &mut Session<'_>, pods: &[Pod], planned: &[PlannedHandover]) -> Result<(), Stop> {
+    let planned: HashMap<&str, bool> =
+        planned.iter().filter(|one| one.node == session.node).map(|one| (&*one.pod, one.by_webhook)).collect();
+    let method = |pod: &Pod| match planned.get(&*name_of(pod)) {
+        _ if is_held_by_drain(&pod.metadata.labels) => Method::Detach,
+        Some(true) => Method::Webhook,
+        Some(false) => Method::Detach,
+        None => Method::Plain,
+    };
+    let mut handovers = Handovers::new(pods.iter().filter(|pod| method(pod) == Method::Detach));
+    let mut remaining: BTreeMap<&str, (&Pod, Method)> =
+        pods.iter().map(|pod| (&*pod.metadata.uid, (pod, method(pod)))).collect();
+    let mut denials = Denials::default();
+    let mut steps = async || loop {
+        session.await_cache().await?;
+        let mut live = session.retry(node::pods).await?;
+        live.retain(|pod| remaining.contains_key(&*pod.metadata.uid));
+        for (_, (pod, _)) in remaining.extract_if(.., |uid, _| live.iter().all(|pod| pod.metadata.uid != *uid)) {
+            session.emit(EventKind::Deleted, Some(name_of(pod)));
+        }
+        if live.is_empty() {
+            return Ok(());
+        }
+        let replaced = handovers.step(session, &live).await?;
+        let has_handover = remaining.values().any(|(_, method)| *method != Method::Plain);
+        let (mut due, mut waits, mut queued) = (Vec::new(), Vec::new(), Vec::new());
+        for pod in &live {
+            let wait = |message: &str| Wait { pod: Some(name_of(pod)), message: message.to_owned() };
+            match remaining.get(&*pod.metadata.uid).map(|(_, method)| *method) {
+                _ if pod.metadata.deletion_timestamp.is_some() => waits.push(wait(&terminating(pod))),
+                Some(Method::Detach) if !replaced.contains(&pod.metadata.uid) && pod.eviction_state().is_active() => {
+                    waits.push(wait(&handovers.describe(pod)));
+                }
+                Some(Method::Plain) if has_handover => queued.push(wait("it is evicted after the handovers")),
+                _ => due.push(pod),
+            }
+        }
+        waits.extend(denials.evict(session, &due).await?);
+        waits.append(&mut queued);
+        session.pause(waits).await?;
+    };
+    match (steps().await, remaining.values().find(|(_, method)| *method == Method::Detach)) {
+        (Err(Stop::TimedOut(cause)), Some((pod, _))) => {
+            Err(Stop::TimedOut(format!("{cause}. {}", advice(&workload_of(&pod.metadata)))))
+        }
+        (result, _) => result,
+    }
+}
+
+fn terminating(pod: &Pod) -> String {
+    match &pod.metadata.finalizers[..] {
+        [] => "terminating".to_owned(),
+        finalizers => format!("terminating, with the finalizers {}", finalizers.join(", ")),
+    }
+}
+
+/// The time and the message of the last denial, by the pod's UID.
+#[derive(Default)]
+struct Denials(HashMap<String, (Instant, String)>);
+
+impl Denials {
+    /// Requests the evictions that were not just denied. Returns the denials.
+    async fn evict(&mut self, session: &mut Session<'_>, pods: &[&Pod]) -> Result<Vec<Wait>, Stop> {
+        session.check().await?;
+        let client = session.client;
+        let due = pods
+            .iter()
+            .filter(|pod| self.0.get(&pod.metadata.uid).is_none_or(|(at, _)| at.elapsed() >= RETRY_INTERVAL));
+        let requests = futures::stream::iter(due).map(async |pod| {
+            let object = pod_view(pod).object;
+            (
+                pod,
+                with_custom_timeout(REQUEST_TIMEOUT, describe_pod(&object), request_eviction(client, &object, None))
+                    .await,
+            )
+        });
+        let mut rejection = None;
+        for (pod, result) in requests.buffered(CONCURRENT_REQUESTS).collect::<Vec<_>>().await {
+            self.0.remove(&pod.metadata.uid);
+            match result {
+                Ok(()) => session.emit(EventKind::Evicted, Some(name_of(pod))),
+                // The pod is gone, or its namespace's deletion removes it.
+                Err(error) if error.is_benign() || error.is_namespace_terminating() => {}
+                // A budget or a hold responds with 429.
+                Err(ApplyError::Unreachable { message, .. }) => {
+                    self.0.insert(pod.metadata.uid.clone(), (Instant::now(), message));
+                }
+                Err(error) => rejection = Some(error),
+            }
+        }
+        let denial =
+            |pod: &&Pod| Some(Wait { pod: Some(name_of(pod)), message: self.0.get(&pod.metadata.uid)?.1.clone() });
+        rejection.map_or_else(|| Ok(pods.iter().filter_map(denial).collect()), |error| Err(error.into()))
+    }
+}

@@ -1,0 +1,40 @@
+//! Removes the annotation that a crashed `belay drain` left on a node. The node can be in maintenance, so it remains cordoned.
+
+use belay_cluster::apply::{ApplyError, belay_patch_params, with_timeout};
+use belay_cluster::client::nodes;
+use belay_cluster::project::object_ref;
+use belay_drain::CLAIM_ANNOTATION;
+use kube::api::{ListParams, Patch};
+use kube::{Client, ResourceExt as _};
+use serde_json::json;
+
+use super::report::Cleaned;
+use super::{Keep, read_error};
+
+/// Returns the annotated nodes, and removes the annotation unless this is a `dry_run`.
+pub(super) async fn pass(client: &Client, keep: Keep<'_>, dry_run: bool) -> anyhow::Result<Vec<Cleaned>> {
+    let (api, mut cleaned) = (nodes(client), Vec::new());
+    if keep.drains {
+        return Ok(cleaned);
+    }
+    let listed = match with_timeout("the list of nodes".to_owned(), api.list_metadata(&ListParams::default())).await {
+        Ok(listed) => listed.items,
+        // A user who cannot list nodes has not drained any.
+        Err(ApplyError::Forbidden { .. } | ApplyError::Gone { .. }) => Vec::new(),
+        Err(error) => return Err(read_error(error)),
+    };
+    for node in listed.iter().filter(|node| node.annotations().contains_key(CLAIM_ANNOTATION)) {
+        let object = object_ref(&node.metadata);
+        if !dry_run {
+            let patch = Patch::Merge(json!({"metadata": {"annotations": {CLAIM_ANNOTATION: null}}}));
+            let result = with_timeout(
+                format!("Node {}", object.name),
+                api.patch_metadata(&object.name, &belay_patch_params(), &patch),
+            )
+            .await;
+            result.map_err(|error| anyhow::anyhow!(error.for_user()))?;
+        }
+        cleaned.push(Cleaned::new("Node", &object, [CLAIM_ANNOTATION]));
+    }
+    Ok(cleaned)
+}

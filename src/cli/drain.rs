@@ -1,0 +1,131 @@
+//! `belay drain`: the confirmation, the signals and the exit code.
+
+mod args;
+#[cfg(test)]
+mod tests;
+
+use std::io::{IsTerminal as _, Write as _, stderr, stdin, stdout};
+use std::process::ExitCode;
+
+use anyhow::{Context as _, bail, ensure};
+use belay_drain::{Format, Options, Proposal, Reporter, Stop};
+use belay_report::page::{HumanReadable as _, Page};
+use tokio_util::sync::CancellationToken;
+
+pub(super) use self::args::DrainArgs;
+use self::args::Output;
+use super::UsageError;
+use super::forecast::{HAS_FINDING, baseline};
+use super::output::{OutputArgs, write_err};
+
+const STOPPED: u8 = 5;
+const INTERRUPTED: u8 = 130;
+
+pub(super) const HELP: &str = "Examples:
+  belay drain node-1 node-2
+  belay drain --node-pool old --yes
+  belay drain --all --exec ./reboot.sh --until ./healthy.sh --yes
+
+Exit codes:
+  0  Every node is drained, or the dry run found no reason to refuse.
+  1  The command failed or was not confirmed. Nothing was changed.
+  2  Invalid arguments.
+  4  Refused because of a finding. Nothing was changed.
+  5  Stopped partway. Detached pods were returned, and the output lists the cordoned nodes.
+  130  Interrupted, and otherwise like 5.";
+
+pub(super) async fn run(args: DrainArgs) -> anyhow::Result<ExitCode> {
+    let asks = !args.yes && !args.dry_run;
+    if asks && !stdin().is_terminal() {
+        return Err(UsageError("there is no terminal to confirm the drain on: pass --yes or --dry-run".into()).into());
+    }
+    let format = match args.output {
+        Output::Json => Format::Json,
+        Output::Text
+            if stdout().is_terminal() && std::env::var_os("TERM").map_or(cfg!(windows), |term| term != "dumb") =>
+        {
+            Format::Live
+        }
+        Output::Text => Format::Lines,
+    };
+    let output = OutputArgs::new(false, args.color);
+    let mut reporter = Reporter::new(format, move || output.page());
+    let baseline = args.baseline.as_deref().map(baseline::load).transpose()?;
+    let (client, cluster_name) = args.connect.connect_and_describe().await?;
+    let options = Options {
+        client,
+        cluster_name,
+        request_timeout: args.connect.request_timeout,
+        query: args.query(),
+        belay_namespace: args.belay.belay_namespace,
+        fail_on: args.fail_on.severity(),
+        baseline,
+        exec: args.exec,
+        until: args.until,
+    };
+    let proposal = Box::pin(Proposal::new(options)).await?;
+    proposal.show(&mut reporter);
+    if let Some(refusal) = proposal.refusal(asks, &mut reporter) {
+        write_err(refusal);
+        return Ok(HAS_FINDING.into());
+    }
+    if args.dry_run {
+        write_err("This is a dry run, so nothing was changed.");
+        return Ok(ExitCode::SUCCESS);
+    }
+    Box::pin(proposal.check(&mut reporter)).await?;
+    if asks {
+        confirm(&proposal, format != Format::Json && stdout().is_terminal())?;
+    }
+    let interrupted = on_signal().context("cannot handle signals")?;
+    let Err(stop) = Box::pin(belay_drain::run(&proposal, &mut reporter, interrupted)).await else {
+        return Ok(ExitCode::SUCCESS);
+    };
+    let code = match &stop {
+        Stop::NotStarted(cause) => bail!("{cause}. Nothing was changed"),
+        Stop::Refused(_) => HAS_FINDING,
+        Stop::TimedOut(_) | Stop::Failed(_) => STOPPED,
+        Stop::Interrupted => INTERRUPTED,
+    };
+    write_err(format!("The drain stopped: {stop}."));
+    Ok(code.into())
+}
+
+/// Asks the user, who must have seen the findings that the answer accepts.
+fn confirm(proposal: &Proposal, is_shown: bool) -> anyhow::Result<()> {
+    let mut page = Page::new(None, false);
+    if !is_shown {
+        proposal.write(&mut page);
+    }
+    let mut answer = String::new();
+    write!(stderr(), "{}\n{} [y/N] ", page.text(), proposal.question())
+        .and_then(|()| stdin().read_line(&mut answer))
+        .context("cannot ask for confirmation; pass --yes")?;
+    ensure!(
+        matches!(&*answer.trim().to_lowercase(), "y" | "yes"),
+        "the drain was not confirmed, so nothing was changed"
+    );
+    Ok(())
+}
+
+/// Returns a token that is canceled by Ctrl-C, a termination request or a closed terminal.
+fn on_signal() -> std::io::Result<CancellationToken> {
+    #[cfg(unix)]
+    let signals = {
+        use tokio::signal::unix::{SignalKind, signal};
+        // `nohup` redirects the output, and its run must continue without the terminal.
+        let hangup = (stdout().is_terminal() || stderr().is_terminal()).then(SignalKind::hangup);
+        [SignalKind::interrupt(), SignalKind::terminate()].into_iter().chain(hangup).map(signal)
+    };
+    #[cfg(windows)]
+    let signals = [tokio::signal::windows::ctrl_c()];
+    let token = CancellationToken::new();
+    for signal in signals {
+        let (mut signal, token) = (signal?, token.clone());
+        tokio::spawn(async move {
+            signal.recv().await;
+            token.cancel();
+        });
+    }
+    Ok(token)
+}
