@@ -36,6 +36,11 @@ pub fn forecast(
     for finding in forecast.findings.iter_mut().filter(|_| facts.lacks_managers) {
         finding.fix = fixes::without_commands(&finding.fix);
     }
+    if matches!(query, Query::Drain(drain) if drain.client.rollout.is_standalone) {
+        for finding in &mut forecast.findings {
+            finding.fix = fixes::without_surge_flag(&finding.fix);
+        }
+    }
     forecast.warnings.extend(warnings);
     forecast.warnings.extend(model.warnings());
     if simulation.adds_nodes() {

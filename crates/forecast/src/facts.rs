@@ -74,6 +74,8 @@ pub struct Workload {
     pub exclusive_claim: Option<String>,
     /// Set if the webhook does not hold the workload's pods, but would if its handover annotation were [`OPT_IN`].
     pub opt_in: Option<Handover>,
+    /// Set for a Deployment if the client is `belay drain`: its handover, or a clause that explains why it has none.
+    pub standalone: Option<Result<Handover, String>>,
     pub manager: Option<Manager>,
     /// The names of the Services that select the workload's pods.
     pub services: Vec<String>,
@@ -184,6 +186,8 @@ pub struct PodFacts {
     /// Set if the pod can run only on its node, and the webhook evicts it last.
     pub pinned: Option<Candidate>,
     pub active_hold: Option<ActiveHold>,
+    /// The client is `belay drain`, and an earlier run has detached the pod.
+    pub is_left_detached: bool,
 }
 
 /// A handover that has started before the forecast.

@@ -43,6 +43,7 @@ struct Entry {
     down_seconds: u64,
     /// How often that happened in the simulation.
     times: u32,
+    total_seconds: u64,
     /// The lowest number of ready pods in any order of the nodes, if the finding depends on that order.
     guaranteed: Option<u32>,
     never_recovers: bool,
@@ -128,6 +129,7 @@ impl Findings {
     pub(crate) fn add_downtime(&mut self, key: Key, seconds: Option<u64>) {
         let entry = self.entries.entry(key).or_default();
         entry.times += 1;
+        entry.total_seconds += seconds.unwrap_or(0);
         match seconds {
             Some(seconds) => entry.down_seconds = entry.down_seconds.max(seconds),
             None => entry.never_recovers = true,
@@ -192,6 +194,7 @@ impl Findings {
                 managed_by: manager.or_else(|| workload.manager.clone()).map(|manager| manager.name),
                 impact: Impact {
                     is_immediate: entry.is_immediate,
+                    total_seconds: entry.total_seconds,
                     times: entry.times_in_one_run(outage),
                     ..Impact::of_workload(workload, reason, severity, downtime)
                 },

@@ -66,6 +66,11 @@ pub(crate) fn without_commands(fix: &str) -> String {
     fix.lines().map(line).collect::<Vec<_>>().join("\n")
 }
 
+/// Adapts a fix to `belay drain`, which has `--scale-up` but not `--surge`.
+pub(crate) fn without_surge_flag(fix: &str) -> String {
+    fix.replace("--surge 1 or ", "").replace("--surge 1", "--scale-up")
+}
+
 /// Returns a name for use in a command. A dump can contain any text, so a name that the API server would reject is
 /// replaced. Quoting would not be enough, because kubectl reads a quoted `--all` as a flag.
 pub(crate) fn safe(name: &str) -> &str {

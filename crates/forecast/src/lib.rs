@@ -39,6 +39,6 @@ pub use facts::{
 };
 pub use query::{Drain, NodeSelection, Outage, OutageScope, Query};
 pub use report::{
-    BelayState, ClientSettings, Finding, FindingReason, Fold, Forecast, ForecastResult, Harm, Impact, Location,
-    LongestWait, NodeForecast, NodeResult, PodForecast, PodOutcome, ReadyPods, Severity,
+    BelayState, ClientSettings, Finding, FindingReason, Fold, Forecast, ForecastResult, Handovers, Harm, Impact,
+    Location, LongestWait, NodeForecast, NodeResult, PlannedHandover, PodForecast, PodOutcome, ReadyPods, Severity,
 };

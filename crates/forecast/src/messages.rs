@@ -145,6 +145,10 @@ pub(crate) fn hold_outlasts(busy_rule: Option<&str>, limit: u64, timeout: u64) -
     )
 }
 
+pub(crate) fn handover_outlasts(timeout: u64) -> String {
+    format!("The replacement pod is not expected to be available within the timeout of {}.", format_duration(timeout))
+}
+
 pub(crate) fn job_interrupted(workload: &Workload) -> String {
     let consequence = match workload.kind {
         WorkloadKind::Job => {

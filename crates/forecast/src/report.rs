@@ -1,5 +1,6 @@
 //! The result of a forecast, which `belay forecast -o json` prints.
 
+mod handovers;
 mod impact;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,6 +10,7 @@ use belay_plan_types::{ManifestAccount, Warning};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::handovers::{Handovers, PlannedHandover};
 pub use self::impact::{Fold, Harm, Impact};
 
 /// What happens if the nodes are drained or lost.
@@ -44,6 +46,9 @@ pub struct Forecast {
     /// For each workload of which a drain can evict several pods together, the ready pods that its budget guarantees. `--baseline` reads it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub guaranteed: BTreeMap<String, ReadyPods>,
+    /// Empty unless the client is `belay drain`.
+    #[serde(skip)]
+    pub handovers: Handovers,
     /// The findings outside the selected namespaces.
     #[serde(skip)]
     pub omitted: Vec<Finding>,

@@ -16,6 +16,7 @@ mod preemption;
 mod queue;
 mod replacement;
 mod side_effects;
+mod standalone;
 mod termination;
 mod webhooks;
 
@@ -30,12 +31,15 @@ use eviction::Denials;
 use health::{Health, Replica, Row};
 use operators::Operators;
 use queue::{Event, EventKind, Queue};
+use standalone::Standalone;
 
 use crate::findings::{Findings, Key};
 use crate::inventory::Inventory;
 use crate::messages::workload_name;
 use crate::query::OutageScope;
-use crate::report::{Finding, FindingReason, LongestWait, NodeForecast, NodeResult, PodForecast, PodOutcome, Severity};
+use crate::report::{
+    Finding, FindingReason, Handovers, LongestWait, NodeForecast, NodeResult, PodForecast, PodOutcome, Severity,
+};
 
 /// The changing state of a forecast.
 pub(crate) struct Run<'a> {
@@ -79,6 +83,8 @@ pub(crate) struct Run<'a> {
     shortages: BTreeMap<Key, (PodIndex, u64)>,
     nodes: Vec<NodeForecast>,
     pub(crate) findings: Findings,
+    standalone: Standalone,
+    pub(crate) handovers: Handovers,
 }
 
 impl<'a> Run<'a> {
@@ -114,6 +120,8 @@ impl<'a> Run<'a> {
             shortages: BTreeMap::new(),
             nodes: Vec::new(),
             findings,
+            standalone: Standalone::default(),
+            handovers: Handovers::default(),
         }
     }
 
@@ -178,6 +186,7 @@ impl<'a> Run<'a> {
             EventKind::BusyHoldEnds => self.check_policy(pod),
             EventKind::OperatorReacts => self.let_operator_react(pod),
             EventKind::SurgeAvailable => self.complete_handover(pod),
+            EventKind::ResumedHandoverEnds => self.complete_resumed_handover(pod),
             EventKind::HandoverExpires => self.expire_handover(pod),
             EventKind::RejectionLasts => self.release_if_rejected(pod),
             EventKind::HoldCheck => self.check_hold(pod),

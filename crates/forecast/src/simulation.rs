@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::labels::ZONE;
-use belay_decide::evictors::Upgrade;
+use belay_decide::evictors::{Cordons, Upgrade};
 use belay_objects::Options;
 use belay_plan_types::{Warning, WarningReason};
 use belay_simulate::Builder;
@@ -15,7 +15,7 @@ use crate::guarantee::Guarantees;
 use crate::inventory::Inventory;
 use crate::messages::workload_name;
 use crate::query::{Drain, NodeSelection, Outage, OutageScope, Query};
-use crate::report::{Finding, Forecast, ForecastResult, NodeResult};
+use crate::report::{Finding, Forecast, ForecastResult, Handovers, NodeResult};
 use crate::run::{Afterward, Run};
 use crate::{node_pools, rollout};
 
@@ -71,19 +71,23 @@ fn targets(query: &Query) -> Targets<'_> {
 
 fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain) -> Forecast {
     let client = drain.settings(inventory.model);
+    let is_standalone = drain.client.rollout.is_standalone;
     let afterward = match drain.nodes {
+        _ if is_standalone && drain.client.rollout.cordons == Cordons::OneByOne => Afterward::Returns,
+        _ if is_standalone => Afterward::Cordoned,
         _ if client.surge > 0 && drain.client.rollout.upgrade == Upgrade::Reimage => Afterward::Returns,
         _ if client.surge > 0 => Afterward::Deleted,
         NodeSelection::Named(_) => Afterward::Cordoned,
         _ => Afterward::Returns,
     };
     let mut run = Run::new(inventory, drain.scale_up);
-    let are_named = matches!(drain.nodes, NodeSelection::Named(_));
+    let are_named = is_standalone || matches!(drain.nodes, NodeSelection::Named(_));
     let (seconds, longest_wait) = run.drain_targets(&client, afterward, are_named);
     let guarantees = Guarantees { inventory, client: &client };
     if !are_named {
         guarantees.report(&mut run.findings);
     }
+    let handovers = std::mem::take(&mut run.handovers);
     let (mut nodes, mut findings) = run.finish(None);
     let mut warnings = Vec::new();
     if drain.client.rollout.uses_node_pools {
@@ -107,7 +111,9 @@ fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain) -> Forecast {
         idle_budgets: idle_budgets(inventory.model),
         removed: None,
         omitted: Vec::new(),
-        guaranteed: inventory.workloads.iter().enumerate().filter_map(ready_pods).collect(),
+        handovers,
+        // As a baseline, the guarantees would accept downtime that `belay drain` has not shown.
+        guaranteed: inventory.workloads.iter().enumerate().filter(|_| !is_standalone).filter_map(ready_pods).collect(),
         belay: inventory.belay,
         nodes,
         findings,
@@ -188,6 +194,7 @@ fn forecast_outages(inventory: &Inventory<'_>, outage: &Outage) -> Result<Foreca
         idle_budgets: idle_budgets(model),
         removed: None,
         omitted: Vec::new(),
+        handovers: Handovers::default(),
         guaranteed: BTreeMap::new(),
         belay: inventory.belay,
         nodes,

@@ -13,6 +13,7 @@ pub mod installation;
 pub(crate) mod manifests;
 mod pinned;
 mod services;
+mod standalone;
 mod terminations;
 #[cfg(test)]
 mod tests;
@@ -40,6 +41,7 @@ use self::indexes::PodIndex;
 use self::installation::Installation;
 use self::pinned::PinnedPods;
 use self::services::Services;
+use self::standalone::Standalone;
 use self::terminations::Terminations;
 use self::webhooks::Webhooks;
 use self::workloads::Workloads;
@@ -97,6 +99,8 @@ struct FactsBuilder {
     handovers: Handovers,
     holds: Vec<EvictionHold>,
     pinned: PinnedPods,
+    /// Set if the client is `belay drain`.
+    standalone: Option<Standalone>,
     busy_pods: Vec<BusyVerdict>,
     /// Whether a pod without a `preStop` hook in the input really has none.
     shows_hooks: bool,
@@ -147,6 +151,7 @@ impl FactsBuilder {
             handovers,
             holds,
             pinned: PinnedPods::default(),
+            standalone: client.filter(|client| client.rollout.is_standalone).map(|_| Standalone::default()),
             busy_pods,
             shows_hooks,
             pods: Vec::new(),
@@ -172,6 +177,9 @@ impl FactsBuilder {
             Object::Namespace(namespace) => {
                 self.installation.add_namespace(&namespace.metadata);
                 self.webhooks.add_namespace(&namespace.metadata);
+                if let Some(standalone) = &mut self.standalone {
+                    standalone.add_namespace(&namespace.metadata);
+                }
             }
             Object::Node(node) => {
                 self.control_planes.add_node(node);
@@ -215,6 +223,7 @@ impl FactsBuilder {
             handover: None,
             pinned: None,
             active_hold: None,
+            is_left_detached: false,
         };
         let index = PodIndex(self.pods.len());
         if facts.is_pending
@@ -229,6 +238,9 @@ impl FactsBuilder {
         self.handovers.add_pod(pod, index, &facts, &tracked.workload);
         if self.installation.state != BelayState::NotInstalled {
             self.pinned.add_pod(pod, index);
+        }
+        if let Some(standalone) = &mut self.standalone {
+            standalone.add_pod(pod, index, &facts);
         }
         self.pods.push(facts);
     }
@@ -245,6 +257,7 @@ impl FactsBuilder {
             handovers,
             holds,
             pinned,
+            standalone,
             busy_pods,
             mut pods,
             pending_since,
@@ -274,6 +287,9 @@ impl FactsBuilder {
         }
         holds::apply(&holds, now, is_time_known, &mut facts);
         pinned.apply(&installation, &claims, &handovers, now, &mut facts);
+        if let Some(standalone) = standalone {
+            standalone.apply(&handovers, &installation, &claims, &mut facts);
+        }
         facts
     }
 }

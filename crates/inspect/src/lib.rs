@@ -4,6 +4,7 @@
 //! `belay_decide` and with the simulation. Nothing here writes to a cluster.
 
 pub mod advice;
+pub mod drain_plan;
 mod eviction;
 pub mod explain;
 pub mod forecast;

@@ -28,6 +28,11 @@ pub fn write_screen(page: &mut Page, forecast: &Forecast) {
     write_commands(page, forecast);
 }
 
+/// Writes the forecast of `belay drain`. Only warnings are collapsed, because a confirmation accepts what is shown.
+pub fn write_for_drain(page: &mut Page, forecast: &Forecast) {
+    write_findings(page, forecast, Detail::CollapsedWarnings);
+}
+
 fn has_commands(finding: &Finding) -> bool {
     finding.commands().next().is_some()
 }

@@ -71,6 +71,8 @@ pub struct Rollout {
     pub stuck_pods: StuckPods,
     /// The client lists the node's pods again after the evictions, so a pod that returns to the node blocks it.
     pub waits_until_empty: bool,
+    /// The client is `belay drain`, which hands pods over, and waits for the replacements between nodes.
+    pub is_standalone: bool,
 }
 
 /// When a client cordons the nodes.

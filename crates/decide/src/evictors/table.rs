@@ -40,6 +40,7 @@ const fn in_place(flag: &'static str) -> Rollout {
         upgrade: Upgrade::Replace,
         stuck_pods: StuckPods::Waits,
         waits_until_empty: false,
+        is_standalone: false,
     }
 }
 
@@ -103,6 +104,12 @@ pub(super) const KUBECTL: Evictor = Evictor {
     forecast: Some(KUBECTL_ROLLOUT),
     ..DEFAULT
 };
+
+/// `belay drain`. It is not in [`KNOWN`], because neither a user name nor a flag selects it.
+pub(super) const BELAY_DRAIN: Evictor =
+    Evictor { name: "belay drain", limit: minutes(30, Some("--timeout")), ..DEFAULT };
+pub(super) const BELAY_RETURNING: Rollout = Rollout { is_standalone: true, ..in_place("belay") };
+pub(super) const BELAY_CORDONING: Rollout = Rollout { cordons: Cordons::NamedFirst, ..BELAY_RETURNING };
 
 /// An update of an EKS managed node group. EKS also drains interrupted Spot nodes, but nothing distinguishes that drain
 /// from an update, so it has no `node_terminates_after`.

@@ -8,6 +8,8 @@ pub struct Impact {
     pub seconds: u64,
     /// How often the simulated drains cause that downtime.
     pub times: u32,
+    /// The sum of those downtimes.
+    pub total_seconds: u64,
     pub fold: Fold,
     /// With a handover, the workload would have no `Blocked` or `Downtime` finding.
     pub is_preventable: bool,

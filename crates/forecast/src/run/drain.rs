@@ -70,7 +70,10 @@ impl Run<'_> {
         let model = self.inventory.model;
         self.is_racing = client.parallel > 1;
         self.continue_input();
-        self.report_stranded_pods();
+        // `belay drain` forecasts again after its own cordons, which must not add a finding.
+        if !client.name.rollout.is_standalone {
+            self.report_stranded_pods();
+        }
         let mut surge_nodes = model.targets().iter().filter_map(|node| model.surge_node(*node));
         for surge_node in surge_nodes.by_ref().take(client.surge as usize) {
             self.state.join(surge_node);
@@ -82,6 +85,9 @@ impl Run<'_> {
                 waiting.by_ref().take(client.parallel as usize - self.drains.len()).collect();
             if client.surge > 0 {
                 self.retry_backlog(true);
+            }
+            if client.name.rollout.is_standalone && !starting.is_empty() {
+                self.await_replacements();
             }
             self.start_drains(&starting, client);
             if self.drains.is_empty() {
@@ -170,6 +176,12 @@ impl Run<'_> {
         }
         // A pinned pod also waits for the holds that concurrent requests are about to start.
         evicted.sort_by_key(|(pod, _)| self.inventory.pod(*pod).pinned.is_some());
+        if let [node] = nodes
+            && client.name.rollout.is_standalone
+        {
+            self.start_standalone(*node, evicted.into_iter().map(|(pod, _)| pod).collect());
+            return self.place_replacements();
+        }
         for (pod, node) in evicted {
             if self.terminating.contains(&(pod, node)) {
                 self.await_terminating(pod, node);
@@ -255,6 +267,9 @@ impl Run<'_> {
 
     /// Ends the evictions of a drain if none is denied, if its deadline has passed, or if it `is_stalled`.
     fn check_evictions(&mut self, node: NodeIndex, is_stalled: bool) {
+        if self.advance_standalone(node, is_stalled) {
+            return;
+        }
         let Some(drain) = self.drains.get(&node) else { return };
         let on_node = drain.remaining.iter().filter(|pod| self.replica(**pod).stage == Stage::Bound(node));
         let denied: Vec<(PodIndex, Denial)> = on_node.filter_map(|pod| Some((*pod, self.denied.get(*pod)?))).collect();

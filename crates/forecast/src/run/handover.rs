@@ -157,7 +157,9 @@ impl Run<'_> {
 
     fn has_surge_slot(&self, pod: PodIndex) -> bool {
         let facts = self.inventory.pod(pod);
-        let Some(handover) = facts.handover.filter(|handover| handover.mode != Mode::Restart) else { return true };
+        let Some(handover) = self.handover_of(pod).filter(|handover| handover.mode != Mode::Restart) else {
+            return true;
+        };
         let denials = self.denials_of(facts.workload).into_iter();
         let surging = denials.filter(|(_, denial)| matches!(denial, Denial::Handover { surge: Some(_), .. }));
         surging.count() < handover.surge_replicas.max(1) as usize

@@ -69,7 +69,7 @@ impl Run<'_> {
         let facts = self.inventory.pod(pod);
         let makes_progress = self.now < self.progresses_until(pod);
         Evidence {
-            policy_waits: facts.handover.is_some_and(|handover| !handover.ends_if_blocked),
+            policy_waits: self.handover_of(pod).is_some_and(|handover| !handover.ends_if_blocked),
             makes_progress,
             budget_denies: self.is_denied_by_budgets(pod),
             is_last_pod: self.health.ready_pods(facts.workload) <= 1,

@@ -29,6 +29,8 @@ pub(super) enum EventKind {
     OperatorReacts,
     /// The replacement pod of a handover is available.
     SurgeAvailable,
+    /// The replacement of a pod that `belay drain` left detached is available.
+    ResumedHandoverEnds,
     HandoverExpires,
     /// Belay releases a held pod now if the API server still rejects its replacement.
     RejectionLasts,

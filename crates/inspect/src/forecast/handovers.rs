@@ -9,7 +9,7 @@ use belay_cluster::watch::Sink as _;
 use belay_cluster::watch::subset::{self, PodSubset, ReplicaSetSubset};
 use belay_cluster::{populate, project};
 use belay_core::eviction::Controller;
-use belay_decide::handover::{detach, method};
+use belay_decide::handover::{detach, method, standalone};
 use belay_decide::policy::{self, Mode, OnBlocked};
 use belay_decide::view::{self, DeploymentView, PodView, ReplicaSetView, Strategy};
 use belay_forecast::{BelayState, Facts, Handover, OPT_IN, PodFacts, Workload, WorkloadKind};
@@ -168,10 +168,7 @@ impl Handovers {
             let Some(workload) = facts.workloads.get_mut(position.0) else { continue };
             let Some(key) = key_of(workload) else { continue };
             let Some(deployment) = self.workloads.get(&key) else { continue };
-            let index = self.index(&key, deployment, groups, installation);
-            for claim in deployment.claims.iter().filter_map(|name| claims.get(&workload.namespace, name)) {
-                IndexSink(index.clone()).apply(claim.clone());
-            }
+            let index = self.index(&key, deployment, groups, installation, claims);
             let mut is_held = false;
             if installation.state != BelayState::NotInstalled {
                 for group in groups {
@@ -192,8 +189,46 @@ impl Handovers {
         }
     }
 
+    /// Returns the value of [`Workload::standalone`].
+    pub(super) fn standalone(
+        &self,
+        position: WorkloadIndex,
+        workload: &Workload,
+        installation: &Installation,
+        claims: &Claims,
+    ) -> Result<Handover, String> {
+        const UNKNOWN: &str = "the Deployment or its pods were not read";
+        let key = key_of(workload).ok_or(UNKNOWN)?;
+        let (deployment, groups) = self.workloads.get(&key).zip(self.groups.get(&position)).ok_or(UNKNOWN)?;
+        let pod = &groups.first().ok_or(UNKNOWN)?.sample;
+        // The index provides only protected workloads.
+        let opted_in = DeploymentView { handover: Some(OPT_IN.to_owned()), ..deployment.clone() };
+        let index = self.index(&key, &opted_in, groups, installation, claims);
+        index.with_eviction_facts(&pod.namespace, &pod.name, &installation.settings.default_policy, true, |facts| {
+            let mut workload = facts.workload.ok_or(UNKNOWN)?.clone();
+            workload.deployment = deployment;
+            standalone::check(&workload).map_err(|skip| skip.to_string())
+        })?;
+        Ok(Handover {
+            mode: Mode::Detach,
+            surge_replicas: u32::try_from(detach::concurrency(deployment, &standalone::settings())).unwrap_or(1),
+            ends_if_blocked: false,
+            is_excluded_from_spread: false,
+            // Only the node's timeout applies.
+            limit_seconds: u32::MAX,
+            stops_first: false,
+        })
+    }
+
     /// Returns an index with one workload and the objects that its decisions read.
-    fn index(&self, key: &Key, deployment: &DeploymentView, groups: &[PodGroup], belay: &Installation) -> Index {
+    fn index(
+        &self,
+        key: &Key,
+        deployment: &DeploymentView,
+        groups: &[PodGroup],
+        belay: &Installation,
+        claims: &Claims,
+    ) -> Index {
         let controller = WorkloadKey::for_controller(&belay.config, &belay.namespace);
         let own_workload = self.workloads.get(&Key::new(&controller.namespace, &controller.name));
         let index = Index::new(Vec::new()).with_controller(controller);
@@ -203,6 +238,9 @@ impl Handovers {
             sink.apply(stopped.clone());
         }
         sink.apply(deployment.clone());
+        for claim in deployment.claims.iter().filter_map(|name| claims.get(&key.namespace, name)) {
+            sink.apply(claim.clone());
+        }
         let in_namespace = |name: &str| Key::new(&key.namespace, name);
         for PodGroup { state: PodState { set_name: name, set_uid: uid, .. }, sample, .. } in groups {
             // A ReplicaSet that is not in the input only links the pods to their workload.

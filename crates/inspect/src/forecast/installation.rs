@@ -15,6 +15,9 @@ use belay_snapshot::{Cluster, RelatedKind, Source};
 use kube::core::{Selector, SelectorExt as _};
 use serde::Deserialize;
 
+/// Ends a warning, unless the command lacks the flag.
+pub(crate) const CONFIG_HINT: &str = " Use --config to specify another.";
+
 /// The installed or assumed Belay. If there is none, the default configuration is used to suggest opt-ins.
 #[derive(Clone)]
 pub struct Installation {
@@ -70,8 +73,7 @@ impl Installation {
                 Ok(config) => (BelayState::Installed, config),
                 Err(problem) => {
                     assumptions.push(format!(
-                        "Belay is installed, but {problem}. The result assumes the default configuration. Use \
-                         --config to specify another."
+                        "Belay is installed, but {problem}. The result assumes the default configuration.{CONFIG_HINT}"
                     ));
                     (BelayState::Installed, default()?)
                 }

@@ -1,3 +1,4 @@
+mod drain_plan;
 mod ongoing;
 mod releases;
 

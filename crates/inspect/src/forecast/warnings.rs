@@ -6,6 +6,9 @@ use belay_snapshot::{InputInfo, Related, RelatedKind};
 
 use super::installation::Installation;
 
+/// Ends a warning, unless the command lacks the flag.
+pub(crate) const CONFIG_HINT: &str = " If it is installed, use --config.";
+
 fn partial(message: impl Into<String>) -> Warning {
     Warning::new(WarningReason::PartialInput, message)
 }
@@ -31,10 +34,9 @@ pub(crate) fn missing_input(related: &Related, installation: &Installation) -> V
         if installation.state == BelayState::NotInstalled
             && !related.has_read(RelatedKind::ValidatingWebhookConfiguration)
         {
-            warnings.push(partial(
-                "The input has no ValidatingWebhookConfigurations, so Belay is treated as not installed. If it is \
-                 installed, use --config.",
-            ));
+            warnings.push(partial(format!(
+                "The input has no ValidatingWebhookConfigurations, so Belay is treated as not installed.{CONFIG_HINT}"
+            )));
         }
     }
     let unread = &related.header.unread;

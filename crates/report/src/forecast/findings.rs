@@ -20,6 +20,8 @@ pub(crate) enum Detail {
     /// One entry for each of the most harmful workloads. The others share entries, and only the first entries have a
     /// message and a fix.
     Collapsed,
+    /// All findings, but those with severity `Warning` share one entry per reason.
+    CollapsedWarnings,
     /// All findings.
     Full,
 }
@@ -65,7 +67,10 @@ pub(crate) fn sections(forecast: &Forecast, detail: Detail) -> Vec<Section<'_>> 
     let mut listed = 0;
     let section = |(severity, findings): (Severity, Vec<_>)| {
         let entries = match detail {
-            Detail::Full => findings.into_iter().map(|finding| single(finding, true)).collect(),
+            Detail::CollapsedWarnings if severity == Severity::Warning => collapse(severity, findings, &mut listed),
+            Detail::Full | Detail::CollapsedWarnings => {
+                findings.into_iter().map(|finding| single(finding, true)).collect()
+            }
             Detail::Collapsed => collapse(severity, findings, &mut listed),
         };
         Section { title: title(severity), entries }

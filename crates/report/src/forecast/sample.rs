@@ -82,6 +82,7 @@ pub(crate) fn blocked(prefix: &str) -> Forecast {
         removed: None,
         latent: Vec::new(),
         idle_budgets: <_>::default(),
+        handovers: belay_forecast::Handovers::default(),
         omitted: Vec::new(),
         guaranteed: <_>::default(),
         source: named("cluster.json"),

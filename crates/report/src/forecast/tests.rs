@@ -229,3 +229,13 @@ fn each_open_finding_is_one_workflow_command() {
         ]
     );
 }
+
+#[test]
+fn drain_shows_every_finding_above_warning_and_no_flag_of_forecast() {
+    for (severity, expected) in [(Severity::Downtime, 30), (Severity::DataLoss, 30), (Severity::Warning, 1)] {
+        let findings = (0..30).map(|index| finding(severity, FindingReason::NoReplicaLeft, &format!("web-{index}")));
+        let text = rendered(write_for_drain, &Forecast { findings: findings.collect(), ..complete() }, None);
+        assert_eq!(text.matches("Message for").count(), expected, "{text}");
+        assert!(!text.contains("--evictor") && !text.contains("-o wide"), "{text}");
+    }
+}
