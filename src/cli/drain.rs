@@ -108,13 +108,21 @@ fn confirm(proposal: &Proposal, is_shown: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// `nohup` ignores SIGHUP, which is the lowest bit of `SigIgn` (`proc_pid_status(5)`). Without procfs, its redirection of the
+/// output is the only sign.
+#[cfg(unix)]
+fn is_under_nohup() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    ignored.map_or_else(|| !stdout().is_terminal() && !stderr().is_terminal(), |signals| signals & 1 == 1)
+}
+
 /// Returns a token that is canceled by Ctrl-C, a termination request or a closed terminal.
 fn on_signal() -> std::io::Result<CancellationToken> {
     #[cfg(unix)]
     let signals = {
         use tokio::signal::unix::{SignalKind, signal};
-        // `nohup` redirects the output, and its run must continue without the terminal.
-        let hangup = (stdout().is_terminal() || stderr().is_terminal()).then(SignalKind::hangup);
+        let hangup = (!is_under_nohup()).then(SignalKind::hangup);
         [SignalKind::interrupt(), SignalKind::terminate()].into_iter().chain(hangup).map(signal)
     };
     #[cfg(windows)]

@@ -46,7 +46,7 @@ pub use error::ApplyError;
 use events::{EVENT_QUEUE, QueuedEvent, publish_all};
 pub use patches::min_ready_patch;
 use patches::{responder_patch, template_patch};
-pub use pods::{patch_held_pod, patch_pod, request_eviction, update_held_pod};
+pub use pods::{patch_held_pod, patch_pod, request_eviction, try_held_pod, update_held_pod};
 use surges::{copy_patch, record_patch, replicas_patch, surge_patch};
 pub use surges::{scaled_object, scaler_display_name, scaler_resource, write_surge};
 

@@ -73,6 +73,11 @@ impl Availability {
         self.0.lock().outages.entry(workload.to_owned()).or_default();
     }
 
+    /// Omits a workload that is no longer meant to have pods.
+    pub(crate) fn forget(&self, workload: &str) {
+        self.0.lock().outages.remove(workload);
+    }
+
     pub(crate) fn outages(&self) -> BTreeMap<String, Outage> {
         self.0.lock().outages.clone()
     }

@@ -8,12 +8,13 @@ use belay_cluster::held_pod::is_held_by_drain;
 use belay_cluster::live::commands::pod_view;
 use belay_inspect::drain_plan::PlannedHandover;
 use belay_objects::Pod;
-use futures::StreamExt as _;
+use futures::{StreamExt as _, TryFutureExt as _};
 use tokio::time::Instant;
 
 use crate::availability::workload_of;
 use crate::event::{EventKind, Wait};
 use crate::handovers::{Handovers, advice};
+use crate::last_pod::{LastPods, siblings};
 use crate::node;
 use crate::session::{Session, Stop};
 
@@ -39,18 +40,21 @@ enum Method {
 
 /// Evicts the pods, and waits until they are gone.
 pub(crate) async fn remove(session: &mut Session<'_>, pods: &[Pod], planned: &[PlannedHandover]) -> Result<(), Stop> {
-    let planned: HashMap<&str, bool> =
-        planned.iter().filter(|one| one.node == session.node).map(|one| (&*one.pod, one.by_webhook)).collect();
+    let planned: HashMap<&str, &PlannedHandover> =
+        planned.iter().filter(|one| one.node == session.node).map(|one| (&*one.pod, one)).collect();
     let method = |pod: &Pod| match planned.get(&*name_of(pod)) {
         _ if is_held_by_drain(&pod.metadata.labels) => Method::Detach,
-        Some(true) => Method::Webhook,
-        Some(false) => Method::Detach,
+        Some(one) if one.by_webhook => Method::Webhook,
+        Some(_) => Method::Detach,
         None => Method::Plain,
     };
-    let mut handovers = Handovers::new(pods.iter().filter(|pod| method(pod) == Method::Detach));
+    let workload =
+        |pod: &Pod| planned.get(&*name_of(pod)).map_or_else(|| workload_of(&pod.metadata), |one| one.workload.clone());
+    let detached = pods.iter().filter(|pod| method(pod) == Method::Detach);
+    let mut handovers = Handovers::new(detached.map(|pod| (pod, workload(pod))));
     let mut remaining: BTreeMap<&str, (&Pod, Method)> =
         pods.iter().map(|pod| (&*pod.metadata.uid, (pod, method(pod)))).collect();
-    let mut denials = Denials::default();
+    let (mut denials, mut last_pods) = (Denials::default(), LastPods::default());
     let mut steps = async || loop {
         session.await_cache().await?;
         let mut live = session.retry(node::pods).await?;
@@ -66,10 +70,21 @@ pub(crate) async fn remove(session: &mut Session<'_>, pods: &[Pod], planned: &[P
         let (mut due, mut waits, mut queued) = (Vec::new(), Vec::new(), Vec::new());
         for pod in &live {
             let wait = |message: &str| Wait { pod: Some(name_of(pod)), message: message.to_owned() };
-            match remaining.get(&*pod.metadata.uid).map(|(_, method)| *method) {
+            let method = remaining.get(&*pod.metadata.uid).map(|(_, method)| *method);
+            if method != Some(Method::Detach) && is_serving(pod) {
+                let hold =
+                    denials.0.get(&pod.metadata.uid).filter(|one| one.is_hold && method == Some(Method::Webhook));
+                if let Some(why) =
+                    last_pods.check(&workload(pod), &siblings(session, pod), hold.is_some(), session.now())?
+                {
+                    waits.push(wait(hold.map_or(&why, |hold| &hold.message)));
+                    continue;
+                }
+            }
+            match method {
                 _ if pod.metadata.deletion_timestamp.is_some() => waits.push(wait(&terminating(pod))),
                 Some(Method::Detach) if !replaced.contains(&pod.metadata.uid) && pod.eviction_state().is_active() => {
-                    waits.push(wait(&handovers.describe(pod)));
+                    waits.extend(handovers.describe(pod).map(wait));
                 }
                 Some(Method::Plain) if has_handover => queued.push(wait("it is evicted after the handovers")),
                 _ => due.push(pod),
@@ -79,12 +94,15 @@ pub(crate) async fn remove(session: &mut Session<'_>, pods: &[Pod], planned: &[P
         waits.append(&mut queued);
         session.pause(waits).await?;
     };
-    match (steps().await, remaining.values().find(|(_, method)| *method == Method::Detach)) {
-        (Err(Stop::TimedOut(cause)), Some((pod, _))) => {
-            Err(Stop::TimedOut(format!("{cause}. {}", advice(&workload_of(&pod.metadata)))))
-        }
+    match (steps().await, handovers.unfinished()) {
+        (Err(Stop::TimedOut(cause)), Some(workload)) => Err(Stop::TimedOut(format!("{cause}. {}", advice(workload)))),
         (result, _) => result,
     }
+}
+
+/// A task ends by itself, so it needs no replacement.
+pub(crate) fn is_serving(pod: &Pod) -> bool {
+    pod.status.is_ready() && pod.eviction_state().is_active() && !pod.spec.runs_to_completion()
 }
 
 fn terminating(pod: &Pod) -> String {
@@ -94,9 +112,16 @@ fn terminating(pod: &Pod) -> String {
     }
 }
 
-/// The time and the message of the last denial, by the pod's UID.
+struct Denial {
+    at: Instant,
+    message: String,
+    /// An admission webhook denied the request.
+    is_hold: bool,
+}
+
+/// The last denial, by the pod's UID.
 #[derive(Default)]
-struct Denials(HashMap<String, (Instant, String)>);
+struct Denials(HashMap<String, Denial>);
 
 impl Denials {
     /// Requests the evictions that were not just denied. Returns the denials.
@@ -105,17 +130,19 @@ impl Denials {
         let client = session.client;
         let due = pods
             .iter()
-            .filter(|pod| self.0.get(&pod.metadata.uid).is_none_or(|(at, _)| at.elapsed() >= RETRY_INTERVAL));
+            .filter(|pod| self.0.get(&pod.metadata.uid).is_none_or(|last| last.at.elapsed() >= RETRY_INTERVAL));
         let requests = futures::stream::iter(due).map(async |pod| {
             let object = pod_view(pod).object;
-            (
-                pod,
-                with_custom_timeout(REQUEST_TIMEOUT, describe_pod(&object), request_eviction(client, &object, None))
-                    .await,
-            )
+            let mut is_hold = false;
+            // An overloaded API server also responds with 429, but without naming a webhook.
+            let request = request_eviction(client, &object, None).inspect_err(|error| {
+                is_hold = matches!(error, kube::Error::Api(status) if status.code == 429 && status.message.contains("webhook"));
+            });
+            let result = with_custom_timeout(REQUEST_TIMEOUT, describe_pod(&object), request).await;
+            (pod, result, is_hold)
         });
         let mut rejection = None;
-        for (pod, result) in requests.buffered(CONCURRENT_REQUESTS).collect::<Vec<_>>().await {
+        for (pod, result, is_hold) in requests.buffered(CONCURRENT_REQUESTS).collect::<Vec<_>>().await {
             self.0.remove(&pod.metadata.uid);
             match result {
                 Ok(()) => session.emit(EventKind::Evicted, Some(name_of(pod))),
@@ -123,13 +150,14 @@ impl Denials {
                 Err(error) if error.is_benign() || error.is_namespace_terminating() => {}
                 // A budget or a hold responds with 429.
                 Err(ApplyError::Unreachable { message, .. }) => {
-                    self.0.insert(pod.metadata.uid.clone(), (Instant::now(), message));
+                    self.0.insert(pod.metadata.uid.clone(), Denial { at: Instant::now(), message, is_hold });
                 }
                 Err(error) => rejection = Some(error),
             }
         }
-        let denial =
-            |pod: &&Pod| Some(Wait { pod: Some(name_of(pod)), message: self.0.get(&pod.metadata.uid)?.1.clone() });
+        let denial = |pod: &&Pod| {
+            Some(Wait { pod: Some(name_of(pod)), message: self.0.get(&pod.metadata.uid)?.message.clone() })
+        };
         rejection.map_or_else(|| Ok(pods.iter().filter_map(denial).collect()), |error| Err(error.into()))
     }
 }

@@ -17,7 +17,12 @@ const ATTACHMENT_INTERVAL: Duration = Duration::from_secs(2);
 
 async fn run(session: &mut Session<'_>, flag: &str, text: &str) -> Result<ExitStatus, Stop> {
     let node = session.node.clone();
-    let status = session.attend(&format!("the command of {flag} has not returned"), command::run(text, &node)).await?;
+    let status = session
+        .attend(
+            &format!("the command of {flag} did not return and was sent SIGTERM, so check what it has done"),
+            command::run(text, &node),
+        )
+        .await?;
     status.map_err(|error| Stop::Failed(format!("cannot run the command of {flag}: {error}")))
 }
 

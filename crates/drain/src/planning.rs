@@ -12,8 +12,8 @@ use belay_objects::{Kind, RelatedKind};
 
 use crate::options::Options;
 
-/// Reads the cluster and plans the drain of `nodes`. Fails if the input is incomplete.
-pub(crate) async fn plan(options: &Options, nodes: NodeSelection) -> anyhow::Result<DrainPlan> {
+/// Reads the cluster and plans the drain of `nodes`, without the `rejected` handovers. Fails if the input is incomplete.
+pub(crate) async fn plan(options: &Options, nodes: NodeSelection, rejected: &[String]) -> anyhow::Result<DrainPlan> {
     let client = &options.client;
     let mut cluster = Box::pin(read_live_cluster(client, &options.belay_namespace, Kinds::WithRelated)).await?;
     let unread = cluster.related.header.unread.iter().chain(cluster.info.header.iter().flat_map(|one| &one.unread));
@@ -28,7 +28,8 @@ pub(crate) async fn plan(options: &Options, nodes: NodeSelection) -> anyhow::Res
     cluster.info.name.clone_from(&options.cluster_name);
     let installation = Installation::find(&cluster, None, &options.belay_namespace)?;
     Box::pin(busy::record_verdicts(client, &installation, &mut cluster.related.header)).await;
-    let mut plan = drain_plan::plan(cluster, installation, &DrainQuery { nodes, ..options.query.clone() })?;
+    let skipped = [&options.query.skipped, rejected].concat();
+    let mut plan = drain_plan::plan(cluster, installation, &DrainQuery { nodes, skipped, ..options.query.clone() })?;
     ensure!(
         !plan.forecast.is_input_incomplete,
         "cannot read all objects of the cluster; run `belay forecast` for details"

@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use belay_cluster::clock::Clock;
 use belay_core::wording::{counted, list_at_most};
-use belay_forecast::{NodeSelection, Severity};
+use belay_forecast::{FindingReason, NodeSelection, Severity};
 use belay_inspect::drain_plan::DrainPlan;
 use belay_report::forecast::write_for_drain;
 use belay_report::page::{HumanReadable, Page, Row};
@@ -13,7 +13,7 @@ use crate::claim::{self, Claims};
 use crate::event::{Event, EventKind};
 use crate::options::Options;
 use crate::reporter::Reporter;
-use crate::{permissions, planning};
+use crate::{node, permissions, planning};
 
 /// The forecast and the handovers of a run that has not changed anything yet.
 pub struct Proposal {
@@ -34,13 +34,32 @@ impl Proposal {
         if claims.keys().any(is_resumable) {
             finished = match selection {
                 NodeSelection::Named(names) => names,
-                other => planning::plan(&options, other).await?.nodes,
+                other => planning::plan(&options, other, &[]).await?.nodes,
             };
             selection = NodeSelection::Named(finished.split_off(finished.iter().rposition(is_resumable).unwrap_or(0)));
         }
-        let plan = planning::plan(&options, selection).await?;
+        let mut plan = planning::plan(&options, selection, &[]).await?;
         ensure!(!plan.nodes.is_empty(), "no node is selected");
-        claims.retain(|node, _| plan.nodes.contains(node) || finished.contains(node));
+        let unknown = plan.unknown_skips.join(", ");
+        ensure!(unknown.is_empty(), "--skip-handover {unknown} matches no Deployment; pass its NAMESPACE/NAME");
+        for (node, _) in claims.extract_if(.., |node, _| !plan.nodes.contains(node) && !finished.contains(node)) {
+            plan.warnings.push(format!(
+                "another `belay drain` is working on node {node}, or crashed there; concurrent runs can evict all pods \
+                 of a workload without a budget"
+            ));
+        }
+        if options.exec.is_some() {
+            let mut cordoned = node::cordoned(&options.client).await?;
+            cordoned.retain(|node| plan.nodes.contains(node));
+            if !cordoned.is_empty() {
+                let nodes = list_at_most(cordoned, 10);
+                plan.warnings
+                    .push(format!("nodes that are already cordoned are also uncordoned after --exec: {nodes}"));
+            }
+            plan.warnings.extend(
+                claims.keys().map(|node| format!("--exec of an earlier run may still be running for node {node}")),
+            );
+        }
         Ok(Self { options, plan, claims, finished })
     }
 
@@ -49,6 +68,9 @@ impl Proposal {
         let DrainPlan { forecast, handovers, skipped, .. } = &self.plan;
         let fields = json!({"forecast": forecast, "handovers": handovers, "skippedHandovers": skipped});
         reporter.document(EventKind::Forecast, &fields, self);
+        for warning in &self.plan.warnings {
+            reporter.emit(&Event::new(EventKind::Warning, None).with(warning));
+        }
         if !self.finished.is_empty() {
             let nodes = list_at_most(&self.finished, 3);
             let message = format!("an earlier run has finished {nodes}; to start again, run `belay cleanup`");
@@ -60,13 +82,24 @@ impl Proposal {
     pub fn refusal(&self, confirms: bool, reporter: &mut Reporter) -> Option<String> {
         let fail_on = if confirms { Severity::Blocked } else { self.options.fail_on };
         let findings = planning::obstacles(&self.plan.forecast, fail_on);
-        let advice = if findings.first()?.severity == Severity::Blocked {
-            "A blocked drain cannot be accepted, so fix its cause first."
-        } else {
-            "Fix the findings, or accept them with --fail-on blocked, --baseline or the annotation belay.dev/accept-findings."
+        let lacks_nodes = findings.iter().any(|one| one.reason == FindingReason::NoNodeForReplacement);
+        let advice = match findings.first()?.severity {
+            _ if lacks_nodes && self.options.exec.is_none() && self.plan.nodes.len() > 1 => {
+                "All selected nodes would remain cordoned. Add nodes, select fewer, or use --exec to uncordon each one."
+            }
+            Severity::Blocked => "A blocked drain cannot be accepted, so fix its cause first.",
+            Severity::Downtime => {
+                "Fix the findings, or accept them with --fail-on blocked, --baseline or the annotation belay.dev/accept-findings."
+            }
+            _ => {
+                "Fix the findings, or accept them with --fail-on downtime, --baseline or the annotation belay.dev/accept-findings."
+            }
         };
-        let message =
+        let mut message =
             format!("Refusing to drain because of {}. Nothing was changed. {advice}", planning::list(&findings));
+        if !self.claims.is_empty() {
+            message.push_str(" If an earlier run crashed, run `belay cleanup` to return its detached pods.");
+        }
         reporter.record(&Event::new(EventKind::Refused, None).with(&message));
         Some(message)
     }

@@ -28,6 +28,8 @@ struct Expected {
     ready: usize,
     /// The user has accepted that a replacement cannot be created or scheduled.
     may_fail: bool,
+    /// The workload had a replica count, so the absence of one means that it was deleted.
+    has_scale: bool,
 }
 
 /// What is known about a workload that has lost pods.
@@ -67,7 +69,8 @@ impl Recovery {
                 let ready = availability.active_pods(&workload).iter().filter(|pod| pod.ready_since.is_some()).count();
                 let may_fail =
                     forecast.findings.iter().any(|one| one.workload == workload && failures.contains(&one.reason));
-                self.workloads.entry(workload).or_insert(Expected { ready: ready.max(1), may_fail });
+                let has_scale = session.cache.scale(&workload).is_some();
+                self.workloads.entry(workload).or_insert(Expected { ready: ready.max(1), may_fail, has_scale });
                 self.evicted.insert(pod.metadata.uid.clone());
             }
         }
@@ -94,6 +97,10 @@ impl Recovery {
 
     fn awaited(&self, session: &Session<'_>, workload: &str, expected: &Expected, has_waited: bool) -> Option<Wait> {
         let (scale, now) = (session.cache.scale(workload), session.now());
+        if scale.map_or(expected.has_scale, |scale| scale.replicas == 0) {
+            session.cache.availability.forget(workload);
+            return None;
+        }
         let pods = session
             .cache
             .availability

@@ -2,13 +2,11 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};
-use std::time::Duration;
 
 use belay_cluster::held_pod::is_held_by_drain;
 use belay_cluster::live::commands::pod_view;
 use belay_core::wording::list_at_most;
 use belay_decide::view::STALL_WAIT;
-use belay_forecast::{Baseline, NodeSelection};
 use belay_inspect::drain_plan::DrainPlan;
 use belay_objects::Pod;
 use serde_json::json;
@@ -17,19 +15,19 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::availability::workload_of;
 use crate::claim::{self, Claimant, Written};
-use crate::event::{Event, EventKind, Wait};
+use crate::event::{Event, EventKind};
 use crate::eviction::{self, name_of};
+use crate::last_pod::siblings;
 use crate::proposal::Proposal;
+use crate::recheck::Recheck;
 use crate::recovery::Recovery;
 use crate::reporter::Reporter;
 use crate::session::{Session, Stop};
 use crate::summary::{Downtime, Summary};
-use crate::{handovers, maintenance, node, planning};
+use crate::{handovers, maintenance, node};
 
 /// How long a run that ends tries to return its pods.
 const UNDO_SECONDS: u64 = 30;
-
-const FORECAST_RETRY: Duration = Duration::from_secs(5);
 
 struct Run<'a> {
     session: Session<'a>,
@@ -43,6 +41,7 @@ struct Run<'a> {
     /// The number of finished nodes.
     finished: usize,
     has_written: bool,
+    recheck: Recheck,
     recovery: Recovery,
 }
 
@@ -59,6 +58,7 @@ pub async fn run(proposal: &Proposal, reporter: &mut Reporter, interrupted: Canc
         cordoned: BTreeSet::new(),
         finished: 0,
         has_written: false,
+        recheck: Recheck::default(),
         recovery: Recovery::default(),
     };
     let result = Box::pin(run.drain_all()).await;
@@ -143,30 +143,8 @@ impl Run<'_> {
         Ok(written != Written::NodeDeleted)
     }
 
-    /// Plans the remaining drains again, and stops for a new finding. Returns `None` if the current node was deleted.
     async fn forecast(&mut self) -> Result<Option<DrainPlan>, Stop> {
-        let options = self.session.options;
-        let mut plan = loop {
-            let existing = self.session.retry(async |client, _| node::list(client).await).await?;
-            let existing: HashSet<String> = existing.into_iter().filter_map(|node| node.name).collect();
-            if !existing.contains(&self.session.node) {
-                return Ok(None);
-            }
-            let remaining = self.accepted.nodes.iter().skip(self.finished).filter(|name| existing.contains(*name));
-            let nodes = NodeSelection::Named(remaining.cloned().collect());
-            match self.session.attend("the forecast has not finished", planning::plan(options, nodes)).await? {
-                Ok(plan) => break plan,
-                Err(error) => self.session.pause_for(FORECAST_RETRY, Wait::only(format!("{error:#}"))).await?,
-            }
-        };
-        plan.forecast.accept(&Baseline::from(&self.accepted.forecast));
-        let findings = planning::obstacles(&plan.forecast, options.fail_on);
-        let Some(first) = findings.first() else { return Ok(Some(plan)) };
-        let (node, list, cause) = (&self.session.node, planning::list(&findings), &first.message);
-        let message = format!(
-            "the forecast before node {node} has a new finding: {list}. {cause} To see the fix, run the command again"
-        );
-        Err(if self.has_written { Stop::Failed(message) } else { Stop::Refused(message) })
+        self.recheck.run(&mut self.session, self.accepted, &self.accepted.nodes[self.finished..]).await
     }
 
     /// Removes the pods of the cordoned node, including those that arrive late, and waits for their volumes.
@@ -180,7 +158,7 @@ impl Run<'_> {
             let (returned, pods): (Vec<Pod>, Vec<Pod>) =
                 evictable.partition(|pod| evicted.contains(&workload_of(&pod.metadata)));
             if pods.is_empty() && are_volumes_detached {
-                return self.accept_returned_pods(&returned).await;
+                return self.accept_returned_pods(&returned, &plan).await;
             }
             let known = plan.forecast.nodes.iter().take(1).flat_map(|node| &node.pods);
             let known: HashSet<&str> = known.map(|pod| &*pod.pod).collect();
@@ -196,9 +174,23 @@ impl Run<'_> {
     }
 
     /// Checks that the node is still cordoned, so that only pods that ignore the cordon can have `returned`.
-    async fn accept_returned_pods(&mut self, returned: &[Pod]) -> Result<(), Stop> {
+    async fn accept_returned_pods(&mut self, returned: &[Pod], plan: &DrainPlan) -> Result<(), Stop> {
         if self.session.retry(node::get).await?.is_some_and(|node| !node.spec.unschedulable) {
-            return Err(Stop::Failed(format!("another client uncordoned node {} during its drain", self.session.node)));
+            return Err(Stop::Failed(format!(
+                "another client uncordoned node {} during its drain; stop that client, and drain the node again",
+                self.session.node
+            )));
+        }
+        for pod in returned.iter().filter(|pod| self.session.options.exec.is_some() && eviction::is_serving(pod)) {
+            let workload = workload_of(&pod.metadata);
+            let has_sibling = siblings(&self.session, pod).iter().any(|pod| pod.ready_since.is_some());
+            if !has_sibling && !plan.downtime.contains_key(&workload) {
+                return Err(Stop::Failed(format!(
+                    "pod {} tolerates the cordon and returned to the node, so --exec would leave {workload} without a ready pod. {}",
+                    name_of(pod),
+                    handovers::advice(&workload)
+                )));
+            }
         }
         if !returned.is_empty() {
             let pods = list_at_most(returned.iter().map(name_of), 5);
@@ -212,6 +204,7 @@ impl Run<'_> {
             // Ctrl-C also makes the user's command fail.
             _ if self.session.interrupted.is_cancelled() => Stop::Interrupted,
             Stop::Failed(cause) if !self.has_written => Stop::NotStarted(cause),
+            Stop::Refused(cause) if self.has_written => Stop::Failed(cause),
             stop => stop,
         });
         let node = self.session.node.clone();
@@ -222,8 +215,7 @@ impl Run<'_> {
         }
         if let Err(error) = self.undo().await {
             let cause = result.err().map(|stop| format!("{stop}. ")).unwrap_or_default();
-            let error =
-                if let Stop::Failed(error) = error { error } else { "the API server is unavailable".to_owned() };
+            let error = if let Stop::Failed(error) = error { error } else { list_at_most(&self.session.waits, 3) };
             result = Err(Stop::Failed(format!(
                 "{cause}Pods may still be detached, because {error}. Run the same command to continue, or `belay cleanup` to return them"
             )));
@@ -244,13 +236,9 @@ impl Run<'_> {
             if session.retry(node::metadata).await?.is_some_and(|node| claimant.is_taken(name, &node)) {
                 continue;
             }
-            let mut result = Ok(());
-            for pod in session.retry(node::pods).await? {
-                if is_held_by_drain(&pod.metadata.labels) && pod.metadata.deletion_timestamp.is_none() {
-                    result = result.and(handovers::return_pod(session, &pod_view(&pod).object).await);
-                }
-            }
-            result?;
+            let mut pods = session.retry(node::pods).await?;
+            pods.retain(|pod| is_held_by_drain(&pod.metadata.labels) && pod.metadata.deletion_timestamp.is_none());
+            handovers::return_pods(session, pods.iter().map(|pod| pod_view(pod).object).collect()).await?;
             session.retry(async |_, name| claimant.release(name).await).await?;
         }
         self.cordoned = session.retry(async |client, _| node::cordoned(client).await).await?;

@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub enum Stop {
     #[error("interrupted")]
     Interrupted,
-    /// A finding appeared before the first write.
+    /// A new finding appeared. After the first write, the run reports it as [`Self::Failed`].
     #[error("{0}")]
     Refused(String),
     /// The first write was not possible.
@@ -58,7 +58,8 @@ pub(crate) struct Session<'a> {
     /// How far the API server's clock is ahead. Decisions compare the time with timestamps from the cluster.
     pub(crate) skew: SignedDuration,
     deadline: Option<Instant>,
-    waits: Vec<Wait>,
+    /// What the run last waited for.
+    pub(crate) waits: Vec<Wait>,
 }
 
 impl<'a> Session<'a> {

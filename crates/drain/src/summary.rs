@@ -35,6 +35,12 @@ impl HumanReadable for Summary {
                 page.verbatim(0, &format!("{title}: {}", nodes.join(" ")));
             }
         }
+        if !self.finished.is_empty() && !self.remaining.is_empty() {
+            page.paragraph(
+                0,
+                "The same command would repeat the finished nodes. To continue, name only the remaining ones.",
+            );
+        }
         let rows = self.workloads.iter().map(|one| {
             let observed = format!("{}{}", duration(one.observed_seconds), if one.ongoing { " so far" } else { "" });
             Row::new([one.workload.clone(), observed, one.forecast_seconds.map_or("indefinite".to_owned(), duration)])

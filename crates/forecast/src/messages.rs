@@ -145,8 +145,20 @@ pub(crate) fn hold_outlasts(busy_rule: Option<&str>, limit: u64, timeout: u64) -
     )
 }
 
-pub(crate) fn handover_outlasts(timeout: u64) -> String {
-    format!("The replacement pod is not expected to be available within the timeout of {}.", format_duration(timeout))
+pub(crate) fn recovery_outlasts(rule: &str, timeout: u64) -> String {
+    format!(
+        "Busy rule {rule} holds the pod until the StatefulSet's other pods are available. That is expected to take \
+         longer than the eviction client's timeout of {}.",
+        format_duration(timeout)
+    )
+}
+
+pub(crate) fn min_ready_ignored(workload: &Workload) -> String {
+    format!(
+        "The drain can evict the next pod before the previous one has been ready for minReadySeconds ({}). \
+         PodDisruptionBudgets ignore that field.",
+        format_duration(workload.min_ready_seconds.into())
+    )
 }
 
 pub(crate) fn job_interrupted(workload: &Workload) -> String {

@@ -33,6 +33,10 @@ pub struct DrainPlan {
     pub nodes: Vec<String>,
     pub handovers: Vec<PlannedHandover>,
     pub skipped: Vec<SkippedHandover>,
+    /// The entries of [`DrainQuery::skipped`] that match no Deployment.
+    pub unknown_skips: Vec<String>,
+    /// Problems with the arguments, as clauses without a period.
+    pub warnings: Vec<String>,
     /// For each workload with downtime, the total seconds without a ready pod. `None` if it does not recover.
     pub downtime: BTreeMap<String, Option<u64>>,
 }
@@ -65,13 +69,23 @@ pub fn plan(cluster: Cluster, installation: Installation, query: &DrainQuery) ->
     let drain = Drain {
         nodes: query.nodes.clone(),
         client,
-        timeout_seconds: Some(query.timeout_seconds),
+        // The estimates assume whole grace periods, and a timeout stops the run safely, so it is no reason to refuse.
+        timeout_seconds: Some(0),
         scale_up: query.scale_up,
         ..Drain::default()
     };
     let mut forecast = belay_forecast::forecast(input.builder, input.now, input.options, facts, &Query::Drain(drain))?;
     forecast.source = input.about.name;
+    let timeout = Some(query.timeout_seconds).filter(|seconds| *seconds > 0);
+    if let Some(evictor) = &mut forecast.evictor {
+        evictor.timeout_seconds = timeout;
+    }
+    let slow = forecast.nodes.iter().filter(|node| timeout.is_some() && node.estimated_seconds > timeout);
+    let slow = slow.map(|node| format!("the drain of node {} can take longer than --timeout", node.name));
+    let unknown = query.skipped.iter().filter(|name| !obstacles.contains_key(&format!("Deployment/{name}")));
     Ok(DrainPlan {
+        warnings: slow.take(3).collect(),
+        unknown_skips: unknown.cloned().collect(),
         nodes: forecast.nodes.iter().map(|node| node.name.clone()).collect(),
         handovers: forecast.handovers.planned.clone(),
         skipped: skipped(&forecast, obstacles),

@@ -3,18 +3,14 @@
 
 use belay_decide::action::Action;
 use belay_decide::view::ScalerKind;
-use k8s_openapi::api::core::v1::Pod;
-use kube::Api;
 use kube::api::Patch;
 
 use super::call::patch_params_for;
 use super::patches::template_patch;
-use super::pods::held_pod_patch;
+use super::pods::try_held_pod;
 use super::surges::surge_patch;
 use super::{Applier, ApplyError, FIELD_MANAGER, describe_pod, scaler_display_name, with_timeout};
 use crate::held_pod;
-use crate::project::object_ref;
-use crate::watch::discovery::ServedKind;
 
 impl Applier {
     /// Sends an action from [`belay_decide::policy_status::trial`] through authorization and admission, without storing
@@ -34,10 +30,8 @@ impl Applier {
                 (scaler(*scaler_kind, object)?, object, patch, field_manager.as_deref())
             }
             Action::MarkPod { pod, detach } => {
-                let pods: Api<Pod> = Api::namespaced(self.client.clone(), &pod.namespace);
-                let meta = with_timeout(describe_pod(pod), pods.get_metadata(&pod.name)).await?.metadata;
-                let patch = held_pod_patch(&object_ref(&meta), &held_pod::mark(&meta, detach.as_ref()));
-                ((ServedKind::built_in::<Pod>(), describe_pod(pod)), pod, patch, None)
+                let trial = try_held_pod(&self.client, pod, |meta| held_pod::mark(meta, detach.as_ref()));
+                return with_timeout(describe_pod(pod), trial).await.map_err(|error| self.allow_for_upgrade(error));
             }
             _ => {
                 let message = "this write has no dry run".to_owned();

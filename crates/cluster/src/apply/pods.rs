@@ -33,6 +33,18 @@ pub async fn patch_held_pod(client: &Client, pod: &ObjectRef, changes: &Changes)
     api.patch_metadata(&pod.name, &belay_patch_params(), &Patch::Merge(held_pod_patch(pod, changes))).await.map(drop)
 }
 
+/// Sends the changes that `decide` returns for a pod's metadata through authorization and admission, without storing them.
+pub async fn try_held_pod(
+    client: &Client,
+    pod: &ObjectRef,
+    decide: impl Fn(&ObjectMeta) -> Changes,
+) -> kube::Result<()> {
+    let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
+    let meta = api.get_metadata(&pod.name).await?.metadata;
+    let patch = Patch::Merge(held_pod_patch(&object_ref(&meta), &decide(&meta)));
+    api.patch_metadata(&pod.name, &belay_patch_params().dry_run(), &patch).await.map(drop)
+}
+
 /// Builds a merge patch for labels, annotations and owners, with UID and resourceVersion preconditions.
 pub(super) fn held_pod_patch(pod: &ObjectRef, changes: &Changes) -> serde_json::Value {
     let mut patch = pod_patch(pod, &changes.keys);

@@ -80,7 +80,14 @@ pub fn hold(deployment: &DeploymentView, pod: &PodView, now: Timestamp) -> HoldV
 }
 
 /// Decides the next writes for a workload's holds. Each call is an eviction request, so no hold is abandoned.
-pub fn reconcile(workload: &Workload<'_>, holds: &mut [HoldView], outlook: Option<Outlook>, now: Timestamp) -> Plan {
+/// `refused` is the error of the previous write.
+pub fn reconcile(
+    workload: &Workload<'_>,
+    holds: &mut [HoldView],
+    outlook: Option<Outlook>,
+    refused: Option<&str>,
+    now: Timestamp,
+) -> Plan {
     for hold in &mut *holds {
         hold.status.last_requested_at = Some(now);
     }
@@ -92,7 +99,7 @@ pub fn reconcile(workload: &Workload<'_>, holds: &mut [HoldView], outlook: Optio
         holds: holds.iter().map(|hold| (hold, victim(hold))).collect(),
         live: None,
         outlook,
-        refused: None,
+        refused,
         rules: &HandoverRules::default(),
         now,
     };
@@ -113,3 +120,6 @@ pub fn is_on_track(status: &HoldStatus) -> bool {
         None => status.wait.is_none_or(|wait| wait.reason == WaitReason::Progress),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -11,8 +11,8 @@ use super::Run;
 use super::eviction::Denial;
 use super::health::Stage;
 use crate::facts::Handover;
-use crate::report::{FindingReason, PlannedHandover, PodOutcome};
-use crate::{fixes, messages};
+use crate::messages;
+use crate::report::{PlannedHandover, PodOutcome};
 
 /// The current node of `belay drain`. It is empty for any other client.
 #[derive(Default)]
@@ -67,9 +67,6 @@ impl Run<'_> {
             self.terminating.contains(&(*pod, node)) || self.denied.get(*pod).is_some_and(Denial::is_temporary)
         };
         let is_waiting = !is_stalled && self.standalone.first.iter().any(is_leaving);
-        if !self.standalone.first.is_empty() {
-            self.check_standalone_timeout(node);
-        }
         if is_waiting {
             return true;
         }
@@ -98,22 +95,6 @@ impl Run<'_> {
             self.standalone.own.remove(&pod);
             self.standalone.first.remove(&pod);
             self.standalone.deferred.push(pod);
-        }
-    }
-
-    /// Reports the handovers that outlast the timeout. The forecast then continues without it, to show every problem.
-    fn check_standalone_timeout(&mut self, node: NodeIndex) {
-        let Some(drain) = self.drains.get_mut(&node) else { return };
-        let elapsed = self.now - drain.start;
-        let Some(timeout) = drain.timeout.take_if(|timeout| *timeout <= elapsed) else { return };
-        let late: Vec<_> = self.standalone.own.keys().copied().filter(|pod| self.denied.get(*pod).is_some()).collect();
-        if !late.is_empty() {
-            drain.fail();
-        }
-        for pod in late {
-            let key = self.key(pod, FindingReason::DrainOutlastsEvictor);
-            self.findings.describe(key, || (messages::handover_outlasts(timeout), fixes::RAISE_TIMEOUT.to_owned()));
-            self.report(pod, key.1, node, false);
         }
     }
 

@@ -201,10 +201,10 @@ fn next_node_waits_for_replacements_and_downtime_adds_up() {
 }
 
 #[test]
-fn handover_must_end_before_the_timeout() {
-    for (seconds, expected) in [(1700, vec![]), (1900, vec![DrainOutlastsEvictor])] {
+fn handover_that_outlasts_the_timeout_causes_only_a_warning() {
+    for (seconds, warnings) in [(1600, 0), (1900, 1)] {
         let plan = on(&["n1"]).spec(0, "minReadySeconds", json!(seconds)).plan();
-        assert_eq!((&*handovers(&plan), reasons(&plan)), ("n1", expected));
+        assert_eq!((&*handovers(&plan), reasons(&plan), plan.warnings.len()), ("n1", vec![], warnings));
     }
 }
 
