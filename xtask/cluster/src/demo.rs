@@ -1,6 +1,7 @@
-//! `cargo xtask demo`: drains a node without Belay and with it, while a client counts failed requests.
+//! `cargo xtask demo`: drains a node without Belay, with `belay drain` and with Belay installed, while a client counts
+//! failed requests.
 //!
-//! The demo prints what happens to the nodes, the pods and `kubectl drain`. It succeeds only if requests fail without
+//! The demo prints what happens to the nodes, the pods and the drain. It succeeds only if requests fail without
 //! Belay and none fail with it.
 
 mod narrator;
@@ -25,8 +26,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The Deployment that is drained.
 const WORKLOAD: &str = "web";
 
+/// The command that drains the node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DrainCommand {
+    Kubectl,
+    Belay,
+}
+
 pub(crate) fn run(args: &DemoArgs) -> anyhow::Result<()> {
-    println!("Belay demo: a node is drained twice, without Belay and with it. The node runs a single-replica");
+    println!("Belay demo: a node is drained without Belay and with it. The node runs a single-replica");
     println!("Deployment, and a client sends it 50 requests per second.\n");
     let environment = Environment::set_up(args)?;
     let outcome = environment.block_on(compare_drains(&environment));
@@ -41,14 +49,23 @@ async fn compare_drains(environment: &Environment) -> anyhow::Result<()> {
     environment.create_workload().await?;
 
     println!("\n1. Without Belay\n");
-    let without_belay = run_drain(environment).await?;
+    let without_belay = run_drain(environment, DrainCommand::Kubectl).await?;
     println!("\n   {without_belay}\n");
+
+    println!("2. With belay drain, and nothing installed\n");
+    if environment.is_local() {
+        let with_command = run_drain(environment, DrainCommand::Belay).await?;
+        println!("\n   {with_command}\n");
+        ensure!(with_command.failed == 0, "{} requests failed during belay drain", with_command.failed);
+    } else {
+        println!("   Skipped, because belay drain would also evict your own pods from the node.\n");
+    }
 
     environment.install_belay().await?;
     environment.protect().await?;
 
-    println!("\n2. With Belay\n");
-    let with_belay = run_drain(environment).await?;
+    println!("\n3. With kubectl drain, and Belay installed\n");
+    let with_belay = run_drain(environment, DrainCommand::Kubectl).await?;
     println!("\n   {with_belay}\n");
 
     ensure!(
@@ -62,12 +79,15 @@ async fn compare_drains(environment: &Environment) -> anyhow::Result<()> {
 }
 
 /// Runs one drain, and prints its events as they happen.
-async fn run_drain(environment: &Environment) -> anyhow::Result<Tally> {
+async fn run_drain(environment: &Environment, command: DrainCommand) -> anyhow::Result<Tally> {
     let evicted_pod = environment.ready_pod().await?;
     let requests = environment.requests().await?;
     requests.wait_for_responses().await?;
-    let mut narrator = Narrator::start(environment, &evicted_pod).await?;
-    let drain = environment.drain(&evicted_pod.node).await?;
+    let mut narrator = Narrator::start(environment, &evicted_pod, command).await?;
+    let drain = match command {
+        DrainCommand::Kubectl => environment.kubectl_drain(&evicted_pod.node).await?,
+        DrainCommand::Belay => environment.belay_drain(&evicted_pod.node).await?,
+    };
     let result = tokio::time::timeout(DRAIN_TIMEOUT, watch(environment, &mut narrator, &drain)).await;
     environment.uncordon(&evicted_pod.node).await?;
     result.context("the drain timed out")??;

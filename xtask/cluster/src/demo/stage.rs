@@ -104,6 +104,10 @@ impl Environment {
         }
     }
 
+    pub(super) fn is_local(&self) -> bool {
+        matches!(self.kind, ClusterKind::Local { .. })
+    }
+
     fn kubectl(&self, args: &[&str]) -> Tool {
         match &self.kind {
             ClusterKind::Local { cluster, .. } => cluster.kubectl(args),
@@ -148,9 +152,7 @@ impl Environment {
         let started = Instant::now();
         match &self.kind {
             ClusterKind::Local { cluster, .. } => {
-                println!(
-                    "Building Belay (slow the first time), then: helm install belay charts/belay -n {BELAY_NAMESPACE}"
-                );
+                println!("Installing Belay: helm install belay charts/belay -n {BELAY_NAMESPACE}");
                 cluster.belay().await?;
             }
             ClusterKind::Existing { image, .. } => {
@@ -196,12 +198,20 @@ impl Environment {
     }
 
     /// Starts `kubectl drain`. On an existing cluster, it evicts only the demo's pods.
-    pub(super) async fn drain(&self, node: &str) -> anyhow::Result<Running> {
+    pub(super) async fn kubectl_drain(&self, node: &str) -> anyhow::Result<Running> {
         let mut args = vec!["drain", node, "--ignore-daemonsets", "--delete-emptydir-data"];
-        if matches!(self.kind, ClusterKind::Existing { .. }) {
+        if !self.is_local() {
             args.push("--pod-selector=app=web");
         }
         self.kubectl(&args).start().await
+    }
+
+    /// Starts `belay drain`, which evicts all pods of the node.
+    pub(super) async fn belay_drain(&self, node: &str) -> anyhow::Result<Running> {
+        let ClusterKind::Local { cluster, .. } = &self.kind else {
+            bail!("the demo runs belay drain only on its own cluster")
+        };
+        cluster.tool(&cluster.belay_binary().await?, ["drain", node, "--yes"]).start().await
     }
 
     pub(super) async fn uncordon(&self, node: &str) -> anyhow::Result<()> {
