@@ -35,6 +35,13 @@ pub(super) enum Limit {
     Cancel(u64),
 }
 
+impl Limit {
+    pub(super) fn duration(self) -> Duration {
+        let (Self::Timeout(seconds) | Self::Cancel(seconds)) = self;
+        Duration::from_secs(seconds)
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Interference {
     /// Starts a rollout of the first workload whose pods never become ready.
@@ -146,6 +153,12 @@ impl Workload {
         self.has(Trait::ServerSideApply) || self.has(Trait::Helm)
     }
 
+    /// Returns whether a generated workload's replacement can become ready only after the old pod is deleted.
+    pub(super) fn excludes_replacement(&self) -> bool {
+        use Trait::{FileLock, Gated, MaxReady, PodAffinity, Quota, Slots};
+        self.traits.iter().any(|it| matches!(it, FileLock | Gated | MaxReady(_) | PodAffinity | Quota | Slots(_)))
+    }
+
     /// Returns the number of ready pods while no node is drained.
     pub(super) fn normally_ready(&self) -> usize {
         if self.has(Trait::MaxReady(1)) { 1 } else { self.nodes.len() }
@@ -189,6 +202,12 @@ impl Case {
         let order: Vec<usize> = (0..nodes).collect();
         let steps = order.chunks(1 + rng.below(2)).map(<[usize]>::to_vec).collect();
         Self { is_generated: true, steps, waits_for_pods: !rng.one_in(4), ..case }
+    }
+
+    /// Gives kubectl the order and the waits of `belay drain`, which would otherwise win just by being slower.
+    pub(super) fn one_node_at_a_time(self) -> Self {
+        let steps = self.steps.iter().flatten().map(|&node| vec![node]).collect();
+        Self { steps, waits_for_pods: true, ..self }
     }
 
     fn add_database_and_client(&mut self, rng: &mut SeededRng) {

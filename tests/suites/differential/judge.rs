@@ -16,6 +16,11 @@ pub(super) fn violations(case: &Case, Pair { plain, belay }: &Pair) -> Vec<Strin
     if belay.failed_writes.len() > plain.failed_writes.len() {
         found.extend(belay.failed_writes.clone());
     }
+    for name in &belay.stalled {
+        if !case.workloads.iter().any(|workload| workload.name == *name && workload.excludes_replacement()) {
+            found.push(format!("{name} stopped the drain, although its replacement can become ready"));
+        }
+    }
     let is_canceled = matches!(case.limit, Limit::Cancel(_));
     for (node, (plain, belay)) in case.steps.concat().into_iter().zip(plain.drains().zip(belay.drains())) {
         if plain.is_finished && !belay.is_finished && !is_canceled {

@@ -18,6 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::case::{Case, Trait, Workload};
 use super::manifests::{self, OPEN, SLOTS, ZONE};
 use super::third_parties::{self, apply};
+use super::upgrade::Protection;
 
 /// Timeout for each stage of the setup, during which other cases also start.
 const SETUP_WITHIN: Duration = Duration::from_mins(5);
@@ -41,14 +42,22 @@ pub(super) struct Scene<'a> {
     pub(super) nodes: Vec<String>,
     /// The pods of each workload.
     pub(super) pods: Vec<Arc<Availability>>,
+    protection: Protection,
     webhooks: Vec<Webhook>,
     queues: Vec<AbortOnDropHandle<()>>,
 }
 
 impl<'a> Scene<'a> {
-    pub(super) async fn create(ns: &'a Namespace, case: &'a Case) -> anyhow::Result<Self> {
-        let mut scene =
-            Self { ns, case, nodes: Vec::new(), pods: Vec::new(), webhooks: Vec::new(), queues: Vec::new() };
+    pub(super) async fn create(ns: &'a Namespace, case: &'a Case, protection: Protection) -> anyhow::Result<Self> {
+        let mut scene = Self {
+            ns,
+            case,
+            nodes: Vec::new(),
+            pods: Vec::new(),
+            protection,
+            webhooks: Vec::new(),
+            queues: Vec::new(),
+        };
         let permit = CREATING.acquire().await?;
         for (slots, zone) in case.nodes.iter().zip(["a", "b"].into_iter().cycle()) {
             let capacity = json!({"cpu": "16", "memory": "64Gi", "pods": "110", SLOTS: slots.to_string()});
@@ -189,6 +198,14 @@ impl<'a> Scene<'a> {
             Ok(unprotected)
         })
         .await
+    }
+
+    /// Returns the EvictionHolds. Their CRD exists only if Belay is installed.
+    pub(super) async fn holds(&self) -> anyhow::Result<Vec<Value>> {
+        match self.protection {
+            Protection::Installed => self.ns.holds().await,
+            Protection::DrainCommand => Ok(Vec::new()),
+        }
     }
 
     /// Fails unless each workload has its normal number of ready pods.

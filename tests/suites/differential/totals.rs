@@ -73,6 +73,14 @@ fn print_details(case: &Case, Pair { plain, belay }: &Pair, with_timelines: bool
             print!("  Without Belay:\n{}  With Belay:\n{}", plain.timeline, belay.timeline);
         }
     }
+    for name in &belay.stalled {
+        println!("  the handover of {name} stopped belay drain");
+    }
+    if with_timelines {
+        for run in &belay.transcript {
+            println!("  {run}");
+        }
+    }
     for note in belay.notes.values() {
         println!("  {note}");
     }

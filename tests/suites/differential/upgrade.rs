@@ -1,6 +1,6 @@
 //! Runs the two upgrades of a case, and measures them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,8 @@ use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::case::{Case, Interference, Limit, Trait, Workload};
+use super::belay_drain::BelayDrain;
+use super::case::{Case, Interference, Trait, Workload};
 use super::scene::{self, Scene, poll};
 use crate::support::SOON;
 
@@ -33,6 +34,15 @@ const QUIET: Duration = Duration::from_secs(5);
 /// The time for the final state to settle. The hold of a canceled drain ends after `abandonAfter`, which is 6 minutes.
 const SETTLED_WITHIN: Duration = Duration::from_mins(7);
 
+/// How Belay protects the second upgrade of a pair.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Protection {
+    /// The webhook holds the evictions of `kubectl drain`.
+    Installed,
+    /// `belay drain` replaces `kubectl drain`, and nothing is installed.
+    DrainCommand,
+}
+
 /// The results of one upgrade.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Outcome {
@@ -45,6 +55,10 @@ pub(super) struct Outcome {
     pub(super) leftover: Option<String>,
     /// The policies that were not protected, and the last state of each hold.
     pub(super) notes: BTreeMap<String, String>,
+    /// The workloads whose handover made `belay drain` exit with code 5.
+    pub(super) stalled: BTreeSet<String>,
+    /// The output of each run of `belay drain`.
+    pub(super) transcript: Vec<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -85,10 +99,10 @@ pub(super) struct Pair {
     pub(super) belay: Outcome,
 }
 
-pub(super) async fn run_pair(cluster: &Cluster, case: &Case) -> anyhow::Result<Pair> {
+pub(super) async fn run_pair(cluster: &Cluster, case: &Case, protection: Protection) -> anyhow::Result<Pair> {
     let plain = scene::namespace(cluster, &format!("plain-{}", case.name)).await?;
     let protected = scene::namespace(cluster, &format!("belay-{}", case.name)).await?;
-    let pair = Box::pin(run_in(case, &plain, &protected));
+    let pair = Box::pin(run_in(case, protection, &plain, &protected));
     let pair = if case.workloads.iter().any(|workload| workload.has(Trait::PodAffinity)) {
         let spare = scene::namespace(cluster, &format!("spare-{}", case.name)).await?;
         let pair = tokio::select! {
@@ -119,11 +133,11 @@ async fn wake_scheduler(ns: &Namespace) -> anyhow::Result<Infallible> {
     }
 }
 
-async fn run_in(case: &Case, plain: &Namespace, protected: &Namespace) -> anyhow::Result<Pair> {
+async fn run_in(case: &Case, protection: Protection, plain: &Namespace, protected: &Namespace) -> anyhow::Result<Pair> {
     let ignore = Patch::Merge(json!({"metadata": {"labels": {"belay.dev/ignore": "true"}}}));
     Api::<NamespaceObject>::all(plain.client()).patch(plain.name(), &PatchParams::default(), &ignore).await?;
     let without_belay = async {
-        let scene = Scene::create(plain, case).await?;
+        let scene = Scene::create(plain, case, protection).await?;
         let mut outcome = upgrade(&scene).await?;
         settle(&scene, &mut outcome, None).await?;
         let expected = final_state(&scene).await?;
@@ -131,7 +145,11 @@ async fn run_in(case: &Case, plain: &Namespace, protected: &Namespace) -> anyhow
         anyhow::Ok((outcome, expected))
     };
     let with_belay = async {
-        let scene = Scene::create(protected, case).await?;
+        let scene = Scene::create(protected, case, protection).await?;
+        if protection == Protection::DrainCommand {
+            let outcome = upgrade_with_belay_drain(&scene).await?;
+            return Ok((scene, outcome));
+        }
         let unprotected = scene.opt_in().await?;
         let mut outcome = upgrade(&scene).await?;
         outcome.notes.extend(unprotected.into_iter().map(|line| (line.clone(), line)));
@@ -161,6 +179,21 @@ async fn upgrade(scene: &Scene<'_>) -> anyhow::Result<Outcome> {
     Ok(outcome)
 }
 
+async fn upgrade_with_belay_drain(scene: &Scene<'_>) -> anyhow::Result<Outcome> {
+    let mut outcome = Outcome::default();
+    scene.pods.iter().for_each(|pods| pods.reset());
+    let mut command = BelayDrain::start(scene).await?;
+    for (index, node) in scene.case.steps.concat().into_iter().enumerate() {
+        command.wait_for("Cordoned", node).await?;
+        close_step(scene, &mut outcome);
+        let (drain, failed_writes) = tokio::try_join!(command.follow(node), write_during_drain(scene, index == 0))?;
+        outcome.steps.push(Step { drains: vec![drain], outage: Duration::ZERO });
+        outcome.failed_writes.extend(failed_writes);
+    }
+    command.finish(&mut outcome).await?;
+    Ok(outcome)
+}
+
 /// Assigns the outage since the last step started to that step.
 fn close_step(scene: &Scene<'_>, outcome: &mut Outcome) {
     let total: Duration = scene.pods.iter().map(|pods| pods.outage()).sum();
@@ -171,9 +204,8 @@ fn close_step(scene: &Scene<'_>, outcome: &mut Outcome) {
 
 /// Drains a node with kubectl, and uncordons it after its maintenance.
 async fn maintain(scene: &Scene<'_>, node: usize) -> anyhow::Result<Drain> {
-    let (Limit::Timeout(seconds) | Limit::Cancel(seconds)) = scene.case.limit;
-    let limit = Duration::from_secs(seconds);
-    let kubectl = scene.ns.drain(&scene.nodes[node], &[&format!("--timeout={seconds}s")]).await?;
+    let limit = scene.case.limit.duration();
+    let kubectl = scene.ns.drain(&scene.nodes[node], &[&format!("--timeout={}s", limit.as_secs())]).await?;
     let exit = kubectl.exit(limit + SOON).await?;
     ensure!(exit.success() || exit.took >= limit, "{exit}");
     if exit.success() {
@@ -219,7 +251,7 @@ async fn reapply(scene: &Scene<'_>, added_replicas: usize) -> Vec<String> {
 }
 
 async fn note_holds(scene: &Scene<'_>, outcome: &mut Outcome) -> anyhow::Result<()> {
-    for hold in scene.ns.holds().await? {
+    for hold in scene.holds().await? {
         let paths = [
             "/metadata/creationTimestamp",
             "/spec/victim/name",
@@ -294,7 +326,7 @@ async fn final_state(scene: &Scene<'_>) -> anyhow::Result<Value> {
         summaries.sort();
         state[format!("the list of pods of {}", workload.name)] = json!(summaries);
     }
-    let holds = scene.ns.holds().await?;
+    let holds = scene.holds().await?;
     state["the number of open holds"] = json!(holds.iter().filter(|hold| hold["status"]["outcome"].is_null()).count());
     Ok(serde_json::from_str(&state.to_string().replace(scene.ns.name(), "namespace"))?)
 }

@@ -24,8 +24,13 @@ fn each_way_of_being_worse_is_reported() {
         case.limit = Limit::Cancel(20);
         belay.steps[0].drains[0].is_finished = false;
     };
+    let stall: Change = |_, belay| belay.stalled = ["web".to_owned()].into();
+    let stall_on_lock: Change = |case, belay| {
+        case.workloads[0].traits.push(Trait::FileLock);
+        belay.stalled = ["web".to_owned()].into();
+    };
     // Without Belay, the outages are 500 and 10 seconds.
-    let table: [([u64; 2], Change, Option<&str>); 11] = [
+    let table: [([u64; 2], Change, Option<&str>); 13] = [
         ([0, 100], |_, _| (), None),
         ([0, 101], |_, _| (), longer),
         ([0, 130], recreate, None),
@@ -33,6 +38,8 @@ fn each_way_of_being_worse_is_reported() {
         ([500, 10], |_, _| (), Some("the summed outage is not lower")),
         ([0, 0], fail_drain, Some("the drain of node 1 failed")),
         ([0, 0], cancel, None),
+        ([0, 0], stall, Some("web stopped the drain, although its replacement can become ready")),
+        ([0, 0], stall_on_lock, None),
         ([0, 0], |_, it| it.workloads[1].fewest_ready = 0, Some("db had fewer ready pods during the upgrade")),
         ([0, 0], |_, it| it.workloads[0].finally_ready = 1, Some("web has fewer ready pods at the end")),
         ([0, 0], |_, it| it.leftover = Some("a detached pod".to_owned()), Some("a detached pod")),
