@@ -19,6 +19,18 @@ pub(crate) async fn run(text: &str, node: &str) -> io::Result<ExitStatus> {
     Running(command.spawn()?).0.wait().await
 }
 
+/// Fails if the command starts with the path of a file that cannot be executed. Anything else is left to the shell.
+pub(crate) fn check(text: &str) -> io::Result<()> {
+    let path = text.split_whitespace().next().unwrap_or_default();
+    if path.contains('/') && path.chars().all(|letter| letter.is_alphanumeric() || "./_-".contains(letter)) {
+        #[cfg(unix)]
+        if std::os::unix::fs::MetadataExt::mode(&std::fs::metadata(path)?) & 0o111 == 0 {
+            return Err(io::Error::other("the file is not executable"));
+        }
+    }
+    Ok(())
+}
+
 struct Running(Child);
 
 impl Drop for Running {
@@ -36,3 +48,6 @@ impl Drop for Running {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,12 +1,13 @@
 //! Removes pods from the current node: first those that are handed over, and then the others.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use belay_cluster::apply::{ApplyError, describe_pod, request_eviction, with_custom_timeout};
 use belay_cluster::held_pod::is_held_by_drain;
 use belay_cluster::live::commands::pod_view;
-use belay_inspect::drain_plan::PlannedHandover;
+use belay_forecast::PodOutcome;
+use belay_inspect::drain_plan::{DrainPlan, PlannedHandover};
 use belay_objects::Pod;
 use futures::{StreamExt as _, TryFutureExt as _};
 use tokio::time::Instant;
@@ -36,16 +37,22 @@ enum Method {
     Webhook,
     /// The pod is evicted after the others, which may need it, have terminated.
     Plain,
+    /// The replacement cannot start while the node is cordoned, so the pod keeps running until all others are evicted.
+    Last,
 }
 
 /// Evicts the pods, and waits until they are gone.
-pub(crate) async fn remove(session: &mut Session<'_>, pods: &[Pod], planned: &[PlannedHandover]) -> Result<(), Stop> {
+pub(crate) async fn remove(session: &mut Session<'_>, pods: &[Pod], plan: &DrainPlan) -> Result<(), Stop> {
     let planned: HashMap<&str, &PlannedHandover> =
-        planned.iter().filter(|one| one.node == session.node).map(|one| (&*one.pod, one)).collect();
+        plan.handovers.iter().filter(|one| one.node == session.node).map(|one| (&*one.pod, one)).collect();
+    let rows = plan.forecast.nodes.iter().take(1).flat_map(|node| &node.pods);
+    let stranded = rows.filter(|row| row.outcome == PodOutcome::Pending || row.to.as_ref() == Some(&session.node));
+    let stranded: HashSet<&str> = stranded.map(|row| &*row.pod).collect();
     let method = |pod: &Pod| match planned.get(&*name_of(pod)) {
         _ if is_held_by_drain(&pod.metadata.labels) => Method::Detach,
         Some(one) if one.by_webhook => Method::Webhook,
         Some(_) => Method::Detach,
+        None if stranded.contains(&*name_of(pod)) && is_serving(pod) => Method::Last,
         None => Method::Plain,
     };
     let workload =
@@ -66,7 +73,9 @@ pub(crate) async fn remove(session: &mut Session<'_>, pods: &[Pod], planned: &[P
             return Ok(());
         }
         let replaced = handovers.step(session, &live).await?;
-        let has_handover = remaining.values().any(|(_, method)| *method != Method::Plain);
+        let has_handover = remaining.values().any(|(_, method)| matches!(method, Method::Detach | Method::Webhook));
+        let has_plain =
+            live.iter().any(|pod| pod.metadata.deletion_timestamp.is_none() && method(pod) == Method::Plain);
         let (mut due, mut waits, mut queued) = (Vec::new(), Vec::new(), Vec::new());
         for pod in &live {
             let wait = |message: &str| Wait { pod: Some(name_of(pod)), message: message.to_owned() };
@@ -86,7 +95,12 @@ pub(crate) async fn remove(session: &mut Session<'_>, pods: &[Pod], planned: &[P
                 Some(Method::Detach) if !replaced.contains(&pod.metadata.uid) && pod.eviction_state().is_active() => {
                     waits.extend(handovers.describe(pod).map(wait));
                 }
-                Some(Method::Plain) if has_handover => queued.push(wait("it is evicted after the handovers")),
+                Some(Method::Plain | Method::Last) if has_handover => {
+                    queued.push(wait("it is evicted after the handovers"));
+                }
+                Some(Method::Last) if has_plain && is_serving(pod) => {
+                    queued.push(wait("it has no other node, so it is evicted last"));
+                }
                 _ => due.push(pod),
             }
         }

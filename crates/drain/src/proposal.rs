@@ -1,6 +1,6 @@
 //! What a run will do, as the user sees it before the first write.
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use belay_cluster::clock::Clock;
 use belay_core::wording::{counted, list_at_most};
 use belay_forecast::{FindingReason, NodeSelection, Severity};
@@ -13,7 +13,7 @@ use crate::claim::{self, Claims};
 use crate::event::{Event, EventKind};
 use crate::options::Options;
 use crate::reporter::Reporter;
-use crate::{node, permissions, planning};
+use crate::{command, node, permissions, planning};
 
 /// The forecast and the handovers of a run that has not changed anything yet.
 pub struct Proposal {
@@ -28,6 +28,7 @@ pub struct Proposal {
 impl Proposal {
     /// Reads the cluster and forecasts the drains.
     pub async fn new(options: Options) -> anyhow::Result<Self> {
+        options.exec.as_deref().map(command::check).transpose().context("cannot run the command of --exec")?;
         let mut claims = claim::list(&options.client).await?;
         let (mut selection, mut finished) = (options.query.nodes.clone(), Vec::new());
         let is_resumable = |node: &String| claims.get(node).is_some_and(|one| one.continues(&options, Clock::wall()));
@@ -131,7 +132,7 @@ impl HumanReadable for Proposal {
         if !handovers.is_empty() {
             page.gap();
             page.heading("Handovers", "");
-            page.paragraph(2, "Each of these pods keeps running until its replacement is available.");
+            page.paragraph(2, "Each of these pods keeps running until its replacement is available. A name is repeated if that replacement moves again.");
             let rows = handovers.iter().map(|one| {
                 Row::new([&*one.node, &one.pod, if one.by_webhook { "installed Belay" } else { "this command" }])
             });

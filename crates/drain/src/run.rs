@@ -167,7 +167,7 @@ impl Run<'_> {
             }
             self.recovery.expect(&self.session, &pods, &plan.forecast);
             evicted.extend(pods.iter().map(|pod| workload_of(&pod.metadata)));
-            Box::pin(eviction::remove(&mut self.session, &pods, &plan.handovers)).await?;
+            Box::pin(eviction::remove(&mut self.session, &pods, &plan)).await?;
             maintenance::await_volumes(&mut self.session).await?;
             are_volumes_detached = true;
         }

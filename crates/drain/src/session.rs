@@ -144,6 +144,7 @@ impl<'a> Session<'a> {
         self.check().await?;
         loop {
             match Box::pin(request(self.client, &self.node)).await {
+                Err(error) if error.is_benign() => self.unless_stopped(tokio::time::sleep(POLL_INTERVAL)).await?,
                 Err(error) if is_transient(&error) => self.pause(Wait::only(error.to_string())).await?,
                 result => return Ok(result?),
             }
