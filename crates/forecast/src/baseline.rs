@@ -88,7 +88,10 @@ impl Baseline {
         // These do not depend on the number of ready pods, which varies with their placement.
         let is_per_pod = matches!(
             finding.reason,
-            FindingReason::NoPreStop | FindingReason::LocalDataLost | FindingReason::LocalTrafficPolicy
+            FindingReason::NoPreStop
+                | FindingReason::LocalDataLost
+                | FindingReason::LocalTrafficPolicy
+                | FindingReason::MinReadySecondsIgnored
         );
         let is_no_worse = |(severity, fewest)| {
             finding.severity >= severity && (is_per_pod || finding.ready.is_none_or(|ready| ready.fewest >= fewest))

@@ -66,7 +66,7 @@ pub struct Workload {
     pub is_inferred: bool,
     /// `spec.selector.matchLabels`. Empty if it is unknown.
     pub match_labels: Vec<(String, String)>,
-    /// `spec.minReadySeconds`. It delays handovers, but not budgets.
+    /// `spec.minReadySeconds`. It delays the end of a hold, but not budgets.
     pub min_ready_seconds: u32,
     /// The admission webhooks with `failurePolicy: Fail` whose Service selects the workload's pods.
     pub fail_closed_webhooks: Vec<String>,
@@ -181,6 +181,12 @@ pub struct PodFacts {
     pub lacks_pre_stop: bool,
     /// Set if a busy rule holds the pod's eviction.
     pub busy: Option<BusyHold>,
+    /// Set if a busy rule holds the pod, and its replacements, while another member of its StatefulSet is not available.
+    pub member_hold: Option<BusyHold>,
+    /// How long the pod has been ready, or not ready. Set only for a StatefulSet's pod whose input shows the time.
+    pub readiness_age_seconds: Option<u32>,
+    /// The webhook can see that the pod runs on only one node.
+    pub needs_own_node: bool,
     /// Set if a policy holds the pod's eviction once no busy rule does.
     pub handover: Option<Handover>,
     /// Set if the pod can run only on its node, and the webhook evicts it last.

@@ -94,12 +94,12 @@ impl Findings {
         self.record(key, key.1.severity(), is_certain).is_immediate = true;
     }
 
-    /// Records a shortage that some order of the `nodes` causes. Call this after the simulation.
+    /// Records a shortage that some order of the `nodes` causes. It does not change a certain finding.
     pub(crate) fn add_possible(&mut self, key: Key, nodes: impl Iterator<Item = NodeIndex>, fewest: u32, seconds: u64) {
         let entry = self.record(key, key.1.severity(), false);
         if !entry.is_certain {
             entry.nodes.extend(nodes);
-            entry.guaranteed = Some(fewest);
+            entry.guaranteed = Some(entry.guaranteed.map_or(fewest, |other| other.min(fewest)));
             entry.down_seconds = entry.down_seconds.max(seconds);
         }
     }
@@ -236,6 +236,10 @@ impl Findings {
             }
             FindingReason::LocalTrafficPolicy => {
                 return (messages::local_traffic_policy(workload), fixes::LOCAL_TRAFFIC_POLICY.to_owned());
+            }
+            FindingReason::MinReadySecondsIgnored => {
+                let has_rule = inventory.members(index).iter().any(|pod| inventory.pod(*pod).member_hold.is_some());
+                return (messages::min_ready_ignored(workload), fixes::min_ready_ignored(has_rule));
             }
             FindingReason::JobInterrupted => {
                 return (messages::job_interrupted(workload), fixes::job_interrupted(workload, outage.is_some()));

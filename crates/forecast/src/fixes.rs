@@ -100,6 +100,15 @@ pub(crate) fn hold_outlasts(is_busy: bool, timeout: u64) -> String {
     comment(&format!("Raise the drain timeout, or set {setting}, which {risk}."))
 }
 
+pub(crate) fn min_ready_ignored(has_rule: bool) -> String {
+    comment(if has_rule {
+        "Raise maxBusy in the busy rule above the sum of the pod's grace period, startup time and minReadySeconds."
+    } else {
+        "Use `belay drain`, or set Belay's Helm values busyHints.enabled: true and busyHints.presets: [statefulsets]. \
+         Also use a PodDisruptionBudget with maxUnavailable: 1."
+    })
+}
+
 pub(crate) fn job_interrupted(workload: &Workload, is_outage: bool) -> String {
     comment(match workload.kind {
         _ if is_outage => "Make the run save its progress, so that a new pod can resume the work.",

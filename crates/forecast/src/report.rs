@@ -378,7 +378,7 @@ pub enum FindingReason {
     BudgetHeldByOperator,
     /// A pod does not finish terminating, because of a finalizer or an unreachable node.
     PodNeverTerminates,
-    /// A pod's grace period, or the wait for a budget, can exceed the eviction client's timeout.
+    /// A pod's grace period, or the wait for a budget or a StatefulSet, can exceed the eviction client's timeout.
     DrainOutlastsEvictor,
     /// An outage leaves etcd without its quorum, or leaves no API server.
     ControlPlaneLost,
@@ -422,6 +422,8 @@ pub enum FindingReason {
     SpreadCountsLostNodes,
     /// A load balancer sends requests to the drained node until its health check fails.
     LocalTrafficPolicy,
+    /// A drain can evict a StatefulSet's next pod before the previous one has been ready for `minReadySeconds`.
+    MinReadySecondsIgnored,
 }
 
 impl FindingReason {
@@ -460,7 +462,8 @@ impl FindingReason {
             | Self::EvictionWebhook
             | Self::TemplateChanged
             | Self::SpreadCountsLostNodes
-            | Self::LocalTrafficPolicy => Severity::Warning,
+            | Self::LocalTrafficPolicy
+            | Self::MinReadySecondsIgnored => Severity::Warning,
         }
     }
 

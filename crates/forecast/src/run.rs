@@ -9,6 +9,7 @@ mod handover;
 mod health;
 mod holds;
 mod markers;
+mod members;
 mod ongoing;
 mod operators;
 mod outage;
@@ -141,6 +142,11 @@ impl<'a> Run<'a> {
 
     fn replica_mut(&mut self, pod: PodIndex) -> &mut Replica {
         &mut self.health.replicas[pod.0]
+    }
+
+    /// Returns all pods of the pod's workload.
+    fn siblings(&self, pod: PodIndex) -> &[PodIndex] {
+        self.inventory.members(self.inventory.pod(pod).workload)
     }
 
     fn schedule(&mut self, second: u64, pod: PodIndex, kind: EventKind) {

@@ -7,6 +7,7 @@ mod fixes;
 mod guarantees;
 mod holds;
 mod markers;
+mod members;
 mod node_pools;
 mod outages;
 mod preemption;

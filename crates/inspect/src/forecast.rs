@@ -11,6 +11,7 @@ mod holds;
 mod indexes;
 pub mod installation;
 pub(crate) mod manifests;
+mod members;
 mod pinned;
 mod services;
 mod standalone;
@@ -39,6 +40,7 @@ use self::defects::Defects;
 use self::handovers::Handovers;
 use self::indexes::PodIndex;
 use self::installation::Installation;
+use self::members::Members;
 use self::pinned::PinnedPods;
 use self::services::Services;
 use self::standalone::Standalone;
@@ -99,6 +101,7 @@ struct FactsBuilder {
     handovers: Handovers,
     holds: Vec<EvictionHold>,
     pinned: PinnedPods,
+    members: Members,
     /// Set if the client is `belay drain`.
     standalone: Option<Standalone>,
     busy_pods: Vec<BusyVerdict>,
@@ -141,6 +144,7 @@ impl FactsBuilder {
         }
         let shows_hooks = !related.has_old_snapshot;
         let busy_pods = related.header.busy_pods.clone().unwrap_or_default();
+        let members = Members::new(&installation);
         Self {
             installation,
             workloads,
@@ -151,6 +155,7 @@ impl FactsBuilder {
             handovers,
             holds,
             pinned: PinnedPods::default(),
+            members,
             standalone: client.filter(|client| client.rollout.is_standalone).map(|_| Standalone::default()),
             busy_pods,
             shows_hooks,
@@ -220,6 +225,9 @@ impl FactsBuilder {
                 && !is_belay
                 && tracked.lacks_pre_stop(pod),
             busy: None,
+            member_hold: None,
+            readiness_age_seconds: None,
+            needs_own_node: false,
             handover: None,
             pinned: None,
             active_hold: None,
@@ -238,6 +246,7 @@ impl FactsBuilder {
         self.handovers.add_pod(pod, index, &facts, &tracked.workload);
         if self.installation.state != BelayState::NotInstalled {
             self.pinned.add_pod(pod, index);
+            self.members.add_pod(pod, index, &tracked.workload);
         }
         if let Some(standalone) = &mut self.standalone {
             standalone.add_pod(pod, index, &facts);
@@ -257,6 +266,7 @@ impl FactsBuilder {
             handovers,
             holds,
             pinned,
+            members,
             standalone,
             busy_pods,
             mut pods,
@@ -284,6 +294,7 @@ impl FactsBuilder {
         let is_ignored = evictor_matches(&installation.settings.rules.ignore_evictors, &installation.evictor);
         if installation.state != BelayState::NotInstalled && !is_ignored {
             add_busy_holds(&busy_pods, &installation, &mut facts);
+            members.apply(&installation, now, &mut facts);
         }
         holds::apply(&holds, now, is_time_known, &mut facts);
         pinned.apply(&installation, &claims, &handovers, now, &mut facts);

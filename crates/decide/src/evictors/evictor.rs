@@ -59,6 +59,8 @@ pub struct Rollout {
     pub flag: &'static str,
     /// The number of new nodes that join before the nodes that they replace are drained.
     pub surge: u32,
+    /// The longest interval between retries of a denied eviction. If it is not documented, kubectl's is assumed.
+    pub retry_seconds: u32,
     /// The client removes the remaining pods after its timeout.
     pub forces: bool,
     /// The client follows the settings of Karpenter's NodePools and NodeClaims.

@@ -33,6 +33,7 @@ const fn in_place(flag: &'static str) -> Rollout {
     Rollout {
         flag,
         surge: 0,
+        retry_seconds: 5,
         forces: false,
         uses_node_pools: false,
         rejects_closed_budgets: false,
@@ -88,6 +89,7 @@ pub(crate) const KARPENTER: Evictor = Evictor {
     forecast: Some(Rollout {
         forces: true,
         uses_node_pools: true,
+        retry_seconds: 10,
         stuck_pods: StuckPods::Skips,
         ..replacing("karpenter")
     }),
@@ -202,6 +204,8 @@ pub(super) const CLUSTER_API: Evictor = Evictor {
     forecast: Some(Rollout {
         forces: true,
         stuck_pods: StuckPods::SkipsOnUnreachableNodes,
+        // The Cluster API book, "Machine deletion process".
+        retry_seconds: 20,
         waits_until_empty: true,
         ..replacing("cluster-api")
     }),

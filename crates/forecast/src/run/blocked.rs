@@ -28,14 +28,16 @@ struct Usage {
 }
 
 impl Run<'_> {
-    /// Reports each pod that a marker protects, or whose eviction a budget denies. A pod that Belay still holds already
-    /// has a finding.
+    /// Reports each pod that a marker protects, or that waits for a budget or its StatefulSet. Any other held pod
+    /// already has a finding.
     pub(super) fn report_denials(&mut self, node: NodeIndex, denied: &[(PodIndex, Denial)]) {
         let mut by_budget = Vec::new();
         for &(pod, denial) in denied {
             match denial {
                 Denial::Protected(protection) => self.report_protection(pod, node, protection),
                 Denial::Budget { .. } => by_budget.push(pod),
+                Denial::Members if self.is_denied_by_budgets(pod) => by_budget.push(pod),
+                Denial::Members => self.report_slow_recovery(pod, node),
                 Denial::Operator { gate, .. } => self.report_stalled_operator(pod, node, gate),
                 Denial::Busy | Denial::Detached | Denial::Pinned | Denial::Handover { .. } => {}
             }

@@ -78,7 +78,7 @@ impl Run<'_> {
         let is_down = self.health.ready_pods(workload) == 0;
         if is_down {
             self.shortages.insert((workload, reason), (pod, self.now));
-        } else if let Some(overlap) = self.possible_overlap(pod) {
+        } else if let Some(overlap) = self.possible_overlap(pod).filter(|_| !self.hold_covers_recovery(pod)) {
             self.findings.add_downtime((workload, reason), Some(overlap));
             self.findings.fewest_ready[workload] = 0;
         } else {

@@ -277,7 +277,10 @@ impl Run<'_> {
             return;
         }
         let forces = drain.forces;
-        if !forces && !is_stalled && denied.iter().any(|(_, denial)| denial.is_temporary()) {
+        // A pinned pod that waits behind a StatefulSet's member must not hide that the member outlasts the timeout.
+        let awaits_members = denied.iter().any(|(_, denial)| *denial == Denial::Members);
+        let is_temporary = |denial: Denial| denial.is_temporary() && !(awaits_members && denial == Denial::Pinned);
+        if !forces && !is_stalled && denied.iter().any(|(_, denial)| is_temporary(*denial)) {
             // A hold can end long before its limit, so it causes `HoldOutlastsEvictor` and does not block the drain.
             self.drains.entry(node).and_modify(|drain| drain.timeout = None);
             return;

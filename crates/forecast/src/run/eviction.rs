@@ -28,6 +28,8 @@ pub(super) enum Denial {
     /// The client does not request the eviction.
     Protected(Protection),
     Busy,
+    /// Another member of the pod's StatefulSet is not available. Like a budget, this can outlast and fail the drain.
+    Members,
     /// The pod is detached in the input, and waits for its replacement.
     Detached,
     /// The pod can run only on its node, and waits for the other holds on that node.
@@ -164,15 +166,16 @@ impl Run<'_> {
         }
     }
 
-    /// Continues a request that the webhook allows.
+    /// Continues a request that no job or policy holds. Each retry checks a StatefulSet's other members again.
     pub(super) fn check_budgets(&mut self, pod: PodIndex) {
         let Stage::Bound(node) = self.replica(pod).stage else { return };
-        if self.check_operator(pod, node) {
+        if self.hold_for_members(pod) || self.check_operator(pod, node) {
             return;
         }
         if self.is_denied_by_budgets(pod) {
             self.wait(pod, Denial::Budget { is_retry_scheduled: false });
         } else {
+            self.report_simultaneous_evictions(pod, node);
             self.evict(pod);
         }
     }

@@ -71,6 +71,10 @@ pub(super) struct Replica {
     pub(super) fast_ready: u64,
     /// When the replacement was created.
     pub(super) created: u64,
+    /// When the pod became ready, if that happened during the forecast.
+    pub(super) ready_since: Option<u64>,
+    /// When the pod first waited for another member of its StatefulSet.
+    pub(super) awaits_members_since: Option<u64>,
     /// When the pod's handover started.
     pub(super) held_since: Option<u64>,
     /// When the pod's hold is checked next.

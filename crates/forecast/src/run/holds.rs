@@ -42,6 +42,7 @@ impl Run<'_> {
         self.replica_mut(pod).hold_check.take_if(|second| *second <= now);
         match self.denied.get(pod) {
             Some(Denial::Handover { .. }) if wait::reason(&self.evidence(pod)).is_none() => self.release_handover(pod),
+            Some(Denial::Members) => self.check_budgets(pod),
             Some(Denial::Pinned) if !self.is_evicted_later(pod) => self.check_policy(pod),
             _ => {}
         }
@@ -59,6 +60,7 @@ impl Run<'_> {
                 };
                 (second < deadline).then_some(second)
             }
+            Denial::Members => Some(self.member_hold_ends(pod).unwrap_or(self.now)),
             Denial::Pinned => (!self.is_evicted_later(pod)).then_some(self.now),
             _ => None,
         }
@@ -102,7 +104,7 @@ impl Run<'_> {
         let mut neighbors = drain.remaining.iter().filter(|other| self.replica(**other).stage == replica.stage);
         neighbors.any(|other| match self.denied.get(*other) {
             Some(Denial::Handover { .. } | Denial::Detached) => candidate.waits_for(Cause::Handover, true),
-            Some(Denial::Busy) => candidate.waits_for(Cause::Busy, true),
+            Some(Denial::Busy | Denial::Members) => candidate.waits_for(Cause::Busy, true),
             _ => false,
         })
     }

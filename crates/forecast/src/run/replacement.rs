@@ -76,7 +76,7 @@ impl Run<'_> {
         }
         let replica = self.replica_mut(pod);
         replica.generation += 1;
-        (replica.held_since, replica.hold_check) = (None, None);
+        (replica.held_since, replica.hold_check, replica.awaits_members_since) = (None, None, None);
         replica.removal = Some(Removal { node, second, cause, is_certain, row });
     }
 
@@ -99,6 +99,7 @@ impl Run<'_> {
         let inventory = self.inventory;
         let workload = inventory.pod(pod).workload;
         self.health.set_ready(inventory, pod, true);
+        self.replica_mut(pod).ready_since = Some(self.now);
         let row = self.replica(pod).removal.and_then(|removal| removal.row);
         self.update_row(row, |row, seconds| row.ready_seconds = Some(seconds));
         self.end_shortages(workload);

@@ -34,6 +34,7 @@ impl Run<'_> {
                 FindingReason::NodeDataLost,
                 erases_node && facts.storage == Storage::HostPath && inventory.is_replaced(pod),
             ),
+            (FindingReason::MinReadySecondsIgnored, cause == Cause::Evicted && self.ignores_min_ready(pod)),
             (FindingReason::TemplateChanged, inventory.updated(pod).is_some()),
             (FindingReason::LocalTrafficPolicy, is_serving && inventory.workload_of(pod).local_load_balancer.is_some()),
         ];

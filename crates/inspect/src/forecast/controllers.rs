@@ -43,7 +43,7 @@ impl Key {
 /// The fields of a controller that decide when its pods are replaced.
 pub(super) struct Spec {
     pub(super) replicas: u32,
-    /// Zero for the kinds that have no handovers.
+    /// Zero for the kinds whose availability Belay never waits for.
     pub(super) min_ready_seconds: u32,
     is_parallel: bool,
     /// The strategy is `Recreate`.
@@ -60,10 +60,10 @@ impl Spec {
     fn new(kind: RelatedKind, workload: Workload) -> Self {
         let replicas = workload.replicas();
         let Workload { metadata, spec, .. } = workload;
-        let has_handovers = matches!(kind, RelatedKind::Deployment | RelatedKind::Rollout);
+        let is_awaited = matches!(kind, RelatedKind::Deployment | RelatedKind::Rollout | RelatedKind::StatefulSet);
         Self {
             replicas,
-            min_ready_seconds: spec.min_ready_seconds.filter(|_| has_handovers).unwrap_or(0),
+            min_ready_seconds: spec.min_ready_seconds.filter(|_| is_awaited).unwrap_or(0),
             is_parallel: spec.pod_management_policy == "Parallel",
             match_labels: spec.selector.match_labels.iter().map(|(key, value)| (key.clone(), value.clone())).collect(),
             is_recreated: kind == RelatedKind::Deployment && spec.strategy.type_ == "Recreate",

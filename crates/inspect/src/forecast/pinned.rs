@@ -65,17 +65,15 @@ impl PinnedPods {
         now: Timestamp,
         facts: &mut Facts,
     ) {
-        if !installation.settings.pinned_pods_last {
-            return;
-        }
         for PossiblyPinned { position, view, specifies_node, claims: names } in self.pods {
             let pod = &mut facts.pods[position.0];
             let mut volumes =
                 names.iter().filter_map(|name| self.volumes.get(claims.volume_name(&view.namespace, name)?));
-            let is_pinned =
+            pod.needs_own_node =
                 specifies_node || volumes.any(|volume| volume.is_local_to(view.node.as_deref().unwrap_or_default()));
             let would_stop = pod.busy.is_none() && pod.handover.is_none_or(|handover| handover.stops_first);
-            if is_pinned && would_stop && !handovers.is_opted_out(&facts.workloads[pod.workload]) {
+            let is_last = pod.needs_own_node && installation.settings.pinned_pods_last;
+            if is_last && would_stop && !handovers.is_opted_out(&facts.workloads[pod.workload]) {
                 pod.pinned = candidate(installation, view, now);
             }
         }

@@ -1,4 +1,5 @@
 mod drain_plan;
+mod members;
 mod ongoing;
 mod releases;
 

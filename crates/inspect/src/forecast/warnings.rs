@@ -53,7 +53,9 @@ pub(crate) fn missing_input(related: &Related, installation: &Installation) -> V
 /// Returns the warnings about what decides a hold, but is not in the input or is not simulated.
 pub(super) fn unknown_holds(related: &Related, installation: &Installation) -> Vec<Warning> {
     let mut warnings = installation.warnings.clone();
-    if installation.has_busy_rules() && related.header.busy_pods.is_none() {
+    // The forecast simulates a rule that only waits for a StatefulSet.
+    let has_expressions = installation.config.busy_hints.rules.iter().any(|rule| !rule.states.is_empty());
+    if installation.has_busy_rules() && has_expressions && related.header.busy_pods.is_none() {
         warnings.push(partial(
             "Busy rules cannot be evaluated on this input, so all pods are treated as idle. Run `belay forecast` or \
              `belay snapshot` against the cluster.",

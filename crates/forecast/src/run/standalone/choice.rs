@@ -58,11 +58,6 @@ impl Run<'_> {
         Some(format!("an additional pod fits on no node: {}", self.explain(pod).message))
     }
 
-    /// Returns all pods of the pod's workload.
-    pub(super) fn siblings(&self, pod: PodIndex) -> &[PodIndex] {
-        self.inventory.members(self.inventory.pod(pod).workload)
-    }
-
     fn busy_rule(&self, pod: PodIndex) -> Option<&str> {
         self.inventory.pod(pod).busy.as_ref().filter(|_| self.replica(pod).generation == 0).map(|busy| &*busy.rule)
     }
