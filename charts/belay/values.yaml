@@ -145,8 +145,8 @@ evictionHold:
     # the last pod or a budget denies the eviction. `Wait` holds the pod until the deadline.
     onBlocked: Release
 
-# A busy rule with every key. name, podSelector and states are required. namespaces, owner and linkedPods are unset by
-# default. All other values shown are the defaults.
+# A busy rule with every key. name, podSelector and states are required. namespaces, owner, linkedPods, related and
+# message are unset by default. All other values shown are the defaults.
 #   - name: worker                       # unique DNS label, at most 40 characters
 #     namespaces: [ci]                   # if unset or empty: all namespaces that are not excluded
 #     podSelector:                       # must not be empty
@@ -163,11 +163,19 @@ evictionHold:
 #       jobFields: [status.job]          # ignored if last written before the pod was created
 #     linkedPods:                        # unfinished pods in the namespace with this label set to the pod's name;
 #       labelKey: example.com/runs-for   # `linked` in expressions
+#     related:                           # all objects of a kind, except Secrets; `related` in expressions
+#       group: example.com
+#       kind: Queue
+#       resource: queues
+#       namespace: ci                    # if unset: the pod's namespace
+#     waitFor: Job                       # or Recovery: set no hints, and hold only Ready pods; or StatefulSet: also
+#                                        # wait for the other members, which makes states optional
 #     states:                            # 1 to 16; the first true condition applies, otherwise the pod is Idle
-#       - state: Done                    # Done, Busy, Starting or Idle; `when` is CEL over pod, owner, linked and now
+#       - state: Done                    # Done, Busy, Starting or Idle; `when` is a CEL expression
 #         when: "has(owner.status) && has(owner.status.finished)"
 #       - state: Busy
 #         when: "linked.size() > 0 || (has(owner.status) && has(owner.status.job))"
+#         message: waiting for the job   # shown to the eviction client
 #     onUnknown: Busy                    # or Idle: the state to assume if an expression fails or the owner is missing
 #     startupGrace: 0s                   # an Idle pod is treated as Starting until it has been Ready for this long
 #     idleDebounce: 15s                  # delay before the hints change from busy to idle
@@ -190,8 +198,8 @@ busyHints:
   # the pod is idle or `maxBusy` has passed.
   enabled: false
   # Built-in rule sets to enable: `agones`, `airflow`, `arc` (GitHub Actions runner scale sets), `argo-workflows`,
-  # `buildkite`, `gitlab-runner`, `jobs` (Kubernetes Jobs), `spark` or `tekton`. Each preset's file in `files/presets`
-  # lists its limitations.
+  # `buildkite`, `gitlab-runner`, `jobs` (Kubernetes Jobs), `longhorn` (experimental), `spark`, `statefulsets` or
+  # `tekton`. Each preset's file in `files/presets` lists its limitations.
   presets: []
   # Overrides for all rules of a preset, keyed by preset name. Supports `namespaces`, `startupGrace`, `idleDebounce`,
   # `maxBusy`, `onUnknown`, and individual keys of `hints` and `eviction`.

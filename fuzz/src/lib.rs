@@ -122,7 +122,9 @@ pub fn config(data: &[u8]) {
 /// Checks that a busy rule expression that compiles evaluates deterministically on any input.
 pub fn expression(data: &[u8]) {
     let Some(text) = text(data) else { return };
-    let Ok(expression) = Expression::compile(text, &["pod", "owner", "linked", "now"]) else { return };
+    let Ok(expression) = Expression::compile(text, &["pod", "owner", "linked", "related", "now", "maxBusy"]) else {
+        return;
+    };
     let pod = json!({ "metadata": { "name": "runner", "labels": { "a": "b", "c": "" }, "annotations": {} },
         "status": { "phase": "Running", "conditions": [{ "type": "Ready", "status": "True" }], "count": 3 } });
     let owner = json!({ "status": { "jobId": "7", "ready": true, "items": [1, 2.5, null, "x"], "map": { "k": [] } } });

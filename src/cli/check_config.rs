@@ -131,10 +131,10 @@ fn parse(file: &Path, text: &str) -> Result<Config, ConfigError> {
     if Config::is_values(text) { Config::parse_values(file, text) } else { Config::parse(file, text) }
 }
 
-/// Returns the available schemas of the rules' owner kinds, and the reason for each missing schema.
+/// Returns the available schemas of the kinds that rules read, and the reason for each missing schema.
 fn schemas_for(config: &Config, args: &CheckConfigArgs) -> (Schemas, Vec<String>) {
     let built_in = Schemas::built_in();
-    let kinds: BTreeSet<_> = config.owner_kinds().filter(|kind| !built_in.has(kind)).collect();
+    let kinds: BTreeSet<_> = config.rule_kinds().filter(|kind| !built_in.has(kind)).collect();
     let reason = if args.read_schemas && !kinds.is_empty() {
         match block_on(async { Ok(schemas::read(&args.connect.connect().await?, kinds.clone()).await) }) {
             Ok(read) => return read,

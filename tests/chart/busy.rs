@@ -236,7 +236,19 @@ pub(crate) fn presets() -> Vec<String> {
 
 #[test]
 fn preset_equals_its_rules_passed_as_values() {
-    let known = ["agones", "airflow", "arc", "argo-workflows", "buildkite", "gitlab-runner", "jobs", "spark", "tekton"];
+    let known = [
+        "agones",
+        "airflow",
+        "arc",
+        "argo-workflows",
+        "buildkite",
+        "gitlab-runner",
+        "jobs",
+        "longhorn",
+        "spark",
+        "statefulsets",
+        "tekton",
+    ];
     assert_eq!(presets(), known);
     for preset in known {
         // Passing the rules as values validates them against the schema, which does not apply to presets.
@@ -281,14 +293,14 @@ fn the_documented_rule_is_accepted_and_shows_every_key() {
     collect_key_paths(&schema["$defs"]["busyRule"], &schema, "", &mut found);
     assert!(found.len() > 30, "too few keys were found in the schema: {found:?}");
     for path in found {
-        let pointer = path.replace("/states/", "/states/0/").replace("/matchExpressions/", "/matchExpressions/0/");
+        let pointer = path.replace("/states/", "/states/1/").replace("/matchExpressions/", "/matchExpressions/0/");
         assert!(rule.pointer(&pointer).is_some(), "{path} is not in the comment of values.yaml");
     }
 }
 
 #[test]
 fn values_in_the_guides_are_accepted() {
-    for guide in ["ci-runners", "custom-busy-rule"] {
+    for guide in ["ci-runners", "custom-busy-rule", "statefulsets"] {
         let page = chart::read(&format!("../../docs/guides/{guide}.md"));
         let (_, rest) = page.split_once("```yaml\n").expect("the guide has no YAML example");
         let (example, _) = rest.split_once("```").expect("the example has no end");
@@ -310,5 +322,48 @@ fn check_job_runs_for_custom_rules_unless_disabled() {
         belay_e2e::world::merge(&mut values, &overrides);
         let has_check_job = Objects::render(&values).iter().any(|object| object["metadata"]["name"] == "belay-check");
         assert_eq!(has_check_job, expected, "{overrides}");
+    }
+}
+
+/// Returns the cluster-wide permissions of both components.
+fn permissions(objects: &Objects) -> std::collections::BTreeSet<String> {
+    let of_role = |name: &'static str| {
+        let rules = objects.get("ClusterRole", name)["rules"].as_array().expect("a list of rules");
+        rules.iter().map(move |rule| format!("{name} {} {} {}", rule["apiGroups"], rule["resources"], rule["verbs"]))
+    };
+    of_role("belay-controller").chain(of_role("belay-webhook")).map(|line| line.replace('"', "")).collect()
+}
+
+#[test]
+fn recovery_presets_add_only_read_permissions_and_no_webhook_entry() {
+    let plain = permissions(&Objects::render(&busy(&json!({ "presets": ["jobs"] }))));
+    let objects = Objects::render(&busy(&json!({ "presets": ["longhorn", "statefulsets"] })));
+    let expected = [
+        "belay-controller [apps] [statefulsets] [get,list,watch]",
+        "belay-controller [longhorn.io] [volumes] [list,watch]",
+        "belay-webhook [apps] [statefulsets] [get,list,watch]",
+        "belay-webhook [longhorn.io] [volumes] [list,watch]",
+    ];
+    assert_eq!(permissions(&objects).difference(&plain).collect::<Vec<_>>(), expected);
+    assert_eq!(objects.webhooks(), Objects::render(&json!({})).webhooks());
+}
+
+#[test]
+fn invalid_recovery_keys_are_rejected() {
+    let table = [
+        (json!({ "related": { "group": "", "kind": "Secret" } }), "reads Secrets"),
+        (json!({ "related": { "group": "", "kind": "ConfigMap", "resource": "secrets" } }), "reads Secrets"),
+        (json!({ "related": { "group": "", "kind": "ConfigMap", "resource": "*" } }), "/related/resource"),
+        (json!({ "related": { "group": "*", "kind": "Secret" } }), "/related/group"),
+        (json!({ "states": [{ "state": "Busy", "when": "related.size() > 0" }] }), "Add related"),
+        (json!({ "states": [{ "state": "Busy", "when": "true", "message": "a\nb" }] }), "/message"),
+        (json!({ "waitFor": "StatefulSet" }), "Set owner"),
+        (json!({ "waitFor": "Recovery", "eviction": { "idle": "DeleteOwner" } }), "requires waitFor Job"),
+    ];
+    for (keys, expected) in table {
+        let mut rule = matrix::plain_rule();
+        belay_e2e::world::merge(&mut rule, &keys);
+        let error = chart::template(&busy(&json!({ "rules": [rule] })), &[]).expect_err(expected);
+        assert!(error.contains(expected), "{keys}: {error}");
     }
 }

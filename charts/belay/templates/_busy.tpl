@@ -58,7 +58,7 @@ configuration, the RBAC rules and the webhook entries always agree.
 {{- $rules | toJson -}}
 {{- end -}}
 
-{{/* The RBAC resource name of an `owner` or `owner.through`. */}}
+{{/* The RBAC resource name of an `owner`, `owner.through` or `related`. */}}
 {{- define "belay.ownerResource" -}}
 {{- .resource | default (printf "%ss" (lower .kind)) -}}
 {{- end -}}
@@ -86,4 +86,27 @@ belay.ownerResources (dict "root" $ "deleted" true) returns only those that a ru
 {{- end -}}
 {{- end -}}
 {{- $groups | toJson -}}
+{{- end -}}
+
+{{/* The resources that rules read as `related`, in the format of belay.ownerResources. */}}
+{{- define "belay.relatedResources" -}}
+{{- $groups := dict -}}
+{{- range include "belay.busyRules" . | fromJsonArray -}}
+{{- with .related -}}
+{{- $resources := append (get $groups .group | default list) (include "belay.ownerResource" .) -}}
+{{- $_ := set $groups .group ($resources | uniq | sortAlpha) -}}
+{{- end -}}
+{{- end -}}
+{{- $groups | toJson -}}
+{{- end -}}
+
+{{/* The rules with one of these `waitFor` values, as a JSON list. belay.rulesWaitingFor (list $ "Job") */}}
+{{- define "belay.rulesWaitingFor" -}}
+{{- $rules := list -}}
+{{- range include "belay.busyRules" (first .) | fromJsonArray -}}
+{{- if has (.waitFor | default "Job") (rest $) -}}
+{{- $rules = append $rules . -}}
+{{- end -}}
+{{- end -}}
+{{- $rules | toJson -}}
 {{- end -}}

@@ -35,6 +35,9 @@ includes the rule and the fix. The Job in check.yaml also compiles the expressio
 
 {{- $owner := $rule.owner | default dict -}}
 {{- if eq (dig "eviction" "idle" "Allow" $rule) "DeleteOwner" -}}
+{{- if ne ($rule.waitFor | default "Job") "Job" -}}
+{{- fail (printf "%s has eviction.idle DeleteOwner, which requires waitFor Job. Use Allow" $where) -}}
+{{- end -}}
 {{- if not $owner -}}
 {{- fail (printf "%s has eviction.idle DeleteOwner but no owner to delete. Set owner, or use Allow" $where) -}}
 {{- end -}}
@@ -42,10 +45,18 @@ includes the rule and the fix. The Job in check.yaml also compiles the expressio
 {{- fail (printf "%s has eviction.idle DeleteOwner and an indirect owner (through %s). Deleting that owner would also delete its other pods. Use Allow, or make %s the owner" $where $owner.through.kind $owner.through.kind) -}}
 {{- end -}}
 {{- end -}}
+{{- if and (eq ($rule.waitFor | default "Job") "StatefulSet") (or $owner.through (ne (printf "%v/%v" $owner.group $owner.kind) "apps/StatefulSet")) -}}
+{{- fail (printf "%s has waitFor StatefulSet. Set owner to {group: apps, kind: StatefulSet}" $where) -}}
+{{- end -}}
+{{- with $rule.related -}}
+{{- if and (not .group) (or (eq (lower .kind) "secret") (eq (include "belay.ownerResource" .) "secrets")) -}}
+{{- fail (printf "%s reads Secrets in related, but eviction responses could reveal their data. Use another kind" $where) -}}
+{{- end -}}
+{{- end -}}
 {{- range $index, $state := $rule.states -}}
 {{/* Ignores string literals, field names after a dot, and variables that a CEL macro binds. */}}
 {{- $code := regexReplaceAll `"(\\.|[^"\\])*"|'(\\.|[^'\\])*'` $state.when "''" -}}
-{{- range $name, $key := dict "owner" "owner" "linked" "linkedPods" -}}
+{{- range $name, $key := dict "owner" "owner" "linked" "linkedPods" "related" "related" -}}
 {{- $used := regexMatch (printf `(^|[^.\w])%s\b` $name) $code -}}
 {{- $bound := regexMatch (printf `\(\s*%s\s*,` $name) $code -}}
 {{- if and $used (not $bound) (not (get $rule $key)) -}}

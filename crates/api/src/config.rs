@@ -25,7 +25,7 @@ use belay_decide::policy::{DefaultPolicy, Mode};
 use serde::{Deserialize, Deserializer};
 use thiserror::Error;
 
-pub use busy::{BusyHints, RuleSelector};
+pub use busy::{BusyHints, MemberRule, MemberRules, RuleSelector};
 pub use certs::{Certs, CertsMode};
 pub use consolidation::{
     Consolidation, ConsolidationMode, CoverageConfig, DestinationsConfig, IsolationConfig, PreferencesConfig,

@@ -4,6 +4,7 @@ pub mod busy_rule;
 pub mod commands;
 pub mod handover;
 pub mod karpenter_metrics;
+mod members;
 pub mod pinned;
 pub mod pods;
 mod policies;

@@ -142,7 +142,7 @@ impl Busy {
             pods: register(
                 registry,
                 "busy_pods",
-                "Current number of pods selected by a busy rule, by rule and state. Reported by the leader",
+                "Current number of pods selected by a busy rule (only held pods for a recovery rule), by rule and state. Reported by the leader",
             ),
             foreign_hints: register(
                 registry,

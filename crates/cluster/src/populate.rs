@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use belay_api::config::{Config, Consolidation, ConsolidationMode, RuleSelector};
 use belay_api::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
-use belay_decide::busy::Rule;
+use belay_decide::busy::members::MEMBER_LABEL;
+use belay_decide::busy::{Rule, WaitFor};
 use belay_decide::hold::Rules;
 use belay_decide::lifecycle;
 use belay_decide::view::hold::HoldView;
@@ -24,8 +25,8 @@ use kube::{Api, ResourceExt as _};
 use crate::apply::scaled_object;
 use crate::cache::costs::{CostSink, DeletionCostCache, TeeSink};
 use crate::cache::index::{
-    AutoscalerSink, BusyPodSink, IGNORE_SELECTOR, IgnoredNamespace, Index, IndexSink, LinkedSink, NodeClaimSink,
-    ObservedNode, OwnerSink, Policy, Target, TerminationSink, TerminationSource,
+    AutoscalerSink, BusyPodSink, IGNORE_SELECTOR, IgnoredNamespace, Index, IndexSink, LinkedSink, MemberSink,
+    NodeClaimSink, ObservedNode, OwnerSink, Policy, RelatedSink, Target, TerminationSink, TerminationSource,
 };
 use crate::clock::Clock;
 use crate::project::cost::CostExclusions;
@@ -260,7 +261,7 @@ pub fn watch_consolidation_plan(
     discovery::follow(watches, resources.clone(), kind, planned_nodes, CostSink(Some(costs.clone())))
 }
 
-/// Watches the inputs of busy rules: the full pods that each rule selects, their owners, and linked pods.
+/// Watches the inputs of busy rules: the full pods that each rule selects, and the objects that it reads.
 pub fn watch_busy_inputs(
     watches: &Watches,
     index: &Index,
@@ -283,13 +284,36 @@ pub fn watch_busy_inputs(
     let linked: BTreeMap<_, _> =
         labels.into_iter().map(|label| (label.clone(), watch_linked(watches, index, &pods, &label))).collect();
     let mut health = RuleHealth::default();
+    let (mut related, mut members) = (BTreeMap::new(), None);
     for (rule_index, (rule, selector)) in index.rules().iter().zip(selectors.iter()).enumerate() {
         health.pods.push(watch_rule(watches, index, &pods, rule_index, &rule.spec.name, selector, rules));
         let owner_watches = rule.owner_kinds().filter_map(|kind| owners.get(kind));
         let input_watches = owner_watches.chain(rule.spec.linked_label.as_ref().and_then(|label| linked.get(label)));
-        health.inputs.push(input_watches.cloned().collect());
+        let mut inputs: Vec<_> = input_watches.cloned().collect();
+        if let Some(kind) = rule.spec.related.as_ref().map(|related| &related.kind) {
+            inputs.push(related.entry(kind).or_insert_with(|| watch_related(watches, index, resources, kind)).clone());
+        }
+        if rule.spec.wait_for == WaitFor::StatefulSet {
+            inputs.push(members.get_or_insert_with(|| watch_members(watches, index)).clone());
+        }
+        health.inputs.push(inputs);
     }
     health
+}
+
+/// Page size for lists of related objects. A page is decoded completely before its objects are reduced.
+const RELATED_PAGE_SIZE: u32 = 100;
+
+fn watch_related(watches: &Watches, index: &Index, resources: &Resources, kind: &GroupKind) -> Health {
+    let sink = RelatedSink { index: index.clone(), kind: kind.clone(), resources: resources.clone() };
+    let kind = WatchedKind::from(kind.clone()).with_list_options("busy rules", None, RELATED_PAGE_SIZE);
+    discovery::follow(watches, resources.clone(), kind, sink.projection(), sink)
+}
+
+fn watch_members(watches: &Watches, index: &Index) -> Health {
+    let (pods, config) = (Api::all(watches.client.clone()), watcher::Config::default().labels(MEMBER_LABEL));
+    let project = |pod: &PodSubset| Some(project::member::member(pod));
+    watches.start("pods of StatefulSets", pods, config, project, MemberSink(index.clone()))
 }
 
 /// Watches the pods that a rule selects.

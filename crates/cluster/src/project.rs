@@ -7,6 +7,7 @@ pub mod busy;
 pub mod cost;
 pub mod intern;
 pub mod lifecycle;
+pub mod member;
 pub mod node_claim;
 mod problem;
 pub mod removers;

@@ -244,7 +244,7 @@ async fn wait_for_all(tokens: impl Iterator<Item = &CancellationToken>, stop: &C
 pub struct RuleHealth {
     /// The watch of each rule's selected pods, by rule index.
     pub pods: Vec<Health>,
-    /// The watches of each rule's owners, intermediate owners and linked pods, by rule index.
+    /// The watches of the other objects that each rule reads, by rule index.
     pub inputs: Vec<Vec<Health>>,
 }
 
@@ -257,6 +257,14 @@ impl RuleHealth {
     /// Returns a one-line error until the input watches of this rule have synced.
     pub fn inputs_ready(&self, rule: usize) -> Result<(), String> {
         self.inputs.get(rule).into_iter().flatten().try_for_each(Health::ready)
+    }
+
+    /// Like [`Self::inputs_ready`], but also returns the error of a watch that has synced and now keeps failing.
+    pub fn inputs_current(&self, rule: usize) -> Result<(), String> {
+        self.inputs_ready(rule)?;
+        let mut failing =
+            self.inputs.get(rule).into_iter().flatten().filter(|watch| watch.persistent_error().is_some());
+        failing.find_map(Health::stale_error).map_or(Ok(()), Err)
     }
 }
 

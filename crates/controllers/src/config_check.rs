@@ -24,9 +24,9 @@ async fn report(shared: &Shared, config: &Config, own_pod: &OwnPod) {
     if shared.leadership.changes().wait_for(|is_leader| *is_leader).await.is_err() {
         return;
     }
-    let (schemas, unread) = schemas::read(&shared.client, config.owner_kinds().collect()).await;
+    let (schemas, unread) = schemas::read(&shared.client, config.rule_kinds().collect()).await;
     for unread in unread {
-        tracing::info!(%unread, "cannot read the schema of a pod owner's kind; busy rules still apply, but their field names are not validated");
+        tracing::info!(%unread, "cannot read the schema of a kind that a busy rule reads; busy rules still apply, but their field names are not validated");
     }
     for mistake in config.mistakes(&schemas) {
         tracing::warn!(%mistake, "found a mistake in the configuration; using the configuration unchanged until you fix the Helm values");

@@ -6,6 +6,8 @@
 //! - The pod's [`hints`], which are labels and annotations that other systems read. [`create::first_hints`] sets them
 //!   when the pod is created, and [`reconcile`](reconcile::reconcile) keeps them up to date.
 //! - The response to an eviction request ([`eviction::decide`]), for eviction clients that do not read hints.
+//!
+//! A *recovery rule* ([`WaitFor`]) protects a ready pod while other pods or volumes recover. It only holds evictions.
 
 pub mod create;
 pub mod eviction;
@@ -13,6 +15,7 @@ mod evictor_timeout;
 pub mod expression;
 pub mod fields;
 pub mod hints;
+pub mod members;
 pub mod reconcile;
 mod recreated;
 mod rule;
@@ -22,10 +25,11 @@ pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 
+pub use expression::Related;
 pub use fields::Fields;
 pub use rule::{
-    AutoscalerHint, HintSwitches, MAX_BUSY_LIMIT, OnBusy, OnIdle, OnUnknown, OwnerRule, Rule, RuleError, RuleSpec,
-    State,
+    AutoscalerHint, HintSwitches, MAX_BUSY_LIMIT, OnBusy, OnIdle, OnUnknown, OwnerRule, RelatedRule, Rule, RuleError,
+    RuleSpec, State, WaitFor,
 };
 pub use state::{
     BusyPod, ControllerRef, Owner, OwnerLookup, StateInputs, StateReason, Verdict, Waiting, evaluate_state,

@@ -52,7 +52,9 @@ pub fn decide(by_rule: BusyRuleResult, by_policy: impl FnOnce() -> Option<hold::
         }
         // Fail open, and report it.
         BusyRuleResult::NotSynced => Allowed::NotSynced,
-        BusyRuleResult::Evaluated(Step::Pass(PassReason::Idle | PassReason::NotStarted)) => Allowed::Idle,
+        BusyRuleResult::Evaluated(Step::Pass(PassReason::Idle | PassReason::Recovered | PassReason::NotStarted)) => {
+            Allowed::Idle
+        }
         BusyRuleResult::Evaluated(Step::Decided(decision)) => match decision.release() {
             // The rule released the pod, but it could still be its Deployment's only replica.
             Some(released) => released.clone(),

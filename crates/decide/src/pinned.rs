@@ -20,7 +20,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::answer::{Allowed, Answer, Held};
-use crate::busy::eviction::Step;
+use crate::busy::eviction::{PassReason, Step};
 use crate::drain::Moment;
 use crate::eviction::{BusyRuleResult, EvictionOutcome};
 use crate::hold::{self, Facts, Request, Rules};
@@ -72,7 +72,7 @@ impl Neighbor {
 /// A pod that is held if it is pinned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Candidate {
-    /// A busy rule selects the pod, so it can become busy while it waits.
+    /// A rule for jobs selects the pod, so it can take a job while it waits.
     pub can_become_busy: bool,
 }
 
@@ -87,7 +87,7 @@ impl Candidate {
         now: Moment,
     ) -> Option<Self> {
         let can_become_busy = match by_rule {
-            BusyRuleResult::NoRule => false,
+            BusyRuleResult::NoRule | BusyRuleResult::Evaluated(Step::Pass(PassReason::Recovered)) => false,
             BusyRuleResult::Evaluated(Step::Pass(_)) => true,
             BusyRuleResult::NotSynced | BusyRuleResult::Evaluated(_) => return None,
         };

@@ -11,3 +11,4 @@ pub mod forecast;
 pub mod forecaster;
 pub mod input;
 mod paging;
+mod related;

@@ -82,9 +82,11 @@ fn initial_hints(handlers: &Handlers, rule_index: usize, pod: &DynamicObject) ->
     // A pod whose name is not generated yet has no linked pods, and its owner's state cannot refer to it by name.
     let now = handlers.clock.now().wall;
     let pod = project::busy::pod(pod, rule, now);
-    Some(handlers.index.owner_of_new_pod(rule, &pod, |owner| {
-        create::first_hints(rule, &StateInputs { pod: &pod, owner, linked: Vec::new() }, now)
-    }))
+    Some(
+        handlers
+            .index
+            .owner_of_new_pod(rule, &pod, |owner| create::first_hints(rule, &StateInputs::new(&pod, owner), now)),
+    )
 }
 
 /// The API server rejects a pod whose annotations exceed 256 KiB in total (`TotalAnnotationSizeLimitB` in

@@ -64,7 +64,8 @@ pub(super) async fn hold_if_stale(
     let view = project::pod(&live, false);
     let mut memory = handlers.stale_pods.lock();
     let first_request = memory.get(&view.uid).map_or(now, |StaleSince(first)| first);
-    let mut protection = pod_protection(handlers, settings, request, is_allowed_by_rule, &live);
+    let mut protection =
+        pod_protection(handlers, settings, request, is_allowed_by_rule, &live, view.ready_since.is_some());
     protection.policy |= is_policy_unseen;
     // The cache already shows the pod as running but not ready, and the decision accounted for that.
     protection.unready &= *cached_answer != Decided::Allow(Allowed::NotReady);
@@ -106,6 +107,7 @@ fn pod_protection(
     request: &hold::Request<'_>,
     is_allowed_by_rule: bool,
     live: &PodSubset,
+    is_ready: bool,
 ) -> PodProtection {
     let meta = &live.metadata;
     let detached_from = held_pod::detached_from(meta);
@@ -124,6 +126,7 @@ fn pod_protection(
         is_missing || handlers.stale_error().is_some() && !index.protects_new_pod(request.namespace, &name, default)
     });
     let rule = matching_rule(handlers, meta).and_then(|rule_index| handlers.index.rules().get(rule_index));
+    let rule = rule.filter(|rule| is_ready || !rule.spec.wait_for.is_recovery());
     PodProtection {
         rule: !is_allowed_by_rule && rule.is_some_and(|rule| rule.spec.on_busy == OnBusy::Hold),
         policy: strategy.is_some() || may_be_protected,

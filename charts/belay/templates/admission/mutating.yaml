@@ -24,7 +24,7 @@ webhooks:
           has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(owner,
           owner.kind == "ReplicaSet" && owner.apiVersion.startsWith("apps/"))
   {{- end }}
-  {{- range include "belay.busyRules" . | fromJsonArray }}
+  {{- range include "belay.rulesWaitingFor" (list . "Job") | fromJsonArray }}
   # Each busy rule has its own entry, so that the API server calls Belay only for the pods that the rule selects.
   - name: {{ .name }}.busy.belay.dev
     {{- include "belay.podCreation" (dict "root" $ "path" "/mutate/busy") | nindent 4 }}

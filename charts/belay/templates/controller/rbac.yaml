@@ -91,6 +91,12 @@ rules:
     resources: [evictionholds]
     verbs: [list, watch]
   {{- end }}
+  {{- range $group, $resources := include "belay.relatedResources" . | fromJson }}
+  # Related objects that the busy rules read.
+  - apiGroups: [{{ $group | quote }}]
+    resources: {{ toJson $resources }}
+    verbs: [list, watch]
+  {{- end }}
   {{- range $group, $resources := include "belay.ownerResources" (dict "root" .) | fromJson }}
   # Pod owners that the busy rules read.
   - apiGroups: [{{ $group | quote }}]

@@ -83,6 +83,18 @@ rules:
     resources: [evictionholds]
     verbs: [list, watch]
   {{- end }}
+  {{- range $group, $resources := include "belay.relatedResources" . | fromJson }}
+  # Related objects that the busy rules read.
+  - apiGroups: [{{ $group | quote }}]
+    resources: {{ toJson $resources }}
+    verbs: [list, watch]
+  {{- end }}
+  {{- if include "belay.rulesWaitingFor" (list . "StatefulSet") | fromJsonArray }}
+  # Finds an unscheduled StatefulSet member that can run only on the node that is being drained.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims, persistentvolumes]
+    verbs: [get]
+  {{- end }}
   {{- range $group, $resources := include "belay.ownerResources" (dict "root" .) | fromJson }}
   # Pod owners that the busy rules read.
   - apiGroups: [{{ $group | quote }}]

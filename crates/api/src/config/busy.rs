@@ -6,9 +6,13 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use belay_decide::busy::{HintSwitches, OnBusy, OnIdle, OnUnknown, OwnerRule, Rule, RuleSpec, State};
+use belay_decide::busy::members::MEMBER_LABEL;
+use belay_decide::busy::{
+    HintSwitches, OnBusy, OnIdle, OnUnknown, OwnerRule, RelatedRule, Rule, RuleSpec, State, WaitFor,
+};
 use belay_decide::view::GroupKind;
 use jiff::SignedDuration;
 use kube::core::{Selector, SelectorExt as _};
@@ -43,7 +47,14 @@ pub struct RuleConfig {
     /// The pods that expressions read as `linked`.
     #[serde(default)]
     pub linked_pods: Option<LinkedPodsConfig>,
+    /// The objects that expressions read as `related`.
+    #[serde(default)]
+    pub related: Option<RelatedConfig>,
+    /// What the hold of a busy pod waits for.
+    #[serde(default)]
+    pub wait_for: WaitFor,
     /// The first entry whose expression is true determines the pod's state.
+    #[serde(default)]
     pub states: Vec<StateConfig>,
     /// How to treat a pod whose state is unknown.
     #[serde(default)]
@@ -113,13 +124,31 @@ pub struct LinkedPodsConfig {
     pub label_key: String,
 }
 
+/// All objects of one kind in one namespace.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct RelatedConfig {
+    /// API group. Empty for the core group.
+    pub group: String,
+    pub kind: String,
+    /// Plural resource name, which the chart uses to grant read permission.
+    #[serde(default)]
+    pub resource: Option<String>,
+    /// The default is the pod's namespace.
+    #[serde(default)]
+    pub namespace: Option<String>,
+}
+
 /// A state and the condition under which a pod is in it.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct StateConfig {
     pub state: State,
-    /// A CEL expression over `pod`, `owner`, `linked` and `now`.
+    /// A CEL expression over `pod`, `owner`, `linked`, `related` and `now`.
     pub when: String,
+    /// The text that the eviction client sees while this entry holds the pod.
+    #[serde(default)]
+    pub message: Option<String>,
 }
 
 /// How a rule handles evictions.
@@ -142,7 +171,7 @@ pub struct RuleSelector {
 
 impl RuleSelector {
     /// Returns whether a pod in this namespace with these labels is selected.
-    pub fn matches(&self, namespace: &str, labels: &std::collections::BTreeMap<String, String>) -> bool {
+    pub fn matches(&self, namespace: &str, labels: &BTreeMap<String, String>) -> bool {
         self.covers(namespace) && self.selector.matches(labels)
     }
 
@@ -152,10 +181,41 @@ impl RuleSelector {
     }
 }
 
+/// A rule that holds a StatefulSet's pod while another member is not available.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberRule {
+    pub name: String,
+    pub max_busy: Duration,
+}
+
+/// The selectors of all rules in their order, each with its rule if that is a [`MemberRule`].
+#[derive(Clone, Debug, Default)]
+pub struct MemberRules(Vec<(RuleSelector, Option<MemberRule>)>);
+
+impl MemberRules {
+    /// Returns the first rule that selects this pod of a StatefulSet, if it is a [`MemberRule`].
+    pub fn find(&self, namespace: &str, labels: &BTreeMap<String, String>) -> Option<&MemberRule> {
+        // A pod that is derived from a manifest lacks the labels that its controller adds.
+        let mut labels = labels.clone();
+        labels.entry(MEMBER_LABEL.to_owned()).or_default();
+        self.0.iter().find(|(selector, _)| selector.matches(namespace, &labels))?.1.as_ref()
+    }
+}
+
 /// Compiled rules and their selectors, in the same order.
 pub(super) type CompiledRules = (Vec<Rule>, Vec<RuleSelector>);
 
 impl BusyHints {
+    /// Returns the rules that wait for StatefulSet members, without compiling expressions.
+    pub fn member_rules(&self) -> MemberRules {
+        let rules = self.rules.iter().filter(|_| self.enabled).filter_map(|rule| {
+            let waits = rule.wait_for == WaitFor::StatefulSet && rule.eviction.busy == OnBusy::Hold;
+            let member_rule = waits.then(|| MemberRule { name: rule.name.clone(), max_busy: rule.max_busy });
+            Some((rule.compile_selector().ok()?, member_rule))
+        });
+        MemberRules(rules.collect())
+    }
+
     /// Compiles the rules and their selectors. Returns no rules if busy hints are disabled.
     ///
     /// # Errors
@@ -194,6 +254,15 @@ impl RuleConfig {
             }),
             linked_label: self.linked_pods.as_ref().map(|linked| linked.label_key.clone()),
             states: self.states.iter().map(|entry| (entry.state, entry.when.clone())).collect(),
+            messages: (0..)
+                .zip(&self.states)
+                .filter_map(|(index, entry)| Some((index, entry.message.clone()?)))
+                .collect(),
+            related: self.related.as_ref().map(|related| RelatedRule {
+                kind: kind(&related.group, &related.kind),
+                namespace: related.namespace.clone(),
+            }),
+            wait_for: self.wait_for,
             on_unknown: self.on_unknown,
             startup_grace: to_signed(self.startup_grace),
             idle_debounce: to_signed(self.idle_debounce),

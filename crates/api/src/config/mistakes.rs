@@ -45,10 +45,10 @@ impl Config {
             let problems = [
                 check_selection(rule_config, &hold.excluded_namespaces, &self.scope.namespaces),
                 check_expressions(rule, schemas),
+                check_kinds(rule_config, schemas),
             ]
             .concat();
-            let problems =
-                problems.into_iter().chain(rule_config.owner.iter().flat_map(|owner| check_owner(owner, schemas)));
+            let problems = problems.into_iter().chain(rule_config.owner.iter().flat_map(check_job_fields));
             problems.map(|problem| format!("rule {}: {problem}", rule_config.name))
         });
         let is_user_pattern = |name: &str| {
@@ -75,10 +75,13 @@ impl Config {
             .collect()
     }
 
-    /// Returns the owner kinds that the enabled busy rules use.
-    pub fn owner_kinds(&self) -> impl Iterator<Item = GroupKind> {
+    /// Returns the kinds of the owners and related objects that the enabled busy rules use.
+    pub fn rule_kinds(&self) -> impl Iterator<Item = GroupKind> {
         let rules = self.busy_hints.rules.iter().filter(|_| self.busy_hints.enabled);
-        rules.filter_map(|rule| rule.owner.as_ref()).map(|owner| GroupKind::new(&owner.group, &owner.kind))
+        rules.flat_map(|rule| {
+            let owner = rule.owner.iter().map(|owner| GroupKind::new(&owner.group, &owner.kind));
+            owner.chain(rule.related.iter().map(|related| GroupKind::new(&related.group, &related.kind)))
+        })
     }
 }
 
@@ -104,14 +107,17 @@ fn check_selection(rule: &RuleConfig, excluded: &[String], scope: &[String]) -> 
     namespaces.map(|problem| format!("namespaces: {problem}")).chain(rule.pod_selector.mistakes()).collect()
 }
 
-fn check_owner(owner: &OwnerConfig, schemas: &Schemas) -> Vec<String> {
-    let is_word =
-        |text: &str, first: fn(char) -> bool, rest: fn(char) -> bool| text.starts_with(first) && text.chars().all(rest);
-    let through = owner.through.iter().map(|one| ("owner.through", &one.group, &one.kind, &one.resource));
+fn is_word(text: &str, first: fn(char) -> bool, rest: fn(char) -> bool) -> bool {
+    text.starts_with(first) && text.chars().all(rest)
+}
+
+fn check_kinds(rule: &RuleConfig, schemas: &Schemas) -> Vec<String> {
+    let owner = rule.owner.iter().map(|one| ("owner", &one.group, &one.kind, &one.resource));
+    let through = rule.owner.iter().filter_map(|owner| owner.through.as_ref());
+    let through = through.map(|one| ("owner.through", &one.group, &one.kind, &one.resource));
+    let related = rule.related.iter().map(|one| ("related", &one.group, &one.kind, &one.resource));
     let mut problems = Vec::new();
-    for (key, group, kind, resource) in
-        [("owner", &owner.group, &owner.kind, &owner.resource)].into_iter().chain(through)
-    {
+    for (key, group, kind, resource) in owner.chain(through).chain(related) {
         if !group.is_empty() && !is_dns_subdomain(group) {
             problems.push(format!(
                 "{key}.group: {group:?} is not a valid API group: use the group without its version, such as apps"
@@ -132,6 +138,10 @@ fn check_owner(owner: &OwnerConfig, schemas: &Schemas) -> Vec<String> {
             problems.push(format!("{key}.resource: {resource:?} is not a lowercase plural, such as statefulsets"));
         }
     }
+    problems
+}
+
+fn check_job_fields(owner: &OwnerConfig) -> Vec<String> {
     let is_field = |name: &str| {
         is_word(
             name,
@@ -141,15 +151,15 @@ fn check_owner(owner: &OwnerConfig, schemas: &Schemas) -> Vec<String> {
     };
     let fields =
         check_list(&owner.job_fields, |path| path.split('.').all(is_field), "a field path such as status.jobId");
-    problems.extend(fields.into_iter().map(|problem| format!("owner.jobFields: {problem}")));
-    problems
+    fields.into_iter().map(|problem| format!("owner.jobFields: {problem}")).collect()
 }
 
 fn check_expressions(rule: &Rule, schemas: &Schemas) -> Vec<String> {
     let pod = schemas.schema_for(&GroupKind::new("", "Pod"));
     let owner = rule.spec.owner.as_ref().map_or(pod, |owner| schemas.schema_for(&owner.kind));
+    let related = rule.spec.related.as_ref().map_or(pod, |related| schemas.schema_for(&related.kind));
     let states = rule.states.iter().enumerate().flat_map(|(index, (state, expression))| {
-        let problems = expression.mistakes(pod, owner).into_iter();
+        let problems = expression.mistakes(pod, owner, related).into_iter();
         problems.map(move |problem| format!("states[{index}] ({}): {problem}", state.as_str()))
     });
     states.collect()

@@ -15,8 +15,19 @@ macro_rules! presets {
     };
 }
 
-const PRESETS: [(&str, &str); 9] =
-    presets!("agones", "airflow", "arc", "argo-workflows", "buildkite", "gitlab-runner", "jobs", "spark", "tekton");
+const PRESETS: [(&str, &str); 11] = presets!(
+    "agones",
+    "airflow",
+    "arc",
+    "argo-workflows",
+    "buildkite",
+    "gitlab-runner",
+    "jobs",
+    "longhorn",
+    "spark",
+    "statefulsets",
+    "tekton"
+);
 
 const CHART_DEFAULTS: &str = include_str!("../../../../charts/belay/files/defaults.json");
 

@@ -35,7 +35,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use parking_lot::RwLock;
 
 pub use self::autoscalers::AutoscalerSink;
-pub use self::busy::{BusyFacts, BusyPodSink, GovernedPod, LinkedSink, OwnerSink, find_hold};
+pub use self::busy::{BusyFacts, BusyPodSink, GovernedPod, LinkedSink, MemberSink, OwnerSink, RelatedSink, find_hold};
 pub use self::dirty::{Dirty, PodKey, WorkloadKey};
 pub use self::eviction_requests::PodEvictions;
 pub use self::launches::NodeClaimSink;

@@ -1,6 +1,6 @@
 //! Collects the inputs of a pod's busy rule from the cache and, if the pod looks idle, again from the API server.
 
-use belay_decide::busy::eviction::{Facts, ReadSource, Step};
+use belay_decide::busy::eviction::{Facts, PassReason, ReadSource, Step};
 use belay_decide::busy::reconcile::NodeDrain;
 use belay_decide::busy::{Rule, StateInputs};
 use belay_decide::eviction::BusyRuleResult;
@@ -48,10 +48,21 @@ impl BusyRuleCheck<'_> {
         let (step, pod, rule_index) = self.index.busy(&key, |BusyFacts { governed, holds, .. }| {
             let GovernedPod { rule_index, rule, inputs, node, tainted_by, .. } = governed?;
             let pod = inputs.pod.clone();
-            let readiness = self.health.inputs_ready(rule_index);
+            let readiness = match rule.spec.related {
+                // No live read confirms related objects.
+                Some(_) => self.health.inputs_current(rule_index),
+                None => self.health.inputs_ready(rule_index),
+            };
             let source = readiness.as_ref().err().map_or(ReadSource::Cached, |problem| ReadSource::Failed(problem));
             let facts = Facts { node, tainted_by, ..facts(rule, inputs, &holds, source) };
-            Some((decide(&facts), pod, rule_index))
+            let step = match decide(&facts) {
+                // A drain also restarts webhook replicas, whose watches must then sync.
+                Step::Pass(PassReason::Recovered) if readiness.is_err() && rule.spec.related.is_none() => {
+                    Step::ReadLive
+                }
+                step => step,
+            };
+            Some((step, pod, rule_index))
         })?;
         let Step::ReadLive = step else { return Some(step) };
         let rule = self.index.rules().get(rule_index)?;
@@ -63,7 +74,12 @@ impl BusyRuleCheck<'_> {
             let node = governed.as_ref().map_or(NodeDrain::Unknown, |cached| cached.node);
             let tainted_by = governed.as_ref().and_then(|cached| cached.tainted_by);
             let (state_inputs, source) = match (&live_result, governed) {
-                (Ok(live), _) => (live.state_inputs(rule), ReadSource::Live),
+                (Ok(live), Some(GovernedPod { inputs: cached, .. })) => {
+                    let live = live.state_inputs(rule);
+                    let members = live.members.or(cached.members);
+                    (StateInputs { related: cached.related, members, ..live }, ReadSource::Live)
+                }
+                (Ok(live), None) => (live.state_inputs(rule), ReadSource::Live),
                 (Err(problem), Some(cached)) => (cached.inputs, ReadSource::Failed(problem)),
                 (Err(_), None) => return None,
             };

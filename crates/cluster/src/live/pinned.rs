@@ -8,6 +8,7 @@ use belay_objects::{HandoverSpec, PersistentVolumeSpec};
 use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::ListParams;
 use kube::{Api, Client, Resource};
 use serde::Deserialize;
 
@@ -114,6 +115,30 @@ async fn placement(client: &Client, namespace: &str, pod: PodPlacement) -> kube:
     };
     let grace_period_seconds = spec.termination_grace_period_seconds;
     Ok(if is_pinned { Placement::Pinned { grace_period_seconds } } else { Placement::Free })
+}
+
+/// Returns whether `node` is the only one that matches the selectors of an unscheduled pod and of its volumes.
+pub(super) async fn member_needs_node(client: &Client, namespace: &str, name: &str, node: &str) -> kube::Result<bool> {
+    let Some(pod) = Api::<PodPlacement>::namespaced(client.clone(), namespace).get_opt(name).await? else {
+        return Ok(false);
+    };
+    let reads: Vec<_> = pod.spec.claims().map(|claim| bound_volume(client, namespace, claim)).collect();
+    let volumes = try_join_all(reads).await?;
+    let affinities = volumes.iter().flatten().map(|volume| &volume.spec.node_affinity.required);
+    let selectors = affinities.chain([&pod.spec.affinity.node_affinity.required]).flatten();
+    // A list request cannot express alternative terms or every operator. Omitting a requirement only matches more nodes.
+    let terms = selectors.map(|selector| &selector.node_selector_terms).filter(|terms| terms.len() == 1).flatten();
+    let mut labels: Vec<String> = pod.spec.node_selector.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    for term in terms {
+        if term.match_fields.iter().any(|field| field.operator == "In" && field.values == [node]) {
+            return Ok(true);
+        }
+        let required = term.match_expressions.iter().filter(|label| label.operator == "In");
+        labels.extend(required.map(|label| format!("{} in ({})", label.key, label.values.join(","))));
+    }
+    let params = ListParams::default().labels(&labels.join(",")).limit(2);
+    let nodes = Api::<NodeSubset>::all(client.clone()).list_metadata(&params).await?.items;
+    Ok(matches!(&nodes[..], [only] if only.metadata.name.as_deref() == Some(node)))
 }
 
 async fn bound_volume(client: &Client, namespace: &str, claim: &str) -> kube::Result<Option<VolumePlacement>> {

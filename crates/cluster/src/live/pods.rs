@@ -2,11 +2,14 @@
 //!
 //! The cache lags slightly, and a job may have been assigned in that time. Before an idle pod's eviction is allowed,
 //! its owner (or the pod, if the rule has no owner) and its linked pods are therefore read again. Evictions are rare,
-//! so two small reads for each are cheap.
+//! so two small reads for each are cheap. The members of a StatefulSet are also read again, but related objects
+//! are not, because there can be thousands.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use belay_decide::busy::{BusyPod, ControllerRef, Owner, OwnerLookup, Rule, StateInputs};
+use belay_decide::busy::members::Members;
+use belay_decide::busy::{BusyPod, ControllerRef, Owner, OwnerLookup, Related, Rule, StateInputs, WaitFor};
 use belay_decide::view::GroupKind;
 use futures::future::select_ok;
 use jiff::Timestamp;
@@ -55,9 +58,17 @@ pub struct LiveFacts {
     pod: BusyPod,
     owner: Option<Owner>,
     linked: Vec<Value>,
+    members: Option<Members>,
+    related: Option<Arc<Related>>,
 }
 
 impl LiveFacts {
+    /// Adds the related objects, for a caller that has no cache.
+    #[must_use]
+    pub fn with_related(self, related: Option<Arc<Related>>) -> Self {
+        Self { related, ..self }
+    }
+
     /// Returns the inputs for evaluating the pod's state.
     pub fn state_inputs(&self, rule: &Rule) -> StateInputs<'_> {
         let owner = match (&rule.spec.owner, &self.owner) {
@@ -65,7 +76,13 @@ impl LiveFacts {
             (Some(_), None) => OwnerLookup::Missing,
             (Some(_), Some(owner)) => OwnerLookup::Owner(owner),
         };
-        StateInputs { pod: &self.pod, owner, linked: self.linked.iter().collect() }
+        StateInputs {
+            pod: &self.pod,
+            owner,
+            linked: self.linked.iter().collect(),
+            related: self.related.as_deref(),
+            members: self.members.as_ref(),
+        }
     }
 }
 
@@ -98,7 +115,11 @@ impl LiveReader {
         self.read_in_time(|reader| async move {
             let (pod, owner, linked) =
                 tokio::try_join!(reader.pod(rule, pod, now), reader.owner(rule, pod), reader.linked(rule, pod))?;
-            Ok(LiveFacts { pod, owner, linked })
+            let members = match owner.as_ref().filter(|_| rule.spec.wait_for == WaitFor::StatefulSet) {
+                Some(set) => Box::pin(super::members::read(&reader.client, set, &pod)).await?,
+                None => None,
+            };
+            Ok(LiveFacts { pod, owner, linked, members, related: None })
         })
         .await
     }
@@ -129,10 +150,10 @@ impl LiveReader {
         }
     }
 
-    /// Reads the pod if an expression uses it. Returns the cached pod if it was deleted or replaced, because the API
+    /// Reads the pod if the rule uses it. Returns the cached pod if it was deleted or replaced, because the API
     /// server reports that to the eviction client itself.
     async fn pod(&self, rule: &Rule, pod: &BusyPod, now: Timestamp) -> kube::Result<BusyPod> {
-        if !rule.reads("pod") {
+        if !rule.reads("pod") && !rule.spec.wait_for.is_recovery() {
             return Ok(pod.clone());
         }
         let pods: Api<DynamicObject> =
@@ -143,7 +164,7 @@ impl LiveReader {
 
     async fn owner(&self, rule: &Rule, pod: &BusyPod) -> kube::Result<Option<Owner>> {
         let Some(owner_rule) = &rule.spec.owner else { return Ok(None) };
-        let fields = OwnerFields { read: rule.owner_fields.clone(), job_fields: owner_rule.job_fields.clone() };
+        let fields = OwnerFields { read: rule.owner_fields.clone(), job_fields: rule.timed_owner_fields().collect() };
         let mut controller = pod.controller.clone();
         if let Some(through) = &owner_rule.through {
             let intermediate = self.get(through, pod, controller.as_ref(), &OwnerFields::default()).await?;

@@ -33,6 +33,16 @@ pub struct LinkedPod {
     pub object: serde_json::Value,
 }
 
+/// An object in a rule's list `related`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RelatedObject {
+    /// Empty if the object is cluster-scoped.
+    pub namespace: Box<str>,
+    pub name: Box<str>,
+    /// The fields that rules read.
+    pub object: Value,
+}
+
 /// The annotation that the kubelet sets on the mirror of a static pod.
 pub use belay_core::annotations::MIRROR as MIRROR_ANNOTATION;
 
@@ -195,6 +205,15 @@ pub fn linked(object: &DynamicObject, label: &str, fields: &Fields) -> Option<Li
         finished: matches!(phase, PodPhase::Succeeded | PodPhase::Failed),
         object: fields.project(&expression_input(object)),
     })
+}
+
+/// Projects a related object.
+pub fn related(object: &DynamicObject, fields: &Fields) -> RelatedObject {
+    RelatedObject {
+        namespace: text(object.metadata.namespace.as_ref()),
+        name: text(object.metadata.name.as_ref()),
+        object: fields.project(&expression_input(object)),
+    }
 }
 
 /// Projects an owner or an intermediate owner.

@@ -17,7 +17,7 @@ use crate::ownership::{self, Key, Record, Removals};
 /// Belay does not manage a key that is already set in the create request. The result is empty if all keys are set.
 pub fn first_hints(rule: &Rule, inputs: &StateInputs<'_>, now: Timestamp) -> BTreeMap<Key, String> {
     let pod = inputs.pod;
-    if pod.mirror || pod.managed.is_some() {
+    if pod.mirror || pod.managed.is_some() || rule.spec.wait_for.is_recovery() {
         return BTreeMap::new();
     }
     let verdict = evaluate_state(rule, inputs, now);

@@ -7,7 +7,7 @@
 //!
 //! # Held evictions
 //!
-//! - `PodBusy`: The pod is running a job. Wait for the job to finish. `belay explain pod` shows which expression
+//! - `PodBusy`: The pod is running a job, or waits for a recovery. `belay explain pod` shows which expression
 //!   matched. If the pod's containers have not started, the message includes the kubelet's reason.
 //! - `PodStarting`: The pod's state is `Starting`, or Belay has not seen its owner yet. No action is needed.
 //! - `PodStateUnknown`: An expression of the busy rule failed, or the pod's owner is missing or cannot be read, and the
@@ -20,11 +20,14 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use super::evictor_timeout::evictor_timeout_warning;
+use super::members::Condition;
 use super::reconcile::{DRAIN_ABANDONED_AFTER, NodeDrain, recorded_busy_since};
 use super::recreated;
 pub use super::recreated::ORIGINAL_POD_GONE;
 use super::rule::{OnBusy, OnIdle, Rule, State};
-use super::state::{BusyPod, OwnerLookup, StateInputs, StateReason, Verdict, evaluate_state, saturating_add};
+use super::state::{
+    BusyPod, OwnerLookup, StateInputs, StateReason, Verdict, evaluate_state, is_exempt, saturating_add,
+};
 use crate::answer::{Allowed, Answer, Held, format_time};
 use crate::drain::Moment;
 use crate::evictors::{self, Evictor};
@@ -118,6 +121,8 @@ impl Step {
 pub enum PassReason {
     /// The pod is idle or done.
     Idle,
+    /// A recovery rule has nothing to wait for.
+    Recovered,
     /// The pod has not started.
     NotStarted,
     /// The rule allows the eviction of busy pods.
@@ -187,7 +192,7 @@ fn decide_for_pod(
         return allow(Allowed::IgnoredEvictor);
     }
     let verdict = match facts.source {
-        ReadSource::Failed(_) if rule.spec.on_unknown == super::OnUnknown::Busy => {
+        ReadSource::Failed(_) if rule.spec.on_unknown == super::OnUnknown::Busy && !is_exempt(rule, pod) => {
             Verdict { state: State::Busy, reason: StateReason::OwnerMissing, changes_at: None }
         }
         _ => evaluate_state(rule, inputs, now.wall),
@@ -197,6 +202,8 @@ fn decide_for_pod(
     let is_owner_terminating = can_retire && matches!(inputs.owner, OwnerLookup::Owner(owner) if owner.terminating);
     let is_not_picked_up = retire_hold.is_some_and(|hold| is_not_picked_up(hold, now.wall));
     let context = Context { request, facts, verdict: &verdict, memory, now };
+    let awaits_node =
+        matches!(&verdict.reason, StateReason::Member(member) if member.condition == Condition::Unscheduled);
     match verdict.state {
         State::Done => Step::Pass(PassReason::Idle),
         // The owner is being deleted, and its finalizer decides when the pod is removed.
@@ -204,6 +211,8 @@ fn decide_for_pod(
             context.hold(HoldReason::Retire, retire_hold)
         }
         State::Busy | State::Starting if rule.spec.on_busy == OnBusy::Allow => Step::Pass(PassReason::NotHeld),
+        // The member may be waiting for this pod's node, which the cache does not show.
+        State::Busy if awaits_node && facts.source == ReadSource::Cached => Step::ReadLive,
         // The pod has not started, so no work can be lost.
         State::Starting if pod.phase == PodPhase::Pending => Step::Pass(PassReason::NotStarted),
         State::Busy | State::Starting => {
@@ -211,6 +220,7 @@ fn decide_for_pod(
         }
         State::Idle if facts.source == ReadSource::Cached => Step::ReadLive,
         State::Idle if can_retire && !is_not_picked_up => context.hold(HoldReason::Retire, None),
+        State::Idle if rule.spec.wait_for.is_recovery() => Step::Pass(PassReason::Recovered),
         State::Idle => Step::Pass(PassReason::Idle),
     }
 }
@@ -237,7 +247,8 @@ impl Context<'_> {
     fn hold(&self, reason: HoldReason, recorded: Option<&HoldView>) -> Step {
         let now = self.now;
         let limit = Duration::try_from(self.facts.rule.spec.max_busy).unwrap_or(Duration::MAX);
-        let job_started_at = recorded_busy_since(&self.facts.state_inputs).filter(|_| reason == HoldReason::Busy);
+        let is_job = reason == HoldReason::Busy && !self.facts.rule.spec.wait_for.is_recovery();
+        let job_started_at = recorded_busy_since(&self.facts.state_inputs).filter(|_| is_job);
         let initial_memory = Memory {
             first_request: now,
             last_request: now.uptime,
@@ -286,6 +297,9 @@ impl Context<'_> {
         let memory = self.memory.filter(|memory| memory.reason == Some(reason))?;
         let is_same_drain = self.now.uptime.saturating_sub(memory.last_request) < DRAIN_ABANDONED_AFTER.unsigned_abs();
         match (memory.job_started, job_started_at) {
+            // No annotation separates two recoveries. During a pause in the requests, only the EvictionHold preserves
+            // the deadline.
+            _ if self.facts.rule.spec.wait_for.is_recovery() => is_same_drain.then_some(*memory),
             // Without an EvictionHold the controller cannot see the drain, so it writes a new busy-since for each job.
             (Some(_), Some(_)) if is_same_drain => Some(*memory),
             // The controller has now written busy-since for the job of the first request. A later time belongs to
@@ -377,17 +391,39 @@ pub(super) fn describe_state(rule: &Rule, pod: &BusyPod, verdict: &Verdict) -> S
             waiting.reason(),
             format_time(waiting.busy_until(), waiting.since)
         ),
-        None if verdict.state == State::Busy && !pod.exited_containers.is_empty() => format!(
-            "{state}, although these containers have exited: {}; check whether a sidecar keeps the pod running",
-            pod.exited_containers.join(", ")
-        ),
+        None if verdict.state == State::Busy
+            && !rule.spec.wait_for.is_recovery()
+            && !pod.exited_containers.is_empty() =>
+        {
+            format!(
+                "{state}, although these containers have exited: {}; check whether a sidecar keeps the pod running",
+                pod.exited_containers.join(", ")
+            )
+        }
         None => state,
     }
 }
 
 fn describe_verdict(rule: &Rule, verdict: &Verdict) -> String {
     let name = &rule.spec.name;
+    if let StateReason::Expression(index) = &verdict.reason
+        && let Some(message) = rule.spec.messages.get(index)
+    {
+        return format!("{message} (busy rule {name}, states[{index}])");
+    }
     match (&verdict.reason, verdict.state) {
+        (StateReason::Member(member), _) => format!("waiting for {member} (busy rule {name})"),
+        (StateReason::MemberOverdue(member), _) => {
+            format!("timed out waiting for {member} (maxBusy of busy rule {name})")
+        }
+        (StateReason::NotReady, _) => format!("the pod is not ready (busy rule {name})"),
+        (StateReason::RelatedMissing, _) => format!(
+            "the related objects cannot be listed, so the pod is treated as busy; check that their CRD is installed \
+             (busy rule {name}, onUnknown)"
+        ),
+        (StateReason::MembersUnknown, _) => {
+            format!("the StatefulSet's pods are unknown, so the pod is treated as busy (busy rule {name}, onUnknown)")
+        }
         (StateReason::PodFinished, _) => "the pod has finished".to_owned(),
         (StateReason::OwnerMissing, _) => {
             format!("the pod's owner was not found, so the pod is treated as busy (busy rule {name}, onUnknown)")

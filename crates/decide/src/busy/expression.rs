@@ -11,6 +11,7 @@
 mod check;
 mod errors;
 mod names;
+mod related;
 mod schema;
 mod shape;
 
@@ -24,12 +25,14 @@ use cel::common::types::{self, CelList, CelMap, CelType};
 use cel::common::value::Val;
 use cel::parser::Parser;
 use cel::{Context, Env, ExecutionError, Value};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde_json::Value as Json;
 
 pub use self::errors::{CompileError, EvaluationError};
 use self::names::{Names, position};
+pub use self::related::Related;
 pub use self::schema::Schema;
+use self::shape::Lengths;
 pub(super) use self::shape::parts;
 use super::fields::{self, Fields};
 
@@ -82,7 +85,7 @@ const FUNCTIONS: &[&str] = &[
 ];
 
 /// The variables that an expression can read.
-pub(super) const VARIABLES: [&str; 4] = ["pod", "owner", "linked", "now"];
+pub(super) const VARIABLES: [&str; 6] = ["pod", "owner", "linked", "related", "now", "maxBusy"];
 
 /// The internal function that sorts a comprehension's range. Its name is not valid CEL, so expressions cannot call it.
 pub(super) const ORDERED: &str = "@ordered";
@@ -104,6 +107,19 @@ pub struct Inputs<'a> {
     /// The linked pods.
     pub linked: &'a [&'a Json],
     pub now: Timestamp,
+}
+
+impl Inputs<'_> {
+    fn objects(&self) -> impl Iterator<Item = &Json> {
+        self.linked.iter().copied().chain([self.pod]).chain(self.owner)
+    }
+}
+
+/// The variable values that many pods of a rule share.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SharedInputs<'a> {
+    pub(super) related: Option<&'a Related>,
+    pub(super) max_busy: SignedDuration,
 }
 
 /// A compiled expression.
@@ -162,23 +178,43 @@ impl Expression {
         fields::collect(&self.root, variable, fields);
     }
 
-    /// Type-checks the expression against the schemas of the pod and its owner, and returns the errors.
-    pub fn mistakes(&self, pod: Schema<'_>, owner: Schema<'_>) -> Vec<String> {
-        check::mistakes(&self.root, pod, owner)
+    /// Type-checks the expression against the schemas of its variables, and returns the errors.
+    pub fn mistakes(&self, pod: Schema<'_>, owner: Schema<'_>, related: Schema<'_>) -> Vec<String> {
+        check::mistakes(&self.root, pod, owner, related)
     }
 
     /// Evaluates the expression. Fails if the inputs exceed the size limits or the result is not a boolean.
     pub fn evaluate(&self, inputs: &Inputs<'_>) -> Result<bool, EvaluationError> {
-        let mut remaining_values = MAX_VALUES;
-        let mut documents = inputs.linked.iter().copied().chain([inputs.pod]).chain(inputs.owner);
-        if inputs.linked.len() > MAX_ENTRIES || !documents.all(|json| fits(json, &mut remaining_values)) {
-            return Err(EvaluationError::TooLarge);
-        }
-        catch_unwind(AssertUnwindSafe(|| self.run(inputs))).unwrap_or(Err(EvaluationError::InterpreterPanicked))
+        self.evaluate_with(inputs, SharedInputs::default())
     }
 
-    fn run(&self, inputs: &Inputs<'_>) -> Result<bool, EvaluationError> {
-        let mut context = Context::with_env(Arc::clone(&ENVIRONMENT));
+    /// Like [`Self::evaluate`], for an expression that can also read `related` and `maxBusy`.
+    pub(super) fn evaluate_with(&self, inputs: &Inputs<'_>, shared: SharedInputs<'_>) -> Result<bool, EvaluationError> {
+        let mut remaining_values = MAX_VALUES;
+        if inputs.linked.len() > MAX_ENTRIES || !inputs.objects().all(|json| fits(json, &mut remaining_values)) {
+            return Err(EvaluationError::TooLarge);
+        }
+        catch_unwind(AssertUnwindSafe(|| self.run(inputs, shared))).unwrap_or(Err(EvaluationError::InterpreterPanicked))
+    }
+
+    /// Returns a scope with `related`, unless the evaluation would be too expensive. The list can be much longer than
+    /// the estimate at compile time assumes, so the cost is estimated again with the actual lengths.
+    fn scope_with<'a>(&self, related: &'a Related, inputs: &Inputs<'_>) -> Option<Context<'a>> {
+        let converted = related.converted()?;
+        let longest = inputs.objects().map(longest_collection).fold(converted.longest_collection, usize::max);
+        let lengths = Lengths { related: related.len(), other: longest.max(inputs.linked.len()) };
+        (!shape::is_too_expensive(&self.root, lengths)).then(|| converted.scope.new_inner_scope())
+    }
+
+    fn run(&self, inputs: &Inputs<'_>, shared: SharedInputs<'_>) -> Result<bool, EvaluationError> {
+        let mut context = match shared.related.filter(|_| self.reads("related")) {
+            Some(related) => self.scope_with(related, inputs).ok_or(EvaluationError::TooManyRelated(related.len()))?,
+            None => Context::with_env(Arc::clone(&ENVIRONMENT)),
+        };
+        if self.reads("maxBusy") {
+            let max_busy = chrono::Duration::try_seconds(shared.max_busy.as_secs()).unwrap_or_default();
+            context.add_variable_from_value("maxBusy", Value::Duration(max_busy));
+        }
         if self.reads("pod") {
             context.add_variable_from_value("pod", to_cel_value(inputs.pod));
         }
@@ -228,7 +264,7 @@ fn parse(text: &str) -> Result<IdedExpr, CompileError> {
         };
         if shape::depth(&root) > MAX_DEPTH {
             Err(CompileError::TooDeep)
-        } else if shape::is_too_expensive(&root) {
+        } else if shape::is_too_expensive(&root, Lengths { related: MAX_ENTRIES, other: MAX_ENTRIES }) {
             Err(CompileError::TooMuchWork)
         } else {
             Ok(root)
@@ -317,6 +353,15 @@ fn fits(json: &Json, remaining_values: &mut usize) -> bool {
             entries.len() <= MAX_ENTRIES && entries.values().all(|entry| fits(entry, remaining_values))
         }
         _ => true,
+    }
+}
+
+/// Returns the number of entries in the longest list or map in `json`.
+fn longest_collection(json: &Json) -> usize {
+    match json {
+        Json::Array(items) => items.iter().map(longest_collection).fold(items.len(), usize::max),
+        Json::Object(entries) => entries.values().map(longest_collection).fold(entries.len(), usize::max),
+        _ => 0,
     }
 }
 

@@ -118,7 +118,7 @@ pub struct Plan {
     pub yielded: usize,
     /// Hints that the rule enables but that another client owns on this pod.
     pub foreign: Vec<Key>,
-    /// The pod's state, or `None` if no rule selects the pod.
+    /// The pod's state, or `None` if no rule selects the pod, or if a recovery rule does not hold it.
     pub state: Option<State>,
 }
 
@@ -133,6 +133,18 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
     let mut plan = Plan::default();
     let now = input.now;
     if let Some((rule, inputs)) = &input.governed {
+        let is_recovery = rule.spec.wait_for.is_recovery();
+        if is_recovery {
+            // Another rule may have selected the pod before.
+            let (pod, costs_are_ranked) = (inputs.pod, rule.spec.hints.costs_are_ranked);
+            let removal = remove_hints(&pod_ref(pod), pod.managed.as_deref(), &pod.marks, costs_are_ranked);
+            plan.sequences.extend(removal.map(|patch| vec![patch]));
+            // Without hints, only a hold depends on the pod's state.
+            if input.holds.iter().all(|hold| *hold.spec.victim_uid != *pod.uid) {
+                holds::reconcile(input, None, &mut plan);
+                return plan;
+            }
+        }
         let memory = memory.filter(|memory| memory.uid == inputs.pod.uid).cloned();
         let mut memory = memory.unwrap_or_else(|| Memory { uid: inputs.pod.uid.clone(), ..Memory::default() });
         let verdict = evaluate_state(rule, inputs, now);
@@ -144,7 +156,7 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
             memory.busy_since = Some(whole_seconds(now));
         }
         memory.idle_since = (verdict.state != State::Busy).then(|| memory.idle_since.unwrap_or(now));
-        if needs_hints(inputs.pod) {
+        if !is_recovery && needs_hints(inputs.pod) {
             let hint_state = hint_state(rule, inputs, &verdict, &mut memory, &mut plan, now);
             plan.wake(input.node.deadline().filter(|deadline| now < *deadline));
             // Karpenter evicts no pod that has its hint, so the pod would stop with its node, without a grace period.
@@ -288,13 +300,7 @@ fn plan_hint_patch(
     }
     let is_new_hint_change = |key: &Key| key.name() != MANAGED_ANNOTATION && !outcome.restored.contains(key);
     let became_overdue = matches!(hint_state, HintState::Overdue(_)) && changes.keys().any(is_new_hint_change);
-    let object = ObjectRef {
-        namespace: pod.namespace.to_string(),
-        name: pod.name.to_string(),
-        uid: pod.uid.to_string(),
-        resource_version: pod.resource_version.to_string(),
-    };
-    let mut sequence = vec![Action::PatchPod { pod: object, changes }];
+    let mut sequence = vec![Action::PatchPod { pod: pod_ref(pod), changes }];
     for key in &outcome.yielded {
         let note = format!(
             "Stopped managing {} on this pod because another client changed it or keeps removing it. If this is not \
@@ -318,6 +324,15 @@ fn plan_hint_patch(
         sequence.push(event(inputs, true, "BusyTooLong", "Release", note, None));
     }
     plan.sequences.push(sequence);
+}
+
+fn pod_ref(pod: &BusyPod) -> ObjectRef {
+    ObjectRef {
+        namespace: pod.namespace.to_string(),
+        name: pod.name.to_string(),
+        uid: pod.uid.to_string(),
+        resource_version: pod.resource_version.to_string(),
+    }
 }
 
 fn busy_or_overdue(rule: &Rule, since: Timestamp, plan: &mut Plan, now: Timestamp) -> HintState {

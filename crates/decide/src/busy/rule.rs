@@ -2,6 +2,8 @@
 //!
 //! A rule is fully validated when it is loaded. After that, it can only fail because of the objects that it reads.
 
+use std::collections::BTreeMap;
+
 use belay_core::names::{is_dns_label, is_label_key};
 use jiff::SignedDuration;
 use serde::Deserialize;
@@ -9,6 +11,7 @@ use thiserror::Error;
 
 use super::expression::{CompileError, Expression, VARIABLES};
 use super::fields::Fields;
+use super::members;
 use crate::view::GroupKind;
 
 /// Maximum `maxBusy`. GitHub terminates a self-hosted runner's job after five days, which is the longest limit of any
@@ -21,13 +24,16 @@ const MAX_STATES: usize = 16;
 /// Maximum length of a rule name. The name must be a DNS label, because `<name>.busy.belay.dev` is a webhook name.
 const MAX_NAME: usize = 40;
 
+/// Maximum length of a state's message, which appears in denials, Events and the status of holds.
+const MAX_MESSAGE: usize = 200;
+
 // Listed in docs/reference/reasons.md as: Busy states
 /// The work state of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub enum State {
     /// The job has finished, or the pod has succeeded or failed. Belay allows the eviction.
     Done,
-    /// The pod is running a job. Belay holds the eviction.
+    /// The pod is running a job, or waits for a recovery. Belay holds the eviction.
     Busy,
     /// The pod is about to run a job, is idle within `startupGrace`, or is less than 30 seconds old and its owner is
     /// not visible yet. Belay holds the eviction once the pod is running.
@@ -68,6 +74,39 @@ pub struct OwnerRule {
     /// Fields that describe one pod's job. If they were last written before the pod was created, they describe a
     /// previous pod and are treated as absent.
     pub job_fields: Vec<String>,
+}
+
+/// The objects that a rule reads as `related`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RelatedRule {
+    pub kind: GroupKind,
+    /// `None` means the pod's namespace. It is ignored if the kind is cluster-scoped.
+    pub namespace: Option<String>,
+}
+
+impl RelatedRule {
+    /// Returns the namespace of the objects that are related to a pod.
+    pub fn namespace_for<'a>(&'a self, pod_namespace: &'a str) -> &'a str {
+        self.namespace.as_deref().unwrap_or(pod_namespace)
+    }
+}
+
+/// What the hold of a busy pod waits for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+pub enum WaitFor {
+    /// The pod's own job.
+    #[default]
+    Job,
+    /// The recovery of other pods or of volumes. The pod gets no hints, and is held only while it is ready.
+    Recovery,
+    /// Like `Recovery`. If no expression is true, the pod also waits for the other [`members`] of its StatefulSet.
+    StatefulSet,
+}
+
+impl WaitFor {
+    pub fn is_recovery(self) -> bool {
+        self != Self::Job
+    }
 }
 
 /// The `safe-to-evict` values to write for Cluster Autoscaler.
@@ -147,8 +186,12 @@ pub struct RuleSpec {
     pub owner: Option<OwnerRule>,
     /// The label key of linked pods. Its value is the name of the selected pod.
     pub linked_label: Option<String>,
+    pub related: Option<RelatedRule>,
+    pub wait_for: WaitFor,
     /// The states and their expressions, in evaluation order.
     pub states: Vec<(State, String)>,
+    /// The texts for eviction clients, by index in `states`.
+    pub messages: BTreeMap<usize, String>,
     pub on_unknown: OnUnknown,
     /// How long an idle pod is treated as starting after it becomes ready.
     pub startup_grace: SignedDuration,
@@ -206,17 +249,21 @@ pub struct Rule {
     pub owner_fields: Fields,
     /// The fields to cache for a linked pod.
     pub linked_fields: Fields,
+    /// The fields to cache for a related object.
+    pub related_fields: Fields,
 }
 
 impl Rule {
     /// Validates and compiles a rule.
-    pub fn compile(spec: RuleSpec) -> Result<Self, RuleError> {
+    pub fn compile(mut spec: RuleSpec) -> Result<Self, RuleError> {
+        // A recovery rule sets no hints, so its pods remain subject to node ranking.
+        spec.hints.deletion_cost &= !spec.wait_for.is_recovery();
         let rule = || spec.name.clone();
         let fail = |key, problem: &str| RuleError::Value { rule: rule(), key, problem: problem.to_owned() };
         if !is_valid_name(&spec.name) {
             return Err(RuleError::Name(rule()));
         }
-        if spec.states.is_empty() || spec.states.len() > MAX_STATES {
+        if (spec.states.is_empty() && spec.wait_for != WaitFor::StatefulSet) || spec.states.len() > MAX_STATES {
             return Err(RuleError::States { rule: rule(), count: spec.states.len() });
         }
         if spec.max_busy.is_zero() || spec.max_busy.is_negative() || spec.max_busy > MAX_BUSY_LIMIT {
@@ -248,11 +295,17 @@ impl Rule {
                 return Err(fail("owner.jobFields", &problem));
             }
         }
+        check_wait_for(&spec).and(check_related(&spec)).map_err(|(key, problem)| fail(key, problem))?;
+        if !spec.messages.values().all(|message| is_valid_message(message)) {
+            return Err(fail("states[].message", &format!("must be one line of 1 to {MAX_MESSAGE} characters")));
+        }
         let known: Vec<_> = VARIABLES
             .into_iter()
             .filter(|name| match *name {
                 "owner" => spec.owner.is_some(),
                 "linked" => spec.linked_label.is_some(),
+                "related" => spec.related.is_some(),
+                "maxBusy" => spec.wait_for.is_recovery(),
                 _ => true,
             })
             .collect();
@@ -278,7 +331,11 @@ impl Rule {
         for field in spec.owner.iter().flat_map(|owner| &owner.job_fields) {
             owner_fields.keep(&field.split('.').collect::<Vec<_>>());
         }
-        Ok(Self { spec, states, pod_fields, owner_fields, linked_fields })
+        if spec.wait_for == WaitFor::StatefulSet {
+            members::keep_owner_fields(&mut owner_fields);
+        }
+        let related_fields = fields("related").into_element();
+        Ok(Self { spec, states, pod_fields, owner_fields, linked_fields, related_fields })
     }
 
     /// Validates and compiles all rules. Rejects duplicate names.
@@ -303,10 +360,49 @@ impl Rule {
         self.states.iter().any(|(_, expression)| expression.reads(variable))
     }
 
+    /// Returns the owner's fields whose last write time the rule needs.
+    pub fn timed_owner_fields(&self) -> impl Iterator<Item = String> {
+        let pod_count = (self.spec.wait_for == WaitFor::StatefulSet).then(|| members::POD_COUNT_FIELD.to_owned());
+        self.spec.owner.iter().flat_map(|owner| &owner.job_fields).cloned().chain(pod_count)
+    }
+
     /// Returns the kinds that the rule reads for a pod: the intermediate controller, if any, and the owner.
     pub fn owner_kinds(&self) -> impl Iterator<Item = &GroupKind> {
         self.spec.owner.iter().flat_map(|owner| owner.through.iter().chain([&owner.kind]))
     }
+}
+
+/// A key of a rule, and what is wrong with its value.
+type InvalidValue = (&'static str, &'static str);
+
+fn check_wait_for(spec: &RuleSpec) -> Result<(), InvalidValue> {
+    let is_stateful_set =
+        |owner: &OwnerRule| owner.kind == GroupKind::new("apps", "StatefulSet") && owner.through.is_none();
+    if spec.wait_for == WaitFor::StatefulSet && !spec.owner.as_ref().is_some_and(is_stateful_set) {
+        return Err(("waitFor", "is StatefulSet, which requires owner: {group: apps, kind: StatefulSet}"));
+    }
+    if spec.wait_for.is_recovery() && spec.on_idle == OnIdle::DeleteOwner {
+        return Err(("eviction.idle", "is DeleteOwner, which requires waitFor: Job"));
+    }
+    Ok(())
+}
+
+fn check_related(spec: &RuleSpec) -> Result<(), InvalidValue> {
+    let Some(RelatedRule { kind, namespace }) = &spec.related else { return Ok(()) };
+    if kind.kind.is_empty() {
+        return Err(("related.kind", "must not be empty"));
+    }
+    if kind.group.is_empty() && kind.kind.eq_ignore_ascii_case("Secret") {
+        return Err(("related.kind", "cannot be Secret, because eviction responses could reveal its data"));
+    }
+    if namespace.as_deref().is_some_and(|namespace| !is_dns_label(namespace)) {
+        return Err(("related.namespace", "is not a valid namespace name; omit it to use the pod's namespace"));
+    }
+    Ok(())
+}
+
+fn is_valid_message(message: &str) -> bool {
+    (1..=MAX_MESSAGE).contains(&message.chars().count()) && !message.contains(char::is_control)
 }
 
 fn is_valid_name(name: &str) -> bool {

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value as Json;
 
-use super::expression::{EvaluationError, Inputs};
-use super::rule::{OnUnknown, Rule, State};
+use super::expression::{EvaluationError, Inputs, Related, SharedInputs};
+use super::members::{self, Members, Unavailable, Wait};
+use super::rule::{OnUnknown, Rule, State, WaitFor};
 use crate::ownership::Key;
 use crate::view::{GroupKind, PodPhase};
 
@@ -128,6 +129,17 @@ pub struct StateInputs<'a> {
     pub owner: OwnerLookup<'a>,
     /// The fields that the rule reads from each linked pod.
     pub linked: Vec<&'a Json>,
+    /// `None` if the rule reads no related objects, or if their kind is not served or was not listed.
+    pub related: Option<&'a Related>,
+    /// The pods of the pod's StatefulSet, if they are known.
+    pub members: Option<&'a Members>,
+}
+
+impl<'a> StateInputs<'a> {
+    /// Returns inputs without any other objects.
+    pub fn new(pod: &'a BusyPod, owner: OwnerLookup<'a>) -> Self {
+        Self { pod, owner, linked: Vec::new(), related: None, members: None }
+    }
 }
 
 /// A pod's state and the reason for it.
@@ -155,6 +167,16 @@ pub enum StateReason {
     /// The pod is new and its owner has not been observed yet.
     OwnerNotSeenYet,
     OwnerMissing,
+    /// The related objects cannot be listed.
+    RelatedMissing,
+    /// The pods of the StatefulSet cannot be listed.
+    MembersUnknown,
+    /// The pod is not ready, so a recovery rule does not hold it.
+    NotReady,
+    /// The pod waits for this member of its StatefulSet.
+    Member(Unavailable),
+    /// This member has been unavailable for longer than `maxBusy`, so the pod no longer waits for it.
+    MemberOverdue(Unavailable),
     /// The expression at this 0-based index failed.
     Failed(usize, EvaluationError),
 }
@@ -162,7 +184,7 @@ pub enum StateReason {
 impl StateReason {
     /// Returns whether the state could not be determined, so that the rule's `onUnknown` applies.
     pub fn is_unknown(&self) -> bool {
-        matches!(self, Self::OwnerMissing | Self::Failed(..))
+        matches!(self, Self::OwnerMissing | Self::RelatedMissing | Self::MembersUnknown | Self::Failed(..))
     }
 }
 
@@ -170,7 +192,8 @@ impl StateReason {
 /// seconds apart. After this time the owner is treated as missing.
 const OWNER_WATCH_GRACE: SignedDuration = SignedDuration::from_secs(30);
 
-/// How often the state is evaluated if an expression reads `now`.
+/// How often the state is evaluated if an expression reads `now` or `related`. A change to a related object
+/// enqueues only held pods, because it can concern every pod of the rule.
 const REEVALUATE_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 
 /// Evaluates a pod's state. The first true expression wins, and the pod is idle if none is true.
@@ -193,12 +216,15 @@ fn evaluate_rule(rule: &Rule, state_inputs: &StateInputs<'_>, now: Timestamp) ->
     if pod.is_finished() {
         return Verdict { state: State::Done, reason: StateReason::PodFinished, changes_at: None };
     }
+    if is_exempt(rule, pod) {
+        return Verdict { state: State::Idle, reason: StateReason::NotReady, changes_at: None };
+    }
     let owner = match state_inputs.owner {
         OwnerLookup::NotConfigured => None,
         OwnerLookup::Owner(owner) => Some(without_stale_job_fields(rule, owner, pod.created)),
         OwnerLookup::Missing => {
             let grace_ends_at = saturating_add(pod.created, OWNER_WATCH_GRACE);
-            return if now < grace_ends_at {
+            return if now < grace_ends_at && !rule.spec.wait_for.is_recovery() {
                 Verdict {
                     state: State::Starting,
                     reason: StateReason::OwnerNotSeenYet,
@@ -209,10 +235,14 @@ fn evaluate_rule(rule: &Rule, state_inputs: &StateInputs<'_>, now: Timestamp) ->
             };
         }
     };
-    let changes_at = rule.reads_time().then(|| saturating_add(now, REEVALUATE_INTERVAL));
+    let changes_at = (rule.reads_time() || rule.reads("related")).then(|| saturating_add(now, REEVALUATE_INTERVAL));
+    if rule.reads("related") && state_inputs.related.is_none() {
+        return Verdict { changes_at, ..unknown(rule, StateReason::RelatedMissing) };
+    }
+    let shared = SharedInputs { related: state_inputs.related, max_busy: rule.spec.max_busy };
     let inputs = Inputs { pod: &pod.object, owner: owner.as_ref(), linked: &state_inputs.linked, now };
     for (index, (state, expression)) in rule.states.iter().enumerate() {
-        match expression.evaluate(&inputs) {
+        match expression.evaluate_with(&inputs, shared) {
             Ok(false) => {}
             Ok(true) if *state == State::Idle => {
                 return idle_or_starting(rule, pod, StateReason::Expression(index), changes_at, now);
@@ -221,7 +251,30 @@ fn evaluate_rule(rule: &Rule, state_inputs: &StateInputs<'_>, now: Timestamp) ->
             Err(error) => return Verdict { changes_at, ..unknown(rule, StateReason::Failed(index, error)) },
         }
     }
-    idle_or_starting(rule, pod, StateReason::NoneTrue, changes_at, now)
+    match check_members(rule, state_inputs, now) {
+        Some(Wait::None) => idle_or_starting(rule, pod, StateReason::NoneTrue, changes_at, now),
+        Some(Wait::Overdue(member)) => idle_or_starting(rule, pod, StateReason::MemberOverdue(member), changes_at, now),
+        Some(Wait::For(member)) => {
+            let changes_at = changes_at.into_iter().chain(member.until).min();
+            Verdict { state: State::Busy, reason: StateReason::Member(member), changes_at }
+        }
+        None => Verdict { changes_at, ..unknown(rule, StateReason::MembersUnknown) },
+    }
+}
+
+/// Returns whether the rule never holds the pod in its current condition. An unready pod may be the one that has to
+/// recover, and its eviction removes no healthy replica.
+pub(super) fn is_exempt(rule: &Rule, pod: &BusyPod) -> bool {
+    rule.spec.wait_for.is_recovery() && pod.ready_since.is_none()
+}
+
+fn check_members(rule: &Rule, inputs: &StateInputs<'_>, now: Timestamp) -> Option<Wait> {
+    match (rule.spec.wait_for, inputs.owner) {
+        (WaitFor::StatefulSet, OwnerLookup::Owner(owner)) => {
+            members::check(&inputs.pod.name, owner, inputs.members?, rule.spec.max_busy, now)
+        }
+        _ => Some(Wait::None),
+    }
 }
 
 fn unknown(rule: &Rule, reason: StateReason) -> Verdict {

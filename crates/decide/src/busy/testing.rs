@@ -33,6 +33,9 @@ pub(crate) fn rule_of(states: &[(State, &str)]) -> RuleSpec {
         name: "worker".into(),
         owner: None,
         linked_label: None,
+        related: None,
+        wait_for: super::WaitFor::Job,
+        messages: BTreeMap::new(),
         states: states.iter().map(|(state, when)| (*state, (*when).to_owned())).collect(),
         on_unknown: OnUnknown::Busy,
         startup_grace: SignedDuration::ZERO,
@@ -81,6 +84,8 @@ pub(crate) struct Scene {
     /// `None` if the owner is missing.
     pub(crate) owner: Option<Owner>,
     pub(crate) linked: Vec<Json>,
+    pub(crate) related: Option<std::sync::Arc<super::Related>>,
+    pub(crate) members: Option<super::members::Members>,
     pub(crate) holds: Vec<HoldView>,
     pub(crate) memory: Option<Memory>,
     pub(crate) now: Timestamp,
@@ -103,6 +108,8 @@ impl Scene {
             pod: worker(),
             owner: Some(owner),
             linked: Vec::new(),
+            related: None,
+            members: None,
             holds: Vec::new(),
             memory: None,
             node: NodeDrain::None,
@@ -154,7 +161,13 @@ impl Scene {
             (_, None) => OwnerLookup::Missing,
             (_, Some(owner)) => OwnerLookup::Owner(owner),
         };
-        StateInputs { pod: &self.pod, owner, linked: self.linked.iter().collect() }
+        StateInputs {
+            pod: &self.pod,
+            owner,
+            linked: self.linked.iter().collect(),
+            related: self.related.as_deref(),
+            members: self.members.as_ref(),
+        }
     }
 
     pub(crate) fn evaluate_state(&self) -> Verdict {
@@ -339,7 +352,7 @@ pub(crate) fn format_plan(plan: &Plan) -> Vec<Vec<String>> {
     plan.sequences.iter().map(|sequence| sequence.iter().map(format_action).collect()).collect()
 }
 
-/// The preset files, by name.
+/// The files of the presets for jobs, by name.
 pub(crate) const PRESETS: [(&str, &str); 9] = [
     ("agones", include_str!("../../../../charts/belay/files/presets/agones.yaml")),
     ("airflow", include_str!("../../../../charts/belay/files/presets/airflow.yaml")),

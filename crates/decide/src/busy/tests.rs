@@ -9,6 +9,7 @@ mod hints;
 mod holds;
 mod model;
 mod reconcile;
+mod recovery;
 mod rules;
 mod states;
 

@@ -59,6 +59,8 @@ fn state(rule: &Rule, pod: &Json, owner: Option<&Json>, linked: &[Json], written
         pod: &pod,
         owner: owner.as_ref().map_or(OwnerLookup::NotConfigured, OwnerLookup::Owner),
         linked: linked.iter().collect(),
+        related: None,
+        members: None,
     };
     let verdict = evaluate_state(rule, &inputs, timestamp("2026-09-20T10:00:00Z"));
     assert!(!verdict.reason.is_unknown(), "{:?}", verdict.reason);

@@ -42,6 +42,7 @@ use super::labels::apply_opt_out;
 use super::observed::{BusyRules, ObservedCluster, ObservedPod, ObservedWorkloads, controller_to_look_up};
 use crate::advice::with_advice;
 use crate::paging::list_paged;
+use crate::related::list_related;
 
 /// Label selector for the chart's objects. It does not depend on the name of the Helm release.
 const PART_OF_LABEL: &str = "app.kubernetes.io/part-of=belay";
@@ -404,6 +405,8 @@ impl<'a> Fetcher<'a> {
             let served = look_up(self.client, kind).await.map_err(|error| describe(&error))?;
             resources.set(kind, served);
         }
-        LiveReader::new(self.client.clone(), resources).read(rule, pod, Clock::wall()).await
+        let related = Box::pin(list_related(self.client, rule, std::slice::from_ref(pod))).await;
+        let related = related.map_err(|error| describe(&error))?.remove(&pod.namespace);
+        Ok(LiveReader::new(self.client.clone(), resources).read(rule, pod, Clock::wall()).await?.with_related(related))
     }
 }

@@ -53,7 +53,7 @@ impl ObservedPod {
         let rule = self.index.rules().get(*rule_index)?;
         let inputs = match live {
             Ok(live) => live.state_inputs(rule),
-            Err(_) => StateInputs { pod, owner: OwnerLookup::Missing, linked: Vec::new() },
+            Err(_) => StateInputs::new(pod, OwnerLookup::Missing),
         };
         Some((rule, inputs))
     }

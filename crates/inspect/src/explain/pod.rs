@@ -202,7 +202,23 @@ fn state(pod: &ObservedPod, now: Timestamp) -> Option<StateReport> {
     let text = |index: usize| rule.states.get(index).map(|(_, expression)| expression.text().to_owned());
     let (because, expression) = match &verdict.reason {
         StateReason::PodFinished => ("the pod has terminated".to_owned(), None),
-        StateReason::Expression(index) => (format!("states[{index}] is true"), text(*index)),
+        StateReason::Expression(index) => {
+            let message = rule.spec.messages.get(index).map(|message| format!(": {message}")).unwrap_or_default();
+            (format!("states[{index}] is true{message}"), text(*index))
+        }
+        StateReason::Member(member) => (format!("waiting for {member}"), None),
+        StateReason::MemberOverdue(member) => (format!("maxBusy has passed for {member}"), None),
+        StateReason::NotReady => ("the pod is not ready, so it does not wait for a recovery".to_owned(), None),
+        StateReason::RelatedMissing => ("the kind in related is not served, so onUnknown applies".to_owned(), None),
+        StateReason::MembersUnknown => {
+            ("the StatefulSet has too many pods to list; the webhook uses its cache".to_owned(), None)
+        }
+        StateReason::OwnerMissing if matches!(pod.governed, Some((_, _, Err(_)))) && rule.spec.related.is_some() => {
+            ("the rule's inputs cannot be read, so onUnknown applies".to_owned(), None)
+        }
+        StateReason::NoneTrue if rule.states.is_empty() => {
+            ("there is no StatefulSet member to wait for".to_owned(), None)
+        }
         StateReason::Failed(index, error) => {
             (format!("states[{index}] could not be evaluated ({error}), so onUnknown applies"), text(*index))
         }

@@ -10,7 +10,7 @@ use belay_cluster::project;
 use belay_cluster::settings::Settings;
 use belay_cluster::watch::discovery::{Resources, look_up};
 use belay_decide::busy::eviction::ReadSource;
-use belay_decide::busy::{BusyPod, Rule};
+use belay_decide::busy::{BusyPod, Rule, StateReason, evaluate_state};
 use belay_decide::view::hold::HoldReason;
 use belay_snapshot::{BusyVerdict, ForecastHeader, Unread};
 use futures::future::join_all;
@@ -23,6 +23,7 @@ use super::installation::Installation;
 use super::saturating_seconds;
 use crate::eviction;
 use crate::paging::list_selected;
+use crate::related::{RelatedLists, list_related};
 
 /// The number of pods whose owners and linked pods are read concurrently.
 const CONCURRENT_PODS: usize = 8;
@@ -38,7 +39,7 @@ pub async fn record_verdicts(client: &Client, installation: &Installation, heade
     // Parsing the configuration has already compiled the rules once.
     let (rules, selectors) = installation.config.busy_hints.compile().unwrap_or_default();
     let mut verdicts = Vec::new();
-    for (position, rule) in rules.iter().enumerate() {
+    for (position, rule) in rules.iter().enumerate().filter(|(_, rule)| !rule.states.is_empty()) {
         let selection = Selection { selectors: &selectors, position, settings: &installation.settings };
         if let Err(problem) = evaluate_rule(client, rule, &selection, &mut verdicts).await {
             let message = format!("rule {}: {problem}", rule.spec.name);
@@ -85,9 +86,12 @@ async fn evaluate_rule(
         resources.set(kind, look_up(client, kind).await.map_err(|error| describe(&error))?);
     }
     let reader = LiveReader::new(client.clone(), resources);
+    let related = list_related(client, rule, &pods).await.map_err(|error| describe(&error))?;
     let mut first_error = None;
     for batch in pods.chunks(CONCURRENT_PODS) {
-        for result in join_all(batch.iter().map(|pod| evaluate_pod(&reader, rule, pod, selection.settings))).await {
+        for result in
+            join_all(batch.iter().map(|pod| evaluate_pod(&reader, rule, pod, &related, selection.settings))).await
+        {
             match result {
                 Ok(verdict) => verdicts.extend(verdict),
                 Err(problem) => first_error = first_error.or(Some(problem)),
@@ -101,10 +105,16 @@ async fn evaluate_pod(
     reader: &LiveReader,
     rule: &Rule,
     pod: &BusyPod,
+    related: &RelatedLists,
     settings: &Settings,
 ) -> Result<Option<BusyVerdict>, String> {
     let now = Clock::wall();
-    let live = reader.read(rule, pod, now).await?;
+    let live = reader.read(rule, pod, now).await?.with_related(related.get(&pod.namespace).cloned());
+    // The forecast simulates the members of a StatefulSet.
+    let reason = evaluate_state(rule, &live.state_inputs(rule), now).reason;
+    if matches!(reason, StateReason::Member(_) | StateReason::MembersUnknown) {
+        return Ok(None);
+    }
     let busy = facts(rule, live.state_inputs(rule), &[], ReadSource::Live);
     let outcome = eviction::predict(&pod.namespace, &pod.name, "", settings, Some(&busy), None, now);
     // An idle pod is held only briefly, until its owner is deleted.

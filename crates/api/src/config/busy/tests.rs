@@ -113,6 +113,9 @@ fn omitted_rule_keys_use_documented_defaults() {
         name: "one".into(),
         owner: None,
         linked_label: None,
+        related: None,
+        wait_for: WaitFor::Job,
+        messages: BTreeMap::new(),
         states: vec![(State::Busy, "true".into())],
         on_unknown: OnUnknown::Busy,
         startup_grace: SignedDuration::ZERO,
@@ -146,6 +149,9 @@ fn every_rule_key_is_copied_to_rule_spec() {
             job_fields: vec!["status.job".into(), "status.run.id".into()],
         }),
         linked_label: Some("ci.example/runner-pod".into()),
+        related: None,
+        wait_for: WaitFor::Job,
+        messages: BTreeMap::new(),
         states: vec![
             (State::Done, "owner.status.phase == 'Done'".into()),
             (State::Busy, "linked.size() > 0".into()),
@@ -343,4 +349,38 @@ fn expression_error_includes_rule_state_and_position() {
     ]);
     let error = parse(&invalid_second_rule).unwrap_err().to_string();
     assert!(error.contains("rule two: states[1] (Idle): line 1, column"), "{error}");
+}
+
+#[test]
+fn invalid_recovery_keys_are_rejected() {
+    let table = [
+        ("related: {group: '', kind: Secret}", "related.kind cannot be Secret"),
+        ("related: {group: a.io, kind: ''}", "related.kind must not be empty"),
+        ("related: {group: a.io, kind: A, namespace: '*'}", "related.namespace is not a valid"),
+        ("waitFor: StatefulSet", "requires owner"),
+        ("waitFor: Recovery, owner: {group: a.io, kind: A}, eviction: {idle: DeleteOwner}", "requires waitFor: Job"),
+        ("states: [{state: Busy, when: 'true', message: ''}]", "must be one line"),
+        ("states: [{state: Busy, when: 'related.size() > 0'}]", "unknown variable related"),
+    ];
+    for (keys, expected) in table {
+        let states = if keys.starts_with("states") { "" } else { ", states: [{state: Busy, when: 'true'}]" };
+        let text =
+            format!("{{enabled: true, rules: [{{name: a, podSelector: {{matchLabels: {{a: b}}}}, {keys}{states}}}]}}");
+        let (_, error) = serde_saphyr::from_str::<BusyHints>(&text).unwrap().compile().unwrap_err();
+        assert!(error.contains(expected), "{keys}: {error}");
+    }
+}
+
+#[test]
+fn earlier_rule_hides_member_rule_and_its_related_fields_are_checked() {
+    let config = crate::testing::config_with_rules(concat!(
+        "- {name: a, podSelector: {matchLabels: {a: b}}, related: {group: batch, kind: Job},",
+        " states: [{state: Busy, when: 'related.exists(j, has(j.status.activ))'}]}\n",
+        include_str!("../../../../../charts/belay/files/presets/statefulsets.yaml")
+    ));
+    let rules = config.busy_hints.member_rules();
+    assert_eq!(rules.find("db", &BTreeMap::new()).map(|rule| rule.max_busy), Some(Duration::from_mins(30)));
+    assert_eq!(rules.find("db", &[("a".into(), "b".into())].into()), None);
+    let mistakes = config.mistakes(&crate::config::Schemas::built_in());
+    assert!(matches!(&mistakes[..], [only] if only.problem.contains("did you mean active?")), "{mistakes:?}");
 }

@@ -1,7 +1,9 @@
-//! The objects that busy rules read: governed pods, their owners and their linked pods.
+//! The objects that busy rules read: governed pods, their owners, linked pods and related objects.
 //!
 //! A pod is governed by the first busy rule that selects it. A linked pod names a governed pod in one of its labels.
 
+mod members;
+mod related;
 mod sinks;
 #[cfg(test)]
 mod tests;
@@ -15,6 +17,8 @@ use belay_decide::view::hold::{HoldReason, HoldView, hold_name};
 use belay_decide::view::{GroupKind, PodView};
 use jiff::Timestamp;
 
+pub use self::members::MemberSink;
+pub use self::related::RelatedSink;
 pub use self::sinks::{BusyPodSink, LinkedSink, OwnerSink};
 use super::sinks::Affected;
 use super::{Index, NamespacedMap, PodKey, State, get, insert, remove, remove_from_set};
@@ -43,6 +47,8 @@ pub(super) struct BusyIndex {
     linked: HashMap<Box<str>, NamespacedMap<LinkedPod>>,
     /// Names of linked pods by label and the pod that they are linked to.
     linked_to: HashMap<(Box<str>, PodKey), BTreeSet<Box<str>>>,
+    related: related::RelatedIndex,
+    members: members::MemberIndex,
     /// Names of non-handover holds, by held pod.
     pub(super) holds_by_pod: HashMap<PodKey, BTreeSet<Box<str>>>,
     /// Pods that have Belay's hints, whether or not a rule governs them.
@@ -92,6 +98,13 @@ impl BusyIndex {
         for uid in intermediates.map(|uid| &**uid).chain([uid]) {
             touched.pods.extend(self.pods_by_controller.get(uid).into_iter().flatten().cloned());
         }
+    }
+
+    /// Enqueues the governed pods that have a hold and for which `is_affected` is true, given their rule's index.
+    fn enqueue_held(&self, is_affected: impl Fn(usize, &BusyPod) -> bool, touched: &mut Affected) {
+        let affected =
+            |key: &&PodKey| self.governed(&key.namespace, &key.name).is_some_and(|(rule, pod)| is_affected(rule, pod));
+        touched.pods.extend(self.holds_by_pod.keys().filter(affected).cloned());
     }
 
     fn put_owner(&mut self, kind: &GroupKind, owner: Owner, touched: &mut Affected) {
@@ -241,8 +254,13 @@ impl Index {
             .filter(|_| !state.ignored_namespaces.contains(&*key.namespace));
         let governed = selected.and_then(|(rule_index, pod)| {
             let rule = self.rules.get(rule_index)?;
-            let inputs =
-                StateInputs { pod, owner: state.busy.lookup_owner(rule, pod), linked: state.busy.linked(rule, pod) };
+            let inputs = StateInputs {
+                pod,
+                owner: state.busy.lookup_owner(rule, pod),
+                linked: state.busy.linked(rule, pod),
+                related: state.busy.related.for_pod(rule, pod),
+                members: state.busy.members.for_pod(pod),
+            };
             let node = state.drain_state(pod);
             let tainted_by = pod.node.as_deref().and_then(|node| state.node_removals.get(node)?.tainted_by);
             Some(GovernedPod { rule_index, rule, inputs, siblings: state.busy.siblings(rule, pod), node, tainted_by })
@@ -331,13 +349,26 @@ impl BusyIndex {
     /// Returns whether every map is empty, including the secondary indexes.
     pub(super) fn is_empty(&self) -> bool {
         // Exhaustive destructuring, so that a new field cannot be missed.
-        let Self { pods, pods_by_controller, owners, owned, linked, linked_to, holds_by_pod, with_hints } = self;
+        let Self {
+            pods,
+            pods_by_controller,
+            owners,
+            owned,
+            linked,
+            linked_to,
+            related,
+            members,
+            holds_by_pod,
+            with_hints,
+        } = self;
         pods.is_empty()
             && pods_by_controller.is_empty()
             && owners.values().all(HashMap::is_empty)
             && owned.is_empty()
             && linked.values().all(HashMap::is_empty)
             && linked_to.is_empty()
+            && related.is_empty()
+            && members.is_empty()
             && holds_by_pod.is_empty()
             && with_hints.is_empty()
     }

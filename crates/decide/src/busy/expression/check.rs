@@ -18,10 +18,16 @@ const MAX_SUGGESTION_DISTANCE: usize = 2;
 /// Maximum number of fields to list if none is similar enough to suggest.
 const MAX_LISTED_FIELDS: usize = 12;
 
-pub(super) fn mistakes(root: &IdedExpr, pod: Schema<'_>, owner: Schema<'_>) -> Vec<String> {
+pub(super) fn mistakes(root: &IdedExpr, pod: Schema<'_>, owner: Schema<'_>, related: Schema<'_>) -> Vec<String> {
     let linked = Type::List(Box::new(pod.type_of()));
-    let scope =
-        vec![("pod", pod.type_of()), ("owner", owner.type_of()), ("linked", linked), ("now", Type::Scalar(Time))];
+    let scope = vec![
+        ("pod", pod.type_of()),
+        ("owner", owner.type_of()),
+        ("linked", linked),
+        ("related", Type::List(Box::new(related.type_of()))),
+        ("now", Type::Scalar(Time)),
+        ("maxBusy", Type::Scalar(Duration)),
+    ];
     let mut checker = TypeChecker { scope, mistakes: Vec::new(), owner_fields: 0 };
     checker.condition(root);
     let mut messages: Vec<String> = Vec::new();

@@ -2,9 +2,9 @@
 
 use cel::common::ast::{ComprehensionExpr, EntryExpr, Expr, IdedExpr, operators};
 
-use super::MAX_ENTRIES;
+use super::{MAX_ENTRIES, ORDERED};
 
-/// Maximum cost of an evaluation on lists of [`MAX_ENTRIES`] entries, in node visits and value copies. A million steps
+/// Maximum cost of an evaluation, in node visits and value copies. A million steps
 /// take about 0.1 seconds. The limit allows two nested `exists`, or one `map`, over input lists. A `map` inside a
 /// comprehension copies its result for every entry, and was measured at 45 seconds.
 const MAX_STEPS: u64 = 2_000_000;
@@ -20,9 +20,17 @@ pub(super) fn depth(expression: &IdedExpr) -> usize {
     parts(expression).into_iter().map(depth).max().unwrap_or_default() + 1
 }
 
+/// The numbers of entries that an estimate assumes.
+#[derive(Clone, Copy)]
+pub(super) struct Lengths {
+    pub(super) related: usize,
+    /// For any other list or map in the input.
+    pub(super) other: usize,
+}
+
 /// Returns whether the worst-case cost exceeds [`MAX_STEPS`].
-pub(super) fn is_too_expensive(expression: &IdedExpr) -> bool {
-    Cost::estimate(expression).steps > MAX_STEPS
+pub(super) fn is_too_expensive(expression: &IdedExpr, lengths: Lengths) -> bool {
+    Cost::estimate(expression, lengths).steps > MAX_STEPS
 }
 
 /// The worst-case cost of an evaluation, and the size of its result.
@@ -37,15 +45,26 @@ struct Cost {
 
 impl Cost {
     /// Estimates the cost. Visits each subexpression only once, because repeated visits would multiply with depth.
-    fn estimate(expression: &IdedExpr) -> Self {
-        let parts: Vec<Self> = parts(expression).into_iter().map(Self::estimate).collect();
+    fn estimate(expression: &IdedExpr, lengths: Lengths) -> Self {
+        let parts: Vec<Self> = parts(expression).into_iter().map(|part| Self::estimate(part, lengths)).collect();
         let steps = parts.iter().map(|part| part.steps).fold(1, u64::saturating_add);
+        let has_related =
+            lengths.related > MAX_ENTRIES && parts.iter().any(|part| part.length >= lengths.related as u64);
         match &expression.expr {
+            // The estimate cannot follow a long list into another list or a map.
+            Expr::List(_) | Expr::Map(_) if has_related => Self::scalar(u64::MAX),
+            Expr::Call(call)
+                if has_related
+                    && [operators::IN, operators::EQUALS, operators::NOT_EQUALS].contains(&&*call.func_name) =>
+            {
+                Self::scalar(steps.saturating_add(lengths.related as u64))
+            }
             Expr::Unspecified | Expr::Literal(_) => Self::scalar(steps),
             // An accumulator, whose cost is counted with its comprehension.
             Expr::Ident(name) if name.starts_with('@') => Self::scalar(steps),
-            Expr::Ident(_) | Expr::Select(_) => Self::read(steps),
-            Expr::Call(call) => Self::estimate_call(&call.func_name, &parts, steps),
+            Expr::Ident(name) if name == "related" => Self::read(steps, lengths.related),
+            Expr::Ident(_) | Expr::Select(_) => Self::read(steps, lengths.other),
+            Expr::Call(call) => Self::estimate_call(&call.func_name, &parts, steps, lengths),
             Expr::List(_) | Expr::Map(_) | Expr::Struct(_) => {
                 let size = parts.iter().map(|part| part.size).fold(1, u64::saturating_add);
                 Self { steps, size, length: parts.len() as u64 }
@@ -60,11 +79,11 @@ impl Cost {
     }
 
     /// Returns the cost of a value read from an input object.
-    fn read(steps: u64) -> Self {
-        Self { steps, size: READ_SIZE, length: MAX_ENTRIES as u64 }
+    fn read(steps: u64, length: usize) -> Self {
+        Self { steps, size: READ_SIZE, length: length as u64 }
     }
 
-    fn estimate_call(name: &str, parts: &[Self], steps: u64) -> Self {
+    fn estimate_call(name: &str, parts: &[Self], steps: u64, lengths: Lengths) -> Self {
         match (name, parts) {
             (operators::ADD, [left, right]) => Self {
                 steps,
@@ -74,7 +93,8 @@ impl Cost {
             (operators::CONDITIONAL, [_, if_true, if_false]) => {
                 Self { steps, size: if_true.size.max(if_false.size), length: if_true.length.max(if_false.length) }
             }
-            (operators::INDEX, _) => Self::read(steps),
+            (operators::INDEX, _) => Self::read(steps, lengths.other),
+            (ORDERED, [range]) => *range,
             ("matches", _) => Self::scalar(steps.saturating_add(MATCH_STEPS)),
             _ => Self::scalar(steps),
         }

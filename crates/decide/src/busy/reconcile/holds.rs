@@ -22,8 +22,8 @@
 //!   client's timeout, or drain the node again after the job has finished.
 //! - `OwnerRetired` (Normal, DeleteOwner, pod): Belay deleted the owner of an idle pod instead of allowing the
 //!   eviction. No action is needed.
-//! - `EvictionReleased` (Normal, Release, pod): The busy rule no longer holds busy pods, or no longer deletes the
-//!   owners of idle pods. No action is needed.
+//! - `EvictionReleased` (Normal, Release, pod): The busy rule no longer holds busy pods, deletes the owners of
+//!   idle pods, or waits for a recovery. No action is needed.
 //! - `HoldExpired` (Warning, Release, pod): The hold reached its deadline, so the pod can be evicted. Check whether the
 //!   job or the deletion of the pod's owner is stuck. If jobs need more time, raise `maxBusy`.
 
@@ -141,6 +141,9 @@ fn reconcile_open_hold(input: &Input<'_>, hold: &HoldView, observed: Observed<'_
     if node_deadline.is_some_and(|deadline| now >= deadline) {
         return release(hold, inputs, Outcome::Expired, "the pod's node is about to terminate".to_owned(), now);
     }
+    if let Some((outcome, message)) = end_of_recovery_hold(hold, observed, now) {
+        return release(hold, inputs, outcome, message, now);
+    }
     if now >= hold.spec.deadline {
         let message = match hold.spec.reason {
             HoldReason::Retire => "timed out waiting for the deletion of the pod's owner".to_owned(),
@@ -157,6 +160,25 @@ fn reconcile_open_hold(input: &Input<'_>, hold: &HoldView, observed: Observed<'_
             if deletion.is_empty() { update_busy_status(rule, hold, inputs, verdict) } else { deletion }
         }
     }
+}
+
+/// Returns the outcome and the message if the hold of a recovery rule ends now.
+///
+/// A recovery does not end the hold before its deadline, because the member can fail again before the client retries.
+fn end_of_recovery_hold(hold: &HoldView, observed: Observed<'_>, now: Timestamp) -> Option<(Outcome, String)> {
+    let (rule, inputs, verdict, _) = observed;
+    if matches!(&verdict.reason, StateReason::MemberOverdue(member) if member.until > Some(hold.spec.requested_at)) {
+        return Some((Outcome::Expired, describe_state(rule, inputs.pod, verdict)));
+    }
+    if !rule.spec.wait_for.is_recovery() || now < hold.spec.deadline {
+        return None;
+    }
+    let last_state = if inputs.pod.terminating { hold.status.reason.as_str() } else { verdict.state.as_str() };
+    Some(if is_job_finished(last_state) {
+        (Outcome::NotNeeded, format!("busy rule {} no longer waits for a recovery", rule.spec.name))
+    } else {
+        (Outcome::Expired, format!("timed out waiting for a recovery (maxBusy of busy rule {})", rule.spec.name))
+    })
 }
 
 /// Deletes the pod's owner once. An `Active` hold means that the owner is already deleted.
@@ -242,7 +264,8 @@ fn update_busy_status(rule: &Rule, hold: &HoldView, inputs: &StateInputs<'_>, ve
             && let Some(timeout_warning) =
                 evictor_timeout_warning(hold.spec.client(), hold.spec.deadline.duration_since(hold.spec.requested_at))
         {
-            let note = format!("The drain may time out before the pod's job finishes: {timeout_warning}");
+            let awaited = if rule.spec.wait_for.is_recovery() { "recovery" } else { "pod's job" };
+            let note = format!("The drain may time out before the {awaited} finishes: {timeout_warning}");
             sequence.push(event(inputs, true, "DrainMayNotWait", "Hold", note, None));
         }
         sequence.push(on_node);

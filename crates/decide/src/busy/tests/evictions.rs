@@ -2,6 +2,7 @@
 
 mod bounds;
 mod not_started;
+mod recovery;
 mod recreated;
 
 use std::time::Duration;
@@ -137,7 +138,7 @@ impl Case {
 
 fn format_step(step: &Step) -> String {
     match step {
-        Step::Pass(PassReason::Idle) => "pass".into(),
+        Step::Pass(PassReason::Idle | PassReason::Recovered) => "pass".into(),
         Step::Pass(PassReason::NotStarted) => "pass not begun".into(),
         Step::Pass(PassReason::NotHeld) => "pass unheld".into(),
         Step::ReadLive => "read".into(),
@@ -286,7 +287,7 @@ fn denial_includes_cause_and_deadline() {
         scene.rule.startup_grace = SignedDuration::from_secs(7200);
     });
     let young = Scene::settled("Idle").with(|scene| (scene.owner, scene.pod.created) = (None, after(-10)));
-    for (case, expected) in [
+    for (case, expected) in vec![
         (
             Case::cached(Scene::busy_for(60)),
             "belay: holding w: the pod is busy (busy rule worker, states[1]); released by 19:59:00Z at the latest",

@@ -77,6 +77,8 @@ impl Snapshot {
             pod: &self.pod,
             owner: self.owner.as_deref().map_or(OwnerLookup::Missing, OwnerLookup::Owner),
             linked: self.linked.iter().collect(),
+            related: None,
+            members: None,
         }
     }
 }
@@ -183,7 +185,7 @@ impl World {
             ..worker()
         };
         let owner_lookup = owner.as_deref().map_or(OwnerLookup::Missing, OwnerLookup::Owner);
-        let inputs = StateInputs { pod: &pod, owner: owner_lookup, linked: Vec::new() };
+        let inputs = StateInputs::new(&pod, owner_lookup);
         let adds = first_hints(&self.rules[self.rule], &inputs, after(self.time));
         crate::busy::testing::patch_new(&mut pod, adds);
         pod.uid = format!("pod-{}", self.counter).into();

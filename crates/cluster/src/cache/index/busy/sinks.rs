@@ -56,9 +56,8 @@ impl OwnerSink {
     pub fn fields(&self) -> OwnerFields {
         let reads_kind = |rule: &&Rule| rule.spec.owner.as_ref().is_some_and(|owner| owner.kind == self.kind);
         let rules: Vec<_> = self.index.rules.iter().filter(reads_kind).collect();
-        let job_fields = rules.iter().filter_map(|rule| rule.spec.owner.as_ref()).flat_map(|owner| &owner.job_fields);
         OwnerFields {
-            job_fields: job_fields.cloned().collect(),
+            job_fields: rules.iter().flat_map(|rule| rule.timed_owner_fields()).collect(),
             read: Fields::union(rules.iter().map(|rule| &rule.owner_fields)),
         }
     }

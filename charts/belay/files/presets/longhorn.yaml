@@ -1,0 +1,34 @@
+# Experimental: this preset has not been run with a Longhorn installation.
+#
+# Longhorn's instance managers, which run the replicas of volumes. A Ready instance manager is held while an attached
+# Volume is degraded, unless the Volume has been degraded for longer than `maxBusy`.
+#
+# Sources (longhorn/longhorn-manager at 5ddaa369f):
+# - Pod label: types/types.go, GetInstanceManagerLabels.
+# - Status fields: k8s/crds.yaml, volumes.longhorn.io, version v1beta2.
+# - `lastDegradedAt` is set when a Volume becomes degraded, and is empty otherwise (controller/volume_controller.go,
+#   ReconcileEngineReplicaState).
+#
+# Limitations:
+# - A Volume does not list the nodes of its replicas, so it holds the instance managers on all nodes. If a node has
+#   several instance managers, the eviction of one can hold the others until the rebuild ends or `maxBusy` has passed.
+# - Longhorn reports a lost replica only after the eviction, so drain one node at a time.
+# - Set `maxBusy` above the longest rebuild plus Longhorn's `replica-replenishment-wait-interval`. Belay does not warn
+#   when it stops waiting for a Volume.
+- name: longhorn-instance-manager
+  podSelector:
+    matchLabels:
+      longhorn.io/component: instance-manager
+  related:
+    group: longhorn.io
+    kind: Volume
+  waitFor: Recovery
+  states:
+    - state: Busy
+      when: >-
+        related.exists(v, has(v.status) && has(v.status.robustness) && v.status.robustness == 'degraded'
+        && has(v.status.state) && v.status.state == 'attached'
+        && (!has(v.status.lastDegradedAt) || v.status.lastDegradedAt == ''
+        || now - timestamp(v.status.lastDegradedAt) < maxBusy))
+      message: waiting for Longhorn to rebuild a degraded volume
+  maxBusy: 30m
