@@ -77,9 +77,9 @@ pub(crate) async fn ensure_abandoned(client: &Client, claims: &Claims) -> anyhow
     let started = Instant::now();
     while !claims.is_empty() && started.elapsed() < ABANDONED_AFTER {
         tokio::time::sleep(Duration::from_secs(1)).await;
+        let current = list(client).await?;
         for (name, claim) in claims {
-            let current = node::metadata(client, name).await?;
-            ensure!(current.is_none_or(|node| Claim::read(&node).as_ref() == Some(claim)), taken(name));
+            ensure!(current.get(name) == Some(claim), taken(name));
         }
     }
     Ok(())

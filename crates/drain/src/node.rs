@@ -1,8 +1,9 @@
 //! Reads and writes one node, and reads what is on it. These reads bypass the cache, because they decide when a node is empty.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use belay_cluster::apply::{ApplyError, belay_patch_params, with_timeout};
+use belay_cluster::apply::{ApplyError, belay_patch_params, with_custom_timeout, with_timeout};
 use belay_cluster::client::nodes;
 use belay_cluster::live::commands::read;
 use belay_objects::{Node, PersistentVolumeClaim, Pod, VolumeAttachment};
@@ -17,6 +18,9 @@ use serde_json::{Value, json};
 
 /// The namespace of the Leases that kubelets renew.
 pub(crate) const LEASE_NAMESPACE: &str = "kube-node-lease";
+
+/// The API server's own default limit for a request.
+const LIST_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(crate) async fn list(client: &Client) -> Result<Vec<ObjectMeta>, ApplyError> {
     let listed = nodes(client).list_metadata(&ListParams::default()).await;
@@ -64,7 +68,7 @@ async fn select<K: Resource<DynamicType = ()>, T: DeserializeOwned>(
 ) -> Result<Vec<T>, ApplyError> {
     let api = Api::<DynamicObject>::all_with(client.clone(), &ApiResource::erase::<K>(&()));
     let list = async { api.list(&ListParams::default().fields(fields)).await?.iter().map(read).collect() };
-    with_timeout(format!("the {}", K::plural(&())), list).await
+    with_custom_timeout(LIST_TIMEOUT, format!("the {}", K::plural(&())), list).await
 }
 
 pub(crate) async fn pods(client: &Client, name: &str) -> Result<Vec<Pod>, ApplyError> {
