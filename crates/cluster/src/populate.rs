@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use belay_api::config::{Config, Consolidation, ConsolidationMode, RuleSelector};
 use belay_api::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
-use belay_decide::busy::members::MEMBER_LABEL;
+use belay_core::labels::MEMBER_LABEL;
 use belay_decide::busy::{Rule, WaitFor};
 use belay_decide::hold::Rules;
 use belay_decide::lifecycle;

@@ -52,6 +52,9 @@ pub const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 /// The index of a pod in an indexed Job.
 pub const JOB_COMPLETION_INDEX: &str = "batch.kubernetes.io/job-completion-index";
 
+/// The label that the StatefulSet controller sets on each of its pods.
+pub const MEMBER_LABEL: &str = "statefulset.kubernetes.io/pod-name";
+
 /// The revision from which a StatefulSet or DaemonSet created the pod.
 pub const REVISION_HASH: &str = "controller-revision-hash";
 

@@ -102,10 +102,12 @@ pub(crate) fn hold_outlasts(is_busy: bool, timeout: u64) -> String {
 
 pub(crate) fn min_ready_ignored(has_rule: bool) -> String {
     comment(if has_rule {
-        "Raise maxBusy in the busy rule above the sum of the pod's grace period, startup time and minReadySeconds."
+        "Raise maxBusy in the busy rule above the sum of the pod's grace period, startup time and minReadySeconds, \
+         for each member that is drained concurrently."
     } else {
         "Use `belay drain`, or set Belay's Helm values busyHints.enabled: true and busyHints.presets: [statefulsets]. \
-         Also use a PodDisruptionBudget with maxUnavailable: 1."
+         The preset must include this namespace, which cannot be an excluded one, and no earlier rule may select the \
+         pods. Keep a PodDisruptionBudget with maxUnavailable: 1."
     })
 }
 

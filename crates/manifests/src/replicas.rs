@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use belay_core::labels::{JOB_COMPLETION_INDEX, REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
+use belay_core::labels::{JOB_COMPLETION_INDEX, MEMBER_LABEL, REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_objects::{Meta, PersistentVolumeClaim, Pod, PvcVolumeSource, Volume};
 
 use crate::limits::MAX_MANIFEST_PODS;
@@ -129,7 +129,7 @@ impl<'a> ReplicaBuilder<'a> {
             WorkloadKind::Rollout => vec![(ROLLOUT_HASH_LABEL, revision)],
             WorkloadKind::StatefulSet => vec![
                 (REVISION_HASH, format!("{name}-{revision}")),
-                ("statefulset.kubernetes.io/pod-name", self.ordinal_name(position)),
+                (MEMBER_LABEL, self.ordinal_name(position)),
                 ("apps.kubernetes.io/pod-index", expand("{ordinal}")),
             ],
             WorkloadKind::Job | WorkloadKind::CronJob => vec![

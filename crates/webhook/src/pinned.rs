@@ -98,6 +98,12 @@ async fn predict_hold(handlers: &Handlers, settings: &Settings, request: &hold::
     let by_rule = check.evaluate(request, |facts| {
         let memory = handlers.busy_victims.lock().get(&facts.state_inputs.pod.uid);
         match busy_eviction::decide(request, rules, facts, memory.as_ref(), now) {
+            // Only a live read can end the hold of a pod that waits for an unscheduled member.
+            Step::ReadLive if facts.rule.spec.wait_for.is_recovery() && facts.busy.is_some() => {
+                let (source, state_inputs) = (busy_eviction::ReadSource::Live, facts.state_inputs.clone());
+                let facts = busy_eviction::Facts { source, state_inputs, ..*facts };
+                busy_eviction::decide(request, rules, &facts, memory.as_ref(), now)
+            }
             Step::ReadLive => Step::Pass(PassReason::Idle),
             step => step,
         }

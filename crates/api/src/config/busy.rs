@@ -9,7 +9,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use belay_decide::busy::members::MEMBER_LABEL;
+use belay_core::labels::MEMBER_LABEL;
 use belay_decide::busy::{
     HintSwitches, OnBusy, OnIdle, OnUnknown, OwnerRule, RelatedRule, Rule, RuleSpec, State, WaitFor,
 };

@@ -11,9 +11,6 @@ use serde::Deserialize;
 use super::fields::Fields;
 use super::state::{Owner, saturating_add};
 
-/// The label that the StatefulSet controller sets on each of its pods.
-pub const MEMBER_LABEL: &str = "statefulset.kubernetes.io/pod-name";
-
 /// The StatefulSet's field whose last write shows since when a member has been missing.
 pub(super) const POD_COUNT_FIELD: &str = "status.replicas";
 

@@ -31,6 +31,13 @@ impl Run<'_> {
 
     /// Returns the latest time of the first allowed retry, unless a member changes. `None` if the pod is not held.
     pub(super) fn member_hold_ends(&self, pod: PodIndex) -> Option<u64> {
+        let (recovered, deadline) = self.member_wait(pod)?;
+        let retry = u64::from(self.drain_of(pod)?.rollout.retry_seconds);
+        Some((recovered + OVERHEAD_SECONDS).min(deadline) + retry).filter(|end| *end > self.now)
+    }
+
+    /// Returns until when the other members are awaited, and the hold's deadline.
+    fn member_wait(&self, pod: PodIndex) -> Option<(u64, u64)> {
         let replica = self.replica(pod);
         let limit = self.inventory.pod(pod).member_hold.as_ref().filter(|_| replica.is_ready)?.limit_seconds;
         let (mut latest, mut is_stalled) = (None, false);
@@ -42,8 +49,7 @@ impl Run<'_> {
             }
         }
         let deadline = replica.awaits_members_since.unwrap_or(self.now) + u64::from(limit);
-        let retry = u64::from(self.drain_of(pod)?.rollout.retry_seconds);
-        Some((latest? + OVERHEAD_SECONDS).min(deadline) + retry).filter(|end| *end > self.now)
+        Some((latest?, deadline))
     }
 
     /// Returns until when `held` waits for `member`. `None` if that time was before the forecast.
@@ -83,7 +89,8 @@ impl Run<'_> {
             && workload.min_ready_seconds > 0
             && self.replica(pod).is_ready
             && self.drain_of(pod).is_some_and(|drain| !drain.rollout.is_standalone)
-            && !self.hold_covers_recovery(pod)
+            && (!self.hold_covers_recovery(pod)
+                || self.member_wait(pod).is_some_and(|(recovered, _)| recovered > self.now))
             && self.siblings(pod).iter().any(|other| *other != pod && self.replica(*other).removal.is_some())
     }
 

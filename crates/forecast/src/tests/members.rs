@@ -28,6 +28,7 @@ fn ignored_min_ready_seconds_is_a_warning() {
         ("field unset", set(&[1, 2, 3], 0), &[], false),
         ("Deployment", deployment, &[], false),
         ("preset", preset(set(&[1, 2, 3], 60), 1800), &[], false),
+        ("one hold for two recoveries", preset(set(&[1, 1, 1], 60), 150), &["n1"], true),
         ("short maxBusy", preset(set(&[1, 2, 3], 60), 60), &[], true),
     ];
     for (name, cluster, nodes, expected) in table {

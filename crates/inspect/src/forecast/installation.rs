@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use belay_api::config::{Config, ConfigError};
+use belay_api::config::{Config, ConfigError, Schemas};
 use belay_cluster::cache::index::is_ignored;
 use belay_cluster::settings::Settings;
 use belay_cluster::watch::subset::selector;
@@ -67,7 +67,11 @@ impl Installation {
         let default = || parse_config(Path::new("default"), "");
         let mut assumptions = Vec::new();
         let (state, config) = match assumed {
-            Some(config) => (BelayState::Assumed, config),
+            Some(config) => {
+                let mistakes = config.mistakes(&Schemas::built_in());
+                assumptions.extend(mistakes.iter().map(|one| format!("The chart would reject --config: {one}.")));
+                (BelayState::Assumed, config)
+            }
             None if !is_installed => (BelayState::NotInstalled, default()?),
             None => match installed_config(cluster, namespace) {
                 Ok(config) => (BelayState::Installed, config),

@@ -241,7 +241,9 @@ fn ignored_eviction_client_is_not_held() {
             BusyVerdict { namespace: "shop".into(), name: "web-abc-1".into(), rule: "jobs".into(), limit_seconds: 60 };
         input.related.header.busy_pods = Some(vec![verdict]);
         let config = format!("evictionHold: {{enabled: true, ignoreEvictors: ['{entry}']}}");
-        let by_config = facts_for(input, Some(config.as_str()), Some(client));
+        let mut by_config = facts_for(input, Some(config.as_str()), Some(client));
+        let mistakes = by_config.warnings.extract_if(.., |warning| warning.message.contains("would reject --config"));
+        assert_eq!(mistakes.count(), usize::from(entry == "*"), "{entry}");
         assert_eq!(by_config.pods[0].busy.is_some(), is_held, "{client:?} {entry}");
 
         let spec = json!({"targetRef": {"name": "web"}, "ignoreEvictors": [entry]});

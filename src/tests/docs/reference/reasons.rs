@@ -19,10 +19,10 @@ const OTHER_LITERALS: [&str; 7] = [
     // Kinds and subresources.
     "ConsolidationPlan ConsolidationPlanStatus DaemonSet Deployment HandoverPolicyStatus HorizontalPodAutoscaler",
     "InstanceTypes Job Node NodeClaim NodePool Pod ReplicaSet ReplicationController Rollout ScaledObject StatefulSet",
-    "ResourceQuotas",
+    "ResourceQuotas Secret",
     // Values that Kubernetes and other tools define.
     "Canceled DeletionCandidateOfClusterAutoscaler False Interrupted NotIn Preempt PreemptionScheduled True",
-    "Consolidatable DoesNotExist DrainInProgress MaintenancePlanned",
+    "Consolidatable DoesNotExist DrainInProgress MaintenancePlanned Parallel",
     // Metric labels.
     "Activate Certificates Damaged Held NotMade Ok PatchBundles Publish UnscheduledPod Unreadable Unusable Waiting Withdrawn",
     // Node groups of the ranking, values of the handover annotation, and words in messages.

@@ -108,7 +108,7 @@ async fn one_degraded_volume_among_thousands_holds_an_instance_manager() {
     let (mut sink, volume) = related(&webhook);
     sink.replace(Vec::new());
     assert_eviction(&webhook, "db-0", "check that their CRD is installed").await;
-    assert_eviction(&webhook, "db-1", "Allow Idle").await;
+    assert_eviction(&webhook, "db-1", "Allow NotReady").await;
     let healthy = json!({"state": "attached", "robustness": "healthy", "lastDegradedAt": ""});
     let degraded = |state, since: Value| json!({"state": state, "robustness": "degraded", "lastDegradedAt": since});
     let table = [
