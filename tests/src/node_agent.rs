@@ -34,6 +34,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::runtime::watcher;
 use kube::{Api, ResourceExt as _};
 use parking_lot::{Mutex, RwLock};
+use tokio::sync::OwnedMutexGuard;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::control_plane::{ControlPlane, Identity, client_from};
@@ -139,6 +140,15 @@ impl NodeAgent {
 
     pub(crate) fn readiness_gates(&self) -> Arc<ReadinessGates> {
         self.host.readiness_gates.clone()
+    }
+
+    /// Stops the renewal of a node's Lease until the guard is dropped, as a reboot does. The Node remains Ready.
+    ///
+    /// # Errors
+    /// If the node is not simulated.
+    pub async fn pause_lease(&self, node: &str) -> anyhow::Result<OwnedMutexGuard<()>> {
+        let lock = self.state.lock().nodes.get(node).map(|worker| worker.lease_lock.clone());
+        Ok(lock.with_context(|| format!("the node {node} is not simulated"))?.lock_owned().await)
     }
 
     /// Kills a pod's containers with SIGKILL to simulate a crash. They are restarted as a kubelet would restart them.

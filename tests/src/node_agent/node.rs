@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Host, kubelet};
@@ -34,6 +34,8 @@ pub(super) struct Worker {
     address: Ipv4Addr,
     host: Arc<Host>,
     latest: watch::Sender<Node>,
+    /// Held during each renewal of the Lease.
+    pub(super) lease_lock: Arc<Mutex<()>>,
     _tasks: [AbortOnDropHandle<()>; 3],
 }
 
@@ -42,7 +44,8 @@ impl Worker {
         let address = host.network.allocate()?;
         let kubelet = kubelet::serve(host.clone(), address)?;
         let uid = node.uid().unwrap_or_default();
-        let lease = renew_lease(host.client.clone(), node.name_any(), uid.clone());
+        let lease_lock = Arc::new(Mutex::new(()));
+        let lease = renew_lease(host.client.clone(), node.name_any(), uid.clone(), lease_lock.clone());
         let (latest, updates) = watch::channel(node);
         let status = sync_status(host.client.clone(), updates, address);
         Ok(Self {
@@ -50,6 +53,7 @@ impl Worker {
             address,
             host,
             latest,
+            lease_lock,
             _tasks: [
                 AbortOnDropHandle::new(tokio::spawn(lease)),
                 AbortOnDropHandle::new(tokio::spawn(status)),
@@ -150,9 +154,10 @@ fn missing_status(node: &Node, address: Ipv4Addr) -> Option<Value> {
     }))
 }
 
-async fn renew_lease(client: kube::Client, node: String, uid: String) {
+async fn renew_lease(client: kube::Client, node: String, uid: String, lock: Arc<Mutex<()>>) {
     let leases: Api<Lease> = Api::namespaced(client, LEASE_NAMESPACE);
     loop {
+        let guard = lock.lock().await;
         let pause = match renew_once(&leases, &node, &uid).await {
             Ok(()) => RENEW_EVERY,
             Err(error) => {
@@ -160,6 +165,7 @@ async fn renew_lease(client: kube::Client, node: String, uid: String) {
                 RETRY
             }
         };
+        drop(guard);
         tokio::time::sleep(pause).await;
     }
 }

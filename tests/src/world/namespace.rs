@@ -262,6 +262,22 @@ impl Namespace {
         Ok(listener)
     }
 
+    /// Deletes the objects of these resources, and then all pods and nodes. This uses less CPU time than
+    /// [`Namespace::clean_up`], for which kube-controller-manager requests every resource type.
+    ///
+    /// # Errors
+    /// If a request fails.
+    pub async fn clear(&self, resources: &[&str]) -> anyhow::Result<()> {
+        let immediately = DeleteParams::default().grace_period(0);
+        for resource in resources.iter().chain(&["pods"]) {
+            let (api, _) = self.cluster.resources().api(&self.cluster, &self.name, resource).await?;
+            api.delete_collection(&immediately, &ListParams::default()).await?;
+        }
+        let owned = ListParams::default().labels(&format!("{OWNER}={}", self.name));
+        Api::<Node>::all(self.client()).delete_collection(&immediately, &owned).await?;
+        Ok(())
+    }
+
     /// Deletes the namespace and its nodes in the background, so that the next test does not have to wait.
     pub async fn clean_up(&self) {
         let namespaces: Api<NamespaceObject> = Api::all(self.client());

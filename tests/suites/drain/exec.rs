@@ -1,0 +1,147 @@
+//! When `--exec` starts, and what follows it.
+
+use anyhow::ensure;
+use belay_e2e::node_agent::IDLE_IMAGE;
+use belay_e2e::world::Namespace;
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::storage::v1::VolumeAttachment;
+use kube::Api;
+use kube::api::DeleteParams;
+use serde_json::{Value, json};
+
+use super::operator::Operator;
+use super::run::Run;
+use super::scene::{
+    ACCEPT_DOWNTIME, QUIET, Scene, add_node, create, ensure_node_unmarked, force_delete, is_cordoned, start_database,
+    test,
+};
+use super::script::{Mode, OUTPUT, Script};
+
+async fn ensure_not_started(ns: &Namespace, script: &Script, run: &Run) -> anyhow::Result<()> {
+    ns.throughout("the command has not started", QUIET, async || {
+        ensure!(script.calls().is_empty() && run.process.is_running(), "{run}");
+        Ok(())
+    })
+    .await
+}
+
+#[test]
+fn command_waits_for_a_terminating_pod_and_the_uncordon_waits_for_the_lease() {
+    test("terminating", async |ns: &Namespace| {
+        let node = add_node(ns).await?;
+        let container =
+            json!({"name": "db", "image": IDLE_IMAGE, "lifecycle": {"preStop": {"sleep": {"seconds": 300}}}});
+        let pod = start_database(ns, json!({"containers": [container], "terminationGracePeriodSeconds": 300})).await?;
+        ns.nodes(1).await?;
+        let script = Script::create(ns)?;
+        script.set(Mode::Blocked)?;
+
+        let run = Operator::create(ns).await?.drain(&[&node, ACCEPT_DOWNTIME, "--exec", &script.command]).await?;
+        run.event("Evicted", &pod.name).await?;
+        ensure_not_started(ns, &script, &run).await?;
+        force_delete(ns, &pod).await?;
+        script.wait_for_calls(&run, 1).await?;
+
+        let paused = ns.cluster().node_agent().pause_lease(&node).await?;
+        script.clear(Mode::Blocked)?;
+        run.event("ExecFinished", &node).await?;
+        ns.throughout("the node remains cordoned, although it is Ready", QUIET, async || {
+            ensure!(is_cordoned(ns, &node).await?, "{run}");
+            Ok(())
+        })
+        .await?;
+        drop(paused);
+        run.exits_with(0).await?;
+        ensure!(script.calls() == [node.as_str()] && run.stderr_contains(OUTPUT), "{run}");
+        ensure!(!is_cordoned(ns, &node).await?, "{run}");
+        ensure_node_unmarked(ns, &node).await
+    });
+}
+
+/// Creates a claim, and a CSI volume and a VolumeAttachment that are called `name`. Returns the volume for a pod spec.
+async fn attach_volume(ns: &Namespace, name: &str, node: &str) -> anyhow::Result<Value> {
+    let (driver, modes, size) = ("csi.example.com", json!(["ReadWriteOnce"]), json!({"storage": "1Gi"}));
+    let spec = json!({"accessModes": modes, "capacity": size, "csi": {"driver": driver, "volumeHandle": name}});
+    create::<PersistentVolume>(Api::all(ns.client()), name, json!({"spec": spec})).await?;
+    let spec = json!({"accessModes": modes, "volumeName": name, "resources": {"requests": size}});
+    create::<PersistentVolumeClaim>(ns.api(), "data", json!({"spec": spec})).await?;
+    let spec = json!({"attacher": driver, "nodeName": node, "source": {"persistentVolumeName": name}});
+    create::<VolumeAttachment>(Api::all(ns.client()), name, json!({"spec": spec})).await?;
+    Ok(json!({"name": "data", "persistentVolumeClaim": {"claimName": "data"}}))
+}
+
+#[test]
+fn command_waits_for_a_volume_attachment() {
+    test("attached", async |ns: &Namespace| {
+        let (node, volume) = (add_node(ns).await?, format!("{}-data", ns.name()));
+        start_database(ns, json!({"volumes": [attach_volume(ns, &volume, &node).await?]})).await?;
+        ns.nodes(1).await?;
+        let script = Script::create(ns)?;
+
+        let run = Operator::create(ns).await?.drain(&[&node, ACCEPT_DOWNTIME, "--exec", &script.command]).await?;
+        run.event("Deleted", "db-0").await?;
+        run.event("Waiting", &volume).await?;
+        ensure_not_started(ns, &script, &run).await?;
+        Api::<VolumeAttachment>::all(ns.client()).delete(&volume, &DeleteParams::default()).await?;
+        run.exits_with(0).await?;
+        ensure!(script.calls() == [node], "{run}");
+        Ok(())
+    });
+}
+
+#[test]
+fn failed_command_stops_the_run() {
+    test("exec-fails", async |ns: &Namespace| {
+        let scene = Scene::create(ns).await?;
+        let (second, script) = (add_node(ns).await?, Script::create(ns)?);
+        script.set(Mode::Failing)?;
+
+        let run = scene.operator.drain(&[&scene.node, &second, "--exec", &script.command]).await?;
+        run.exits_with(5).await?;
+        ensure!(script.calls() == [scene.node.as_str()], "{run}");
+        ensure!(run.summary().await?["cordoned"] == json!([scene.node]), "{run}");
+        ensure!(is_cordoned(ns, &scene.node).await? && !is_cordoned(ns, &second).await?, "{run}");
+        scene.ensure_moved(ns).await
+    });
+}
+
+#[test]
+fn node_that_the_command_deletes_is_finished() {
+    test("deleted", async |ns: &Namespace| {
+        let scene = Scene::create(ns).await?;
+        let second = add_node(ns).await?;
+        let (kubectl, admin) = (ns.cluster().programs().kubectl.display(), ns.cluster().kubeconfig());
+        let command = format!(r#"'{kubectl}' --kubeconfig '{}' delete node "$BELAY_NODE""#, admin.display());
+
+        let run = scene.operator.drain(&[&scene.node, &second, "--exec", &command]).await?;
+        run.exits_with(0).await?;
+        ensure!(run.events("NodeFinished").len() == 2 && run.events("Uncordoned").is_empty(), "{run}");
+        ensure!(run.summary().await?["cordoned"] == json!([]), "{run}");
+        scene.ensure_moved(ns).await
+    });
+}
+
+#[test]
+fn crashed_run_continues_at_its_node() {
+    test("resumed", async |ns: &Namespace| {
+        let scene = Scene::create(ns).await?;
+        let (finished, script, gate) = (add_node(ns).await?, Script::create(ns)?, scene.web.block_readiness());
+        let args = [&finished, &scene.node, "--exec", &script.command];
+        let crashed = scene.operator.drain(&args).await?;
+        crashed.event("Detached", &scene.pod.name).await?;
+        script.set(Mode::Blocked)?;
+        gate.open();
+        script.wait_for_calls(&crashed, 2).await?;
+        crashed.kill().await?;
+        script.clear(Mode::Blocked)?;
+
+        let run = scene.operator.drain(&args).await?;
+        run.exits_with(0).await?;
+        run.event("Resumed", &finished).await?;
+        let calls = script.calls();
+        ensure!(calls == [finished.as_str(), &scene.node, &scene.node], "{calls:?}: {run}");
+        ensure!(!is_cordoned(ns, &finished).await? && !is_cordoned(ns, &scene.node).await?, "{run}");
+        ensure_node_unmarked(ns, &finished).await?;
+        scene.ensure_moved(ns).await
+    });
+}
