@@ -14,6 +14,7 @@ compile_error!("the test cluster runs on Linux only: it needs all of 127.0.0.0/8
 
 mod account;
 pub mod admission;
+pub mod api_proxy;
 pub mod arc;
 pub mod audit;
 pub mod availability;
@@ -27,6 +28,7 @@ pub mod instance;
 pub mod karpenter;
 pub mod keda;
 pub mod load;
+pub mod longhorn;
 pub mod metrics;
 pub mod network;
 pub mod node_agent;
@@ -36,6 +38,7 @@ pub mod process;
 pub mod service_proxy;
 pub mod soak;
 pub mod standing;
+pub mod terminal;
 pub mod tools;
 pub mod watching;
 pub mod world;

@@ -44,7 +44,7 @@ pub use cluster::Cluster;
 pub use handover::policy;
 pub use namespace::Namespace;
 pub use obstacles::FROZEN;
-pub use processes::{Paused, resident_memory};
+pub use processes::{Paused, peak_resident_memory, resident_memory};
 pub use replica::{ReplicaClient, eviction_head};
 pub use silence::Silenced;
 pub use waiting::{eventually, throughout};
@@ -79,6 +79,14 @@ pub fn test_with_belay(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow:
 /// See [`test`].
 pub fn test_on(cluster: &Cluster, name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
     run(cluster, name, body, true);
+}
+
+/// Like [`test_on`], but does not delete the namespace or its nodes.
+///
+/// # Panics
+/// See [`test`].
+pub fn test_without_clean_up(cluster: &Cluster, name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
+    run(cluster, name, body, false);
 }
 
 /// Like [`test`], but on a dedicated cluster that is discarded afterward. Use it for tests with so many objects that

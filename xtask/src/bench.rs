@@ -19,7 +19,7 @@ pub(crate) struct BenchArgs {
     /// Run only these benchmarks. `execute` takes about three hours, and runs only if you specify it.
     #[arg(value_parser = [
         "load", "waits", "costs", "baseline", "ready", "memory", "planner", "budgets", "read", "forecast", "shapes",
-        "plan", "savings", "devices", "advise", EXECUTE,
+        "plan", "savings", "devices", "advise", "related", EXECUTE,
     ])]
     parts: Vec<String>,
     /// The build to measure. The image and the release archives use `dist`, and `cargo install` uses `release`.
@@ -34,7 +34,7 @@ pub(crate) struct BenchArgs {
 }
 
 /// The benchmarks that use upstream code, generated clusters or a real control plane. Each has a separate binary.
-const STANDALONE: [&str; 4] = ["plan", "savings", "devices", "advise"];
+const STANDALONE: [&str; 5] = ["plan", "savings", "devices", "advise", "related"];
 
 /// The benchmark that compares `Execute` mode with Karpenter alone. It prints a separate table.
 const EXECUTE: &str = "execute";
@@ -58,7 +58,7 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
         table.push_str(&measure(&args.profile, "belay", "figures", &figure_parts, &peers)?);
     }
     for part in STANDALONE.iter().filter(|part| args.parts.is_empty() || standalone.contains(part)) {
-        let package = if *part == "advise" { "belay-e2e" } else { "belay-oracles" };
+        let package = if matches!(*part, "advise" | "related") { "belay-e2e" } else { "belay-oracles" };
         let lines = measure(&args.profile, package, part, &[], &[])?;
         // Keep only the first table's header.
         let header_lines = if table.is_empty() { 0 } else { 2 };

@@ -45,8 +45,8 @@ pub(super) struct Stage {
     pub(super) tier: Tier,
     pub(super) work: Work,
     pub(super) inputs: Inputs,
-    /// The prefixes of the files that a stage of the release run exists to test. If one changes, `--changed` adds the
-    /// stage to a shorter run.
+    /// The prefixes of the files that the stage exists to test. If one changes, `--changed` adds the stage, even to a
+    /// shorter run.
     pub(super) subject: &'static [&'static str],
     pub(super) needs: &'static [Need],
     pub(super) package: Option<Package>,
@@ -187,6 +187,9 @@ pub(super) static STAGES: &[Stage] = &[
     suite("faults", Tier::Extended, 480, &["faults::"], [2, 1, 30]),
     // Most of its time is spent waiting for deadlines.
     suite("differential", Tier::Extended, 180, &["differential::"], [1, 1, 50]),
+    suite("drain-upgrades", Tier::Release, 90, &["differential::drain_command_"], [1, 1, 20])
+        .with_simulation()
+        .subject(&["tests/suites/differential/belay_drain.rs"]),
     suite("situations", Tier::Release, 400, &["differential::situation_"], [1, 1, 100])
         .needs(&[Need::KedaCrd])
         .subject(&["tests/suites/differential/situations.rs"]),
@@ -206,12 +209,16 @@ pub(super) static STAGES: &[Stage] = &[
     suite("timeouts", Tier::Release, 150, &["setbacks::abandoned::"], [1, 7, 25])
         .subject(&["tests/suites/setbacks/abandoned.rs"]),
     suite("soak", Tier::Release, 400, &["soak::"], [1, 1, 100]).subject(&["tests/src/soak", "tests/suites/soak"]),
-    suite("forecast", Tier::Default, 360, &["forecast::"], [1, 2, 80]).with_simulation(),
+    suite("forecast", Tier::Default, 300, &["forecast::"], [1, 2, 80]).with_simulation(),
     suite("cost-order", Tier::Default, 150, &["cost::order::", "cost::bind::"], [1, 1, 50]),
     suite("e2e", Tier::Default, 300, &["e2e::"], [1, 4, 90]),
     suite("security", Tier::Default, 200, &["security::"], [1, 2, 80]),
     suite("plan", Tier::Default, 100, &["plan::"], [1, 2, 50]).with_simulation(),
     suite("handover", Tier::Extended, 290, &["handover::"], [1, 4, 65]).needs(&[Need::KedaCrd]),
+    suite("drain", Tier::Extended, 260, &["drain::"], [1, 6, 120])
+        .with_simulation()
+        .subject(&["docs/examples/drain-role.yaml"]),
+    suite("recovery", Tier::Extended, 120, &["recovery::"], [1, 7, 60]).with_simulation(),
     suite("detach", Tier::Extended, 110, &["detach::"], [1, 5, 60]),
     suite("busy", Tier::Extended, 200, &["busy::"], [1, 1, 50]),
     suite("setbacks", Tier::Extended, 160, &["setbacks::"], [1, 4, 70]),

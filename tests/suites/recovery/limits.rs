@@ -1,0 +1,129 @@
+//! Which members are not held, and when a hold expires. There is no budget, so every denial is Belay's.
+
+use std::time::Duration;
+
+use anyhow::ensure;
+use belay_e2e::clock;
+use belay_e2e::world::{Belay, Namespace, Workload};
+use k8s_openapi::api::core::v1::Node;
+use kube::Api;
+
+use super::database::{Database, NAME};
+use super::stage::{MEDIUM_RULE, PATIENCE, SHORT_RULE, WAITING_FOR_MEMBER, WITH_PRESET, test, test_without_controller};
+use crate::busy_support::{ensure_held, try_evict};
+use crate::support::{SOON, events, evict, hold_in_phase, hold_of};
+
+/// The interval between a test's eviction requests.
+const RETRY: Duration = Duration::from_secs(1);
+
+#[test]
+fn unready_member_is_evicted_without_a_hold() {
+    test(WITH_PRESET, async |ns: &Namespace, _: &Belay| {
+        let database = Database::start(ns, 3, 0, None).await?;
+        let _gate = Workload::named(ns, NAME).block_readiness();
+        // With two unready members, each has another member to wait for.
+        let unready = database.replace(&database.members[0]).await?;
+        database.replace(&database.members[1]).await?;
+
+        let denial = try_evict(ns, &unready.name).await?;
+        ensure!(denial.is_none(), "{denial:?}");
+        let denial = ensure_held(ns, "db-2", "PodBusy").await?;
+        ensure!(denial.message.contains(WAITING_FOR_MEMBER), "{denial:?}");
+        hold_in_phase(ns, &database.members[2], "Active").await?;
+        let holds = ns.holds().await?;
+        ensure!(holds.len() == 1, "{holds:#?}");
+        Ok(())
+    });
+}
+
+#[test]
+fn member_that_has_no_other_node_is_not_awaited() {
+    test(WITH_PRESET, async |ns: &Namespace, _: &Belay| {
+        let database = Database::start(ns, 2, 0, None).await?;
+        let held = &database.members[1];
+        for node in &database.all_nodes {
+            ns.cordon(node).await?;
+        }
+        ensure!(evict(ns, "db-0").await?.is_none());
+        ns.eventually("the unscheduled member is awaited", SOON, async || {
+            let denial = ensure_held(ns, &held.name, "PodBusy").await?;
+            ensure!(denial.message.contains("has no node"), "{denial:?}");
+            Ok(())
+        })
+        .await?;
+
+        let nodes = Api::<Node>::all(ns.cluster().client().clone());
+        for node in database.all_nodes.iter().filter(|node| **node != held.node) {
+            nodes.delete(node, &<_>::default()).await?;
+        }
+        ns.eventually("the held member is evicted", SOON, async || {
+            let denial = evict(ns, &held.name).await?;
+            ensure!(denial.is_none(), "{denial:?}");
+            Ok(())
+        })
+        .await
+    });
+}
+
+#[test]
+fn hold_starts_and_expires_without_the_controller_while_a_member_flaps() {
+    test_without_controller("flapping", async |ns: &Namespace, belay: &Belay| {
+        let database = Database::start(ns, 2, 0, Some(&SHORT_RULE)).await?;
+        let _gate = Workload::named(ns, NAME).block_readiness();
+        let (mut flapping, held) = (database.replace(&database.members[0]).await?, &database.members[1]);
+
+        let started = clock::time().0;
+        ensure_held(ns, &held.name, "PodBusy").await?;
+        ns.eventually("the hold is recorded", SOON, async || hold_of(ns, held).await).await?;
+        // No single pod is down for maxBusy, so only the hold's deadline can allow the eviction.
+        ns.eventually("the hold expires", PATIENCE, async || {
+            tokio::time::sleep(RETRY).await;
+            flapping = database.replace(&flapping).await?;
+            let denial = evict(ns, &held.name).await?;
+            ensure!(denial.is_none(), "{denial:?}");
+            Ok(())
+        })
+        .await?;
+        let seconds = clock::now().duration_since(started).as_secs();
+        eprintln!("{}: the hold expired after {seconds}s", ns.name());
+        ensure!(seconds >= SHORT_RULE.max_busy_seconds, "the hold lasted only {seconds}s");
+        let webhooks = belay.webhook_pods().await?;
+        let expired = belay.metric_sum(&webhooks, "belay_eviction_reviews_total", "DeadlinePassed").await?;
+        ensure!(expired > 0, "the eviction was allowed for another reason than the deadline");
+        Ok(())
+    });
+}
+
+#[test]
+fn three_recoveries_that_together_exceed_max_busy_cause_no_expiry() {
+    test("recoveries", async |ns: &Namespace, _: &Belay| {
+        // The fourth member is busy during all three recoveries, but its eviction is requested only in the last one.
+        let database = Database::start(ns, 4, MEDIUM_RULE.max_busy_seconds / 3, Some(&MEDIUM_RULE)).await?;
+        let evictions = async {
+            for member in &database.members {
+                ns.eventually(&format!("{} is evicted", member.name), PATIENCE, async || {
+                    tokio::time::sleep(RETRY).await;
+                    let denial = evict(ns, &member.name).await?;
+                    ensure!(denial.is_none(), "{denial:?}");
+                    Ok(())
+                })
+                .await?;
+            }
+            Ok(())
+        };
+        let started = clock::now();
+        let (min_available, ()) = database.min_available_during(evictions).await?;
+        let seconds = clock::now().duration_since(started).as_secs();
+        eprintln!("{}: at least {min_available} available; took {seconds}s", ns.name());
+        ensure!(min_available == 3 && seconds > MEDIUM_RULE.max_busy_seconds);
+
+        hold_in_phase(ns, &database.members[3], "Completed").await?;
+        let holds = ns.holds().await?;
+        ensure!(holds.iter().all(|hold| hold["status"]["outcome"] != "Expired"), "{holds:#?}");
+        for member in &database.members {
+            let events = events(ns, &member.name).await?;
+            ensure!(!events.iter().any(|event| event.starts_with("HoldExpired")), "{events:#?}");
+        }
+        Ok(())
+    });
+}
