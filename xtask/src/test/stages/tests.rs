@@ -24,6 +24,7 @@ fn ci_has_the_suites_that_guard_safety() {
         "security::limits::a",
         "upgrade::holds_and_surges_survive_upgrade_and_rollback_from_latest_release",
         "differential::a",
+        "drain::crashes::a",
         "forecast::differential::a",
     ] {
         assert!(ci.contains(&stage_of(SUITES, test).unwrap()), "{test}");
