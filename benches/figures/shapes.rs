@@ -19,7 +19,7 @@ const PLAN: &str = "plan --from dump.json --prices prices.csv";
 const SHAPES: [(Shape, &str, Option<f64>); 4] = [
     (Shape::Plain, "in three node groups", Some(3.75)),
     (Shape::Types, "with 900 instance types", Some(7.5)),
-    (Shape::Spread, "with zone spread and anti-affinity", Some(4.5)),
+    (Shape::Spread, "with zone spread and anti-affinity", Some(3.5)),
     (Shape::Budgets, "with a budget for every 3 pods", None),
 ];
 

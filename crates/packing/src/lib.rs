@@ -6,6 +6,7 @@
 
 mod amounts;
 mod bound;
+mod memberships;
 mod postpone;
 mod problem;
 mod random;

@@ -58,14 +58,27 @@ pub(crate) struct Repacker<'a> {
     batches: Vec<Batch>,
     /// The open bins that are filled, in order.
     receivers: Vec<usize>,
-    /// Scratch space for indices into `batches`.
-    candidates: Vec<usize>,
+    /// Scratch space for indices into `batches`, with their scores.
+    candidates: Vec<(usize, f32)>,
+    /// Scratch space for the step, class and index of each released pod, with 32 bits each.
+    sort_keys: Vec<u128>,
 }
 
 impl<'a> Repacker<'a> {
     pub(crate) fn new(state: State<'a>, weights: Amounts, min_prices: Amounts) -> Self {
-        let (released, batches, receivers, candidates) = Default::default();
-        Self { state, random: Random::new(), work: 0, weights, min_prices, released, batches, receivers, candidates }
+        let (released, batches, receivers, candidates, sort_keys) = Default::default();
+        Self {
+            state,
+            random: Random::new(),
+            work: 0,
+            weights,
+            min_prices,
+            released,
+            batches,
+            receivers,
+            candidates,
+            sort_keys,
+        }
     }
 
     /// Changes the solution. Returns false if a pod has no destination, or if the cost would exceed `max_cost`.
@@ -198,7 +211,15 @@ impl<'a> Repacker<'a> {
     fn form_batches(&mut self) {
         let state = &self.state;
         let key = |pod: usize| (state.step_of(pod), state.pods[pod].class);
-        self.released.sort_unstable_by_key(|pod| (key(*pod), *pod));
+        // Sorting integers is faster than looking up two keys for each comparison.
+        self.sort_keys.clear();
+        self.sort_keys.extend(self.released.iter().map(|pod| {
+            let (step, class) = key(*pod);
+            ((step as u128) << 64) | ((class as u128) << 32) | *pod as u128
+        }));
+        self.sort_keys.sort_unstable();
+        self.released.clear();
+        self.released.extend(self.sort_keys.iter().map(|key| *key as u32 as usize));
         self.batches.clear();
         let (mut start, damps_size) = (0, self.random.chance(0.5));
         for pods in self.released.chunk_by(|one, other| key(*one) == key(*other)) {
@@ -242,19 +263,26 @@ impl<'a> Repacker<'a> {
         let (site, first_step) = (state.bins[bin].site, state.bins[bin].step.unwrap_or_default());
         let may_use = |batch: &Batch| batch.step >= first_step && state.site_accepts(site, batch.class);
         self.candidates.clear();
-        self.candidates.extend((0..batches.len()).filter(|index| may_use(&batches[*index])));
+        self.candidates.extend((0..batches.len()).filter(|index| may_use(&batches[*index])).map(|index| (index, 0.0)));
         self.work += batches.len();
+        let mut has_bin_changed = true;
         loop {
-            let free = state.bins[bin].free;
             self.work += 10 + self.candidates.len();
-            self.candidates.retain(|index| batches[*index].requests.fits_into(free));
-            let mut best = (f32::MIN, 0);
-            for (position, index) in self.candidates.iter().enumerate() {
-                let score = batches[*index].direction.dot(free);
-                best = if score > best.0 { (score, position) } else { best };
+            // With spread constraints, the rules reject most candidates. The other scores then remain valid.
+            if has_bin_changed {
+                let free = state.bins[bin].free;
+                self.candidates.retain(|(index, _)| batches[*index].requests.fits_into(free));
+                for (index, score) in &mut self.candidates {
+                    *score = batches[*index].direction.dot(free);
+                }
             }
-            let Some(batch) = self.candidates.get(best.1).map(|index| &mut batches[*index]) else { break };
+            let mut best = (f32::MIN, 0);
+            for (position, (_, score)) in self.candidates.iter().enumerate() {
+                best = if *score > best.0 { (*score, position) } else { best };
+            }
+            let Some(batch) = self.candidates.get(best.1).map(|(index, _)| &mut batches[*index]) else { break };
             let is_allowed = state.rules_allow(batch.class, batch.step, site, Some(bin));
+            has_bin_changed = is_allowed;
             if is_allowed && let Some(index) = batch.pods.next() {
                 state.set_destination(self.released[index], Some(bin));
             }

@@ -6,6 +6,7 @@
 use std::ops::Range;
 
 use crate::amounts::{Amounts, Units};
+use crate::memberships::Memberships;
 use crate::problem::Problem;
 use crate::zones::ZoneCounts;
 
@@ -94,6 +95,7 @@ pub(crate) struct State<'a> {
     /// What each budget still allows in each step.
     budgets: Vec<Vec<u32>>,
     quotas: Vec<i64>,
+    memberships: Memberships,
     zones: Vec<ZoneCounts>,
     scratch: Vec<i32>,
     log: Vec<Undo>,
@@ -140,6 +142,7 @@ impl<'a> State<'a> {
             steps: vec![StepTotals::default(); step_count],
             budgets: budgets.collect(),
             quotas: problem.quotas.clone(),
+            memberships: Memberships::new(problem),
             zones,
             scratch: Vec::new(),
             // Growing would copy the log. Unused capacity is never resident.
@@ -188,17 +191,14 @@ impl<'a> State<'a> {
 
     /// Returns whether the groups allow a pod at a site. `bin` is `None` for a node that is not launched yet.
     pub(crate) fn rules_allow(&mut self, class: usize, step: usize, site: usize, bin: Option<usize>) -> bool {
-        let (problem, class) = (self.problem, &self.problem.classes[class]);
-        class.obeys.iter().all(|index| {
-            let (group, counts_itself) = (&problem.groups[*index], class.counted_in.contains(index));
-            match group.topology {
-                Some(topology) => problem.topologies[topology].domains[site]
-                    .is_some_and(|domain| self.zones[*index].allows(step, domain, counts_itself, &mut self.scratch)),
-                None => {
-                    let count = bin.and_then(|bin| self.bins[bin].counts.iter().find(|(other, _)| other == index));
-                    count.map_or(0, |(_, count)| *count) <= group.rule.max_others(0, counts_itself)
-                }
+        self.memberships.of(class).iter().filter(|member| member.obeys).all(|member| {
+            if member.topology.is_some() {
+                let allows =
+                    |domain| self.zones[member.group].allows(step, domain, member.is_counted, &mut self.scratch);
+                return member.domain(self.problem, site).is_some_and(allows);
             }
+            let count = bin.and_then(|bin| self.bins[bin].counts.iter().find(|(group, _)| *group == member.group));
+            count.map_or(0, |(_, count)| *count) <= member.max_others_on_node
         })
     }
 
@@ -334,30 +334,20 @@ impl<'a> State<'a> {
     }
 
     fn count_arrival(&mut self, pod: usize, bin: usize, delta: i32) {
-        let class = &self.problem.classes[self.pods[pod].class];
-        for group in &class.counted_in {
-            if self.problem.groups[*group].topology.is_none() {
+        for member in self.memberships.of(self.pods[pod].class) {
+            if let Some(domain) = member.domain(self.problem, self.bins[bin].site) {
+                let step = self.step_of(pod);
+                self.zones[member.group].add_arrival(step, domain, member, delta);
+            } else if member.topology.is_none() && member.is_counted {
                 let counts = &mut self.bins[bin].counts;
-                match counts.iter().position(|(other, _)| other == group) {
+                // An undo removes the latest entries.
+                match counts.iter().rposition(|(group, _)| *group == member.group) {
                     Some(index) if counts[index].1 + delta == 0 => drop(counts.swap_remove(index)),
                     Some(index) => counts[index].1 += delta,
-                    None => counts.push((*group, delta)),
+                    None => counts.push((member.group, delta)),
                 }
-            } else if let Some(domain) = self.domain(*group, bin) {
-                let step = self.step_of(pod);
-                self.zones[*group].add_count(step, domain, delta);
             }
         }
-        for group in &class.obeys {
-            if let Some(domain) = self.domain(*group, bin) {
-                let step = self.step_of(pod);
-                self.zones[*group].add_arrival(step, domain, class.counted_in.contains(group), delta);
-            }
-        }
-    }
-
-    fn domain(&self, group: usize, bin: usize) -> Option<usize> {
-        self.problem.topologies[self.problem.groups[group].topology?].domains[self.bins[bin].site]
     }
 
     fn apply_removal(&mut self, index: usize, step: Option<usize>) {
@@ -369,9 +359,9 @@ impl<'a> State<'a> {
             for budget in &node.budgets {
                 self.budgets[*budget][step] = self.budgets[*budget][step].saturating_add_signed(-sign);
             }
-            for group in node.pods.iter().flat_map(|class| &self.problem.classes[*class].counted_in) {
-                if let Some(domain) = self.domain(*group, index) {
-                    self.zones[*group].add_count(step, domain, -sign);
+            for member in node.pods.iter().flat_map(|class| self.memberships.of(*class)).filter(|one| one.is_counted) {
+                if let Some(domain) = member.domain(self.problem, index) {
+                    self.zones[member.group].add_count(step, domain, -sign);
                 }
             }
         }

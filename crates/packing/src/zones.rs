@@ -1,5 +1,6 @@
 //! Tracks a group's pod counts in domains of several nodes, such as zones, from step to step.
 
+use crate::memberships::Membership;
 use crate::problem::{Group, Rule};
 
 /// What one step changes in one domain.
@@ -33,8 +34,11 @@ impl ZoneCounts {
         self.update(step, domain, |change| change.count += delta);
     }
 
-    pub(crate) fn add_arrival(&mut self, step: usize, domain: usize, counts_itself: bool, delta: i32) {
-        self.update(step, domain, |change| change.arrivals[usize::from(counts_itself)] += delta);
+    pub(crate) fn add_arrival(&mut self, step: usize, domain: usize, member: &Membership, delta: i32) {
+        self.update(step, domain, |change| {
+            change.count += i32::from(member.is_counted) * delta;
+            change.arrivals[usize::from(member.is_counted)] += i32::from(member.obeys) * delta;
+        });
     }
 
     fn update(&mut self, step: usize, domain: usize, apply: impl FnOnce(&mut Change)) {

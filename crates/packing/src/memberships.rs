@@ -1,0 +1,57 @@
+//! The groups of each class, in one array.
+//!
+//! The search reads them for every move. With thousands of small workloads, following the [`Problem`]'s lists would miss
+//! the CPU cache several times per group.
+
+use crate::problem::{Class, Problem};
+
+/// How the pods of a class take part in a group.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Membership {
+    pub(crate) group: usize,
+    /// `None` if each node is its own domain.
+    pub(crate) topology: Option<usize>,
+    pub(crate) is_counted: bool,
+    pub(crate) obeys: bool,
+    /// Without a topology, the number of other counted pods that the pod's node can have.
+    pub(crate) max_others_on_node: i32,
+}
+
+#[derive(Debug)]
+pub(crate) struct Memberships {
+    entries: Vec<Membership>,
+    /// The index of each class's first entry, followed by the number of entries.
+    starts: Vec<usize>,
+}
+
+impl Memberships {
+    pub(crate) fn new(problem: &Problem) -> Self {
+        let (mut entries, mut starts) = (Vec::new(), vec![0]);
+        for Class { counted_in, obeys, .. } in &problem.classes {
+            let only_obeyed = obeys.iter().filter(|group| !counted_in.contains(group)).map(|group| (*group, false));
+            for (index, is_counted) in counted_in.iter().map(|group| (*group, true)).chain(only_obeyed) {
+                let group = &problem.groups[index];
+                entries.push(Membership {
+                    group: index,
+                    topology: group.topology,
+                    is_counted,
+                    obeys: obeys.contains(&index),
+                    max_others_on_node: group.rule.max_others(0, is_counted),
+                });
+            }
+            starts.push(entries.len());
+        }
+        Self { entries, starts }
+    }
+
+    pub(crate) fn of(&self, class: usize) -> &[Membership] {
+        &self.entries[self.starts[class]..self.starts[class + 1]]
+    }
+}
+
+impl Membership {
+    /// Returns a site's domain, if the group has a topology that includes the site.
+    pub(crate) fn domain(&self, problem: &Problem, site: usize) -> Option<usize> {
+        problem.topologies[self.topology?].domains[site]
+    }
+}
