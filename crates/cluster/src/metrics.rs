@@ -13,7 +13,6 @@ mod probe;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use parking_lot::Mutex;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
 use prometheus_client::metrics::counter::Counter;
@@ -389,7 +388,7 @@ impl Metrics {
         self.set_holds(&[("Active", 1)], Some(1.0));
         self.watch_failing("pods".into());
         self.adjust_busy_pods("arc-runner", "Busy", 1);
-        self.foreign_hints("arc-runner", DO_NOT_DISRUPT, 1);
+        self.foreign_hints("arc-runner", belay_core::do_not_disrupt::DO_NOT_DISRUPT, 1);
         self.busy_hold_ended("JobEnded");
         self.responded("Held");
         self.cost_nodes(&[("Normal", 1)]);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_core::labels::HOSTNAME;
 
 use crate::pod::PodSpec;
-use crate::pod_affinity::{Affinity, Expression, NodeTerm};
+use crate::pod_affinity::{Affinity, Expression, NodeSelector, NodeTerm};
 use crate::storage::PersistentVolumeSpec;
 use crate::workload::HandoverSpec;
 
@@ -39,6 +39,30 @@ impl PersistentVolumeSpec {
     }
 }
 
+impl NodeSelector {
+    /// Returns whether the `matchFields` of every term specify this node.
+    pub fn requires_name(&self, node: &str) -> bool {
+        let specifies_node = |term: &NodeTerm| term.match_fields.iter().any(|field| only_value(field) == Some(node));
+        !self.node_selector_terms.is_empty() && self.node_selector_terms.iter().all(specifies_node)
+    }
+
+    /// Returns the labels whose values every term lists, with those values. Each matching node has such labels, but a node
+    /// that has them does not always match.
+    pub fn required_labels(&self) -> BTreeMap<&str, BTreeSet<&str>> {
+        let terms = &self.node_selector_terms;
+        let keys = terms.iter().take(1).flat_map(|term| &term.match_expressions).map(|label| label.key.as_str());
+        keys.filter_map(|key| {
+            let mut values = BTreeSet::new();
+            for term in terms {
+                let lists = term.match_expressions.iter().filter(|label| label.key == key && label.operator == "In");
+                values.extend(lists.min_by_key(|label| label.values.len())?.values.iter().map(String::as_str));
+            }
+            Some((key, values))
+        })
+        .collect()
+    }
+}
+
 /// Any label other than the hostname could also be set on a new node.
 fn selects_one_node(node_selector: &BTreeMap<String, String>, affinity: &Affinity) -> bool {
     let terms = affinity.node_affinity.required.iter().flat_map(|selector| &selector.node_selector_terms);
@@ -60,3 +84,6 @@ fn only_value(requirement: &Expression) -> Option<&str> {
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests;

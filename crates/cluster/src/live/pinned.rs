@@ -5,7 +5,7 @@ use belay_decide::pinned::is_recreated_after_drain;
 use belay_decide::policy::{HANDOVER_ANNOTATION, is_opted_out};
 use belay_decide::view::PodView;
 use belay_objects::{HandoverSpec, PersistentVolumeSpec};
-use futures::future::try_join_all;
+use futures::future::{BoxFuture, try_join_all};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::ListParams;
@@ -58,30 +58,36 @@ pub enum ReadError {
 
 impl LiveReader {
     /// Reads whether a pod's node is being removed. kubectl evicts right after it cordons, so the cache can be behind.
-    pub async fn read_removal(&self, pod: &PodView) -> Result<Option<NodeRemoval>, String> {
-        let name = pod.node.as_deref().unwrap_or_default();
-        let read = |reader: Self| async move { Api::<NodeSubset>::all(reader.client.clone()).get_opt(name).await };
-        let node = self.read_in_time(read).await?;
-        let signals = node.and_then(|node| evaluate_signals(&project::node(&node), &Signals::default()));
-        Ok(signals.filter(|signals| !signals.soft).map(|signals| NodeRemoval::observe(None, signals, Clock::wall())))
+    pub fn read_removal<'a>(&'a self, pod: &'a PodView) -> BoxFuture<'a, Result<Option<NodeRemoval>, String>> {
+        Box::pin(async move {
+            let name = pod.node.as_deref().unwrap_or_default();
+            let read = |reader: Self| async move { Api::<NodeSubset>::all(reader.client.clone()).get_opt(name).await };
+            let node = self.read_in_time(read).await?;
+            let signals = node.and_then(|node| evaluate_signals(&project::node(&node), &Signals::default()));
+            Ok(signals
+                .filter(|signals| !signals.soft)
+                .map(|signals| NodeRemoval::observe(None, signals, Clock::wall())))
+        })
     }
 
     /// Reads a pod, and its claims and volumes unless its placement is `known`. Returns `None` if the pod has opted out
     /// or no longer exists.
-    pub async fn read_placement(
-        &self,
-        pod: &PodView,
+    pub fn read_placement<'a>(
+        &'a self,
+        pod: &'a PodView,
         known: Option<Placement>,
-    ) -> Result<Option<Placement>, ReadError> {
-        let read = self.read_in_time(|reader| async move {
-            match current_placement(&reader.client, pod, known).await {
-                Err(kube::Error::Api(status)) if matches!(status.code, 401 | 403) => {
-                    Ok(Err(ReadError::Denied(status.message.clone())))
+    ) -> BoxFuture<'a, Result<Option<Placement>, ReadError>> {
+        Box::pin(async move {
+            let read = self.read_in_time(|reader| async move {
+                match current_placement(&reader.client, pod, known).await {
+                    Err(kube::Error::Api(status)) if matches!(status.code, 401 | 403) => {
+                        Ok(Err(ReadError::Denied(status.message.clone())))
+                    }
+                    result => result.map(Ok),
                 }
-                result => result.map(Ok),
-            }
-        });
-        read.await.map_err(ReadError::Unavailable)?
+            });
+            read.await.map_err(ReadError::Unavailable)?
+        })
     }
 }
 
@@ -127,14 +133,13 @@ pub(super) async fn member_needs_node(client: &Client, namespace: &str, name: &s
     let affinities = volumes.iter().flatten().map(|volume| &volume.spec.node_affinity.required);
     let selectors = affinities.chain([&pod.spec.affinity.node_affinity.required]).flatten();
     // A list request cannot express alternative terms or every operator. Omitting a requirement only matches more nodes.
-    let terms = selectors.map(|selector| &selector.node_selector_terms).filter(|terms| terms.len() == 1).flatten();
     let mut labels: Vec<String> = pod.spec.node_selector.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    for term in terms {
-        if term.match_fields.iter().any(|field| field.operator == "In" && field.values == [node]) {
+    for selector in selectors {
+        if selector.requires_name(node) {
             return Ok(true);
         }
-        let required = term.match_expressions.iter().filter(|label| label.operator == "In");
-        labels.extend(required.map(|label| format!("{} in ({})", label.key, label.values.join(","))));
+        let required = selector.required_labels().into_iter();
+        labels.extend(required.map(|(key, values)| format!("{key} in ({})", Vec::from_iter(values).join(","))));
     }
     let params = ListParams::default().labels(&labels.join(",")).limit(2);
     let nodes = Api::<NodeSubset>::all(client.clone()).list_metadata(&params).await?.items;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use belay_decide::busy::members::Members;
 use belay_decide::busy::{BusyPod, ControllerRef, Owner, OwnerLookup, Related, Rule, StateInputs, WaitFor};
 use belay_decide::view::GroupKind;
-use futures::future::select_ok;
+use futures::future::{BoxFuture, select_ok};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DynamicObject, ListParams};
@@ -43,6 +43,8 @@ const MAX_LINKED_PODS: u32 = 50;
 const UNFINISHED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 
 /// A reader that bypasses the cache.
+///
+/// Its futures are boxed, because the webhook would otherwise compile a second copy of each object's deserializer.
 #[derive(Clone)]
 pub struct LiveReader {
     pub(super) client: Client,
@@ -111,8 +113,13 @@ impl LiveReader {
     }
 
     /// Reads the objects that determine the pod's state. The error is a message for users.
-    pub async fn read(&self, rule: &Rule, pod: &BusyPod, now: Timestamp) -> Result<LiveFacts, String> {
-        self.read_in_time(|reader| async move {
+    pub fn read<'a>(
+        &'a self,
+        rule: &'a Rule,
+        pod: &'a BusyPod,
+        now: Timestamp,
+    ) -> BoxFuture<'a, Result<LiveFacts, String>> {
+        Box::pin(self.read_in_time(move |reader| async move {
             let (pod, owner, linked) =
                 tokio::try_join!(reader.pod(rule, pod, now), reader.owner(rule, pod), reader.linked(rule, pod))?;
             let members = match owner.as_ref().filter(|_| rule.spec.wait_for == WaitFor::StatefulSet) {
@@ -120,13 +127,20 @@ impl LiveReader {
                 None => None,
             };
             Ok(LiveFacts { pod, owner, linked, members, related: None })
-        })
-        .await
+        }))
     }
 
     /// Reads a pod. Returns `None` if it does not exist. The error is a message for users.
-    pub async fn read_pod(&self, namespace: &str, name: &str) -> Result<Option<PodSubset>, String> {
-        self.read_in_time(|reader| async move { Api::namespaced(reader.client, namespace).get_opt(name).await }).await
+    pub fn read_pod<'a>(
+        &'a self,
+        namespace: &'a str,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Option<PodSubset>, String>> {
+        Box::pin(
+            self.read_in_time(
+                move |reader| async move { Api::namespaced(reader.client, namespace).get_opt(name).await },
+            ),
+        )
     }
 
     /// Returns the API server's first response to `read`, on either the pooled connection or a new one.

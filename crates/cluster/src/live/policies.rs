@@ -3,6 +3,7 @@
 use belay_api::HandoverPolicy;
 use belay_decide::policy::evictor_matches;
 use belay_decide::view::DeploymentView;
+use futures::future::BoxFuture;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::Api;
 use kube::api::ListParams;
@@ -14,8 +15,12 @@ use crate::populate;
 impl LiveReader {
     /// Returns whether a policy selects the workload, reports `Protected: True`, and does not ignore this eviction
     /// client. The error is a message for users.
-    pub async fn is_reported_protected(&self, workload: &DeploymentView, evictor: &str) -> Result<bool, String> {
-        self.read_in_time(|reader| async move {
+    pub fn is_reported_protected<'a>(
+        &'a self,
+        workload: &'a DeploymentView,
+        evictor: &'a str,
+    ) -> BoxFuture<'a, Result<bool, String>> {
+        Box::pin(self.read_in_time(move |reader| async move {
             let policies: Api<DeserializeGuard<HandoverPolicy>> =
                 Api::namespaced(reader.client.clone(), &workload.namespace);
             let listed = policies.list(&ListParams::default()).await?;
@@ -32,7 +37,6 @@ impl LiveReader {
             let deployments: Api<Deployment> = Api::namespaced(reader.client, &workload.namespace);
             let labels = deployments.get_metadata_opt(&workload.name).await?.and_then(|live| live.metadata.labels);
             Ok(labels.is_some_and(|labels| is_selected(&DeploymentView { labels, ..workload.clone() })))
-        })
-        .await
+        }))
     }
 }

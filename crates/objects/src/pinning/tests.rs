@@ -1,0 +1,42 @@
+use serde_json::{Value, json};
+
+use super::*;
+
+fn term(field: &str, requirements: &[(&str, &str, &str)]) -> Value {
+    let requirements =
+        requirements.iter().map(|(key, operator, value)| json!({"key": key, "operator": operator, "values": [value]}));
+    json!({field: requirements.collect::<Vec<_>>()})
+}
+
+fn selector(terms: &[Value]) -> NodeSelector {
+    serde_json::from_value(json!({"nodeSelectorTerms": terms})).unwrap()
+}
+
+#[test]
+fn label_is_required_only_if_every_term_lists_its_values() {
+    let labels = |requirements: &[_]| term("matchExpressions", requirements);
+    let (host, ssd, nvme) = (("host", "In", "a"), ("disk", "In", "ssd"), ("disk", "In", "nvme"));
+    for (terms, expected) in [
+        (vec![], json!({})),
+        (vec![labels(&[host, ssd])], json!({"host": ["a"], "disk": ["ssd"]})),
+        (vec![labels(&[host, ssd]), labels(&[nvme, host])], json!({"host": ["a"], "disk": ["nvme", "ssd"]})),
+        (vec![labels(&[host, ssd]), labels(&[ssd])], json!({"disk": ["ssd"]})),
+        (vec![labels(&[host]), labels(&[("host", "NotIn", "a")])], json!({})),
+    ] {
+        assert_eq!(json!(selector(&terms).required_labels()), expected, "{terms:?}");
+    }
+}
+
+#[test]
+fn name_is_required_only_if_every_term_specifies_it() {
+    let name = |operator, node| term("matchFields", &[("metadata.name", operator, node)]);
+    for (terms, expected) in [
+        (vec![], false),
+        (vec![name("In", "a")], true),
+        (vec![name("In", "a"), name("In", "a")], true),
+        (vec![name("In", "a"), name("In", "b")], false),
+        (vec![name("NotIn", "a")], false),
+    ] {
+        assert_eq!(selector(&terms).requires_name("a"), expected, "{terms:?}");
+    }
+}
