@@ -1,5 +1,5 @@
 //! An HTTP proxy in front of the API server that stops responding after a chosen write, so that a test can kill the
-//! client at exactly that point.
+//! client at exactly that point. It can also reject writes.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -33,6 +33,7 @@ pub struct ApiProxy {
 struct State {
     upstream: kube::Client,
     write_limit: Option<usize>,
+    rejection: Mutex<Option<Value>>,
     writes: Mutex<Vec<String>>,
     /// The latest [`annotation_changes`] of each path. The lock also serializes the writes.
     annotations: tokio::sync::Mutex<HashMap<String, Vec<(String, bool)>>>,
@@ -59,7 +60,13 @@ impl ApiProxy {
         });
         std::fs::write(&kubeconfig, config.to_string())?;
         let annotations = tokio::sync::Mutex::default();
-        let state = Arc::new(State { upstream, write_limit, writes: Mutex::default(), annotations });
+        let state = Arc::new(State {
+            upstream,
+            write_limit,
+            rejection: Mutex::default(),
+            writes: Mutex::default(),
+            annotations,
+        });
         let server = AbortOnDropHandle::new(tokio::spawn(serve(listener, state.clone())));
         Ok(Self { kubeconfig, state, _server: server })
     }
@@ -67,6 +74,11 @@ impl ApiProxy {
     /// Returns the path of a kubeconfig that connects to the proxy.
     pub fn kubeconfig(&self) -> &Path {
         &self.kubeconfig
+    }
+
+    /// Responds to each write with this Status instead of forwarding it. `None` ends that.
+    pub fn reject_writes(&self, status: Option<Value>) {
+        *self.state.rejection.lock() = status;
     }
 
     /// Returns the method, path and body of each counted write so far.
@@ -99,6 +111,10 @@ impl State {
         let request = Request::from_parts(head, Body::from(body));
         if is_read_only {
             return Ok(self.upstream.send(request).await?);
+        }
+        if let Some(status) = &*self.rejection.lock() {
+            let response = Response::builder().status(&*status["code"].to_string());
+            return Ok(response.body(status.to_string().into_bytes().into())?);
         }
 
         let mut annotations = self.annotations.lock().await;

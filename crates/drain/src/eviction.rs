@@ -74,12 +74,13 @@ pub(crate) async fn remove(session: &mut Session<'_>, pods: &[Pod], plan: &Drain
         }
         let replaced = handovers.step(session, &live).await?;
         let has_handover = remaining.values().any(|(_, method)| matches!(method, Method::Detach | Method::Webhook));
+        let method_of = |pod: &Pod| remaining.get(&*pod.metadata.uid).map(|(_, method)| *method);
         let has_plain =
-            live.iter().any(|pod| pod.metadata.deletion_timestamp.is_none() && method(pod) == Method::Plain);
+            live.iter().any(|pod| pod.metadata.deletion_timestamp.is_none() && method_of(pod) == Some(Method::Plain));
         let (mut due, mut waits, mut queued) = (Vec::new(), Vec::new(), Vec::new());
         for pod in &live {
             let wait = |message: &str| Wait { pod: Some(name_of(pod)), message: message.to_owned() };
-            let method = remaining.get(&*pod.metadata.uid).map(|(_, method)| *method);
+            let method = method_of(pod);
             if method != Some(Method::Detach) && is_serving(pod) {
                 let hold =
                     denials.0.get(&pod.metadata.uid).filter(|one| one.is_hold && method == Some(Method::Webhook));

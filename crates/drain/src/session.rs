@@ -136,7 +136,7 @@ impl<'a> Session<'a> {
         self.unless_stopped(tokio::time::sleep(time)).await
     }
 
-    /// Repeats a request while the API server is unavailable or reports a conflict.
+    /// Repeats a request while the API server is unavailable or reports a conflict, and shows the error meanwhile.
     pub(crate) async fn retry<T>(
         &mut self,
         request: impl AsyncFn(&Client, &str) -> Result<T, ApplyError>,
@@ -144,7 +144,6 @@ impl<'a> Session<'a> {
         self.check().await?;
         loop {
             match Box::pin(request(self.client, &self.node)).await {
-                Err(error) if error.is_benign() => self.unless_stopped(tokio::time::sleep(POLL_INTERVAL)).await?,
                 Err(error) if is_transient(&error) => self.pause(Wait::only(error.to_string())).await?,
                 result => return Ok(result?),
             }

@@ -1,6 +1,7 @@
 //! Runs that stop partway.
 
 use anyhow::ensure;
+use belay_e2e::api_proxy::ApiProxy;
 use belay_e2e::world::Namespace;
 use serde_json::json;
 
@@ -75,6 +76,23 @@ fn budget_added_during_the_first_drain_stops_the_run_before_the_second_node() {
         for write in scene.operator.writes()? {
             ensure!(write.name != blocked.name && write.name != evictable.name, "{write:?}");
         }
+        scene.ensure_moved(ns).await
+    });
+}
+
+#[test]
+fn persistent_conflict_is_reported_until_it_ends() {
+    test("conflict", async |ns: &Namespace| {
+        let scene = Scene::create(ns).await?;
+        let proxy = ApiProxy::start(ns.cluster(), &scene.operator.kubeconfig, None).await?;
+        proxy.reject_writes(Some(
+            json!({"status": "Failure", "code": 409, "reason": "Conflict", "message": "conflict"}),
+        ));
+        let run = scene.operator.drain_with(proxy.kubeconfig(), &[&scene.node]).await?;
+        run.event("Waiting", "modified concurrently").await?;
+
+        proxy.reject_writes(None);
+        run.exits_with(0).await?;
         scene.ensure_moved(ns).await
     });
 }
