@@ -2,13 +2,13 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, ensure};
 use belay_test_programs as programs;
 use clap::Args;
 
-use crate::workspace;
+use crate::workspace::{self, BELAY_BIN, Executable};
 
 /// The markers around the table in contributing/benchmarks.md.
 const MARKS: [&str; 2] = ["<!-- figures: cargo xtask bench --write -->\n", "<!-- end of figures -->"];
@@ -33,6 +33,9 @@ pub(crate) struct BenchArgs {
     execute_args: Vec<String>,
 }
 
+/// The binary with all parts that have no separate one.
+const FIGURES: &str = "figures";
+
 /// The benchmarks that use upstream code, generated clusters or a real control plane. Each has a separate binary.
 const STANDALONE: [&str; 5] = ["plan", "savings", "devices", "advise", "related"];
 
@@ -43,48 +46,66 @@ const EXECUTE: &str = "execute";
 pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
     let runs_execute = args.parts.iter().any(|part| part == EXECUTE);
     ensure!(runs_execute || args.execute_args.is_empty(), "only the benchmark {EXECUTE} accepts arguments after --");
-    let (standalone, figure_parts): (Vec<&str>, Vec<&str>) =
-        args.parts.iter().map(String::as_str).partition(|part| STANDALONE.contains(part) || *part == EXECUTE);
+    let is_selected = |part: &str| args.parts.is_empty() || args.parts.iter().any(|one| one == part);
+    let figure_parts: Vec<&str> =
+        args.parts.iter().map(String::as_str).filter(|part| !STANDALONE.contains(part) && *part != EXECUTE).collect();
+    let figures = (args.parts.is_empty() || !figure_parts.is_empty()).then_some(FIGURES);
+    let benches: Vec<&str> =
+        figures.into_iter().chain(STANDALONE.into_iter().filter(|part| is_selected(part))).collect();
+    let built = build(&args.profile, benches.iter().copied().chain(runs_execute.then_some(EXECUTE)))?;
     let mut table = String::new();
-    if !figure_parts.is_empty() || standalone.is_empty() {
-        let is_selected = |part| figure_parts.is_empty() || figure_parts.contains(&part);
-        let mut peers = Vec::new();
-        if is_selected("load") {
-            peers.push(("BELAY_PEER_WEBHOOK", programs::peer_webhook()?));
+    for bench in benches {
+        let mut command = command(&built, bench)?;
+        if bench == FIGURES {
+            command.args(&figure_parts);
+            if is_selected("load") {
+                command.env("BELAY_PEER_WEBHOOK", programs::peer_webhook()?);
+            }
+            if is_selected("baseline") {
+                command.env("BELAY_BASELINE_FIGURES", baseline()?);
+            }
         }
-        if is_selected("baseline") {
-            peers.push(("BELAY_BASELINE_FIGURES", baseline()?));
-        }
-        table.push_str(&measure(&args.profile, "belay", "figures", &figure_parts, &peers)?);
-    }
-    for part in STANDALONE.iter().filter(|part| args.parts.is_empty() || standalone.contains(part)) {
-        let package = if matches!(*part, "advise" | "related") { "belay-e2e" } else { "belay-oracles" };
-        let lines = measure(&args.profile, package, part, &[], &[])?;
         // Keep only the first table's header.
         let header_lines = if table.is_empty() { 0 } else { 2 };
-        table.extend(lines.split_inclusive('\n').skip(header_lines));
+        let rows: String = measure(&mut command, bench)?.split_inclusive('\n').skip(header_lines).collect();
+        // A later failure must not discard these results.
+        print!("{rows}");
+        table.push_str(&rows);
     }
-    print!("{table}");
     if args.write {
         write(&table)?;
     }
     if runs_execute {
-        compare_with_karpenter(&args.profile, &args.execute_args)?;
+        let status = command(&built, EXECUTE)?.args(&args.execute_args).status();
+        let status = status.with_context(|| format!("cannot run the benchmark {EXECUTE}"))?;
+        ensure!(status.success(), "the benchmark {EXECUTE} failed or missed a target ({status})");
     }
     let failed = failed_rows(&table);
     ensure!(failed.is_empty(), "these targets were missed or not measured:\n{}", failed.join("\n"));
     Ok(())
 }
 
-/// Runs the benchmark `execute`, which exits with code 1 if it misses a target.
-fn compare_with_karpenter(profile: &str, args: &[String]) -> anyhow::Result<()> {
-    let mut command = workspace::cargo();
-    command
-        .args(["bench", "--quiet", "--profile", profile, "--package", "belay-e2e", "--bench", EXECUTE, "--"])
-        .args(args);
-    let status = command.status().context("cannot run cargo")?;
-    ensure!(status.success(), "the benchmark {EXECUTE} failed or missed a target ({status})");
-    Ok(())
+/// Builds `belay` and the benchmarks. With one build per package, the dependencies would get different features, and be
+/// compiled several times.
+fn build<'a>(profile: &str, benches: impl Iterator<Item = &'a str>) -> anyhow::Result<Vec<Executable>> {
+    let mut cargo = workspace::cargo();
+    cargo.args(["build", "--locked", "--workspace", "--bin=belay", "--profile", profile]);
+    workspace::build(cargo.args(benches.map(|bench| format!("--bench={bench}"))))
+}
+
+/// Returns a command that runs a benchmark on the `belay` binary that was built with it, unless `BELAY_BIN` is set.
+fn command(built: &[Executable], bench: &str) -> anyhow::Result<Command> {
+    let executable = find(built, bench)?;
+    let mut command = Command::new(&executable.path);
+    command.current_dir(&executable.package);
+    if std::env::var_os(BELAY_BIN).is_none() {
+        command.env(BELAY_BIN, &find(built, "belay")?.path);
+    }
+    Ok(command)
+}
+
+fn find<'a>(built: &'a [Executable], target: &str) -> anyhow::Result<&'a Executable> {
+    built.iter().find(|executable| executable.target == target).with_context(|| format!("cargo did not build {target}"))
 }
 
 /// Returns the rows whose target was missed or that could not be measured.
@@ -108,25 +129,13 @@ fn baseline() -> anyhow::Result<PathBuf> {
     // Use a separate target directory, because Cargo would confuse that version's packages with the current ones.
     let built = workspace::build(command.arg("--target-dir=target").current_dir(&source))
         .with_context(|| format!("cannot build the benchmark in {}", source.display()))?;
-    built
-        .into_iter()
-        .find(|executable| executable.target == "figures")
-        .map(|executable| executable.path)
-        .context("cargo did not build the benchmark")
+    Ok(find(&built, FIGURES)?.path.clone())
 }
 
-/// Runs a benchmark and returns its table. `peers` are environment variables with the paths of binaries to compare with.
-fn measure(
-    profile: &str,
-    package: &str,
-    bench: &str,
-    parts: &[&str],
-    peers: &[(&str, PathBuf)],
-) -> anyhow::Result<String> {
-    let mut command = workspace::cargo();
-    command.envs(peers.iter().cloned());
-    command.args(["bench", "--quiet", "--profile", profile, "--package", package, "--bench", bench, "--"]).args(parts);
-    let output = command.stderr(Stdio::inherit()).output().context("cannot run cargo")?;
+/// Runs a benchmark and returns its table.
+fn measure(command: &mut Command, bench: &str) -> anyhow::Result<String> {
+    let output =
+        command.stderr(Stdio::inherit()).output().with_context(|| format!("cannot run the benchmark {bench}"))?;
     ensure!(output.status.success(), "the benchmark {bench} failed ({})", output.status);
     String::from_utf8(output.stdout).context("the benchmark's output is not UTF-8")
 }
