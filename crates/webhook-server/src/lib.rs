@@ -32,6 +32,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::response::Response;
+use futures::future::BoxFuture;
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
@@ -203,7 +204,12 @@ impl Server {
     /// Serves until `terminate` is canceled, and then shuts down within [`linger`](Options::linger) plus
     /// [`drain`](Options::drain) plus one second. The caller must fail its readiness check when `terminate` is canceled.
     /// Socket errors do not stop the server.
-    pub async fn serve(self, listener: TcpListener, terminate: CancellationToken) -> ShutdownReport {
+    pub fn serve(self, listener: TcpListener, terminate: CancellationToken) -> BoxFuture<'static, ShutdownReport> {
+        // An unboxed future is compiled in the calling crate, which the image optimizes for size.
+        Box::pin(self.run(listener, terminate))
+    }
+
+    async fn run(self, listener: TcpListener, terminate: CancellationToken) -> ShutdownReport {
         let Self { tls, router, options, fallback, telemetry } = self;
         let (linger, drain) = (options.linger, options.drain);
         let shared = Arc::new(Shared {
