@@ -28,8 +28,7 @@ imagePullSecrets: []
 nodeSelector: {}
 # Tolerations for all pods of the chart. A component's `tolerations` are added to them.
 tolerations: []
-# Affinity for all pods of the chart. If a component sets the same key, such as `nodeAffinity`, the component's value
-# replaces this one.
+# Affinity for all pods of the chart. A component's key, such as `nodeAffinity`, replaces the same key here.
 affinity: {}
 # Additional objects to install, such as a ResourceQuota or a FlowSchema. They are not evaluated as templates.
 extraObjects: []
@@ -60,9 +59,9 @@ rbac:
   # Allow the built-in `view`, `edit` and `admin` roles to read Belay's objects, and `edit` and `admin` to write
   # HandoverPolicies.
   aggregateToUserRoles: true
-  # Namespace that Karpenter runs in, such as `kube-system`. If set, the controller reads instance types and prices from
-  # Karpenter's metrics for consolidation plans. This grants `get` on `pods/proxy` for all pods in that namespace. The
-  # permission is not granted if `consolidation.instanceTypes` is set.
+  # Namespace that Karpenter runs in, such as `kube-system`. If set, consolidation plans use the instance types and
+  # prices in Karpenter's metrics. This grants `get` on `pods/proxy` for all pods in that namespace, unless
+  # `consolidation.instanceTypes` is set.
   karpenterNamespace: ""
 
 scope:
@@ -74,8 +73,7 @@ scope:
   previousNamespaces: null
 
 evictionHold:
-  # Enable the eviction hold. Belay denies the eviction of a protected pod with HTTP 429, which eviction clients retry,
-  # until a replacement pod is available or the deadline passes.
+  # Deny the eviction of a protected pod until a replacement pod is available or the deadline passes.
   enabled: true
   # How long to keep a completed EvictionHold before deleting it.
   historyTTL: 1h
@@ -98,9 +96,8 @@ evictionHold:
     # Start `Scale` handovers on tentative signals (`DeletionCandidateOfClusterAutoscaler`), which often disappear
     # without a node removal. These signals never start a `Restart` or `Detach` handover.
     softSignals: false
-    # Additional taints that signal a node removal, as `[{key: …, notice: 45s}]`. Set `notice` if the node is removed
-    # without waiting for its pods: it limits how long they are held after Belay sees the taint. An entry for a built-in
-    # taint overrides it.
+    # Additional taints that signal a node removal, as `[{key: …, notice: 45s}]`. The optional `notice` limits how long
+    # pods are held after Belay sees the taint. An entry for a built-in taint overrides it.
     taints: []
     # Node condition types that signal a node removal while they are `True`, such as `KernelDeadlock`.
     conditions: []
@@ -116,18 +113,16 @@ evictionHold:
     # Allow `handover: Scale`. If disabled, the controller has no permission to patch autoscalers or Rollouts, and can
     # patch your pods only if Detach, busy hints or deletion costs are enabled.
     enabled: true
-    # Time since the last eviction request after which a drain is treated as abandoned, for every handover method.
-    # Belay then removes surge replicas and returns detached pods, and the next request starts a new hold. At least
-    # `4m30s`. For Cluster Autoscaler, which retries after 10 minutes, Belay uses at least `13m`.
+    # Time since the last eviction request after which a drain is treated as abandoned, for every handover method. Belay
+    # then removes surge replicas and returns detached pods, and the next request starts a new hold. At least `4m30s`.
+    # For Cluster Autoscaler, Belay uses at least `13m`.
     abandonAfter: 6m
   defaultPolicy:
     # Apply a default policy to Deployments that no HandoverPolicy selects.
     enabled: false
     # Namespaces that the default policy applies to. `"*"` matches all namespaces that are not excluded.
     namespaces: []
-    # Handover method. `Restart` rolls out a single-replica Deployment. `Scale` temporarily adds replicas, and works for
-    # any replica count if the workload tolerates an extra pod. `Detach` replaces a pod without modifying its
-    # Deployment. `Auto` chooses a method that works for the Deployment.
+    # Handover method: `Auto` (recommended), `Detach`, `Restart` or `Scale`. See docs/concepts/handovers.md.
     handover: Restart
     # When a handover starts. `OnEviction`: when a pod's eviction is requested. `OnDoom`: also when the pod's node has a
     # node removal signal.
@@ -141,8 +136,8 @@ evictionHold:
     # Action if the replacement pod is not available in time. `Release` allows the eviction. `RollBack` also restores
     # the previous pod template.
     onFailure: Release
-    # Action if a handover makes no progress. `Release` allows the eviction after about a minute, unless waiting protects
-    # the last pod or a budget denies the eviction. `Wait` holds the pod until the deadline.
+    # Action if a handover makes no progress. `Release` allows the eviction after about a minute, unless waiting
+    # protects the last pod or a budget denies the eviction. `Wait` holds the pod until the deadline.
     onBlocked: Release
 
 # A busy rule with every key. name, podSelector and states are required. namespaces, owner, linkedPods, related and
@@ -193,9 +188,8 @@ evictionHold:
 #       idle: Allow                      # or DeleteOwner: deny the eviction and delete the owner (not with `through`)
 
 busyHints:
-  # Enable busy hints. Belay keeps annotations and labels such as `cluster-autoscaler.kubernetes.io/safe-to-evict` and
-  # `karpenter.sh/do-not-disrupt` in sync with each pod's busy state. It also denies the eviction of a busy pod until
-  # the pod is idle or `maxBusy` has passed.
+  # Set hints such as `karpenter.sh/do-not-disrupt` on busy pods, and deny their eviction until they are idle or
+  # `maxBusy` has passed.
   enabled: false
   # Built-in rule sets to enable: `agones`, `airflow`, `arc` (GitHub Actions runner scale sets), `argo-workflows`,
   # `buildkite`, `gitlab-runner`, `jobs` (Kubernetes Jobs), `longhorn` (experimental), `spark`, `statefulsets` or
@@ -204,32 +198,26 @@ busyHints:
   # Overrides for all rules of a preset, keyed by preset name. Supports `namespaces`, `startupGrace`, `idleDebounce`,
   # `maxBusy`, `onUnknown`, and individual keys of `hints` and `eviction`.
   presetOverrides: {}
-  # Custom busy rules; values.yaml has an example with every key. The first rule that selects a pod applies to it.
-  # Custom rules come before presets.
+  # Custom busy rules; values.yaml has an example with every key. They take precedence over presets.
   rules: []
-  # Validate the expressions of custom rules in a Job before each install or upgrade. An error fails a first install. An
-  # upgrade continues if Belay can still run with the configuration.
+  # Validate the expressions of custom rules in a Job before each install or upgrade. See docs/reference/busy-rules.md.
   checkRules: true
 
 deletionCost:
-  # Enable deletion costs, so that a ReplicaSet scale-down first removes pods from the nodes that consolidation would
-  # remove first. Belay ranks the nodes and sets `controller.kubernetes.io/pod-deletion-cost` on their pods, preserving
-  # each workload's zone spread. It never changes a value that another client set.
+  # Set pod deletion costs, so that a ReplicaSet scale-down first removes pods from the nodes that consolidation would
+  # remove first. See docs/concepts/ranking.md.
   enabled: false
   # Maximum number of nodes to rank, from 1 to 500. Pods on other nodes get no deletion cost.
   maxNodes: 50
-  # Rank only the nodes in these pools. A node's pool is the value of the first of these labels that it has:
-  # `karpenter.sh/nodepool`, `cloud.google.com/gke-nodepool`, `eks.amazonaws.com/nodegroup`,
-  # `kubernetes.azure.com/agentpool`, `alpha.eksctl.io/nodegroup-name`, `kops.k8s.io/instancegroup`. `*` is a wildcard,
-  # and `key=value,key=value` selects nodes by label. If empty, Belay ranks Karpenter's nodes, or all nodes in a cluster
-  # without Karpenter.
+  # Rank only the nodes in these pools (see docs/reference/annotations.md). `*` is a wildcard, and `key=value,key=value`
+  # selects nodes by label. If empty, Belay ranks Karpenter's nodes, or all nodes in a cluster without Karpenter.
   nodePools: []
   # Preserve the zone spread of workloads that have no topology spread constraints.
   spreadZones: false
   # How long after a change Belay treats a node, pod or ReplicaSet as still changing, from `1s` to `1h`.
   settlePeriod: 5m
   # How long Belay pauses writes for a node or ReplicaSet after another controller overwrote its deletion costs, from
-  # `1s` to `24h`. The pause doubles with each repeated conflict.
+  # `1s` to `24h`. Each repeat doubles the pause.
   standDownPeriod: 10m
   # Maximum deletion cost writes per second, from 1 to 100. They also count against the top-level `writesPerSecond`,
   # which must be higher.
@@ -240,13 +228,13 @@ consolidation:
   # to date. `Execute`: it also executes the plan in `executeNodePools`.
   mode: "Off"
   # NodePools from which `Execute` mode removes nodes. Keep this value in the upgrade that disables `Execute`, so that
-  # the cleanup Job has permission to revert an unfinished command.
+  # the cleanup Job has permission to revert an unfinished consolidation command.
   executeNodePools: []
-  # In `Execute` mode, Belay evicts the pods of a command itself and steers their replacements to the planned nodes,
-  # with a webhook for pod bindings that always fails open. If `false`, or with `search: Prefixes`, Karpenter drains the
-  # nodes and Belay executes only commands with at most one new node.
+  # In `Execute` mode, Belay evicts pods itself and steers their replacements to the planned nodes. If `false`, or with
+  # `search: Prefixes`, Karpenter drains the nodes and Belay executes only consolidation commands with at most one new
+  # node.
   steerPods: true
-  # Maximum number of commands that `Execute` mode runs concurrently, from 1 to 5.
+  # Maximum number of consolidation commands that `Execute` mode runs concurrently, from 1 to 5.
   maxConcurrent: 1
   # Name of a ConfigMap in the release namespace whose only key lists the available instance types, in the format of
   # `belay plan --instance-types`. If empty, Belay uses Karpenter's metrics (see `rbac.karpenterNamespace`), or
@@ -263,16 +251,16 @@ consolidation:
   isolation: None
   # Where pods can move. `Cluster`: to any node that fits them. `NodePool`: only to nodes in their current pool.
   destinations: Cluster
-  # How Belay searches for nodes to remove. `Full`: it optimizes the whole cluster for the target and in `Execute`
-  # mode, and tries more sets of nodes than Karpenter for a command. `Prefixes`: it tries only the sets that Karpenter
-  # tries, also in `Execute` mode.
+  # How Belay searches for nodes to remove. `Full`: it optimizes the whole cluster for the plan's target and in
+  # `Execute` mode, and tries more sets of nodes than Karpenter for a consolidation command. `Prefixes`: it tries only
+  # the sets that Karpenter tries, also in `Execute` mode.
   search: Full
-  # Minimum savings of a step of the target, and of a command in `Execute` mode: an amount per hour, such as `0.05`, or
-  # a percentage of the price of the removed nodes, such as `5%`. Steps and commands that save less are dropped. It has
-  # no effect on the commands that a plan lists, or with `search: Prefixes`.
+  # Minimum savings of a step of the plan's target, and of a consolidation command in `Execute` mode: an amount per
+  # hour, such as `0.05`, or a percentage of the price of the removed nodes, such as `5%`. It has no effect on the
+  # commands that a plan lists, or with `search: Prefixes`.
   minSavings: 0
-  # Time limit for one plan. The search for the next command runs first, and the search for the target gets the rest,
-  # but at least half.
+  # Time limit for one plan. The search for the next consolidation command runs first, and the search for the plan's
+  # target gets the rest, but at least half.
   deadline: 1m
   # Per-zone limits in addition to the NodePool disruption budgets, as
   # `[{nodePool: general, zone: eu-west-1a, nodes: "1"}]`. `nodes` is the number or percentage of nodes in that pool and
@@ -290,9 +278,8 @@ consolidation:
   spotToSpot: Auto
 
 probe:
-  # Enable the self-probe. The leader periodically checks that the API server can reach the webhook, with a dry-run
-  # eviction of a pod that does not exist. It reports failures in metrics, an Event and the log. Requires the eviction
-  # hold or busy hints.
+  # Check periodically that the API server can reach the webhook, and report failures in metrics, an Event and the log.
+  # Requires the eviction hold or busy hints.
   enabled: true
   # Time between probes, from `5s` to `10m`.
   interval: 1m
@@ -302,13 +289,11 @@ probe:
 
 cleanup:
   # Run cleanup Jobs in the release namespace, which remove Belay's annotations and labels from pods and restore replica
-  # counts that a handover raised. One Job runs before an uninstall, and one runs after an upgrade for disabled
-  # capabilities. Values that another client has changed are not removed. The Jobs use the controller's image, resources
-  # and scheduling settings.
+  # counts that a handover raised. See docs/operations/uninstall.md. The Jobs use the controller's image, resources and
+  # scheduling settings.
   enabled: true
   # Run a cleanup Job after each upgrade that may have disabled a capability or narrowed the scope. The Job makes a few
-  # cluster-wide list requests. If disabled, the uninstall Job gets the permissions to clean up after disabled
-  # capabilities.
+  # cluster-wide list requests. If disabled, the uninstall Job does this cleanup.
   onUpgrade: true
 
 admission:
@@ -326,10 +311,9 @@ admission:
     # CEL conditions that must all be true for the API server to call Belay about an eviction. `object` is the Eviction,
     # not the pod.
     matchConditions: []
-    # Add two standby webhook entries, each served by half of the replicas, so that an eviction is still held if it is
-    # sent to a replica that has just crashed. Requires `failurePolicy: Ignore` and at least two replicas. `Auto`: add
-    # them if `certs.mode` is `auto`. `Always`: add them in any mode; the certificate must also include the Services
-    # `…-webhook-a` and `…-webhook-b`. `Never`: do not add them.
+    # Add two standby webhook entries, which hold an eviction if a replica has just crashed. Requires
+    # `failurePolicy: Ignore` and at least two replicas. `Auto`: add them if `certs.mode` is `auto`. `Always`: add them
+    # in any mode, with a certificate as in docs/operations/availability.md. `Never`: do not add them.
     standby: Auto
   podCreation:
     # What the API server does with a new pod if the webhook is unavailable. With `Fail`, it cannot create pods of
@@ -357,13 +341,14 @@ admissionPolicy:
   # attributes those changes to Belay, and denies the update unless the key is listed here.
   extraKeys: []
   # Create a ValidatingAdmissionPolicy that allows only Belay to change its state annotations (such as
-  # `belay.dev/managed` and `belay.dev/surge`) on pods, Deployments and autoscalers.
+  # `belay.dev/managed` and `belay.dev/surge`) on pods, Deployments and autoscalers. The other two policies do not
+  # require this value.
   enabled: false
   # Additional users who can change Belay's state annotations, such as administrators who run `belay cleanup` manually.
   exemptUsers: []
   # Create a ValidatingAdmissionPolicy that warns when a workload or namespace gets a `belay.dev/` key that has no
-  # effect, such as a misspelled or misplaced opt-in. It never denies a request, and does not depend on
-  # `admissionPolicy.enabled`.
+  # effect, such as a misspelled or misplaced opt-in. It never denies a request. Disabling it also removes the security
+  # limits, unless `limits` or `enabled` is true.
   warnings: true
 
 certs:
@@ -376,13 +361,12 @@ certs:
     issuerRef: {}
     # Lifetime of the serving certificate, at least `1h`. cert-manager renews it after two thirds of that time.
     duration: 2160h
-    # Use cert-manager's cainjector to set the `caBundle`. If disabled, Belay's controller sets it from the
-    # certificate's `ca.crt`, and keeps the previous CA for 10 more minutes. Disable this in clusters without
-    # cainjector, and while you migrate to this mode.
+    # Use cert-manager's cainjector to set the `caBundle`. If disabled, Belay's controller sets it from `ca.crt`.
+    # Disable this in clusters without cainjector, and while you migrate to this mode.
     caInjector: true
   existingSecret:
-    # Name of a Secret in the release namespace that contains `tls.crt`, `tls.key` and `ca.crt`. The certificate must be
-    # valid for the webhook's Service (`belay-webhook.belay-system.svc`).
+    # Name of a Secret in the release namespace that contains `tls.crt`, `tls.key` and `ca.crt`. See
+    # docs/operations/certificates.md.
     name: ""
 
 # Security context of the pods. `runAsUser` is unset, so that platforms can assign one; the image's user is 65532.
@@ -401,10 +385,10 @@ securityContext:
 webhook:
   # Number of webhook replicas. One can serve all requests; a second keeps the webhook available during a node drain.
   replicas: 2
-  # Container port of the webhook. In a private GKE cluster, ports 443 and 10250 need no firewall rule.
+  # Container port of the webhook. For GKE, see docs/getting-started/install.md.
   port: 8443
-  # Use the host network, for control planes that cannot reach the pod network, such as EKS with an overlay network.
-  # Each replica then needs a separate node, and a rollout stops one replica before its replacement is Ready.
+  # Use the host network, for control planes that cannot reach the pod network. Each replica then needs a separate node,
+  # and a rollout stops one replica before its replacement is Ready.
   hostNetwork: false
   clientAuth:
     # PEM certificates of the CAs that sign the API server's client certificate. If set, the webhook rejects all other
@@ -430,8 +414,7 @@ webhook:
     name: ""
     # Annotations for the ServiceAccount.
     annotations: {}
-  # Resources of each replica. There is no CPU limit, because throttling would delay every eviction and pod creation.
-  # The memory limit is enough for about 50,000 pods, including the initial list; raise it for larger clusters.
+  # Resources of each replica. For sizing, see docs/operations/availability.md.
   resources:
     requests:
       cpu: 20m
@@ -502,8 +485,8 @@ controller:
     name: ""
     # Annotations for the ServiceAccount.
     annotations: {}
-  # Resources of each replica. The memory limit is enough for about 50,000 pods, including the initial list; raise it
-  # for larger clusters.
+  # Resources of each replica. The memory limit is enough for about 50,000 pods, including consolidation plans for 1,700
+  # nodes.
   resources:
     requests:
       cpu: 20m
@@ -561,7 +544,7 @@ podMonitor:
   interval: 30s
   # Scrape timeout. Must not be longer than `interval`.
   scrapeTimeout: 10s
-  # Target relabelings. The alerts need the `namespace`, `pod` and `job` labels unchanged.
+  # Scrape target relabelings. The alerts need the `namespace`, `pod` and `job` labels unchanged.
   relabelings: []
   # Metric relabelings.
   metricRelabelings: []
@@ -576,7 +559,7 @@ serviceMonitor:
   interval: 30s
   # Scrape timeout. Must not be longer than `interval`.
   scrapeTimeout: 10s
-  # Target relabelings. The alerts need the `namespace`, `pod` and `job` labels unchanged.
+  # Scrape target relabelings. The alerts need the `namespace`, `pod` and `job` labels unchanged.
   relabelings: []
   # Metric relabelings.
   metricRelabelings: []
@@ -595,8 +578,7 @@ prometheusRule:
   # Labels to group alerts by in addition to `namespace`, such as `[cluster]` if one Prometheus has the metrics of
   # several clusters. `BelayWebhookAbsent` then fires only if no cluster has webhook metrics.
   groupBy: []
-  # URL of the runbook page. Each alert's `runbook_url` is this value plus the alert's anchor. The default is the page's
-  # path in the repository; set the URL of your copy to get working links.
+  # URL of the runbook page. Each alert adds its anchor. Set the URL of your copy to get working links.
   runbookUrl: docs/operations/runbooks.md
 
 dashboard:
@@ -611,7 +593,7 @@ dashboard:
 
 networkPolicy:
   # Create NetworkPolicies that allow ingress only to the webhook and admin ports, and egress only to port 53 and
-  # `apiServerPorts`. They allow any address unless you set the peers below.
+  # `apiServerPorts`.
   enabled: false
   # NetworkPolicy peers that can reach the webhook port, such as `ipBlock`s of the API servers. If empty, all sources
   # are allowed.

@@ -42,8 +42,8 @@ pub(super) struct CleanupArgs {
     validating_configuration: Option<String>,
     #[command(flatten)]
     keep: KeepArgs,
-    /// Keep EvictionHolds, but still revert surges. Use this if the eviction hold is enabled and only Scale handovers
-    /// are disabled.
+    /// Keep EvictionHolds, but still remove surge replicas. Use this if the eviction hold is enabled and only Scale
+    /// handovers are disabled.
     #[arg(long, conflicts_with = "stop_controller")]
     keep_holds: bool,
     /// Keep the pods that a handover has detached or labeled. Use this if Detach handovers are enabled.

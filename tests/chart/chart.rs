@@ -20,9 +20,6 @@ pub(crate) const DRY_RUN: &str = "dry-run.hold.belay.dev";
 /// The default image registry in tests.
 pub(crate) const REGISTRY: &str = "images.example.com";
 
-/// The environment variable that makes tests rewrite generated files instead of comparing them.
-const UPDATE: &str = "UPDATE_GOLDEN";
-
 static HELM: LazyLock<PathBuf> = LazyLock::new(|| Programs::ensure().expect("Helm can be found or built").helm);
 
 /// Returns the chart's directory.
@@ -192,22 +189,6 @@ pub(crate) fn name(object: &Value) -> String {
     let (kind, name) = (object["kind"].as_str().unwrap_or("?"), object["metadata"]["name"].as_str().unwrap_or("?"));
     let name = name.rsplit_once('-').filter(|_| matches!(kind, "Job" | "Pod")).map_or(name, |(name, _)| name);
     format!("{kind}/{name}")
-}
-
-/// Asserts that a file contains the generated text, or rewrites the file if `UPDATE_GOLDEN` is set.
-pub(crate) fn assert_generated(path: &Path, expected: &str) {
-    if std::env::var_os(UPDATE).is_some() {
-        std::fs::write(path, expected).unwrap_or_else(|error| panic!("cannot write {}: {error}", path.display()));
-        return;
-    }
-    let actual = std::fs::read_to_string(path).unwrap_or_default();
-    let difference = expected.lines().zip(actual.lines()).position(|(expected, actual)| expected != actual);
-    assert!(
-        expected == actual,
-        "{} is out of date at line {}; rerun the test with {UPDATE}=1 and review the diff",
-        path.display(),
-        difference.unwrap_or_else(|| expected.lines().count().min(actual.lines().count())) + 1
-    );
 }
 
 /// The default DNS names of the webhook's Services.

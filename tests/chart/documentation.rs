@@ -3,6 +3,7 @@
 
 use std::fmt::Write as _;
 
+use belay_testing::generated::assert_generated;
 use serde_json::Value;
 
 use crate::chart;
@@ -12,12 +13,8 @@ const PAGE_HEADER: &str = "# Helm values
 
 <!-- Generated from charts/belay/values.yaml by tests/chart/documentation.rs. Do not edit. -->
 
-Defaults are in parentheses. `helm show values charts/belay` prints `values.yaml`, which has the rest of each description
-that ends with […].
-
-A null value selects the default. For `resources`,
-`priorityClassName`, `nodeSelector`, `topologySpreadConstraints`, the security contexts and `dashboard.labels`, null
-means none.
+Defaults are in parentheses. A null value selects the default. For `resources`, `priorityClassName`, `nodeSelector`,
+`topologySpreadConstraints`, the security contexts, `dashboard.labels` and their nested keys, null means none.
 ";
 
 /// The first value and the heading of each section of the page.
@@ -33,54 +30,6 @@ const SECTIONS: &[(&str, &str)] = &[
     ("podSecurityContext", "Pods"),
     ("podMonitor.enabled", "Monitoring"),
     ("networkPolicy.enabled", "Network policies"),
-];
-
-/// The page shows only the first sentence for these values. That sentence must be true without the others.
-const SUMMARIZED: &[&str] = &[
-    "admission.binding.failurePolicy",
-    "admission.binding.timeoutSeconds",
-    "admission.podCreation.reinvocationPolicy",
-    "admission.podCreation.timeoutSeconds",
-    "admissionPolicy.extraKeys",
-    "admissionPolicy.warnings",
-    "affinity",
-    "busyHints.checkRules",
-    "busyHints.enabled",
-    "busyHints.presets",
-    "busyHints.rules",
-    "certs.certManager.caInjector",
-    "cleanup.enabled",
-    "cleanup.onUpgrade",
-    "consolidation.deadline",
-    "consolidation.groupLabel",
-    "consolidation.instanceTypes",
-    "controller.leaderElection.leaseDuration",
-    "controller.replicas",
-    "crds.enabled",
-    "dashboard.enabled",
-    "deletionCost.enabled",
-    "deletionCost.maxNodes",
-    "deletionCost.standDownPeriod",
-    "evictionHold.defaultPolicy.handover",
-    "evictionHold.defaultPolicy.onBlocked",
-    "evictionHold.defaultPolicy.onFailure",
-    "evictionHold.defaultPolicy.trigger",
-    "evictionHold.doom.softSignals",
-    "evictionHold.doom.taints",
-    "evictionHold.enabled",
-    "evictionHold.restart.enabled",
-    "evictionHold.scale.enabled",
-    "nodeSelector",
-    "podSecurityContext",
-    "probe.helmTest",
-    "prometheusRule.groupBy",
-    "prometheusRule.runbookUrl",
-    "serviceMonitor.enabled",
-    "tolerations",
-    "webhook.replicas",
-    "webhook.resources",
-    "webhook.service.ipFamilyPolicy",
-    "webhook.topologySpreadConstraints",
 ];
 
 /// Keys that only a parent chart sets, and that are therefore not in values.yaml.
@@ -141,7 +90,7 @@ pub(crate) fn rows() -> Vec<Row> {
 
 /// Renders the page. Values with the same default and description share an item, as most pod settings do.
 fn render_page(rows: &[Row]) -> String {
-    for path in SECTIONS.iter().map(|(first, _)| first).chain(SUMMARIZED) {
+    for (path, _) in SECTIONS {
         assert!(rows.iter().any(|row| row.path == *path), "{path} is not in values.yaml");
     }
     let mut page = PAGE_HEADER.to_owned();
@@ -156,11 +105,7 @@ fn render_page(rows: &[Row]) -> String {
         }
         let json = row.default.to_string();
         let default = if json.len() > 60 { "see values.yaml".to_owned() } else { format!("`{json}`") };
-        let description = match row.description.split_once(". ") {
-            Some((first, _)) if SUMMARIZED.contains(&row.path.as_str()) => format!("{first}. […]"),
-            _ => row.description.clone(),
-        };
-        let _ = writeln!(page, "- `{}` ({default}): {description}", names.join("`, `"));
+        let _ = writeln!(page, "- `{}` ({default}): {}", names.join("`, `"), row.description);
     }
     page
 }
@@ -168,7 +113,7 @@ fn render_page(rows: &[Row]) -> String {
 #[test]
 fn values_reference_is_up_to_date() {
     let page = belay_testing::repository().join("docs/reference/values.md");
-    chart::assert_generated(&page, &render_page(&rows()));
+    assert_generated(page, &render_page(&rows()));
 }
 
 #[test]

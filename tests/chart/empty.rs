@@ -1,5 +1,6 @@
 //! Tests that an empty value selects the default, means none, or is rejected with an error that includes its key.
 
+use belay_testing::generated::assert_generated;
 use serde_json::{Value, json};
 
 use crate::chart::{self, Objects};
@@ -93,7 +94,7 @@ fn check_empty_values(empty_values: &[Value]) {
 #[test]
 fn defaults_json_matches_values_yaml() {
     let json = serde_json::to_string_pretty(&chart::read_yaml("values.yaml")).expect("the values are valid JSON");
-    chart::assert_generated(&chart::folder().join("files/defaults.json"), &format!("{json}\n"));
+    assert_generated(chart::folder().join("files/defaults.json"), &format!("{json}\n"));
 }
 
 /// YAML parses a key without a value, `null`, and a section whose keys are commented out as the same value.

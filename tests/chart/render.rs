@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use belay_testing::generated::assert_generated;
 use serde_json::{Value, json};
 
 use crate::chart::{self, NAMESPACE, Objects};
@@ -68,7 +69,7 @@ fn default_render_matches_the_golden_file() {
     let manifest = rendered(&json!({ "crds": { "enabled": false } }));
     // Helm versions differ in whether they keep the blank lines at the end of a document.
     let documents: Vec<&str> = manifest.split("\n---\n").map(str::trim_end).collect();
-    chart::assert_generated(&golden, &format!("{}\n", documents.join("\n---\n")));
+    assert_generated(golden, &format!("{}\n", documents.join("\n---\n")));
 }
 
 #[test]

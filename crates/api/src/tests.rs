@@ -5,12 +5,7 @@ fn chart_crds_match_rust_types() {
     let directory = belay_testing::repository().join("charts/belay/files/crds");
     for crd in crds() {
         let file = directory.join(format!("{}.yaml", crd.spec.names.plural));
-        let expected = crd_yaml(&crd).unwrap();
-        if std::env::var_os("UPDATE_GOLDEN").is_some() {
-            std::fs::write(&file, &expected).unwrap();
-        }
-        let actual = std::fs::read_to_string(&file).unwrap_or_default();
-        assert_eq!(actual, expected, "{} differs; run the test once with UPDATE_GOLDEN=1", file.display());
+        belay_testing::generated::assert_generated(file, &crd_yaml(&crd).unwrap());
     }
 }
 

@@ -32,11 +32,12 @@ pub(in crate::cli) struct ForecastArgs {
     /// Simulate an outage instead of a drain. Without names, each node or zone is a separate scenario.
     #[arg(long, value_name = "SCOPE", conflicts_with_all = ["node_pools", "selector", "all", "evictor", "surge"])]
     outage: Option<Scope>,
-    /// Eviction client to assume. It determines the surge, the timeout, and whether pods are removed after the timeout.
+    /// Eviction client to assume. It determines the surge nodes, the timeout, and whether pods are removed after the
+    /// timeout.
     #[arg(long, value_name = "CLIENT", default_value = "kubectl", value_parser = client_parser())]
     evictor: EvictionClient,
     /// Number of new nodes that join before the nodes that they replace are drained. Can be a percentage of the selected
-    /// nodes. Defaults to the surge of --evictor.
+    /// nodes. The default depends on --evictor.
     #[arg(long, value_name = "NODES", value_parser = parse_count)]
     surge: Option<IntOrPercent>,
     /// Number of nodes that are drained concurrently. Can be a percentage of the selected nodes. Defaults to 1, and for

@@ -168,7 +168,7 @@ async fn json_is_the_unchanged_forecast() {
 #[tokio::test]
 async fn documented_output_is_up_to_date() {
     let table = [
-        ("README.md", "node-1"),
+        ("README.md", "--all"),
         ("docs/getting-started/quickstart.md", "--all"),
         ("docs/guides/cluster-upgrade.md", "--node-pool general --evictor eks"),
         ("docs/guides/cluster-upgrade.md", "--outage zone"),
@@ -177,15 +177,10 @@ async fn documented_output_is_up_to_date() {
     for (name, line) in table {
         let mut page = Page::new(None, false);
         write_screen(&mut page, &forecast_example(line).await.unwrap());
-        let prompt = format!("$ belay forecast {line} --from {EXAMPLE}\n");
-        let file = root().join(name);
-        let text = std::fs::read_to_string(&file).unwrap();
-        let (before, rest) = text.split_once(&prompt).unwrap();
-        let (documented, after) = rest.split_once("```").unwrap();
-        if std::env::var_os("UPDATE_GOLDEN").is_some() {
-            std::fs::write(&file, format!("{before}{prompt}{}```{after}", page.text())).unwrap();
-        } else {
-            assert_eq!(documented, page.text(), "{name} differs; run the test once with UPDATE_GOLDEN=1");
-        }
+        belay_testing::generated::assert_console_output(
+            name,
+            &format!("belay forecast {line} --from {EXAMPLE}"),
+            page.text(),
+        );
     }
 }

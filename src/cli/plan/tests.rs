@@ -28,17 +28,8 @@ async fn report(file: &str, format: &str) -> Report {
 async fn documented_output_is_up_to_date() {
     let mut page = Page::new(None, false);
     report(EXAMPLE, "text").await.write(&mut page);
-    let prompt = format!("$ belay plan --from {EXAMPLE}\n");
-    let name = "docs/guides/plan.md";
-    let file = root().join(name);
-    let text = std::fs::read_to_string(&file).unwrap();
-    let (before, rest) = text.split_once(&prompt).unwrap();
-    let (documented, after) = rest.split_once("```").unwrap();
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(&file, format!("{before}{prompt}{}```{after}", page.text())).unwrap();
-    } else {
-        assert_eq!(documented, page.text(), "{name} differs; run the test once with UPDATE_GOLDEN=1");
-    }
+    let command = format!("belay plan --from {EXAMPLE}");
+    belay_testing::generated::assert_console_output("docs/guides/plan.md", &command, page.text());
 }
 
 #[tokio::test]

@@ -33,13 +33,8 @@ fn markup(page: &str) -> [usize; 4] {
 #[test]
 fn golden_pages_are_up_to_date() {
     for (name, prefix) in [("usual", ""), ("hostile", HOSTILE)] {
-        let file = belay_testing::repository().join(format!("tests/suites/page/pages/{name}.html"));
-        let expected = rendered(&Sample(prefix));
-        if std::env::var_os("UPDATE_GOLDEN").is_some() {
-            std::fs::write(&file, &expected).unwrap();
-        }
-        let actual = std::fs::read_to_string(&file).unwrap_or_default();
-        assert!(actual == expected, "{} differs; run the test once with UPDATE_GOLDEN=1", file.display());
+        let file = format!("tests/suites/page/pages/{name}.html");
+        belay_testing::generated::assert_generated(file, &rendered(&Sample(prefix)));
     }
 }
 

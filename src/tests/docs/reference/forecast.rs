@@ -16,7 +16,8 @@ fn row(client: EvictionClient) -> String {
         (Some(seconds), false) => format!("{seconds} s, then gives up"),
     };
     let (name, title) = (client.flag(), cell(&settings.title));
-    format!("| `{name}` | {title} | {} | {timeout} |", settings.surge)
+    let scope = if settings.surges_in_each_zone() { " per zone" } else { "" };
+    format!("| `{name}` | {title} | {}{scope} | {timeout} |", settings.surge)
 }
 
 #[test]
@@ -24,7 +25,7 @@ fn client_table_is_up_to_date() {
     let page = read(PAGE);
     let (before, rest) = page.split_once(BEGIN).unwrap();
     let (_, after) = rest.split_once(END).unwrap();
-    let columns = ["Value", "Client", "Surge", "Timeout per node"];
+    let columns = ["Value", "Client", "Surge nodes", "Timeout per node"];
     let clients = table(&columns, &EvictionClient::all().map(row).collect::<Vec<_>>());
     assert_up_to_date(PAGE, &format!("{before}{BEGIN}\n{clients}\n\n{END}{after}"));
 }
