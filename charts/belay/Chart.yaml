@@ -51,7 +51,7 @@ annotations:
         targetRef:
           kind: Deployment
           name: web
-        readinessDeadlineSeconds: 600
+        handover: Auto
   artifacthub.io/changes: |
     - kind: added
       description: The CLI command belay drain hands over pods without an installation. Upgrade an installed 0.3.0 first.

@@ -494,13 +494,38 @@ fn rbac_page_lists_every_permission() {
         [all_capabilities, json!({}), matrix::cost_alone(), plans].map(|values| components(&Objects::render(&values)));
     for permission in renders.iter().flatten().flatten() {
         let [_, resource, verb] = permission.split(' ').collect::<Vec<_>>()[..] else { panic!("{permission}") };
-        let resource = resource.split('[').next().unwrap_or_default();
-        let resource =
-            resource.split_once('/').filter(|_| !resource.starts_with("pods/")).map_or(resource, |(_, rest)| rest);
+        let resource = without_group(resource.split('[').next().unwrap_or_default());
         let lists_resource = |text: &str| text.split([',', ' ', '.']).any(|word| word == resource);
         assert!(
             grants.iter().any(|(resources, verbs)| lists_resource(resources) && verbs.contains(verb)),
             "undocumented: {permission}"
         );
     }
+}
+
+#[test]
+fn readme_lists_exactly_the_default_cluster_wide_writes() {
+    let readme = crate::chart::read("../../README.md");
+    let rows = readme.lines().skip_while(|line| *line != "| Permission | Resources |").skip(2);
+    let rows = rows.map_while(|row| row.trim_matches(['|', ' ']).split_once(" | "));
+    let listed: BTreeSet<_> = rows.flat_map(|(verb, names)| names.split(", ").map(move |name| (verb, name))).collect();
+
+    let objects = Objects::render(&json!({}));
+    let accounts = objects.of_kind("ServiceAccount").filter_map(|account| account["metadata"]["name"].as_str());
+    let permissions: Permissions = accounts.flat_map(|account| granted(&objects, account)).collect();
+    let mut writes = BTreeSet::new();
+    for permission in &permissions {
+        let [scope, resource, verb] = permission.split(' ').collect::<Vec<_>>()[..] else { panic!("{permission}") };
+        let is_read = ["get", "list", "watch"].contains(&verb);
+        let is_own = resource.starts_with("belay.dev/") || resource.contains("[belay");
+        assert!(!is_read || is_own || !resource.starts_with("secrets"), "the README rules out {permission}");
+        if scope == "cluster" && !is_read && !is_own && without_group(resource) != "events" {
+            writes.insert((verb, without_group(resource)));
+        }
+    }
+    assert_eq!(listed, writes);
+}
+
+fn without_group(resource: &str) -> &str {
+    resource.split_once('/').filter(|_| !resource.starts_with("pods/")).map_or(resource, |(_, rest)| rest)
 }

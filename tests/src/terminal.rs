@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::process::{self, Process};
 use crate::world::{Cluster, eventually};
 
-/// A command on a terminal with 200 columns. Dropping it closes the terminal, which sends SIGHUP to the command.
+/// A command on a terminal. Dropping it closes the terminal, which sends SIGHUP to the command.
 pub struct Terminal {
     process: Process,
     output: Arc<Mutex<Vec<u8>>>,
@@ -25,10 +25,10 @@ impl Terminal {
     ///
     /// # Errors
     /// If the process cannot be created.
-    pub async fn start(cluster: &Cluster, kubeconfig: &Path, words: &[&str]) -> anyhow::Result<Self> {
+    pub async fn start(cluster: &Cluster, kubeconfig: &Path, columns: u16, words: &[&str]) -> anyhow::Result<Self> {
         let quoted: Vec<String> = words.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''"))).collect();
         // A shell starts a background job with SIGINT ignored, which the command would inherit.
-        let line = format!("stty cols 200 rows 50 && exec env --default-signal=INT {}", quoted.join(" "));
+        let line = format!("stty cols {columns} rows 50 && exec env --default-signal=INT {}", quoted.join(" "));
         let mut command = process::guarded(Path::new("script"));
         command
             .args(["--quiet", "--return", "--command", &line, "/dev/null"])

@@ -1,6 +1,7 @@
 //! Tests `belay drain`. Every run uses a ServiceAccount that has only the documented ClusterRole.
 //!
-//! The tests share a cluster without Belay, except for those that install Belay or run `belay cleanup`.
+//! The tests share a cluster without Belay, except for those that install Belay, run `belay cleanup` or generate the
+//! README's picture.
 
 mod crashes;
 mod exec;
@@ -8,6 +9,7 @@ mod handovers;
 mod installed;
 mod operator;
 mod order;
+mod readme;
 mod refusals;
 mod run;
 mod scene;

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use crate::workspace;
 
 /// Largest size of the image, uncompressed, in bytes: what a node has to unpack before a webhook replica starts.
-/// It is about 1 MiB above the current size, so that growth is noticed.
+/// It is slightly above the current size, so that growth is noticed.
 const MAX_BYTES: u64 = 42 << 20;
 
 /// Every file in the image, with its permissions.

@@ -195,7 +195,14 @@ impl Cluster {
     /// If the API server rejects it or its default ServiceAccount is not created.
     pub async fn namespace(&self, name: &str) -> anyhow::Result<Namespace> {
         let number = self.0.namespace_count.fetch_add(1, Ordering::Relaxed) + 1;
-        let name = format!("{name}-{number}");
+        self.namespace_named(format!("{name}-{number}")).await
+    }
+
+    /// Creates a namespace with exactly this name.
+    ///
+    /// # Errors
+    /// See [`Cluster::namespace`].
+    pub async fn namespace_named(&self, name: String) -> anyhow::Result<Namespace> {
         let object: NamespaceObject = serde_json::from_value(json!({ "metadata": { "name": name } }))?;
         Api::all(self.client())
             .create(&PostParams::default(), &object)

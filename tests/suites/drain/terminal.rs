@@ -9,7 +9,7 @@ use super::run::RUN_WITHIN;
 use super::scene::{Scene, start_database, test, web};
 use crate::support::SOON;
 
-const QUESTION: &str = "[y/N]";
+pub(super) const QUESTION: &str = "[y/N]";
 const CTRL_C: &str = "\x03";
 const CTRL_D: &str = "\x04";
 const ERASE_LINE: &str = "\x1b[2K";
@@ -18,7 +18,7 @@ const ERASE_LINE: &str = "\x1b[2K";
 async fn ask(ns: &Namespace, scene: &Scene) -> anyhow::Result<Terminal> {
     let belay = ns.cluster().belay_binary().await?;
     let words = [&belay.to_string_lossy(), "drain", &scene.node];
-    let terminal = Terminal::start(ns.cluster(), &scene.operator.kubeconfig, &words).await?;
+    let terminal = Terminal::start(ns.cluster(), &scene.operator.kubeconfig, 200, &words).await?;
     ns.eventually("the question follows the handovers", SOON, async || {
         let output = terminal.output();
         ensure!(output.split_once(QUESTION).is_some_and(|(plan, _)| plan.contains(&scene.pod.name)), "{output}");

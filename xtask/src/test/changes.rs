@@ -16,10 +16,9 @@ const BELAY: &str = "belay";
 const SIMULATION: [&str; 3] = ["belay-forecast", "belay-planner", "belay-simulate"];
 
 /// The prefixes of the files that only `format`, `lint` and `unit` read.
-const QUICK_FILES: [&str; 11] = [
+const QUICK_FILES: [&str; 10] = [
     "CHANGELOG.md",
     "CONTRIBUTING.md",
-    "README.md",
     "SECURITY.md",
     "benches/",
     "clippy.toml",

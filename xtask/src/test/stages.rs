@@ -112,7 +112,7 @@ pub(super) const ORACLES: &str = "oracles";
 pub(super) const CHARTS: &str = "charts/";
 
 /// The chart tests compare the manual with the chart.
-const CHART_INPUTS: Inputs = Inputs::Files(&[CHARTS, "docs/"]);
+const CHART_INPUTS: Inputs = Inputs::Files(&[CHARTS, "README.md", "docs/"]);
 
 /// The chart tests that need a Go program or a Go module.
 const CHART_ORACLES: &[&str] = &[
@@ -217,7 +217,7 @@ pub(super) static STAGES: &[Stage] = &[
     suite("handover", Tier::Extended, 290, &["handover::"], [1, 4, 65]).needs(&[Need::KedaCrd]),
     suite("drain", Tier::Extended, 260, &["drain::"], [1, 6, 120])
         .with_simulation()
-        .subject(&["docs/examples/drain-role.yaml"]),
+        .subject(&["docs/examples/drain-role.yaml", "docs/images/drain-terminal.svg"]),
     suite("recovery", Tier::Extended, 120, &["recovery::"], [1, 7, 60]).with_simulation(),
     suite("detach", Tier::Extended, 110, &["detach::"], [1, 5, 60]),
     suite("busy", Tier::Extended, 200, &["busy::"], [1, 1, 50]),

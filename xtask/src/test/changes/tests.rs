@@ -38,7 +38,7 @@ fn files_select_the_stages_that_use_them() {
 #[test]
 fn unit_tests_and_benchmarks_select_no_suite() {
     let graph = Graph::read().unwrap();
-    for files in ["", "README.md benches/figures/main.rs", "crates/core/src/a/tests.rs src/tests/layers.rs"] {
+    for files in ["", "CHANGELOG.md benches/figures/main.rs", "crates/core/src/a/tests.rs src/tests/layers.rs"] {
         assert_eq!(affected(&graph, files).unwrap(), BTreeSet::from(["format", "lint", "unit"]), "{files}");
     }
 }
