@@ -44,11 +44,19 @@ fn kubectl_habits_get_the_intended_flag() {
         ("belay forecast -R -f prod", "reads subdirectories"),
         ("belay fit -Rf prod", "reads subdirectories"),
         ("belay forecast -A", "use '--all'"),
+        ("belay drain a --ignore-daemonsets", "never evicts DaemonSet pods"),
+        ("belay drain a --delete-emptydir-data", "LocalDataLost"),
+        ("belay drain a --force", "--fail-on downtime"),
+        ("belay drain a --pod-selector=app=web", "kubectl drain"),
+        ("belay drain a --grace-period=0", "kubectl drain"),
+        ("belay drain a --disable-eviction", "kubectl drain"),
+        ("belay drain a --from=dump.yaml", "belay forecast"),
+        ("belay drain a --evictor=eks", "belay forecast"),
     ];
     for (line, expected) in table {
         let args: Vec<OsString> = line.split(' ').map(OsString::from).collect();
         let error = InvokedAs::Program.parse(&args).unwrap_err().to_string();
-        assert!(error.contains(expected) && !error.contains("-- -"), "{error}");
+        assert!(error.contains(expected) && !error.contains("-- -") && !error.contains("similar argument"), "{error}");
     }
 }
 

@@ -9,6 +9,7 @@ pub(super) fn with_tip(mut error: Error, subcommand: &str) -> Error {
         && let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg)
         && let Some(tip) = tip(subcommand, argument)
     {
+        error.remove(ContextKind::SuggestedArg);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     if subcommand == "forecast"
@@ -41,6 +42,19 @@ fn tip(subcommand: &str, argument: &str) -> Option<&'static str> {
         }
         ("forecast" | "fit", "-R" | "--recursive") => Some("omit this flag, because '-f' also reads subdirectories"),
         ("forecast" | "plan" | "snapshot" | "template", _) if is_file => Some("to read a dump, use '--from <PATH>'"),
+        ("drain", "--ignore-daemonsets") => Some("omit this flag, because Belay never evicts DaemonSet pods"),
+        ("drain", "--delete-emptydir-data") => {
+            Some("omit this flag; Belay evicts pods with emptyDir volumes, and reports LocalDataLost first")
+        }
+        ("drain", "--force") => {
+            Some("to accept the loss of pods without a controller, confirm the drain or use '--fail-on downtime'")
+        }
+        ("drain", "--pod-selector" | "--grace-period" | "--disable-eviction") => {
+            Some("Belay evicts all pods of a node with their own grace periods; for this flag, use 'kubectl drain'")
+        }
+        ("drain", "--from" | "--evictor" | "--surge") => {
+            Some("to simulate a drain with this flag, use 'belay forecast'")
+        }
         _ => None,
     }
 }
