@@ -45,6 +45,7 @@ binary_name() {
 
 check_url() {
     [[ $1 =~ ^https://[A-Za-z0-9._:/-]*[^/]$ ]] || fail "URL $1 must start with https:// and must not end with a slash"
+    [[ $1 != *.git ]] || fail "URL $1 is the address for cloning; omit .git"
 }
 
 print_version() {
@@ -60,6 +61,7 @@ print_version() {
 archive() {
     local dir=$1 target=$2 binary=$3 name="belay-$version-$2"
     platform "$target" >/dev/null
+    [[ -s $binary ]] || fail "BINARY $binary is missing or empty; build it first"
     install -D --mode=0755 "$binary" "$work/$name/$(binary_name "$target")"
     install --mode=0644 "$root/LICENSE" "$root/NOTICE" "$work/$name"
     # Fixed times, owners and order make the archive reproducible.
@@ -89,10 +91,11 @@ metadata:
 spec:
   version: v$version
   homepage: $url
-  shortDescription: Explain evictions and plan node consolidation
+  shortDescription: Forecast drains, and drain nodes safely
   description: |
-    Shows which nodes can be removed and what blocks the others, how many nodes
-    pending pods need, and how evictions and scale-downs would affect a pod.
+    Forecasts what a node drain, cluster upgrade or zone outage will break, and
+    starts replacement pods before evictions that would cause downtime. Also
+    shows which nodes can be removed, and how many nodes pending pods need.
   platforms:
 YAML
     for file in "${archives[@]}"; do
@@ -126,8 +129,10 @@ chart() {
     local dir=$1 url=$2 image=$3 copy="$work/belay"
     shift 3
     check_url "$url"
-    [[ $image =~ ^[a-z0-9.:-]+/[a-z0-9._/-]+$ ]] || fail "IMAGE $image must be REGISTRY/REPOSITORY, in lower case and without a tag"
+    [[ $image =~ ^[a-z0-9.:-]+/[a-z0-9._/-]*[a-z0-9]$ ]] ||
+        fail "IMAGE $image must be REGISTRY/REPOSITORY, in lower case and without a tag"
     local registry=${image%%/*} repository=${image#*/} pages="$url/blob/v$version"
+    [[ $registry == *[.:]* || $registry == localhost ]] || fail "IMAGE $image must start with the host of its registry"
     cp -R "$root/charts/belay" "$copy"
 
     replace "$copy/values.yaml" '^  registry: ""$' "  registry: \"$registry\""
@@ -147,6 +152,9 @@ chart() {
 }
 
 checksums() {
+    local empty
+    empty=$(find "$1" -maxdepth 1 -type f -empty -print -quit)
+    [[ -z $empty ]] || fail "$empty is empty; create it again"
     (cd "$1" && find . -maxdepth 1 -type f ! -name SHA256SUMS -printf '%P\0' | sort -z | xargs -0r sha256sum) >"$work/sums"
     [[ -s $work/sums ]] || fail "$1 contains no files"
     mv "$work/sums" "$1/SHA256SUMS"
