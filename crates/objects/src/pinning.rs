@@ -55,7 +55,8 @@ impl NodeSelector {
             let mut values = BTreeSet::new();
             for term in terms {
                 let lists = term.match_expressions.iter().filter(|label| label.key == key && label.operator == "In");
-                values.extend(lists.min_by_key(|label| label.values.len())?.values.iter().map(String::as_str));
+                let sets = lists.map(|label| label.values.iter().map(String::as_str).collect::<BTreeSet<_>>());
+                values.extend(sets.reduce(|one, other| &one & &other)?);
             }
             Some((key, values))
         })

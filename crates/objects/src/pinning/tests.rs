@@ -3,8 +3,7 @@ use serde_json::{Value, json};
 use super::*;
 
 fn term(field: &str, requirements: &[(&str, &str, &str)]) -> Value {
-    let requirements =
-        requirements.iter().map(|(key, operator, value)| json!({"key": key, "operator": operator, "values": [value]}));
+    let requirements = requirements.iter().map(|(key, operator, values)| json!({"key": key, "operator": operator, "values": values.split(',').collect::<Vec<_>>()}));
     json!({field: requirements.collect::<Vec<_>>()})
 }
 
@@ -18,6 +17,7 @@ fn label_is_required_only_if_every_term_lists_its_values() {
     let (host, ssd, nvme) = (("host", "In", "a"), ("disk", "In", "ssd"), ("disk", "In", "nvme"));
     for (terms, expected) in [
         (vec![], json!({})),
+        (vec![labels(&[("host", "In", "a,b"), ("host", "In", "a,c")])], json!({"host": ["a"]})),
         (vec![labels(&[host, ssd])], json!({"host": ["a"], "disk": ["ssd"]})),
         (vec![labels(&[host, ssd]), labels(&[nvme, host])], json!({"host": ["a"], "disk": ["nvme", "ssd"]})),
         (vec![labels(&[host, ssd]), labels(&[ssd])], json!({"disk": ["ssd"]})),
