@@ -65,8 +65,12 @@ fn readme_shows_a_real_run() {
         ensure!(terminal.exit(RUN_WITHIN).await? == Some(0), "{}", terminal.output());
 
         let server = cluster.control_plane().server().ip().to_string();
-        let names = [(&*pod.name, POD), (&replacement.name, REPLACEMENT), (&server, "example.com")];
-        let picture = names.iter().fold(picture, |picture, (actual, fixed)| picture.replace(actual, fixed));
+        // The estimate includes the time that the first pod took to start.
+        let (_, estimate) = picture.split_once("will drain in ").with_context(|| picture.clone())?;
+        let estimate = estimate.split('.').next().unwrap_or_default().to_owned();
+        let variable =
+            [(&*pod.name, POD), (&replacement.name, REPLACEMENT), (&server, "example.com"), (&estimate, "about 31 s")];
+        let picture = variable.iter().fold(picture, |picture, (actual, fixed)| picture.replace(actual, fixed));
         assert_generated("docs/images/drain-terminal.svg", &picture);
         let text = screen(&terminal.output()).contents();
         let summary = text.find("Finished 1").map(|start| &text[start..]).with_context(|| text.clone())?;
