@@ -95,7 +95,7 @@ pub(crate) fn manifests(forecast: &Forecast) -> Option<String> {
 pub(crate) fn preventable(forecast: &Forecast) -> Option<String> {
     let count = Some(forecast.open_preventable()).filter(|count| *count > 0)?;
     let workloads = counted(count, "workload");
-    let subject = if forecast.belay == BelayState::NotInstalled { "Installing Belay can" } else { "A handover would" };
+    let subject = if forecast.belay == BelayState::NotInstalled { "The Belay webhook can" } else { "A handover would" };
     Some(format!("{subject} save {workloads}: kubectl annotate deploy NAME -n NS {HANDOVER_ANNOTATION}={OPT_IN}"))
 }
 
