@@ -2,8 +2,8 @@
 //!
 //! # Events
 //!
-//! - `SurgeEnded` (Normal, ScaleBack, workload): The surge ended separately from the release of a pod. Belay restored
-//!   the replica count or the autoscaler's minimum, unless another client had changed it. No action is needed.
+//! - `SurgeEnded` (Normal, ScaleBack, workload): The `Scale` handover ended separately from a pod's release. Belay
+//!   restored the replica count or the autoscaler's minimum, unless another client had changed it. No action is needed.
 
 use super::scale_target::ScaleTarget;
 use super::victim_costs;

@@ -3,7 +3,7 @@
 //!
 //! # Events
 //!
-//! - `SurgeEnded` (Normal, ScaleBack, HorizontalPodAutoscaler or ScaledObject): Belay ended the surge, because the
+//! - `SurgeEnded` (Normal, ScaleBack, HorizontalPodAutoscaler or ScaledObject): Belay restored the minimum, because the
 //!   autoscaler's workload was deleted or the autoscaler now targets another workload. No action is needed.
 
 use super::scale_target::ScaleTarget;

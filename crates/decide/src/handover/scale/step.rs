@@ -4,7 +4,7 @@
 //!
 //! - `HandoverStarted` (Normal, Surge, workload): Belay raised the replica count or the autoscaler's minimum to replace
 //!   a held pod. No action is needed.
-//! - `SurgeRenewed` (Warning, Surge, workload): Another client reverted the surge, so Belay scales up once more. A
+//! - `SurgeRenewed` (Warning, Surge, workload): Another client removed the surge replicas, so Belay adds them again. A
 //!   second revert releases the pod. Check whether a GitOps tool manages the field in the message.
 
 use std::collections::BTreeSet;
