@@ -2,7 +2,7 @@
 
 use belay_decide::evictors::{User, known};
 
-use super::{assert_up_to_date, cell, table};
+use super::{assert_generated, cell, table};
 use crate::tests::docs::read;
 
 const PAGE: &str = "docs/integrations/other-tools.md";
@@ -29,5 +29,5 @@ fn table_is_up_to_date() {
     let page = read(PAGE);
     let (before, rest) = page.split_once(START).unwrap_or_else(|| panic!("{PAGE} does not contain {START}"));
     let (_, after) = rest.split_once(END).unwrap_or_else(|| panic!("{PAGE} does not contain {END}"));
-    assert_up_to_date(PAGE, &format!("{before}{START}\n\n{clients}\n\n{END}{after}"));
+    assert_generated(PAGE, &format!("{before}{START}\n\n{clients}\n\n{END}{after}"));
 }

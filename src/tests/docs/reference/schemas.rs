@@ -4,7 +4,7 @@ use belay_inspect::explain;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 
-use super::assert_up_to_date;
+use super::assert_generated;
 use crate::cli::reports;
 use crate::tests::docs::read;
 
@@ -14,7 +14,7 @@ fn assert_schema<T: JsonSchema>(command: &str) {
     schema.insert("title".to_owned(), format!("belay {command}").into());
     let file = format!("schemas/{}.json", command.replace(' ', "-"));
     let json = serde_json::to_string_pretty(&schema).unwrap();
-    assert_up_to_date(&format!("docs/reference/{file}"), &format!("{json}\n"));
+    assert_generated(format!("docs/reference/{file}"), &format!("{json}\n"));
     assert!(read("docs/reference/output.md").contains(&format!("]({file})")), "output.md does not link to {file}");
 }
 

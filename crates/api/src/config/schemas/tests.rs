@@ -1,3 +1,4 @@
+use belay_testing::generated::assert_generated;
 use k8s_openapi::api::{apps, batch, core};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use schemars::{JsonSchema, SchemaGenerator};
@@ -45,8 +46,5 @@ fn built_in_schemas_match_api_types() {
     let lines: Vec<_> =
         schemas.iter().map(|(name, schema)| format!("{}: {}", json!(name), strip_unused(schema))).collect();
     let expected = format!("{{\n{}\n}}\n", lines.join(",\n"));
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        return std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/src/config/schemas.json"), expected).unwrap();
-    }
-    assert!(BUILT_IN == expected, "src/config/schemas.json is out of date: run this test with UPDATE_GOLDEN=1");
+    assert_generated("crates/api/src/config/schemas.json", &expected);
 }
