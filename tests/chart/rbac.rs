@@ -518,7 +518,8 @@ fn readme_lists_exactly_the_default_cluster_wide_writes() {
         let [scope, resource, verb] = permission.split(' ').collect::<Vec<_>>()[..] else { panic!("{permission}") };
         let is_read = ["get", "list", "watch"].contains(&verb);
         let is_own = resource.starts_with("belay.dev/") || resource.contains("[belay");
-        assert!(!is_read || is_own || !resource.starts_with("secrets"), "the README rules out {permission}");
+        let reads_secrets = resource.starts_with('*') || (resource.starts_with("secrets") && (is_read || verb == "*"));
+        assert!(!reads_secrets || (is_own && scope == NAMESPACE), "the README rules out {permission}");
         if scope == "cluster" && !is_read && !is_own && without_group(resource) != "events" {
             writes.insert((verb, without_group(resource)));
         }
