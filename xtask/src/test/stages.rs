@@ -215,9 +215,11 @@ pub(super) static STAGES: &[Stage] = &[
     suite("security", Tier::Default, 200, &["security::"], [1, 2, 80]),
     suite("plan", Tier::Default, 100, &["plan::"], [1, 2, 50]).with_simulation(),
     suite("handover", Tier::Extended, 290, &["handover::"], [1, 4, 65]).needs(&[Need::KedaCrd]),
-    suite("drain", Tier::Extended, 260, &["drain::"], [1, 6, 120])
-        .with_simulation()
-        .subject(&["docs/examples/drain-role.yaml", "docs/images/drain-terminal.svg"]),
+    suite("drain", Tier::Extended, 260, &["drain::"], [1, 6, 120]).with_simulation().subject(&[
+        "README.md",
+        "docs/examples/drain-role.yaml",
+        "docs/images/drain-terminal.svg",
+    ]),
     suite("recovery", Tier::Extended, 120, &["recovery::"], [1, 7, 60]).with_simulation(),
     suite("detach", Tier::Extended, 110, &["detach::"], [1, 5, 60]),
     suite("busy", Tier::Extended, 200, &["busy::"], [1, 1, 50]),
