@@ -153,7 +153,7 @@ chart() {
 
 checksums() {
     local empty
-    empty=$(find "$1" -maxdepth 1 -type f -empty -print -quit)
+    empty=$(find "$1" -maxdepth 1 -type f ! -name SHA256SUMS -empty -print -quit)
     [[ -z $empty ]] || fail "$empty is empty; create it again"
     (cd "$1" && find . -maxdepth 1 -type f ! -name SHA256SUMS -printf '%P\0' | sort -z | xargs -0r sha256sum) >"$work/sums"
     [[ -s $work/sums ]] || fail "$1 contains no files"
