@@ -45,6 +45,8 @@ fn values(mode: &str) -> Value {
 /// Creates half-full nodes.
 async fn create_nodes(ns: &Namespace) -> anyhow::Result<()> {
     let (nodes, pods) = (&Api::<Node>::all(ns.client()), &ns.api::<Pod>());
+    let container = json!({"name": "main", "image": "idle", "resources": {"requests": {"cpu": "650m"}}});
+    let template = &json!({"metadata": {"labels": {"app": "idle"}}, "spec": {"containers": [container]}});
     let create_node = async |number: usize| {
         let (name, params) = (format!("node-{number}"), PostParams::default());
         let labels = json!({"eks.amazonaws.com/nodegroup": format!("pool-{}", number % POOLS), "kubernetes.io/hostname": name,
@@ -53,18 +55,25 @@ async fn create_nodes(ns: &Namespace) -> anyhow::Result<()> {
         let resources = json!({"cpu": "8", "memory": "32Gi", "pods": "110"});
         let node = json!({"metadata": {"name": name, "labels": labels}, "status": {"capacity": resources, "allocatable": resources}});
         nodes.create(&params, &serde_json::from_value(node)?).await?;
-        for pod in 0..PODS_PER_NODE {
-            let container = json!({"name": "main", "image": "idle", "resources": {"requests": {"cpu": "650m"}}});
-            let pod = json!({"metadata": {"name": format!("{name}-{pod}")}, "spec": {"nodeName": name, "containers": [container]}});
+        for index in 0..PODS_PER_NODE {
+            let mut pod = template.clone();
+            pod["metadata"]["name"] = json!(format!("{name}-{index}"));
+            pod["spec"]["nodeName"] = json!(name);
             pods.create(&params, &serde_json::from_value(pod)?).await?;
         }
         anyhow::Ok(())
     };
     stream::iter(0..NODES).map(create_node).buffer_unordered(4).try_collect::<()>().await?;
-    ns.eventually("all pods run", 3 * TIMEOUT, async || {
-        let waiting =
-            pods.list_metadata(&kube::api::ListParams::default().fields("status.phase!=Running").limit(1)).await?;
-        ensure!(waiting.items.is_empty(), "some pods are not running");
+    // A plan keeps the node of a pod that has no controller, so a ReplicaSet adopts the pods.
+    let replicas = NODES * PODS_PER_NODE;
+    let spec = json!({"replicas": replicas, "selector": {"matchLabels": template["metadata"]["labels"]}, "template": template});
+    ns.apply(
+        &json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": "idle"}, "spec": spec}).to_string(),
+    )
+    .await?;
+    ns.eventually("the ReplicaSet's pods are ready", 3 * TIMEOUT, async || {
+        let status = &ns.get("replicaset", "idle").await?["status"];
+        ensure!(status["readyReplicas"] == replicas, "{status}");
         Ok(())
     })
     .await
