@@ -35,7 +35,7 @@ platform() {
         x86_64-apple-darwin) echo darwin amd64 ;;
         aarch64-apple-darwin) echo darwin arm64 ;;
         x86_64-pc-windows-msvc) echo windows amd64 ;;
-        *) fail "unsupported target $1" ;;
+        *) fail "unsupported TARGET $1; use a Rust target such as x86_64-unknown-linux-musl" ;;
     esac
 }
 
@@ -46,6 +46,10 @@ binary_name() {
 check_url() {
     [[ $1 =~ ^https://[A-Za-z0-9._:/-]*[^/]$ ]] || fail "URL $1 must start with https:// and must not end with a slash"
     [[ $1 != *.git ]] || fail "URL $1 is the address for cloning; omit .git"
+}
+
+check_file() {
+    [[ -f $1 && -s $1 ]] || fail "$1 is missing, empty or not a file; create it again"
 }
 
 print_version() {
@@ -61,7 +65,7 @@ print_version() {
 archive() {
     local dir=$1 target=$2 binary=$3 name="belay-$version-$2"
     platform "$target" >/dev/null
-    [[ -s $binary ]] || fail "BINARY $binary is missing or empty; build it first"
+    check_file "$binary"
     install -D --mode=0755 "$binary" "$work/$name/$(binary_name "$target")"
     install --mode=0644 "$root/LICENSE" "$root/NOTICE" "$work/$name"
     # Fixed times, owners and order make the archive reproducible.
@@ -99,6 +103,7 @@ spec:
   platforms:
 YAML
     for file in "${archives[@]}"; do
+        check_file "$file"
         name=$(basename "${file%.tar.gz}" .zip)
         target=${name#"belay-$version-"}
         os_arch=$(platform "$target")
@@ -152,9 +157,10 @@ chart() {
 }
 
 checksums() {
+    [[ -d $1 ]] || fail "DIR $1 is not a directory"
     local empty
-    empty=$(find "$1" -maxdepth 1 -type f ! -name SHA256SUMS -empty -print -quit)
-    [[ -z $empty ]] || fail "$empty is empty; create it again"
+    empty=$(find -H "$1" -maxdepth 1 -type f ! -name SHA256SUMS -empty -print -quit)
+    [[ -z $empty ]] || check_file "$empty"
     (cd "$1" && find . -maxdepth 1 -type f ! -name SHA256SUMS -printf '%P\0' | sort -z | xargs -0r sha256sum) >"$work/sums"
     [[ -s $work/sums ]] || fail "$1 contains no files"
     mv "$work/sums" "$1/SHA256SUMS"
