@@ -121,7 +121,10 @@ impl<'a> Scene<'a> {
                 Ok(pod.with_context(|| format!("{} has too few pods", workload.name))?.name)
             };
             let name = poll(SETUP_WITHIN, unplaced).await?;
-            let binding = manifests::object("v1", "Binding", &name, json!({"target": {"name": self.nodes[node]}}));
+            // Without the kind, the pod would lack the zone label that a scheduled pod gets (`admitBinding` in Kubernetes'
+            // PodTopologyLabels admission plugin).
+            let target = json!({"kind": "Node", "name": self.nodes[node]});
+            let binding = manifests::object("v1", "Binding", &name, json!({"target": target}));
             let api = self.ns.api::<Pod>();
             api.create_subresource::<_, Value>("binding", &name, &PostParams::default(), &binding).await?;
             placed.push(name);
