@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Creates the files of a release. Runs on Linux, in the release workflow or locally; see contributing/release.md.
 set -euo pipefail
+shopt -s nullglob
 
 root=$(realpath "$(dirname "$0")/..")
 version=$(sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' "$root/Cargo.toml")
@@ -15,7 +16,7 @@ Usage: release/package.sh COMMAND
   archive DIR TARGET BINARY        Write the CLI archive for a Rust target to DIR.
   krew DIR URL                     Write the krew manifest DIR/belay.yaml for the archives in DIR.
   chart DIR URL IMAGE [FLAG...]    Write the chart to DIR. FLAGs are passed to `helm package`.
-  checksums DIR                    Write DIR/SHA256SUMS for all files in DIR.
+  checksums DIR                    Check the archives and the krew manifest, and write DIR/SHA256SUMS.
 
 URL is the web address of the repository. IMAGE is REGISTRY/REPOSITORY, without a tag.
 USAGE
@@ -44,12 +45,32 @@ binary_name() {
 }
 
 check_url() {
-    [[ $1 =~ ^https://[A-Za-z0-9._:/-]*[^/]$ ]] || fail "URL $1 must start with https:// and must not end with a slash"
+    # The message omits the URL, because a user name in it can be a token.
+    [[ $1 != *@* ]] || fail "URL must not contain a user name or password; use the repository's https:// web address"
+    [[ $1 == https://?* && $1 != */ ]] || fail "URL $1 must start with https:// and must not end with a slash"
+    [[ $1 != *[!A-Za-z0-9._:/-]* ]] || fail "URL $1 can contain only letters, digits and the characters ._:/-"
     [[ $1 != *.git ]] || fail "URL $1 is the address for cloning; omit .git"
 }
 
 check_file() {
     [[ -f $1 && -s $1 ]] || fail "$1 is missing, empty or not a file; create it again"
+}
+
+# Prints the name of a CLI archive without its extension, which is also the name of the directory in it.
+archive_name() {
+    basename "${1%.tar.gz}" .zip
+}
+
+# Fails unless a file is a complete CLI archive of this version, and contains the binary.
+check_archive() {
+    local name target binary
+    name=$(archive_name "$1")
+    target=${name#"belay-$version-"}
+    (platform "$target") >/dev/null 2>&1 || fail "$1 is not an archive of version $version for a supported target; remove it"
+    check_file "$1"
+    binary=$name/$(binary_name "$target")
+    if [[ $1 == *.zip ]]; then unzip -tq "$1" "$binary"; else tar --list --gzip --file=- "$binary" <"$1"; fi >/dev/null ||
+        fail "$1 is damaged or lacks $binary; create it again"
 }
 
 print_version() {
@@ -70,6 +91,7 @@ archive() {
     install --mode=0644 "$root/LICENSE" "$root/NOTICE" "$work/$name"
     # Fixed times, owners and order make the archive reproducible.
     local time=${SOURCE_DATE_EPOCH:-$(git -C "$root" log -1 --format=%ct)}
+    [[ $time =~ ^[0-9]+$ ]] || fail "set SOURCE_DATE_EPOCH to the seconds since 1970, instead of '$time'"
     find "$work/$name" -exec touch --date="@$time" {} +
     mkdir -p "$dir"
     if [[ $target == *-windows-* ]]; then
@@ -81,10 +103,9 @@ archive() {
     fi
 }
 
-krew() {
+# Writes the krew manifest for the archives in a directory to $work/belay.yaml.
+render_krew() {
     local dir=$1 url=$2 file name target os_arch
-    check_url "$url"
-    shopt -s nullglob
     local archives=("$dir/belay-$version-"*.{tar.gz,zip})
     ((${#archives[@]})) || fail "$dir contains no archive of version $version"
     cat >"$work/belay.yaml" <<YAML
@@ -103,8 +124,8 @@ spec:
   platforms:
 YAML
     for file in "${archives[@]}"; do
-        check_file "$file"
-        name=$(basename "${file%.tar.gz}" .zip)
+        check_archive "$file"
+        name=$(archive_name "$file")
         target=${name#"belay-$version-"}
         os_arch=$(platform "$target")
         cat >>"$work/belay.yaml" <<YAML
@@ -120,7 +141,12 @@ YAML
       bin: $(binary_name "$target")
 YAML
     done
-    mv "$work/belay.yaml" "$dir/"
+}
+
+krew() {
+    check_url "$2"
+    render_krew "$1" "$2"
+    mv "$work/belay.yaml" "$1/"
 }
 
 # Replaces a pattern in a file, and fails if the file no longer contains the pattern.
@@ -158,9 +184,16 @@ chart() {
 
 checksums() {
     [[ -d $1 ]] || fail "DIR $1 is not a directory"
-    local empty
+    local empty file
     empty=$(find -H "$1" -maxdepth 1 -type f ! -name SHA256SUMS -empty -print -quit)
     [[ -z $empty ]] || check_file "$empty"
+    for file in "$1"/*.{tar.gz,zip}; do check_archive "$file"; done
+    for file in "$1"/*.tgz; do gzip --test <"$file" || fail "$file is damaged; create it again"; done
+    if [[ -e $1/belay.yaml ]]; then
+        render_krew "$1" "$(sed -n 's/^  homepage: //p' "$1/belay.yaml")"
+        cmp --silent "$work/belay.yaml" "$1/belay.yaml" ||
+            fail "$1/belay.yaml does not match the archives; run the command krew again"
+    fi
     (cd "$1" && find . -maxdepth 1 -type f ! -name SHA256SUMS -printf '%P\0' | sort -z | xargs -0r sha256sum) >"$work/sums"
     [[ -s $work/sums ]] || fail "$1 contains no files"
     mv "$work/sums" "$1/SHA256SUMS"

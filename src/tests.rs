@@ -4,4 +4,6 @@ mod agreement;
 mod docs;
 mod keys;
 mod layers;
+#[cfg(target_os = "linux")]
+mod packaging;
 mod sources;
