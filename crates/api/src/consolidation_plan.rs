@@ -64,11 +64,11 @@ pub struct ConsolidationPlanStatus {
     #[serde(flatten)]
     #[schemars(with = "Published")]
     pub plan: Map<String, Value>,
-    /// The command that Belay is executing. Unset if no command is in progress. To cancel the command before the
+    /// The consolidation command that Belay is executing. Unset if none is in progress. To cancel the command before the
     /// Deleting step, annotate one of its nodes with karpenter.sh/do-not-disrupt=true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub execution: Option<Execution>,
-    /// Further commands that Belay is executing in other NodePools, if consolidation.maxConcurrent is above 1.
+    /// Further consolidation commands that Belay is executing in other NodePools, if consolidation.maxConcurrent is above 1.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub concurrent_executions: Vec<Execution>,
     /// NodePools that are listed in consolidation.executeNodePools but in which Belay cannot remove nodes, because of

@@ -12,8 +12,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-/// A command that Belay is executing. To cancel the command before the Deleting step, annotate one of its nodes
-/// with karpenter.sh/do-not-disrupt=true.
+/// A consolidation command that Belay is executing. To cancel the command before the Deleting step, annotate one of its
+/// nodes with karpenter.sh/do-not-disrupt=true.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Execution {

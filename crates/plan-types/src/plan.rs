@@ -15,10 +15,10 @@ pub struct Plan {
     /// Time for which the plan was computed.
     #[schemars(with = "String")]
     pub planned_for: Timestamp,
-    /// Best command: a set of nodes to remove, with at most one replacement node. Omitted if no node can be removed.
+    /// Best consolidation command: nodes to remove, with at most one replacement node. Omitted if no node can be removed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<CommandReport>,
-    /// Additional commands that remain valid after the best command, in execution order.
+    /// Additional consolidation commands that remain valid after `command`, in execution order.
     pub further: Vec<CommandReport>,
     /// Search results for each lane. A lane is a group of candidate nodes that is searched separately.
     pub lanes: Vec<LaneReport>,

@@ -110,7 +110,7 @@ spec:
                   type: object
                 type: array
               command:
-                description: "Best command: a set of nodes to remove, with at most one replacement node. Omitted if no node can be removed."
+                description: "Best consolidation command: nodes to remove, with at most one replacement node. Omitted if no node can be removed."
                 nullable: true
                 properties:
                   decision:
@@ -194,12 +194,12 @@ spec:
                 type: object
               concurrentExecutions:
                 description: >-
-                  Further commands that Belay is executing in other NodePools, if
+                  Further consolidation commands that Belay is executing in other NodePools, if
                   consolidation.maxConcurrent is above 1.
                 items:
                   description: |-
-                    A command that Belay is executing. To cancel the command before the Deleting step, annotate one of its nodes
-                    with karpenter.sh/do-not-disrupt=true.
+                    A consolidation command that Belay is executing. To cancel the command before the Deleting step, annotate one of its
+                    nodes with karpenter.sh/do-not-disrupt=true.
                   properties:
                     evictingSince:
                       description: >-
@@ -423,7 +423,7 @@ spec:
                 type: array
               execution:
                 description: |-
-                  The command that Belay is executing. Unset if no command is in progress. To cancel the command before the
+                  The consolidation command that Belay is executing. Unset if none is in progress. To cancel the command before the
                   Deleting step, annotate one of its nodes with karpenter.sh/do-not-disrupt=true.
                 nullable: true
                 properties:
@@ -620,8 +620,8 @@ spec:
                 type: boolean
               further:
                 description: >-
-                  Additional commands that remain valid after the best command, in execution
-                  order.
+                  Additional consolidation commands that remain valid after `command`, in
+                  execution order.
                 items:
                   description: A set of nodes that can be removed together, with at most one replacement node.
                   properties:

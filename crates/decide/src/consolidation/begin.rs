@@ -3,7 +3,7 @@
 //! # Events
 //!
 //! - `ConsolidationStarted` (Normal, Consolidate, ConsolidationPlan): Belay started to remove or replace the nodes in
-//!   the message. To cancel the command, annotate one of the nodes with `karpenter.sh/do-not-disrupt=true` before the
+//!   the message. To cancel, annotate one of the nodes with `karpenter.sh/do-not-disrupt=true` before the
 //!   step `Deleting`.
 
 use jiff::Timestamp;

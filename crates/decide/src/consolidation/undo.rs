@@ -3,7 +3,7 @@
 //! # Events
 //!
 //! - `ConsolidationWithdrawn` (Warning, Consolidate, ConsolidationPlan): Belay removed taints, labels or replacement
-//!   NodeClaims of a command that the ConsolidationPlan does not record. No action is needed.
+//!   NodeClaims that the ConsolidationPlan does not record. No action is needed.
 
 use std::collections::BTreeSet;
 
