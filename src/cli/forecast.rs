@@ -97,9 +97,17 @@ fn unread_input(forecast: &Forecast) -> Option<String> {
     if let Some(first) = entries.next() {
         return Some(format!("{}. {}", with_omitted(&first.to_string(), entries.count()), first.why));
     }
-    forecast.is_input_incomplete.then(|| {
-        "a part of the cluster: a file is empty, truncated or skipped, or some nodes, pods, workloads or \
-         PodDisruptionBudgets were not read. Fix the cause that the forecast's warnings show, and export the cluster again."
-            .to_owned()
-    })
+    if forecast.is_input_incomplete {
+        return Some(
+            "a part of the cluster: a file is empty, truncated or skipped, or some nodes, pods, workloads or \
+             PodDisruptionBudgets were not read. Fix the cause that the forecast's warnings show, and export the cluster again."
+                .to_owned(),
+        );
+    }
+    let (first, others) = forecast.unknown_namespaces.split_first()?;
+    Some(format!(
+        "the namespace {}, because the input has no such Namespace, and no pod or workload in it. Correct -n, or add the \
+         Namespace to the input.",
+        with_omitted(first, others.len())
+    ))
 }

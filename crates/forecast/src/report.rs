@@ -63,6 +63,9 @@ pub struct Forecast {
     /// A file of the cluster's dump, or some nodes, pods, workloads or PodDisruptionBudgets were not read.
     #[serde(skip)]
     pub is_input_incomplete: bool,
+    /// The selected namespaces that are not known to exist. A mistyped name would hide all findings of the intended one.
+    #[serde(skip)]
+    pub unknown_namespaces: Vec<String>,
     /// Describes the cluster or the files that were read. Empty if the caller does not set it.
     #[serde(skip)]
     pub source: String,

@@ -24,19 +24,22 @@ pub struct Forecaster<'a> {
     pub requires_pods: bool,
     /// Applies the user's options to each simulation.
     pub configure: &'a dyn Fn(Input) -> Input,
-    /// Called if the forecast fails. Incomplete input can be the reason why a node is not found.
+    /// Called if the forecast fails. Incomplete input can be the reason why nodes or pods are not found.
     pub on_failure: &'a dyn Fn(&InputInfo),
 }
 
 impl Forecaster<'_> {
     /// Forecasts the cluster as it is.
     pub fn unchanged(&self, cluster: Cluster) -> anyhow::Result<Forecast> {
+        let unknown_namespaces = self.namespaces.iter().filter(|name| !cluster.has_namespace(name)).cloned().collect();
         let prepared = self.prepare(cluster)?;
-        anyhow::ensure!(
-            !self.requires_pods || !prepared.facts.pods.is_empty(),
-            "the input has no pods, so --fail-on cannot check it; add the pods to the dump, or run `belay snapshot`"
-        );
-        self.run(prepared)
+        if self.requires_pods && prepared.facts.pods.is_empty() {
+            (self.on_failure)(&prepared.input.about);
+            anyhow::bail!(
+                "the input has no pods, so --fail-on cannot check it; add the pods to the dump, or run `belay snapshot`"
+            );
+        }
+        Ok(Forecast { unknown_namespaces, ..self.run(prepared)? })
     }
 
     /// Rolls out manifests without a forecast.
@@ -53,6 +56,9 @@ impl Forecaster<'_> {
         let unchanged = cluster.clone();
         let applied = manifests::apply(&mut cluster, manifests, scale_up, self.configure)?;
         let before = self.unchanged(unchanged)?;
+        // The manifests can create a namespace. Without a change, no namespace has a new finding that -n could hide.
+        let is_unknown = |name: &&String| !applied.changes.is_empty() && !cluster.has_namespace(name);
+        let unknown_namespaces = before.unknown_namespaces.iter().filter(is_unknown).cloned().collect();
         let has_new_pods = applied.changes.iter().any(|change| change.growth.is_some());
         let assumptions = [
             (
@@ -80,7 +86,7 @@ impl Forecaster<'_> {
             .extend(before.warnings.iter().filter(|warning| warning.reason == WarningReason::PartialInput).cloned());
         let mut after = self.run(prepared)?;
         after.compare_with(&before, &applied.changes);
-        Ok(Forecast { manifests: Some(applied.account), ..after })
+        Ok(Forecast { manifests: Some(applied.account), unknown_namespaces, ..after })
     }
 
     fn prepare(&self, cluster: Cluster) -> anyhow::Result<ForecastInput> {

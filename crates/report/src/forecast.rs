@@ -24,6 +24,9 @@ use summary::{duration, optional_duration};
 pub fn write_screen(page: &mut Page, forecast: &Forecast) {
     write_findings(page, forecast, Detail::Collapsed);
     write_assumptions(page, forecast);
+    if let Some(hint) = summary::drain_hint(forecast) {
+        page.paragraph(0, hint);
+    }
     page.paragraph(0, "Use -o wide for every finding, fix and pod, or -o html for a timeline.");
     write_commands(page, forecast);
 }

@@ -265,6 +265,15 @@ impl Cluster {
         if objects.is_empty() { Ok(()) } else { self.objects.update(keys, Vec::new()) }
     }
 
+    /// Returns whether the cluster has this Namespace, or a pod or workload in it. Many dumps omit the Namespaces.
+    pub fn has_namespace(&self, name: &str) -> bool {
+        let has_object = |kind| self.objects.names(kind).any(|(namespace, _)| namespace == name);
+        let has_workload = |kind| self.related.workloads(kind).any(|workload| workload.metadata.namespace == name);
+        self.objects.names(Kind::Namespace).any(|(_, namespace)| namespace == name)
+            || [Kind::Pod, Kind::DaemonSet].into_iter().any(has_object)
+            || [RelatedKind::Deployment, RelatedKind::StatefulSet, RelatedKind::Rollout].into_iter().any(has_workload)
+    }
+
     /// Returns the objects whose kind, namespace and name are selected.
     ///
     /// # Errors

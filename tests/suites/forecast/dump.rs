@@ -41,6 +41,10 @@ impl Dump {
         self
     }
 
+    pub(super) fn namespace(self, name: &str) -> Self {
+        self.object("v1", "Namespace", name, &json!({"metadata": {"namespace": ""}}))
+    }
+
     /// Merges `fields` into each object of this kind whose name starts with `prefix`.
     pub(super) fn edit(mut self, kind: &str, prefix: &str, fields: &Value) -> Self {
         let is_selected = |object: &&mut Value| {

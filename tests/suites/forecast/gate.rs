@@ -386,7 +386,7 @@ fn annotation_and_namespaces_change_the_exit_code_but_not_the_result() {
         ("", " -n other -n apps", 4, 1),
     ];
     for (accepted, flags, code, findings) in table {
-        let dump = cluster().budget("known", "known", &json!({"minAvailable": 1})).edit(
+        let dump = cluster().namespace("other").budget("known", "known", &json!({"minAvailable": 1})).edit(
             "Deployment",
             "known",
             &annotation("belay.dev/accept-findings", accepted),

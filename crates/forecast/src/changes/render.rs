@@ -151,6 +151,6 @@ fn opt_in(inventory: &Inventory<'_>, workload: usize) -> String {
             "# Add to the manifest of {resource} {name}:\nmetadata: {{annotations: {{{HANDOVER_ANNOTATION}: {OPT_IN}}}}}"
         );
     }
-    let install = if inventory.belay == BelayState::NotInstalled { "# Install Belay first\n" } else { "" };
+    let install = if inventory.belay == BelayState::NotInstalled { "# Install the Belay webhook first\n" } else { "" };
     format!("{install}{kubectl} annotate {resource} {name} -n {namespace} {HANDOVER_ANNOTATION}={OPT_IN} --overwrite")
 }

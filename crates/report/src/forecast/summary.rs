@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use belay_core::wording::list_at_most;
 pub(crate) use belay_forecast::duration;
 use belay_forecast::{
-    BelayState, ClientSettings, FindingReason, Forecast, ForecastResult, HANDOVER_ANNOTATION, NodeResult, OPT_IN,
-    PodForecast, Severity,
+    BelayState, ClientSettings, EvictionClient, FindingReason, Forecast, ForecastResult, HANDOVER_ANNOTATION,
+    NodeResult, OPT_IN, PodForecast, Severity,
 };
 use belay_plan_types::{ManifestAccount, WarningReason};
 
@@ -77,7 +77,9 @@ pub(crate) fn overview(forecast: &Forecast) -> String {
 
 /// Returns whether input that can change the result was not read.
 pub(super) fn is_unchecked(forecast: &Forecast) -> bool {
-    forecast.is_input_incomplete || forecast.manifests.as_ref().is_some_and(|account| !account.is_complete())
+    forecast.is_input_incomplete
+        || !forecast.unknown_namespaces.is_empty()
+        || forecast.manifests.as_ref().is_some_and(|account| !account.is_complete())
 }
 
 /// Counts what was done with the manifests.
@@ -97,6 +99,13 @@ pub(crate) fn preventable(forecast: &Forecast) -> Option<String> {
     let workloads = counted(count, "workload");
     let subject = if forecast.belay == BelayState::NotInstalled { "The Belay webhook can" } else { "A handover would" };
     Some(format!("{subject} save {workloads}: kubectl annotate deploy NAME -n NS {HANDOVER_ANNOTATION}={OPT_IN}"))
+}
+
+/// Suggests `belay drain` if it can replace the assumed client, and a handover would save a workload.
+pub(super) fn drain_hint(forecast: &Forecast) -> Option<&'static str> {
+    let is_kubectl = forecast.evictor.as_ref().is_some_and(|client| client.name == EvictionClient::default());
+    (is_kubectl && forecast.belay == BelayState::NotInstalled && forecast.open_preventable() > 0)
+        .then_some("To preview handovers without the webhook, run `belay drain NODE --dry-run`.")
 }
 
 /// Returns whether the result depends on something that is not modeled.

@@ -1,4 +1,4 @@
-use belay_forecast::{BelayState, FindingReason, Fold, ForecastResult, Impact, Severity};
+use belay_forecast::{BelayState, EvictionClient, FindingReason, Fold, ForecastResult, Impact, Severity};
 
 use super::sample::{blocked, finding, node};
 use super::*;
@@ -158,6 +158,24 @@ fn screen_groups_missing_budgets_and_counts_what_a_handover_saves() {
         assert!(screen.contains(expected), "{screen}");
     }
     assert!(!screen.contains("NoReplicaLeft") && !screen.contains("deployment e"), "{screen}");
+}
+
+#[test]
+fn screen_suggests_belay_drain_only_if_it_can_replace_kubectl() {
+    let table = [
+        ("kubectl", BelayState::NotInstalled, true, true),
+        ("kubectl", BelayState::NotInstalled, false, false),
+        ("kubectl", BelayState::Installed, true, false),
+        ("eks", BelayState::NotInstalled, true, false),
+    ];
+    for (client, belay, is_preventable, expected) in table {
+        let impact = Impact { is_preventable, ..Impact::default() };
+        let findings = vec![Finding { impact, ..finding(Severity::Downtime, FindingReason::NoReplicaLeft, "web") }];
+        let mut forecast = Forecast { belay, findings, ..complete() };
+        forecast.evictor.as_mut().unwrap().name = EvictionClient::from_flag(client).unwrap();
+        let screen = rendered(write_screen, &forecast, None);
+        assert_eq!(screen.contains("belay drain"), expected, "{screen}");
+    }
 }
 
 #[test]

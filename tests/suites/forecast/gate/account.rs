@@ -77,6 +77,43 @@ fn check_that_read_nothing_fails_unless_it_has_a_finding() {
 }
 
 #[test]
+fn check_passes_only_for_namespaces_that_are_known_to_exist() {
+    let scaled_down = with(controller("web", 0), &json!({"metadata": {"namespace": "idle"}}));
+    let dump = cluster().namespace("empty").object("apps/v1", "Deployment", "web", &scaled_down);
+    let limit = budget("web", "maxUnavailable", 1);
+    let namespace = manifest("v1", "Namespace", "new", &json!({}));
+    // The manifests, the flags, and the exit code.
+    let table = [
+        (vec![], "-n aps", 1),
+        (vec![], "-n aps --outage zone", 1),
+        (vec![], "-n empty,aps", 1),
+        (vec![], "-n aps --allow-partial", 0),
+        (vec![], "-n apps,aps", 4),
+        (vec![], "-n empty", 0),
+        (vec![], "-n idle", 0),
+        (vec![limit.clone()], "-n aps", 1),
+        (vec![limit.clone()], "-n empty,aps", 1),
+        (vec![limit.clone()], "-n empty", 0),
+        (vec![limit.clone(), namespace], "-n new", 0),
+        (vec![limit, deployment("web", 3)], "-n new", 0),
+        (vec![manifest("v1", "ConfigMap", "web", &json!({}))], "-n new", 0),
+    ];
+    for (manifests, flags, code) in table {
+        let input = if manifests.is_empty() { "" } else { "-f input" };
+        let check = check(&dump, &manifests, &format!("{input} {flags}"));
+        let is_reported = code == 1 || flags.contains("--allow-partial");
+        assert_eq!((check.code, check.stderr.contains("namespace aps")), (code, is_reported), "{flags}: {check:?}");
+    }
+}
+
+#[test]
+fn dump_that_is_truncated_before_its_pods_reports_the_truncation() {
+    let text = format!("{}\n{{\"apiVersion\": \"v1\", \"kind\": \"Pod\", \"meta", Dump::new().to_json());
+    let check = check_files(&cluster(), &[("cut.json", &text)], "--from cut.json");
+    assert!(check.code == 1 && check.stderr.contains("truncated") && check.stderr.contains("no pods"), "{check:?}");
+}
+
+#[test]
 fn dump_passes_only_if_its_other_files_hide_no_object() {
     let dump = guarded("web", &[1, 2], &json!({})).edit(
         "Deployment",
