@@ -69,8 +69,11 @@ check_archive() {
     (platform "$target") >/dev/null 2>&1 || fail "$1 is not an archive of version $version for a supported target; remove it"
     check_file "$1"
     binary=$name/$(binary_name "$target")
-    if [[ $1 == *.zip ]]; then unzip -tq "$1" "$binary"; else tar --list --gzip --file=- "$binary" <"$1"; fi >/dev/null ||
-        fail "$1 is damaged or lacks $binary; create it again"
+    if [[ $1 == *.zip ]]; then
+        unzip -tq "$1" && unzip -l "$1" "$binary"
+    else
+        tar --list --gzip --file=- "$binary" <"$1"
+    fi >/dev/null || fail "$1 is damaged or lacks $binary; create it again"
 }
 
 print_version() {
@@ -188,6 +191,9 @@ checksums() {
     empty=$(find -H "$1" -maxdepth 1 -type f ! -name SHA256SUMS -empty -print -quit)
     [[ -z $empty ]] || check_file "$empty"
     for file in "$1"/*.{tar.gz,zip}; do check_archive "$file"; done
+    for file in "$1"/belay-*; do
+        [[ ${file##*/} == "belay-$version"[.-]* ]] || fail "$file is not a file of version $version; remove it"
+    done
     for file in "$1"/*.tgz; do gzip --test <"$file" || fail "$file is damaged; create it again"; done
     if [[ -e $1/belay.yaml ]]; then
         render_krew "$1" "$(sed -n 's/^  homepage: //p' "$1/belay.yaml")"

@@ -80,6 +80,7 @@ fn damaged_and_stale_files_get_no_checksums() {
         (|release| fs::write(release.archive("old"), "text").unwrap(), "-old.tar.gz is not an archive", true),
         (|release| fs::write(release.asset("belay-0.1.0.tar.gz"), "text").unwrap(), "is not an archive", false),
         (|release| truncate(&release.archive(TARGET), &release.asset("chart.tgz"), 1), "chart.tgz is damaged", false),
+        (|release| fs::write(release.asset("belay-0.1.0.yaml"), "text").unwrap(), "is not a file of version", false),
         (|release| release.package("second build"), "belay.yaml does not match", false),
     ];
     for (damage, message, prevents_manifest) in table {
