@@ -38,7 +38,7 @@ pub(super) const HELP: &str = "Examples:
 
 Exit codes:
   0  The forecast was computed, even if a drain is blocked.
-  1  The input cannot be read, a node, pool or zone was not found, or --fail-on is set for incomplete input.
+  1  The input cannot be read, a node, pool or zone was not found, or --fail-on has incomplete input or an unknown -n.
   2  Invalid arguments.
   4  A finding that is not accepted has the severity of --fail-on, or a worse one.";
 
@@ -104,10 +104,10 @@ fn unread_input(forecast: &Forecast) -> Option<String> {
                 .to_owned(),
         );
     }
-    let (first, others) = forecast.unknown_namespaces.split_first()?;
+    let mut namespaces = forecast.unknown_namespaces.iter();
     Some(format!(
-        "the namespace {}, because the input has no such Namespace, and no pod or workload in it. Correct -n, or add the \
-         Namespace to the input.",
-        with_omitted(first, others.len())
+        "the namespace {}, which was not found in the cluster. Correct -n. If the namespace is new, add its Namespace to \
+         the manifests, or export the cluster again.",
+        with_omitted(namespaces.next()?, namespaces.len())
     ))
 }

@@ -65,7 +65,7 @@ pub struct Forecast {
     pub is_input_incomplete: bool,
     /// The selected namespaces that are not known to exist. A mistyped name would hide all findings of the intended one.
     #[serde(skip)]
-    pub unknown_namespaces: Vec<String>,
+    pub unknown_namespaces: BTreeSet<String>,
     /// Describes the cluster or the files that were read. Empty if the caller does not set it.
     #[serde(skip)]
     pub source: String,
@@ -95,10 +95,14 @@ impl Forecast {
         self.findings.iter().chain(&self.omitted)
     }
 
+    /// Returns whether [`Self::select_namespaces`] would omit a finding that is not accepted.
+    pub fn has_finding_outside(&self, namespaces: &[String]) -> bool {
+        self.open_findings().any(|finding| !is_in(&finding.workload, namespaces))
+    }
+
     /// Omits the findings that are not about a workload in one of these namespaces.
     pub fn select_namespaces(&mut self, namespaces: &[String]) {
-        let is_selected =
-            |workload: &str| namespace_of(workload).is_some_and(|name| namespaces.iter().any(|one| one == name));
+        let is_selected = |workload: &str| is_in(workload, namespaces);
         (self.findings, self.omitted) =
             std::mem::take(&mut self.findings).into_iter().partition(|one| is_selected(&one.workload));
         if let Some(removed) = &mut self.removed {
@@ -126,6 +130,10 @@ impl Forecast {
 fn count_preventable<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> usize {
     let preventable = findings.into_iter().filter(|finding| finding.impact.is_preventable);
     preventable.map(|finding| &finding.workload).collect::<BTreeSet<_>>().len()
+}
+
+fn is_in(workload: &str, namespaces: &[String]) -> bool {
+    namespace_of(workload).is_some_and(|name| namespaces.iter().any(|one| one == name))
 }
 
 /// Returns the namespace in a value of [`Finding::workload`].

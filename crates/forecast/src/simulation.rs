@@ -120,7 +120,7 @@ fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain) -> Forecast {
         warnings,
         manifests: None,
         is_input_incomplete: inventory.model.is_input_incomplete(),
-        unknown_namespaces: Vec::new(),
+        unknown_namespaces: BTreeSet::new(),
     }
 }
 
@@ -203,6 +203,6 @@ fn forecast_outages(inventory: &Inventory<'_>, outage: &Outage) -> Result<Foreca
         warnings,
         manifests: None,
         is_input_incomplete: model.is_input_incomplete(),
-        unknown_namespaces: Vec::new(),
+        unknown_namespaces: BTreeSet::new(),
     })
 }

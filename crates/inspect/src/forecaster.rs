@@ -1,5 +1,7 @@
 //! Runs a forecast, and compares the cluster before and after manifests are applied.
 
+use std::collections::BTreeSet;
+
 use belay_forecast::{Forecast, NodeSelection, Query};
 use belay_manifests::ChangeSet;
 use belay_plan_types::{Warning, WarningReason};
@@ -53,12 +55,16 @@ impl Forecaster<'_> {
             Query::Drain(drain) => (drain.scale_up, matches!(drain.nodes, NodeSelection::All)),
             Query::Outage(outage) => (outage.scale_up, outage.names.is_empty()),
         };
+        let (has_base, is_assumed) = (manifests.has_base(), manifests.is_cluster_assumed());
         let unchanged = cluster.clone();
         let applied = manifests::apply(&mut cluster, manifests, scale_up, self.configure)?;
         let before = self.unchanged(unchanged)?;
-        // The manifests can create a namespace. Without a change, no namespace has a new finding that -n could hide.
-        let is_unknown = |name: &&String| !applied.changes.is_empty() && !cluster.has_namespace(name);
-        let unknown_namespaces = before.unknown_namespaces.iter().filter(is_unknown).cloned().collect();
+        let is_defined =
+            |name: &str| applied.changes.iter().any(|one| one.kind == "Namespace" && one.namespace == name);
+        let missing = before.unknown_namespaces.iter().filter(|name| !is_assumed && !is_defined(name));
+        // Manifests without a namespace get the first of -n, so a mistyped name looks like a first installation.
+        let (new, mut unknown_namespaces): (BTreeSet<_>, BTreeSet<_>) =
+            missing.cloned().partition(|name| !has_base && (applied.changes.is_empty() || cluster.has_namespace(name)));
         let has_new_pods = applied.changes.iter().any(|change| change.growth.is_some());
         let assumptions = [
             (
@@ -80,12 +86,22 @@ impl Forecaster<'_> {
                 .filter(|(applies, _)| *applies)
                 .map(|(_, text)| Warning::new(WarningReason::AssumedSetting, text)),
         );
+        facts.warnings.extend(new.iter().map(|name| {
+            let message = format!(
+                "Namespace {name} is not in the cluster, so this is checked as a first installation. If it is not one, \
+                 correct -n."
+            );
+            Warning::new(WarningReason::UnusedSetting, message)
+        }));
         // An object from a manifest can make incomplete input look complete.
         facts
             .warnings
             .extend(before.warnings.iter().filter(|warning| warning.reason == WarningReason::PartialInput).cloned());
         let mut after = self.run(prepared)?;
         after.compare_with(&before, &applied.changes);
+        if after.has_finding_outside(self.namespaces) {
+            unknown_namespaces.extend(new);
+        }
         Ok(Forecast { manifests: Some(applied.account), unknown_namespaces, ..after })
     }
 

@@ -70,6 +70,16 @@ impl ChangeSet {
         Ok(set)
     }
 
+    /// Returns whether an earlier revision has objects that the cluster should contain.
+    pub fn has_base(&self) -> bool {
+        !self.base.is_empty() || !self.deleted.is_empty()
+    }
+
+    /// Returns whether the manifests are for an [assumed cluster](Self::assume_cluster).
+    pub fn is_cluster_assumed(&self) -> bool {
+        self.is_cluster_assumed
+    }
+
     /// Adds the base revision. `present` are the objects of the new revision, including those that are not applied.
     fn add_base(&mut self, mut base: Manifests, namespace: &str, present: &HashSet<ManifestId>) {
         base.items.iter_mut().for_each(|manifest| set_namespace(manifest, namespace));

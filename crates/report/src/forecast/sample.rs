@@ -77,7 +77,7 @@ pub(crate) fn blocked(prefix: &str) -> Forecast {
         warnings: vec![Warning::new(WarningReason::PartialInput, named("The input is incomplete."))],
         manifests: None,
         is_input_incomplete: false,
-        unknown_namespaces: Vec::new(),
+        unknown_namespaces: <_>::default(),
         longest_wait: None,
         preventable: Some(0),
         removed: None,

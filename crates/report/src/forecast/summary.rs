@@ -52,8 +52,8 @@ pub(crate) fn overview(forecast: &Forecast) -> String {
         severities.iter().map(|(severity, group)| format!("{} {severity:?}", group.len())).collect();
     let accepted = forecast.findings.len() - forecast.open_findings().count();
     let mut sentences = vec![match (counts.is_empty(), forecast.removed.is_some()) {
-        (true, false) if accepted == 0 => "No findings.".to_owned(),
         (true, _) if is_unchecked(forecast) => "The check is incomplete, so it can miss findings.".to_owned(),
+        (true, false) if accepted == 0 => "No findings.".to_owned(),
         (true, _) => "No new findings.".to_owned(),
         (false, false) => format!("Workloads: {}.", counts.join(", ")),
         (false, true) => format!("Workloads with new findings: {}.", counts.join(", ")),

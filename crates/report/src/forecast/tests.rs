@@ -78,6 +78,20 @@ fn result_is_good_only_without_findings_above_warning() {
 }
 
 #[test]
+fn overview_claims_no_findings_only_for_a_complete_check() {
+    let clean = || Forecast { findings: Vec::new(), ..complete() };
+    let table = [
+        (clean(), "No findings."),
+        (Forecast { is_input_incomplete: true, ..clean() }, "The check is incomplete"),
+        (Forecast { unknown_namespaces: ["shpo".to_owned()].into(), ..clean() }, "The check is incomplete"),
+    ];
+    for (forecast, expected) in table {
+        let overview = summary::overview(&forecast);
+        assert!(overview.starts_with(expected), "{overview}");
+    }
+}
+
+#[test]
 fn assumptions_describe_the_client_and_belay() {
     let table = [
         (1, false, BelayState::NotInstalled, "1 surge node and gives up after 15 min.", "not found"),

@@ -53,6 +53,6 @@ async fn run_fixes(live: &LiveCluster<'_>, fixes: BTreeSet<&str>) -> anyhow::Res
 
 /// The fix of an interrupted Job is omitted, because the simulated Jobs never finish.
 fn is_runnable(Finding { severity, fix, fix_verified, .. }: &Finding) -> bool {
-    let has_command = fix.lines().any(|line| line.starts_with("kubectl ")) && !fix.contains("# Install Belay");
+    let has_command = fix.lines().any(|line| line.starts_with("kubectl ")) && !fix.contains("# Install ");
     *fix_verified && has_command && matches!(severity.as_str(), "Blocked" | "Downtime")
 }

@@ -81,12 +81,13 @@ fn check_passes_only_for_namespaces_that_are_known_to_exist() {
     let scaled_down = with(controller("web", 0), &json!({"metadata": {"namespace": "idle"}}));
     let dump = cluster().namespace("empty").object("apps/v1", "Deployment", "web", &scaled_down);
     let limit = budget("web", "maxUnavailable", 1);
+    let closed = with(budget("known", "maxUnavailable", 0), &json!({"metadata": {"namespace": "apps"}}));
     let namespace = manifest("v1", "Namespace", "new", &json!({}));
     // The manifests, the flags, and the exit code.
     let table = [
         (vec![], "-n aps", 1),
         (vec![], "-n aps --outage zone", 1),
-        (vec![], "-n empty,aps", 1),
+        (vec![], "-n empty,aps,aps", 1),
         (vec![], "-n aps --allow-partial", 0),
         (vec![], "-n apps,aps", 4),
         (vec![], "-n empty", 0),
@@ -95,14 +96,33 @@ fn check_passes_only_for_namespaces_that_are_known_to_exist() {
         (vec![limit.clone()], "-n empty,aps", 1),
         (vec![limit.clone()], "-n empty", 0),
         (vec![limit.clone(), namespace], "-n new", 0),
-        (vec![limit, deployment("web", 3)], "-n new", 0),
+        (vec![limit.clone(), deployment("web", 3)], "-n new", 0),
+        (vec![limit, deployment("web", 3), closed], "-n aps", 1),
         (vec![manifest("v1", "ConfigMap", "web", &json!({}))], "-n new", 0),
     ];
     for (manifests, flags, code) in table {
         let input = if manifests.is_empty() { "" } else { "-f input" };
         let check = check(&dump, &manifests, &format!("{input} {flags}"));
         let is_reported = code == 1 || flags.contains("--allow-partial");
-        assert_eq!((check.code, check.stderr.contains("namespace aps")), (code, is_reported), "{flags}: {check:?}");
+        assert_eq!((check.code, check.stderr.contains("namespace aps,")), (code, is_reported), "{flags}: {check:?}");
+    }
+}
+
+#[test]
+fn only_a_first_installation_can_use_a_namespace_that_the_cluster_lacks() {
+    let app = lines(&[deployment("web", 3), budget("web", "maxUnavailable", 1)]);
+    let files = [("app", &*app), ("empty", &object("v1", "ConfigMap"))];
+    // The flags, the exit code, and whether a warning states the assumption.
+    let table = [
+        ("--from snapshot.json -f app -n aps", 0, true),
+        ("--from snapshot.json -f app -n apps", 0, false),
+        ("--from snapshot.json -f app --base app -n aps", 1, false),
+        ("--from snapshot.json -f empty --base app -n aps", 1, false),
+        ("--assume-cluster -f app --base app -n shop,other", 0, false),
+    ];
+    for (flags, code, warns) in table {
+        let check = check_files(&cluster(), &files, flags);
+        assert_eq!((check.code, check.warns("first installation")), (code, warns), "{flags}: {check:?}");
     }
 }
 
