@@ -152,6 +152,8 @@ enum Command {
     /// deletes the EvictionHolds of unfinished handovers. If you can list NodeClaims, it also undoes an unfinished
     /// consolidation. Values that other clients set are not modified.
     ///
+    /// After a crash of belay drain, it returns the detached pods and removes the run's progress. It uncordons no node.
+    ///
     /// The Helm chart runs this command before an uninstall, and after an upgrade if needed.
     #[command(after_help = cleanup::HELP)]
     Cleanup(cleanup::CleanupArgs),
@@ -219,7 +221,7 @@ impl Cli {
                 logging::start(&args.log).and_then(|()| block_on(explain::run(args))).map(success)
             }
             Command::Forecast(args) => logging::start(&args.log).and_then(|()| block_on(forecast::run(args))),
-            Command::Drain(args) => logging::start(&args.log).and_then(|()| block_on(drain::run(args))),
+            Command::Drain(args) => logging::start_without_watches(&args.log).and_then(|()| block_on(drain::run(args))),
             Command::Plan(args) => logging::start(&args.log).and_then(|()| block_on(plan::run(args))).map(success),
             Command::Fit(args) => logging::start(&args.log).and_then(|()| block_on(fit::run(args))).map(success),
             Command::Template(args) => {

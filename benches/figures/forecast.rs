@@ -35,6 +35,7 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
         write_dump(&dump, size)?;
         if size.nodes() == 500 {
             measure_chart(table, directory.path(), size)?;
+            measure_order(table, directory.path(), size)?;
         }
         for (query, expected) in QUERIES {
             let Run { elapsed, peak, output, .. } =
@@ -50,6 +51,16 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
             }
         }
     }
+    Ok(())
+}
+
+/// Chooses the order of an upgrade, and simulates every decision about the next node.
+fn measure_order(table: &mut Table, directory: &Path, size: Size) -> anyhow::Result<()> {
+    let query = "--all --evictor belay --maintenance 5m --parallel 25%";
+    let Run { elapsed, output, .. } = cli::run(directory, &format!("forecast -o json --from dump.json {query}"))?;
+    let Summary { result, nodes } = serde_json::from_str(&output)?;
+    ensure!(result == "Completes" && nodes.len() == size.nodes(), "forecast {query} is {result}");
+    table.at_most(&format!("forecast {query} of 500 nodes, on one core"), millis(elapsed), 10_000.0, "ms");
     Ok(())
 }
 

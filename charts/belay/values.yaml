@@ -86,8 +86,8 @@ evictionHold:
   # Allow evictions of protected pods by the Vertical Pod Autoscaler updater and by Argo Rollouts (`restartAt`), which
   # restart pods and do not drain nodes. Evictions of busy pods are still held.
   ignoreRestarters: true
-  # Hold a pod that can run only on its node, such as one with a local volume, until the node's other holds have ended.
-  # Otherwise each hold lengthens that pod's outage.
+  # Hold a pod that can run only on its node, such as one with a local volume, until the node's held pods are gone.
+  # Otherwise each hold lengthens that pod's outage. Under Cluster Autoscaler, this also holds DaemonSet pods.
   pinnedPodsLast: true
   doom:
     # How long a node removal signal must be continuously present before a handover starts automatically
@@ -417,7 +417,7 @@ webhook:
   # Resources of each replica. For sizing, see docs/operations/availability.md.
   resources:
     requests:
-      cpu: 20m
+      cpu: 100m
       memory: 48Mi
     limits:
       memory: 256Mi
@@ -489,7 +489,7 @@ controller:
   # nodes.
   resources:
     requests:
-      cpu: 20m
+      cpu: 100m
       memory: 48Mi
     limits:
       memory: 256Mi

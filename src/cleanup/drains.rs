@@ -1,17 +1,16 @@
-//! Removes the annotation that a crashed `belay drain` left on a node. The node can be in maintenance, so it remains cordoned.
+//! Removes the annotations and the label that an unfinished `belay drain` left on a node. The node can be in maintenance, so it remains cordoned.
 
 use belay_cluster::apply::{ApplyError, belay_patch_params, with_timeout};
 use belay_cluster::client::nodes;
 use belay_cluster::project::object_ref;
-use belay_drain::CLAIM_ANNOTATION;
+use belay_drain::leftovers;
+use kube::Client;
 use kube::api::{ListParams, Patch};
-use kube::{Client, ResourceExt as _};
-use serde_json::json;
 
 use super::report::Cleaned;
 use super::{Keep, read_error};
 
-/// Returns the annotated nodes, and removes the annotation unless this is a `dry_run`.
+/// Returns the marked nodes, and removes the marks unless this is a `dry_run`.
 pub(super) async fn pass(client: &Client, keep: Keep<'_>, dry_run: bool) -> anyhow::Result<Vec<Cleaned>> {
     let (api, mut cleaned) = (nodes(client), Vec::new());
     if keep.drains {
@@ -23,10 +22,14 @@ pub(super) async fn pass(client: &Client, keep: Keep<'_>, dry_run: bool) -> anyh
         Err(ApplyError::Forbidden { .. } | ApplyError::Gone { .. }) => Vec::new(),
         Err(error) => return Err(read_error(error)),
     };
-    for node in listed.iter().filter(|node| node.annotations().contains_key(CLAIM_ANNOTATION)) {
+    for node in &listed {
+        let (keys, patch) = leftovers(&node.metadata);
+        if keys.is_empty() {
+            continue;
+        }
         let object = object_ref(&node.metadata);
         if !dry_run {
-            let patch = Patch::Merge(json!({"metadata": {"annotations": {CLAIM_ANNOTATION: null}}}));
+            let patch = Patch::Merge(patch);
             let result = with_timeout(
                 format!("Node {}", object.name),
                 api.patch_metadata(&object.name, &belay_patch_params(), &patch),
@@ -34,7 +37,7 @@ pub(super) async fn pass(client: &Client, keep: Keep<'_>, dry_run: bool) -> anyh
             .await;
             result.map_err(|error| anyhow::anyhow!(error.for_user()))?;
         }
-        cleaned.push(Cleaned::new("Node", &object, [CLAIM_ANNOTATION]));
+        cleaned.push(Cleaned::new("Node", &object, keys));
     }
     Ok(cleaned)
 }

@@ -71,10 +71,8 @@ impl Report {
     /// Returns a one-line summary.
     pub(super) fn summary(&self) -> String {
         let (pods, surges) = (counted(self.pods, "pod"), counted(self.surges, "surge"));
-        let has_command = self
-            .objects
-            .iter()
-            .any(|object| object.namespace.is_empty() && object.keys != [belay_drain::CLAIM_ANNOTATION]);
+        let has_command =
+            self.objects.iter().any(|object| object.namespace.is_empty() && !belay_drain::has_left(&object.keys));
         let command = if has_command { ", and a consolidation undone" } else { "" };
         if self.dry_run {
             format!("{pods} would be cleaned and {surges} reverted{command}; nothing was changed")

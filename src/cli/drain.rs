@@ -6,11 +6,11 @@ mod tests;
 
 use std::io::{IsTerminal as _, Write as _, stderr, stdin, stdout};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use belay_drain::{Format, Options, Proposal, Reporter, Stop};
+use belay_drain::{Format, Mode, Options, Proposal, Reporter, Signals, Stop};
 use belay_report::page::{HumanReadable as _, Page};
-use tokio_util::sync::CancellationToken;
 
 pub(super) use self::args::DrainArgs;
 use self::args::Output;
@@ -21,22 +21,28 @@ use super::output::{OutputArgs, write_err};
 const STOPPED: u8 = 5;
 const INTERRUPTED: u8 = 130;
 
+/// A signal within this time is a copy of the first. For example, GNU timeout signals both the process and its group.
+const SAME_SIGNAL: Duration = Duration::from_secs(1);
+
+/// The width of the lines above the question, which must fit a small terminal.
+const PROMPT_WIDTH: usize = 80;
+
 pub(super) const HELP: &str = "Examples:
   belay drain node-1 node-2
-  belay drain --node-pool old --yes
-  belay drain --all --exec ./reboot.sh --until ./healthy.sh --yes
+  belay drain --node-pool old --yes --accept restarts
+  belay drain --all --exec ./reboot.sh --until ./healthy.sh --parallel 25% --yes --accept restarts --accept shop/db
 
 Exit codes:
   0  Every node is drained, or the dry run found no reason to refuse.
   1  The command failed or was not confirmed. Nothing was changed.
   2  Invalid arguments.
   4  Refused because of a finding. Nothing was changed.
-  5  Stopped partway. Detached pods were returned, and the output lists the cordoned nodes.
+  5  Stopped partway, skipped a node, or left an outage that was not accepted. Detached pods were returned.
   130  Interrupted, and otherwise like 5.";
 
 pub(super) async fn run(args: DrainArgs) -> anyhow::Result<ExitCode> {
-    let asks = !args.yes && !args.dry_run;
-    if asks && !stdin().is_terminal() {
+    let mode = args.mode();
+    if mode == Mode::Prompt && !stdin().is_terminal() {
         return Err(UsageError("there is no terminal to confirm the drain on: pass --yes or --dry-run".into()).into());
     }
     let format = match args.output {
@@ -49,7 +55,7 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<ExitCode> {
         Output::Text => Format::Lines,
     };
     let output = OutputArgs::new(false, args.color);
-    let mut reporter = Reporter::new(format, move || output.page());
+    let reporter = Reporter::new(format, move || output.page());
     let baseline = args.baseline.as_deref().map(baseline::load).transpose()?;
     let (client, cluster_name) = args.connect.connect_and_describe().await?;
     let options = Options {
@@ -57,28 +63,30 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<ExitCode> {
         cluster_name,
         request_timeout: args.connect.request_timeout,
         query: args.query(),
+        consent: args.consent(),
         belay_namespace: args.belay.belay_namespace,
-        fail_on: args.fail_on.severity(),
         baseline,
         exec: args.exec,
         until: args.until,
+        skip_blocked: args.skip_blocked,
+        restart: args.restart,
     };
-    let proposal = Box::pin(Proposal::new(options)).await?;
-    proposal.show(&mut reporter);
-    if let Some(refusal) = proposal.refusal(asks, &mut reporter) {
+    let proposal = Box::pin(Proposal::new(options, mode, &reporter)).await?;
+    proposal.show(&reporter);
+    if let Some(refusal) = proposal.refusal(mode, &reporter) {
         write_err(refusal);
         return Ok(HAS_FINDING.into());
     }
-    if args.dry_run {
+    if mode == Mode::DryRun {
         write_err("This is a dry run, so nothing was changed.");
         return Ok(ExitCode::SUCCESS);
     }
-    Box::pin(proposal.check(&mut reporter)).await?;
-    if asks {
+    Box::pin(proposal.check(&reporter)).await?;
+    if mode == Mode::Prompt {
         confirm(&proposal, format != Format::Json && stdout().is_terminal())?;
     }
-    let interrupted = on_signal().context("cannot handle signals")?;
-    let Err(stop) = Box::pin(belay_drain::run(&proposal, &mut reporter, interrupted)).await else {
+    let signals = on_signal().context("cannot handle signals")?;
+    let Err(stop) = Box::pin(belay_drain::run(&proposal, &reporter, signals)).await else {
         return Ok(ExitCode::SUCCESS);
     };
     let code = match &stop {
@@ -93,12 +101,14 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<ExitCode> {
 
 /// Asks the user, who must have seen the findings that the answer accepts.
 fn confirm(proposal: &Proposal, is_shown: bool) -> anyhow::Result<()> {
-    let mut page = Page::new(None, false);
+    let mut page = Page::new(Some(PROMPT_WIDTH), false);
     if !is_shown {
         proposal.write(&mut page);
     }
+    page.gap();
+    let question = proposal.question(&mut page);
     let mut answer = String::new();
-    write!(stderr(), "{}\n{} [y/N] ", page.text(), proposal.question())
+    write!(stderr(), "{}{question} [y/N] ", page.text())
         .and_then(|()| stdin().read_line(&mut answer))
         .context("cannot ask for confirmation; pass --yes")?;
     ensure!(
@@ -117,8 +127,8 @@ fn is_under_nohup() -> bool {
     ignored.map_or_else(|| !stdout().is_terminal() && !stderr().is_terminal(), |signals| signals & 1 == 1)
 }
 
-/// Returns a token that is canceled by Ctrl-C, a termination request or a closed terminal.
-fn on_signal() -> std::io::Result<CancellationToken> {
+/// Listens for Ctrl-C, a termination request and a closed terminal.
+fn on_signal() -> std::io::Result<Signals> {
     #[cfg(unix)]
     let signals = {
         use tokio::signal::unix::{SignalKind, signal};
@@ -127,13 +137,17 @@ fn on_signal() -> std::io::Result<CancellationToken> {
     };
     #[cfg(windows)]
     let signals = [tokio::signal::windows::ctrl_c()];
-    let token = CancellationToken::new();
+    let tokens = Signals::default();
     for signal in signals {
-        let (mut signal, token) = (signal?, token.clone());
+        let (mut signal, tokens) = (signal?, tokens.clone());
         tokio::spawn(async move {
             signal.recv().await;
-            token.cancel();
+            tokens.interrupted.cancel();
+            let copies = async { while signal.recv().await.is_some() {} };
+            tokio::time::timeout(SAME_SIGNAL, copies).await.unwrap_or_default();
+            signal.recv().await;
+            tokens.aborted.cancel();
         });
     }
-    Ok(token)
+    Ok(tokens)
 }

@@ -29,6 +29,7 @@ pub(super) const HELP: &str = "Examples:
   belay forecast
   belay forecast node-1 node-2
   belay forecast --node-pool general --evictor eks
+  belay forecast --all --evictor belay --maintenance 5m
   belay forecast --all --parallel 3 --surge 33% --timeout 20m
   belay forecast --all --output html > forecast.html
   belay forecast --outage zone
@@ -63,6 +64,7 @@ impl HumanReadable for Report<'_> {
 
 pub(super) async fn run(mut args: ForecastArgs) -> anyhow::Result<ExitCode> {
     args.collect_manifests()?;
+    args.check_client()?;
     let forecast = Box::pin(compute(&args)).await?;
     match args.output {
         Format::Html => write_out(html::forecast_page(&forecast)?.as_bytes())?,

@@ -29,13 +29,23 @@ const QUIET: &str = "kube_client::client=off,kube_runtime::watcher=off";
 
 /// Starts logging to standard error.
 pub(super) fn start(args: &LogArgs) -> anyhow::Result<()> {
-    let filter = filter(args.log.as_deref(), std::env::var("RUST_LOG").ok().as_deref())?;
+    start_with(args, filter(args.log.as_deref(), std::env::var("RUST_LOG").ok().as_deref())?);
+    Ok(())
+}
+
+/// Like [`start`], for a command that shows a failing watch in its own output.
+pub(super) fn start_without_watches(args: &LogArgs) -> anyhow::Result<()> {
+    let rust_log = std::env::var("RUST_LOG").unwrap_or_else(|_| "info,belay_cluster::watch=off".to_owned());
+    start_with(args, filter(args.log.as_deref(), Some(&rust_log))?);
+    Ok(())
+}
+
+fn start_with(args: &LogArgs, filter: EnvFilter) {
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr);
     match args.log_format {
         LogFormat::Text => builder.init(),
         LogFormat::Json => builder.json().init(),
     }
-    Ok(())
 }
 
 fn filter(belay_log: Option<&str>, rust_log: Option<&str>) -> anyhow::Result<EnvFilter> {

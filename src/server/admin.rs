@@ -43,6 +43,7 @@ fn options() -> Options {
         max_in_flight: 64,
         // The chart sets the probe timeout to 5 seconds.
         request_timeout: Duration::from_secs(4),
+        late_body_grace: Duration::ZERO,
         linger: Duration::ZERO,
         drain: Duration::from_secs(1),
         ..belay_webhook::server_options()

@@ -30,6 +30,7 @@ use belay_cluster::watch::{Health, RuleHealth, Watches, settled, synced};
 use belay_controllers::queue::PendingWrites;
 use belay_controllers::{
     OwnPod, Shared, busy, certificates, config_check, costs, eviction_requests, handover, policies, probe, standby,
+    unprotected,
 };
 
 pub(crate) async fn run(
@@ -118,6 +119,7 @@ pub(crate) async fn run(
     let loops = [
         tasks.spawn("handovers", handover.run(terminate.clone())),
         tasks.spawn("busy pods", busy.run(terminate.clone())),
+        tasks.spawn("unprotected evictions", unprotected::run(shared.clone(), terminate.clone())),
         tasks.spawn("mistakes", config_check::run(shared, config, own_pod(&options), terminate.clone())),
         tasks.spawn("policies", policies.run(terminate.clone())),
     ];

@@ -28,7 +28,7 @@ use belay_webhook::bindings::BindingState;
 use belay_webhook::leaf::{ServingLeaf, Source};
 use belay_webhook::recorder::Recorder;
 use belay_webhook::steering::SteeringState;
-use belay_webhook::{Handlers, fail_open, router, runtime, server_options};
+use belay_webhook::{Handlers, fallback, router, runtime, server_options};
 use webhook_server::{Server, Telemetry};
 
 /// How long to wait for the caches before serving. It is several times the list duration of a large cluster, but short
@@ -149,8 +149,8 @@ async fn serve(
             task
         }
     });
-    let server =
-        Server::https(tls, router(handlers)).options(server_options()).fallback(fail_open).telemetry(telemetry);
+    let server = Server::https(tls, router(Arc::clone(&handlers)));
+    let server = server.options(server_options()).fallback(fallback(handlers)).telemetry(telemetry);
     wait_for_caches(&required_caches, &terminate).await;
     let drained = server.serve(listener, terminate).await;
     tracing::info!(

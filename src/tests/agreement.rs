@@ -160,6 +160,14 @@ fn serve(case: &Case, request_line: &str) -> Reply {
             return Reply::Json(object);
         }
     }
+    // Cluster Autoscaler looks up the pod's controller. A forecast assumes that a built-in one exists.
+    let owners = case.objects().into_iter().map(|object| object["metadata"]["ownerReferences"][0].clone());
+    for owner in owners.filter(Value::is_object) {
+        let [version, kind, name] = ["apiVersion", "kind", "name"].map(|field| owner[field].as_str().unwrap());
+        if path.ends_with(&format!("/{version}/namespaces/{NAMESPACE}/{}s/{name}", kind.to_lowercase())) {
+            return Reply::Json(json!({"apiVersion": version, "kind": kind, "metadata": {"name": name}}));
+        }
+    }
     Reply::Status(404, "not found")
 }
 

@@ -130,7 +130,7 @@ fn empty_optional_pod_settings_mean_none() {
     for key in ["priorityClassName", "topologySpreadConstraints", "securityContext"] {
         assert_eq!((webhook.get(key), controller.get(key)), (None, None), "{key}");
     }
-    assert_eq!(webhook["containers"][0]["resources"], json!({"requests": {"cpu": "20m", "memory": "48Mi"}}));
+    assert_eq!(webhook["containers"][0]["resources"], json!({"requests": {"cpu": "100m", "memory": "48Mi"}}));
     assert_eq!(webhook["containers"][0].get("securityContext"), None);
     assert_eq!((controller["containers"][0].get("resources"), controller.get("nodeSelector")), (None, None));
 }

@@ -268,24 +268,17 @@ fn api_server_accepts_every_rendered_field() {
     });
 }
 
-/// Returns the arguments of a page's commands that patch the webhook configurations `belay`, renamed to `name`.
-fn patches(page: &str, name: &str) -> Vec<Vec<String>> {
-    let lines = page.lines().filter_map(|line| line.strip_prefix("kubectl "));
-    let lines = lines.filter(|line| line.starts_with("patch ") && line.contains("webhookconfiguration belay "));
-    let split_arguments = |line: &str| {
-        let mut arguments = Vec::new();
-        // Quoted text is one argument.
-        for (number, part) in line.split('\'').enumerate() {
-            if number % 2 == 1 {
-                arguments.push(part.to_owned());
-            } else {
-                arguments
-                    .extend(part.split_whitespace().map(|word| if word == "belay" { name } else { word }.to_owned()));
-            }
-        }
-        arguments
-    };
-    lines.map(split_arguments).collect()
+/// Runs a page's commands that patch a webhook configuration, for one Helm release. Returns their number.
+async fn run_patches(ns: &Namespace, page: &str, release: &str) -> anyhow::Result<usize> {
+    let commands: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("kubectl patch $(kubectl ")).collect();
+    for command in &commands {
+        let (get, patch) = command.split_once(") --patch ").context("the command has no patch")?;
+        // The cluster has the Helm releases of other tests.
+        let get = get.replace("part-of=belay", &format!("part-of=belay,app.kubernetes.io/instance={release}"));
+        let name = ns.kubectl(get.split(' ')).ok().await?;
+        ns.kubectl(["patch", name.trim(), "--patch", patch.trim_matches('\'')]).ok().await?;
+    }
+    Ok(commands.len())
 }
 
 #[test]
@@ -336,11 +329,7 @@ fn runbook_patches_fail_open_and_upgrades_still_work() {
         helm(&["install"], "Fail").await?;
         let fail_closed = policies().await?;
         let page = std::fs::read_to_string(chart::folder().join("../../docs/operations/runbooks.md"))?;
-        let commands = patches(&page, RELEASE);
-        ensure!(commands.len() == 2, "{commands:?}");
-        for command in &commands {
-            ns.kubectl(command).ok().await?;
-        }
+        ensure!(run_patches(ns, &page, RELEASE).await? == 2, "the runbook lacks a command");
         let mut expected = fail_closed.clone();
         for entry in ["eviction.hold.belay.dev", "pod.handover.belay.dev"] {
             ensure!(expected.insert(entry.to_owned(), "Ignore".to_owned()).as_deref() == Some("Fail"), "{entry}");

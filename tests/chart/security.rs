@@ -108,7 +108,7 @@ fn values_that_defeat_a_restriction_are_rejected() {
 #[test]
 fn documented_values_render_and_have_an_effect() {
     let default = chart::template(&json!({}), &[]).expect("the defaults render");
-    for (page, count) in [("getting-started/install.md", 6), ("operations/security.md", 2)] {
+    for (page, count) in [("getting-started/install.md", 5), ("operations/security.md", 2)] {
         let text = chart::read(&format!("../../docs/{page}"));
         let blocks: Vec<&str> = text.split("\n```yaml\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
         assert_eq!(blocks.len(), count, "{page}");

@@ -22,6 +22,8 @@ const ALLOWED_CHANGES: &[&str] = &[
     "/metadata/annotations/checksum~1config",
     // The earlier limit is too low for the initial list of 50,000 pods.
     "/spec/containers/0/resources/limits/memory",
+    // With the earlier values, a webhook on a busy node misses its reviews.
+    "/spec/containers/0/resources/requests/cpu",
 ];
 
 /// The environment variables that the earlier manifest does not set.
@@ -54,6 +56,10 @@ fn template(deployment: &Value) -> Value {
         if let Some(field) = template.pointer_mut(pointer) {
             *field = Value::Null;
         }
+    }
+    // With the earlier timeout, a slow webhook is removed from its Service.
+    if let Some(probe) = template.pointer_mut("/spec/containers/0/readinessProbe").and_then(Value::as_object_mut) {
+        probe.remove("timeoutSeconds");
     }
     // The controller needs this label to tell the new webhook replicas from the earlier ones.
     if let Some(labels) = template["metadata"]["labels"].as_object_mut() {

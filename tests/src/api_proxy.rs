@@ -35,8 +35,8 @@ struct State {
     write_limit: Option<usize>,
     rejection: Mutex<Option<Value>>,
     writes: Mutex<Vec<String>>,
-    /// The latest [`annotation_changes`] of each path. The lock also serializes the writes.
-    annotations: tokio::sync::Mutex<HashMap<String, Vec<(String, bool)>>>,
+    /// Whether the latest patch removed an annotation, by path and key. The lock also serializes the writes.
+    annotations: tokio::sync::Mutex<HashMap<(String, String), bool>>,
 }
 
 impl ApiProxy {
@@ -122,7 +122,10 @@ impl State {
         let (head, body) = self.upstream.send(request).await?.into_parts();
         let body = body.collect_bytes().await?;
         if head.status.is_success() {
-            let is_heartbeat = changes.is_some_and(|new| annotations.insert(path, new.clone()) == Some(new));
+            let mut is_heartbeat = changes.is_some();
+            for (key, is_removed) in changes.into_iter().flatten() {
+                is_heartbeat &= annotations.insert((path.clone(), key), is_removed) == Some(is_removed);
+            }
             if !is_heartbeat {
                 self.writes.lock().push(description);
             }

@@ -115,6 +115,11 @@ impl ControlPlane {
         self.layout.pki.ca_file()
     }
 
+    /// Returns the CA that issues client certificates.
+    pub fn pki(&self) -> &crate::pki::Pki {
+        &self.layout.pki
+    }
+
     /// Returns the Unix socket on which the API server expects a proxy into the pod network.
     pub fn proxy_socket(&self) -> PathBuf {
         self.layout.proxy_socket()

@@ -16,6 +16,7 @@ mod account;
 pub mod admission;
 pub mod api_proxy;
 pub mod arc;
+pub mod argo_cd;
 pub mod audit;
 pub mod availability;
 pub mod clock;

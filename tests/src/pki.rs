@@ -69,12 +69,20 @@ impl Pki {
     /// # Errors
     /// If the directory is not writable.
     pub fn client(&self, file: &str, user: &str, group: Option<&str>) -> anyhow::Result<CertPair> {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, user);
+        let mut params = client_params(user);
         if let Some(group) = group {
             params.distinguished_name.push(DnType::OrganizationName, group);
         }
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        self.issue(file, params)
+    }
+
+    /// Issues a client certificate for a user that expires at this time.
+    ///
+    /// # Errors
+    /// If the directory is not writable.
+    pub fn expiring_client(&self, file: &str, user: &str, expires: jiff::Timestamp) -> anyhow::Result<CertPair> {
+        let mut params = client_params(user);
+        params.not_after = rcgen::date_time_ymd(1970, 1, 1) + expires.as_duration().unsigned_abs();
         self.issue(file, params)
     }
 
@@ -101,6 +109,13 @@ impl Pki {
         write(&pair.key, &key.serialize_pem())?;
         Ok(pair)
     }
+}
+
+fn client_params(user: &str) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, user);
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    params
 }
 
 fn new_ca(name: &str) -> anyhow::Result<CertifiedIssuer<'static, KeyPair>> {

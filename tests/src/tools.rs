@@ -261,6 +261,11 @@ impl Running {
     pub fn interrupt(&self) {
         self.process.signal(Signal::INT);
     }
+
+    /// Sends SIGTERM.
+    pub fn terminate(&self) {
+        self.process.signal(Signal::TERM);
+    }
 }
 
 impl Drop for Running {

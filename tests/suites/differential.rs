@@ -4,10 +4,12 @@
 //! `handover: Auto`. The other has the label `belay.dev/ignore`, so the API server sends none of its requests to Belay.
 //!
 //! `BELAY_UPGRADES` sets the number of generated upgrades, and `BELAY_UPGRADE_SEED` the seed of the first one. Each
-//! following upgrade has the next seed. `BELAY_SITUATIONS` selects fixed situations by name, separated by commas.
+//! following upgrade has the next seed. `BELAY_UPGRADE_SEEDS` lists seeds instead.
+//! `BELAY_SITUATIONS` selects fixed situations by name, separated by commas.
 //!
 //! `belay drain` is compared with `kubectl drain` in the same way, on a cluster without Belay.
 
+mod agreement;
 mod belay_drain;
 mod case;
 mod judge;
@@ -18,7 +20,7 @@ mod third_parties;
 mod totals;
 mod upgrade;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use belay_e2e::keda;
 use belay_e2e::world::Cluster;
 use parking_lot::Mutex;
@@ -64,7 +66,12 @@ fn situation_with_belay_is_never_worse() -> anyhow::Result<()> {
 /// Generates the upgrades that the environment selects, or those of the default seeds.
 fn generate(default_seeds: &[u64]) -> anyhow::Result<impl Iterator<Item = Case>> {
     let seeds = match (number_from_env("BELAY_UPGRADE_SEED")?, number_from_env("BELAY_UPGRADES")?) {
-        (None, None) => default_seeds.to_vec(),
+        (None, None) => match std::env::var("BELAY_UPGRADE_SEEDS") {
+            Ok(list) => {
+                list.split(',').map(str::parse).collect::<Result<_, _>>().context("invalid BELAY_UPGRADE_SEEDS")?
+            }
+            Err(_) => default_seeds.to_vec(),
+        },
         (first, count) => (first.unwrap_or(1)..).take(count.unwrap_or(1) as usize).collect(),
     };
     Ok(seeds.into_iter().map(Case::generate))

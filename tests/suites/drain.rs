@@ -1,16 +1,22 @@
 //! Tests `belay drain`. Every run uses a ServiceAccount that has only the documented ClusterRole.
 //!
-//! The tests share a cluster without Belay, except for those that install Belay, run `belay cleanup` or generate the
-//! README's picture.
+//! The tests share a cluster without Belay, except for those that install Belay, run `belay cleanup`, restart the
+//! API server, have a load balancer or generate the README's picture.
 
+mod agents;
+mod blocked;
+mod connection;
+mod consent;
 mod crashes;
 mod exec;
 mod handovers;
 mod installed;
 mod operator;
 mod order;
+mod parallel;
 mod readme;
 mod refusals;
+mod resume;
 mod run;
 mod scene;
 mod script;

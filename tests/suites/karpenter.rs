@@ -9,6 +9,7 @@ mod deadlines;
 mod drift;
 mod empty;
 mod give_way;
+mod launches;
 mod plan;
 pub(crate) mod scene;
 mod termination;

@@ -3,6 +3,7 @@
 //! Each module is a suite with its own control plane or planes. `cargo xtask test` runs the suites as separate processes;
 //! `xtask/src/test/stages.rs` lists them, and specifies which of them run by default.
 
+mod argo_cd;
 mod busy;
 mod busy_support;
 mod certificates;

@@ -110,6 +110,9 @@ fn detaching_a_pod_would_exhaust_the_budget_of_a_rollout() {
         let pod = ns.pods("app=web").await?.remove(0);
         ns.kubectl(["patch", "pod", &pod.name, "--type=merge", "--patch", &patch]).ok().await?;
         ns.eventually("the budget denies the eviction although the replacement is ready", SOON, async || {
+            // kube-controller-manager discovers a new kind within 30 seconds, and does not retry a budget's failed sync.
+            let refresh = format!("refresh={}", belay_e2e::clock::now().as_second());
+            ns.kubectl(["annotate", "poddisruptionbudget", "web", "--overwrite", &refresh]).ok().await?;
             let status = ns.get("poddisruptionbudget", "web").await?["status"].take();
             ensure!(status["currentHealthy"] == 3 && status["disruptionsAllowed"] == 0, "{status}");
             Ok(())

@@ -9,7 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::EvictParams;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::busy_support;
 
@@ -147,4 +147,23 @@ pub(crate) fn deletion_requested_at(pod: &Pod) -> Option<Timestamp> {
 pub(crate) fn number_from_env(name: &str) -> anyhow::Result<Option<u64>> {
     let parse = |text: String| text.parse::<u64>().with_context(|| format!("{name} must be a number, not {text:?}"));
     std::env::var(name).ok().map(parse).transpose()
+}
+
+/// Creates a DaemonSet with these fields in its pod spec, and returns one of its pods once that is ready.
+pub(crate) async fn daemon_pod(ns: &Namespace, name: &str, mut spec: Value) -> anyhow::Result<PodInfo> {
+    spec["containers"] = json!([{"name": "agent", "image": belay_e2e::node_agent::IDLE_IMAGE}]);
+    let mut spec = serde_json::from_value(spec)?;
+    ns.pin(&mut spec);
+    let labels = json!({"app": name});
+    let set = json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": name},
+        "spec": {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": spec}}});
+    ns.apply(&set.to_string()).await?;
+    let ready =
+        async || ns.pods(&format!("app={name}")).await?.into_iter().find(|pod| pod.ready).context("no pod is ready");
+    ns.eventually("the DaemonSet has a ready pod", SOON, ready).await
+}
+
+/// Returns a policy's spec with which every version holds a last pod until the test adds a node for its replacement.
+pub(crate) fn awaiting_capacity(method: &str) -> String {
+    format!("handover: {method}\nreadinessDeadlineSeconds: 900")
 }

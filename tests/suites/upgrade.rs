@@ -15,7 +15,7 @@ use belay_testing::TempDir;
 use serde_json::{Value, json};
 
 use crate::busy_support::{self, WORKING, ensure_held, wait_for_hints, worker};
-use crate::support::{SOON, evict, hold_in_phase, protected_web};
+use crate::support::{SOON, awaiting_capacity, evict, hold_in_phase, protected_web};
 
 async fn helm(ns: &Namespace, args: &[&str]) -> anyhow::Result<()> {
     helm_with_values(ns, args, &busy_support::values()?).await
@@ -67,7 +67,11 @@ fn holds_and_surges_survive_upgrade_and_rollback_from_latest_release() {
 
 #[test]
 fn plans_snapshots_and_baselines_are_compatible_with_latest_release() {
-    exchange_plans_and_snapshots(released::LATEST, async |ns, [writer, reader], file| {
+    exchange_plans_snapshots_and_baselines(released::LATEST);
+}
+
+fn exchange_plans_snapshots_and_baselines(release: Release) {
+    exchange_plans_and_snapshots(release, async |ns, [writer, reader], file| {
         ensure_workload_is_read(ns, reader, file).await?;
         ensure_baseline_and_template_are_read(ns, [writer, reader], file).await
     });
@@ -188,7 +192,7 @@ fn upgrade_and_roll_back(release: Release, unschedulable: &str) {
         ns.nodes(1).await?;
         worker(ns, "worker", "steady", "working").await?;
         ns.ready("worker", SOON).await?;
-        let (web, victim) = protected_web(ns.web("web"), "handover: Scale").await?;
+        let (web, victim) = protected_web(ns.web("web"), &awaiting_capacity("Scale")).await?;
         start_blocked_surge(ns, &victim, unschedulable).await?;
 
         let chart = Belay::chart()?;

@@ -19,7 +19,7 @@ pub(crate) struct BenchArgs {
     /// Run only these benchmarks. `execute` takes about three hours, and runs only if you specify it.
     #[arg(value_parser = [
         "load", "waits", "costs", "baseline", "ready", "memory", "planner", "budgets", "read", "forecast", "shapes",
-        "plan", "savings", "devices", "advise", "related", EXECUTE,
+        "plan", "savings", "devices", "advise", "related", "upgrade", EXECUTE,
     ])]
     parts: Vec<String>,
     /// The build to measure. The image and the release archives use `dist`, and `cargo install` uses `release`.
@@ -37,7 +37,7 @@ pub(crate) struct BenchArgs {
 const FIGURES: &str = "figures";
 
 /// The benchmarks that use upstream code, generated clusters or a real control plane. Each has a separate binary.
-const STANDALONE: [&str; 5] = ["plan", "savings", "devices", "advise", "related"];
+const STANDALONE: [&str; 6] = ["plan", "savings", "devices", "advise", "related", "upgrade"];
 
 /// The benchmark that compares `Execute` mode with Karpenter alone. It prints a separate table.
 const EXECUTE: &str = "execute";

@@ -135,10 +135,11 @@
   labels:
     severity: critical
   annotations:
-    summary: Belay's webhook is overloaded and is allowing requests unchecked.
+    summary: Belay's webhook is overloaded and is skipping checks.
     description: >-
-      Belay's webhook in {{ $labels.namespace }} allowed {{ $value | printf "%.0f" }} requests unchecked in the last 10
-      minutes ({{ $labels.reason }}). Add replicas (`webhook.replicas`) or remove the CPU limit.
+      Belay's webhook in {{ $labels.namespace }} skipped checks for {{ $value | printf "%.0f" }} requests in the last 10
+      minutes ({{ $labels.reason }}). It decided evictions from its cache, and allowed other requests unchanged.
+      Add replicas (`webhook.replicas`), raise the CPU request or remove the CPU limit.
 - alert: BelayPanicked
   expr: |
     sum by (namespace) (increase(belay_webhook_requests_unserved_total{$release,reason="Panicked"}[10m])) > 0
@@ -297,15 +298,42 @@
       controller's log for rejected writes.
 - alert: BelayHandoverFailed
   expr: |
-    sum by (namespace, outcome) (increase(belay_handovers_total{$release,outcome=~"Expired|Failed|Reverted"}[15m])) > 0
+    sum by (namespace, outcome) (
+      increase(belay_unprotected_evictions_total{$release,outcome=~"Expired|Failed|Reverted"}[15m])
+    ) > 0
   labels:
     severity: warning
   annotations:
-    summary: Belay released a pod without an available replacement.
+    summary: A pod was evicted after its handover failed.
     description: >-
       {{ $value | printf "%.0f" }} handovers by Belay in {{ $labels.namespace }} ended as {{ $labels.outcome }} in the
-      last 15 minutes, so the workloads may have been unavailable. Check `kubectl get evictionholds -A` and the Events
-      of the Deployments for the cause.
+      last 15 minutes, and their pods were evicted, so the workloads may have been unavailable. Check
+      `kubectl get evictionholds -A` and the Events of the Deployments for the cause.
+- alert: BelayHoldBypassed
+  expr: |
+    sum by (namespace) (increase(belay_unprotected_evictions_total{$release,outcome="Bypassed"}[15m])) > 0
+  labels:
+    severity: critical
+  annotations:
+    summary: A protected pod was evicted without its handover.
+    description: >-
+      Belay's webhook in {{ $labels.namespace }} did not deny the eviction of {{ $value | printf "%.0f" }} protected pods
+      in the last 15 minutes. Run `kubectl get events -A --field-selector reason=EvictedWithoutHandover` to see the
+      workloads, and check the webhook pods.
+- alert: BelayPolicyNotProtected
+  # The excluded reasons are a user's choice, or leave no pod unprotected.
+  expr: |
+    max by (namespace, reason) (
+      belay_unprotected_policies{$release,reason!~"OptedOut|ZeroReplicas|GovernedByAnotherPolicy"}
+    ) > 0
+  for: 1h
+  labels:
+    severity: warning
+  annotations:
+    summary: A HandoverPolicy does not protect its workloads.
+    description: >-
+      For the last hour, {{ $value | printf "%.0f" }} HandoverPolicies of Belay in {{ $labels.namespace }} have reported
+      Protected=False with the reason {{ $labels.reason }}. Run `kubectl get handoverpolicies -A` to see which.
 - alert: BelayDeadlinePassed
   expr: |
     sum by (namespace) (increase(belay_eviction_reviews_total{$release,reason="DeadlinePassed"}[15m])) > 0

@@ -276,12 +276,14 @@ spec:
               port: admin
             periodSeconds: 1
             failureThreshold: 60
-          # Ready once the caches are synced, and removed from the Service within seconds if it cannot serve.
+          # Ready once the caches are synced, and removed from the Service within seconds if it cannot serve. A slow
+          # replica must remain, because it can be the last one.
           readinessProbe:
             httpGet:
               path: /readyz
               port: admin
             periodSeconds: 2
+            timeoutSeconds: 5
             failureThreshold: 2
           livenessProbe:
             httpGet:

@@ -208,7 +208,7 @@ pub enum HoldPhase {
 
 /// How the hold ended. Unset until the hold is released. HandedOver: a replacement pod is available, or a rollout is
 /// replacing the pod. NotNeeded: there was nothing left to wait for, for example because protection was disabled.
-/// VictimGone: another client removed the pod or its workload. Expired: the deadline passed. Failed: waiting could
+/// VictimGone: the pod or its workload was removed early. Expired: the deadline passed. Failed: waiting could
 /// not help, because the replacement was rejected or unschedulable, or the rollout failed.
 /// Reverted: another client reverted Belay's change twice. Abandoned: eviction requests stopped before the
 /// new pod was available. JobEnded: the pod's job finished. Retired: the idle pod was removed through its owner.

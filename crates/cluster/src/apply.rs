@@ -199,6 +199,10 @@ impl Applier {
                 let write = update_held_pod(&self.client, pod, |meta| held_pod::mark(meta, detach.as_ref()));
                 self.write("Pod", describe_pod(pod), write).await.map(|()| None)
             }
+            Action::SetDoNotDisrupt { pod, seconds } => {
+                let write = update_held_pod(&self.client, pod, |meta| held_pod::set_do_not_disrupt(meta, *seconds));
+                self.write("Pod", describe_pod(pod), write).await.map(|()| None)
+            }
             Action::UnmarkPod { pod } => {
                 let write = update_held_pod(&self.client, pod, held_pod::unmark);
                 self.write("Pod", describe_pod(pod), write).await.map(|()| None)

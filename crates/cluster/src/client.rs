@@ -1,7 +1,7 @@
 //! Construction of the Kubernetes client.
 
-mod bearer;
 mod config;
+mod credentials;
 mod error;
 mod error_page;
 mod exec;
@@ -21,17 +21,17 @@ use belay_decide::hold::stale_cache::STALE_CACHE_GRACE;
 use http::header::{ACCEPT_ENCODING, HeaderValue, USER_AGENT};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::client::{AuthError, ConfigExt as _};
-use kube::{Api, Client};
+use kube::{Api, Client, Config};
 use tower::filter::AsyncFilterLayer;
 use tower::retry::Retry;
 use tower::{BoxError, ServiceBuilder, ServiceExt as _};
 
-use self::bearer::Bearer;
 pub use self::config::ClientConfig;
+use self::credentials::{Certificate, Renewable};
 pub use self::error::{ClientError, root_cause};
 use self::oidc::{Oidc, OidcError};
-use self::proxy::ProxyError;
 pub use self::proxy::{InvalidProxy, ProxyEnvironment};
+use self::proxy::{Proxy, ProxyError};
 use self::retry::RetriedReads;
 use self::transport::{Connections, Transport};
 
@@ -134,15 +134,31 @@ fn api_transport(
     let oidc = Oidc::new(config, proxies);
     let mut kube = config.kube.clone();
     kube.headers.push((USER_AGENT, HeaderValue::from_static(concat!("belay/", env!("CARGO_PKG_VERSION")))));
-    let bearer = if is_in_cluster {
+    let renewable = if is_in_cluster {
         None
     } else if let Some(provider) = &kube.auth_info.auth_provider {
-        bearer::check_provider(provider).map_err(ClientError::Credentials)?;
+        credentials::check_provider(provider).map_err(ClientError::Credentials)?;
         None
     } else {
-        Bearer::take_from(&mut kube.auth_info).map_err(ClientError::Credentials)?
+        Renewable::take_from(&mut kube.auth_info).map_err(ClientError::Credentials)?
     };
     kubeconfig::check_identity_files(&kube.auth_info)?;
+    let transport = layered_transport(&kube, oidc, connections.clone(), proxy.clone())?;
+    let Some(renewable) = renewable else { return Ok(transport) };
+    let connect = move |certificate: &Certificate| {
+        let mut kube = kube.clone();
+        certificate.add_to(&mut kube.auth_info);
+        layered_transport(&kube, None, connections.clone(), proxy.clone())
+    };
+    Ok(renewable.authenticate(transport, Box::new(connect)))
+}
+
+fn layered_transport(
+    kube: &Config,
+    oidc: Option<Oidc>,
+    connections: Connections,
+    proxy: Option<Proxy>,
+) -> Result<Transport, ClientError> {
     let other_credentials = if oidc.is_some() { None } else { kube.auth_layer()? };
     let service = ServiceBuilder::new()
         .map_err(|error: BoxError| match error.downcast::<AuthError>() {
@@ -153,12 +169,8 @@ fn api_transport(
         .option_layer(oidc.map(AsyncFilterLayer::new))
         .option_layer(other_credentials)
         .layer(kube.extra_headers_layer()?)
-        .service(connections.transport(&kube, proxy)?);
-    let transport = Transport::new(service);
-    Ok(match bearer {
-        Some(bearer) => bearer.authenticate(transport),
-        None => transport,
-    })
+        .service(connections.transport(kube, proxy)?);
+    Ok(Transport::new(service))
 }
 
 /// Returns the API for Karpenter's NodeClaims.

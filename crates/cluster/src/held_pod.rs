@@ -6,13 +6,16 @@
 mod tests;
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 
 use belay_core::annotations::{POD_SCALE_UP_DELAY, SAFE_TO_EVICT};
+use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
+use belay_core::duration::saturating_seconds;
 use belay_core::labels::DETACHED;
 use belay_decide::action::Detachment;
 use belay_decide::handover::marks::HELD_LABEL;
 use belay_decide::ownership::Key;
-use belay_decide::view::HoldMark;
+use belay_decide::view::{DoNotDisruptMark, HoldMark};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
 /// The value of [`HELD_LABEL`] on a pod that `belay drain` detached.
@@ -24,7 +27,8 @@ const DETACHED_FROM: &str = "belay.dev/detached-from";
 /// Annotation with the creation time of the pod's hold.
 const DETACHED_SINCE: &str = "belay.dev/detached-since";
 
-/// Annotation that lists the other tools' annotations that Belay added, separated by commas.
+/// Annotation that lists the other tools' annotations that Belay added, separated by commas. A value that varies
+/// follows its key, as `KEY=VALUE`.
 const ADDED_ANNOTATIONS: &str = "belay.dev/held-annotations";
 
 /// Keeps Cluster Autoscaler from adding a node for the held pod. It treats the pods of a draining node as pending.
@@ -119,7 +123,10 @@ pub fn mark(meta: &ObjectMeta, detach: Option<&Detachment>) -> Changes {
     let wanted = [Some(NO_SCALE_UP), changes.owners.is_some().then_some(EVICTABLE)];
     let missing: Vec<_> = wanted.into_iter().flatten().filter(|(key, _)| annotation(meta, key).is_none()).collect();
     if !missing.is_empty() {
-        let added: Vec<&str> = added_annotations(meta).chain(missing.iter().map(|(key, _)| *key)).collect();
+        let added: Vec<&str> = listed(meta)
+            .filter(|entry| missing.iter().all(|(key, _)| key != entry))
+            .chain(missing.iter().map(|(key, _)| *key))
+            .collect();
         changes.set(Key::annotation(ADDED_ANNOTATIONS), added.join(","));
     }
     for (key, value) in missing {
@@ -140,16 +147,57 @@ pub fn is_held_by_drain(labels: &BTreeMap<String, String>) -> bool {
     labels.get(HELD_LABEL).is_some_and(|value| value == BY_DRAIN)
 }
 
-/// Returns the annotations of other tools that Belay added, and that no client has changed since.
-fn added_annotations(meta: &ObjectMeta) -> impl Iterator<Item = &'static str> {
-    let listed = annotation(meta, ADDED_ANNOTATIONS).unwrap_or_default();
-    [NO_SCALE_UP, EVICTABLE]
-        .into_iter()
-        .filter(move |(key, value)| listed.split(',').any(|one| one == *key) && annotation(meta, key) == Some(value))
-        .map(|(key, _)| key)
+fn listed(meta: &ObjectMeta) -> impl Iterator<Item = &str> {
+    annotation(meta, ADDED_ANNOTATIONS).unwrap_or_default().split(',').filter(|entry| !entry.is_empty())
 }
 
-/// Returns the changes that revert [`mark`].
+/// Returns the annotations of other tools that Belay added, and that no client has changed since.
+fn added_annotations(meta: &ObjectMeta) -> impl Iterator<Item = &'static str> {
+    [NO_SCALE_UP, EVICTABLE]
+        .into_iter()
+        .filter(move |(key, value)| listed(meta).any(|one| one == *key) && annotation(meta, key) == Some(value))
+        .map(|(key, _)| key)
+        .chain(added_do_not_disrupt(meta).map(|_| DO_NOT_DISRUPT))
+}
+
+/// Returns the duration in `karpenter.sh/do-not-disrupt`, if Belay set it for a hold.
+fn added_do_not_disrupt(meta: &ObjectMeta) -> Option<NonZeroU32> {
+    let value = annotation(meta, DO_NOT_DISRUPT)?;
+    listed(meta).find(|entry| entry.split_once('=') == Some((DO_NOT_DISRUPT, value)))?;
+    value.strip_suffix('s')?.parse().ok()
+}
+
+/// Returns whether a user or a busy rule set `karpenter.sh/do-not-disrupt`.
+fn has_other_do_not_disrupt(meta: &ObjectMeta) -> bool {
+    annotation(meta, DO_NOT_DISRUPT).is_some() && added_do_not_disrupt(meta).is_none()
+}
+
+/// Returns the state of the `karpenter.sh/do-not-disrupt` that a hold can set on a pod with this start time.
+pub fn read_do_not_disrupt(meta: &ObjectMeta, start_time: Option<jiff::Timestamp>) -> Option<DoNotDisruptMark> {
+    let start_second = saturating_seconds(start_time.filter(|_| !has_other_do_not_disrupt(meta))?.as_second());
+    Some(DoNotDisruptMark { start_second, seconds: added_do_not_disrupt(meta) })
+}
+
+/// Returns the changes that set or remove a hold's `karpenter.sh/do-not-disrupt`. Setting it also marks the pod as held,
+/// so that a cleanup finds it.
+pub fn set_do_not_disrupt(meta: &ObjectMeta, seconds: Option<u32>) -> Changes {
+    let mut changes = Changes::default();
+    if has_other_do_not_disrupt(meta) || added_do_not_disrupt(meta).map(NonZeroU32::get) == seconds {
+        return changes;
+    }
+    if seconds.is_some() && !has_label(meta, HELD_LABEL) {
+        changes.set(Key::label(HELD_LABEL), "true");
+    }
+    let value = seconds.map(|seconds| format!("{seconds}s"));
+    let entry = value.as_ref().map(|value| format!("{DO_NOT_DISRUPT}={value}"));
+    let added: Vec<&str> =
+        listed(meta).filter(|old| !old.starts_with(DO_NOT_DISRUPT)).chain(entry.as_deref()).collect();
+    changes.keys.insert(Key::annotation(ADDED_ANNOTATIONS), (!added.is_empty()).then(|| added.join(",")));
+    changes.keys.insert(Key::annotation(DO_NOT_DISRUPT), value);
+    changes
+}
+
+/// Returns the changes that revert [`mark`] and [`set_do_not_disrupt`].
 ///
 /// A detached pod whose record was removed gets no controller, so that its ReplicaSet adopts it.
 pub fn unmark(meta: &ObjectMeta) -> Changes {

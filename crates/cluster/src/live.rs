@@ -1,6 +1,7 @@
 //! Live reads from the API server, for data that is not cached or that could be stale in the cache.
 
 pub mod busy_rule;
+pub mod capacity;
 pub mod commands;
 pub mod handover;
 pub mod karpenter_metrics;

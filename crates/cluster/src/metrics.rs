@@ -9,6 +9,7 @@ mod costs;
 mod initial_series;
 mod plans;
 mod probe;
+mod unprotected;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -27,6 +28,7 @@ use commands::Commands;
 use costs::Costs;
 use plans::Plans;
 use probe::Probe;
+use unprotected::Unprotected;
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Review {
@@ -77,6 +79,7 @@ pub struct Metrics {
     affinity_added: Counter,
     writes: Family<Write, Counter>,
     handovers: Family<Outcome, Counter>,
+    unprotected: Unprotected,
     holds: Family<PhaseLabel, Gauge>,
     next_deadline: Gauge<f64, AtomicU64>,
     overdue_detached_pods: Gauge,
@@ -113,9 +116,10 @@ struct PathLabel {
     path: &'static str,
 }
 
-/// Returns a histogram from 5 microseconds, the time of a typical decision, to about 0.33 seconds.
+/// Returns a histogram from 5 microseconds, the time of a typical decision, to about 10 seconds. That is the API
+/// server's default timeout for a webhook, and more than the chart's.
 fn review_histogram() -> Histogram {
-    Histogram::new(exponential_buckets(0.000_005, 2.0, 17))
+    Histogram::new(exponential_buckets(0.000_005, 2.0, 22))
 }
 
 /// Registers a metric, and returns a handle to it.
@@ -244,7 +248,7 @@ impl Default for Metrics {
             "Number of Belay's responses to EvictionRequests, by result: Held (Belay started a hold), Completed (Belay \
              passed the request to the next responder) or Withdrawn (Belay deleted the hold again)",
         );
-        let costs = Costs::register(&mut registry);
+        let (costs, unprotected) = (Costs::register(&mut registry), Unprotected::register(&mut registry));
         let commands = Commands::register(&mut registry);
         let (probe, plans) = (Probe::register(&mut registry), Plans::register(&mut registry));
         initial_series::initialize(&evictions, &records, &writes, &handovers, &busy.holds_ended);
@@ -257,6 +261,7 @@ impl Default for Metrics {
             affinity_added,
             writes,
             handovers,
+            unprotected,
             holds,
             next_deadline,
             overdue_detached_pods,
@@ -385,6 +390,7 @@ impl Metrics {
         self.hold_recorded("Created");
         self.count_write("Deployment", "Ok");
         self.handover_ended("HandedOver");
+        self.set_unprotected_policies([("MoreThanOneReplica".to_owned(), 1)].into());
         self.set_holds(&[("Active", 1)], Some(1.0));
         self.watch_failing("pods".into());
         self.adjust_busy_pods("arc-runner", "Busy", 1);

@@ -12,6 +12,7 @@ pub mod node_claim;
 mod problem;
 pub mod removers;
 pub mod rollout;
+mod shutdown;
 mod startup;
 mod template;
 pub mod termination;
@@ -171,6 +172,7 @@ pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
         replica_set: controller_uid(meta, "ReplicaSet").or_else(|| Some(held_pod::detached_from(meta)?.uid.into())),
         created_at: meta.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0),
         hold_mark: held_pod::read(meta),
+        do_not_disrupt: held_pod::read_do_not_disrupt(meta, pod.status.start_time.as_ref().map(|time| time.0)),
         template_hash: template_hash(meta),
         phase: PodPhase::parse(pod.status.phase.as_deref()),
         // Without a transition time, the pod is treated as having been ready for a long time.
@@ -185,6 +187,7 @@ pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
         }),
         problem: if ready.is_some() { None } else { problem::describe(&pod.status).map(Into::into) },
         startup: startup::view(pod),
+        shutdown: shutdown::view(pod),
         has_busy_hints: managed.is_some_and(|record| hints::has_busy_hints(record, costs_are_ranked)),
         // Nearly all pods have neither.
         scale_down_mark: match (cost, managed) {

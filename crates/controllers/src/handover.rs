@@ -235,7 +235,14 @@ impl Controller {
             let Shared { client, index, .. } = &self.shared;
             let is_launching = index.is_node_launching(query.needs_node_since, now);
             let read = live::handover::outlook(client, &key.namespace, query, is_launching, now).await?;
-            reads.outlook = Some(Outlook { stranded_since: index.stranded_since(query, self.started_at), ..read });
+            let unavailable = index.unavailable_nodes(now);
+            let is_node_returning =
+                live::capacity::is_node_returning(client, &key.namespace, query, unavailable).await?;
+            reads.outlook = Some(Outlook {
+                is_node_returning,
+                stranded_since: index.stranded_since(query, self.started_at),
+                ..read
+            });
         }
         if let Some(query) = pods {
             reads.pods = Some(self.read_live_pods(key, query, now).await?);

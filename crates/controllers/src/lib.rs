@@ -14,6 +14,7 @@ pub mod probe;
 pub mod queue;
 pub mod standby;
 mod uncached;
+pub mod unprotected;
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -165,12 +165,12 @@ impl Controller {
                 }
                 () = stop.cancelled() => return,
             }
+            let mut due = self.shared.dirty.take_policies();
+            self.shared.metrics.set_unprotected_policies(self.shared.index.unprotected_policies());
             if !self.shared.leadership.is_leader() {
-                self.shared.dirty.take_policies();
                 retry_namespaces.clear();
                 continue;
             }
-            let mut due = self.shared.dirty.take_policies();
             if Instant::now() >= retry_at {
                 due.append(&mut retry_namespaces);
             }

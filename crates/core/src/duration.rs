@@ -1,9 +1,23 @@
-//! Parses durations exactly like Go's `time.ParseDuration`. Karpenter's `do-not-disrupt` annotation uses this format,
-//! and Karpenter ignores values that it cannot parse.
+//! Parses and converts durations.
 
 use jiff::SignedDuration;
 
-/// Parses a Go duration. Returns `None` if Go would return an error.
+/// The default of `terminationGracePeriodSeconds`.
+pub const DEFAULT_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(30);
+
+/// Returns a pod's grace period, given its `terminationGracePeriodSeconds`.
+pub fn grace_period(seconds: Option<i64>) -> SignedDuration {
+    seconds.map_or(DEFAULT_GRACE_PERIOD, SignedDuration::from_secs)
+}
+
+/// Clamps `seconds` to the range of `u32`.
+pub fn saturating_seconds(seconds: i64) -> u32 {
+    u32::try_from(seconds.max(0)).unwrap_or(u32::MAX)
+}
+
+/// Parses a duration exactly like Go's `time.ParseDuration`. Returns `None` if Go would return an error.
+///
+/// Karpenter's `do-not-disrupt` annotation uses this format, and Karpenter ignores values that it cannot parse.
 pub fn parse(text: &str) -> Option<SignedDuration> {
     let (negative, mut rest) = match text.as_bytes().first()? {
         b'-' => (true, &text[1..]),

@@ -107,7 +107,13 @@ pub enum Action {
         /// If set, also detach the pod from its ReplicaSet in the same write.
         detach: Option<Detachment>,
     },
-    /// Revert [`Self::MarkPod`].
+    /// Set `karpenter.sh/do-not-disrupt` on a held pod, or remove it. Another client's value is not modified.
+    SetDoNotDisrupt {
+        pod: ObjectRef,
+        /// The duration from the pod's start, or `None` to remove the annotation.
+        seconds: Option<u32>,
+    },
+    /// Revert [`Self::MarkPod`] and [`Self::SetDoNotDisrupt`].
     UnmarkPod { pod: ObjectRef },
     /// Request the eviction of a detached pod. Succeeds if the eviction is denied for now.
     EvictPod { pod: ObjectRef, grace_period_seconds: Option<i64> },

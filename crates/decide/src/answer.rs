@@ -8,7 +8,7 @@
 //! - `HandoverBlocked`: The workload became unsupported after the hold started, so Belay cannot start a replacement.
 //!   The message reports the cause and the fix.
 //! - `NotSeenYet`: The pod is protected or a busy rule selects it, but it or its policy is so new that the webhook's cache
-//!   is out of date. Each replica holds the pod for at most 30 seconds, without an EvictionHold. Wait for the next
+//!   is out of date. Or the cache shows a protected pod as not ready, and the API server did not confirm that in time. Each replica holds the pod for at most 30 seconds, without an EvictionHold. Wait for the next
 //!   retry.
 
 use jiff::{SignedDuration, Timestamp};

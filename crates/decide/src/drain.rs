@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
+use crate::evictors::ScaleUpExemption;
 use crate::view::DeploymentView;
 use crate::view::handover::HandoverRecord;
-use crate::view::hold::{HoldTrigger, HoldView, Outcome};
+use crate::view::hold::{HoldTrigger, HoldView, Mode, Outcome};
 
 /// The default `abandonAfter`. If a client pauses for longer, each of its attempts is a new drain, and none reaches its
 /// deadline. [`HoldView::abandon_after`] extends it for the clients that are known to do so.
@@ -46,6 +47,12 @@ pub fn is_unrequested(hold: &HoldView) -> bool {
     hold.spec.trigger == HoldTrigger::NodeRemoval && hold.status.last_requested_at.is_none()
 }
 
+/// Returns whether the hold's pod gets `karpenter.sh/do-not-disrupt` once it is detached. Before an eviction request, the
+/// annotation would delay a drain without a reason to wait.
+pub(crate) fn is_silenced_when_detached(hold: &HoldView) -> bool {
+    hold.spec.scale_up_exemption() == Some(ScaleUpExemption::DoNotDisrupt) && !is_unrequested(hold)
+}
+
 /// Returns the time of the last recorded eviction request for the held pod.
 pub(crate) fn last_request(hold: &HoldView) -> Timestamp {
     let created = (!hold.status.phase.is_released()).then_some(hold.created_at);
@@ -60,6 +67,10 @@ pub fn ends_at(hold: &HoldView, abandon_after: SignedDuration) -> Timestamp {
         (Some(Outcome::HandedOver), _) => released.max(last_request(hold)),
         // No drain has started, so the first request starts one.
         _ if is_unrequested(hold) => return released,
+        // Karpenter sends no request while the pod has its annotation, and never cancels a node's termination.
+        _ if is_silenced_when_detached(hold) && hold.status.method == Some(Mode::Detach) => {
+            released.max(last_request(hold))
+        }
         // An EvictionRequest is a continuous request while it exists. That is only recorded after the handover starts.
         (_, HoldTrigger::EvictionRequest) if hold.status.last_requested_at.is_none() => {
             hold.status.restarted_at.unwrap_or(released).max(last_request(hold))

@@ -7,6 +7,7 @@
 pub mod awaited;
 mod deadlines;
 pub mod detach;
+pub mod do_not_disrupt;
 mod held;
 mod hold_status;
 pub mod live;

@@ -13,6 +13,7 @@
 pub mod stale_cache;
 #[cfg(test)]
 mod tests;
+pub mod unprotected;
 
 use std::time::Duration;
 

@@ -12,6 +12,7 @@
 pub mod action;
 pub mod answer;
 pub mod busy;
+mod client_order;
 pub mod consolidation;
 pub mod cost;
 pub mod drain;
@@ -22,6 +23,7 @@ pub mod hold;
 pub mod lifecycle;
 pub mod node_affinity;
 pub mod node_removal;
+pub mod order;
 pub mod ownership;
 pub mod pinned;
 pub mod policy;

@@ -17,15 +17,14 @@
 
 use std::borrow::Cow;
 
+use belay_core::duration::{DEFAULT_GRACE_PERIOD, grace_period};
 use belay_core::taints;
 use belay_core::taints::{DELETION_CANDIDATE, IMPENDING_TERMINATION, OUT_OF_SERVICE};
 use jiff::{SignedDuration, Timestamp};
 
+use crate::client_order::{ClientOrder, Group, GroupGracePeriods};
 use crate::evictors::{self, Evictor};
-use crate::view::{NodeView, Preemption};
-
-/// The default `terminationGracePeriodSeconds`. Every deadline assumes that a pod stops within this time.
-const DEFAULT_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(30);
+use crate::view::{NodeView, PodView, Preemption};
 
 /// A termination this long before the first signal is that of an earlier node with the same name. Events last an hour.
 const STALE_TERMINATION: SignedDuration = SignedDuration::from_mins(5);
@@ -48,6 +47,8 @@ pub struct NodeRemoval {
     pub only_cordoned: bool,
     /// The known eviction client that set a hard signal.
     pub tainted_by: Option<&'static Evictor>,
+    /// The time that the node's pods need if that client evicts them in groups.
+    pub groups: GroupGracePeriods,
 }
 
 impl NodeRemoval {
@@ -57,7 +58,16 @@ impl NodeRemoval {
         let continued = previous.filter(|previous| previous.soft == summary.soft && previous.notice == summary.notice);
         let since = continued.map_or(now, |previous| previous.since);
         let SignalSummary { by, soft, notice, deadline, only_cordoned, tainted_by } = summary;
-        Self { by: by.into(), since, soft, notice, deadline, only_cordoned, tainted_by }
+        Self {
+            by: by.into(),
+            since,
+            soft,
+            notice,
+            deadline,
+            only_cordoned,
+            tainted_by,
+            groups: GroupGracePeriods::default(),
+        }
     }
 
     /// Returns whether the only hard signal is the taint of Belay's own consolidation command.
@@ -70,9 +80,21 @@ impl NodeRemoval {
         self.deadline.or(self.notice.map(|notice| self.since.saturating_add(notice).unwrap_or(Timestamp::MAX)))
     }
 
-    /// Like [`Self::until`], but earlier for a pod that needs more than the default grace period to stop.
-    pub fn until_for(&self, grace_period_seconds: Option<i64>) -> Option<Timestamp> {
-        Some(leave_grace_period(self.until()?, grace_period_seconds))
+    /// Like [`Self::until`], but earlier for a pod that needs more than the default grace period to stop, or that
+    /// must be gone before the client evicts other pods.
+    pub fn until_for(&self, grace_period_seconds: Option<i64>, group: Group) -> Option<Timestamp> {
+        let until = self.until()?.saturating_sub(self.groups.after(group)).unwrap_or(Timestamp::MIN);
+        Some(leave_grace_period(until, grace_period_seconds))
+    }
+
+    /// Reserves a part of the notice period for the node's pods that the client evicts after others.
+    #[must_use]
+    pub fn with_pods<'a>(self, pods: impl Iterator<Item = &'a PodView>) -> Self {
+        if self.until().is_none() || self.tainted_by.is_none_or(|client| client.order != ClientOrder::ByGroup) {
+            return self;
+        }
+        let evicted = pods.filter(|pod| pod.is_active() && !pod.shutdown.is_skipped_by_karpenter);
+        Self { groups: evicted.map(|pod| (pod.shutdown.group, pod.shutdown.grace_seconds)).collect(), ..self }
     }
 
     /// Limits the removal by the times at which other objects announce that the node terminates.
@@ -85,10 +107,10 @@ impl NodeRemoval {
     }
 }
 
-/// Moves a deadline forward by the part of a pod's grace period that exceeds the default.
+/// Moves a deadline forward by the part of a pod's grace period that exceeds the default. Every deadline assumes that a
+/// pod stops within the default.
 fn leave_grace_period(deadline: Timestamp, grace_period_seconds: Option<i64>) -> Timestamp {
-    let grace_period = grace_period_seconds.map_or(DEFAULT_GRACE_PERIOD, SignedDuration::from_secs);
-    let excess = grace_period.max(DEFAULT_GRACE_PERIOD) - DEFAULT_GRACE_PERIOD;
+    let excess = grace_period(grace_period_seconds).max(DEFAULT_GRACE_PERIOD) - DEFAULT_GRACE_PERIOD;
     deadline.saturating_sub(excess).unwrap_or(Timestamp::MIN).max(Timestamp::UNIX_EPOCH)
 }
 

@@ -1,16 +1,19 @@
-//! Evicts a pinned pod last: a pod that can run only on its node is held while Belay holds another pod on that node.
+//! The webhook's hold of a pod that leaves its node last. [`LastPod::waits_for`] decides which pods it waits for, and this
+//! module limits the wait.
 //!
 //! An evicted pinned pod is down until its node returns, so every hold on the node would lengthen its outage. kubectl
 //! sends all evictions concurrently, so a pod that Belay *would* hold counts too, for [`UNREQUESTED_GRACE`].
 //!
-//! Nothing is stored in the API. The other holds have durable deadlines, and this hold ends with them. A pod never waits
-//! for a pod that is itself waiting here ([`Candidate::waits_for`]), so two pinned pods cannot hold each other.
+//! Nothing is stored in the API. The other holds have durable deadlines, and this hold ends at most one grace period
+//! after them.
 //!
 //! # Held evictions
 //!
-//! - `PinnedPodLast`: The pod can run only on its node, so Belay allows its eviction after the node's other holds have
-//!   ended. The message names the pod that it is waiting for. There is no EvictionHold. To evict the pod now, annotate
+//! - `PinnedPodLast`: The pod can run only on its node, so Belay allows its eviction after the node's held and
+//!   terminating pods are gone. The message names the pod that it is waiting for. There is no EvictionHold. To evict the pod now, annotate
 //!   it with `belay.dev/handover=Off`.
+//! - `DaemonSetPodLast`: Cluster Autoscaler is removing the node, and a held pod may need this DaemonSet pod. The hold
+//!   ends like `PinnedPodLast`.
 
 #[cfg(test)]
 mod tests;
@@ -23,8 +26,10 @@ use crate::answer::{Allowed, Answer, Held};
 use crate::busy::eviction::{PassReason, Step};
 use crate::drain::Moment;
 use crate::eviction::{BusyRuleResult, EvictionOutcome};
+use crate::evictors;
 use crate::hold::{self, Facts, Request, Rules};
 use crate::node_removal::{NodeRemoval, client_deadline};
+use crate::order::{Activity, Cause, ClientOrder, LastPod};
 use crate::policy::{self, Unsupported};
 use crate::view::{PodView, Strategy};
 
@@ -32,94 +37,81 @@ use crate::view::{PodView, Strategy};
 /// pods, does not request their eviction until the pinned pod is gone.
 pub const UNREQUESTED_GRACE: Duration = Duration::from_secs(30);
 
-/// What another pod on the node is held for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cause {
-    /// Its replacement starts while it runs.
-    Handover,
-    /// Its `Recreate` Deployment is restarted.
-    Recreate,
-    /// A busy rule holds it.
-    Busy,
-}
-
-/// Another pod on the node that Belay holds or would hold.
+/// Another pod on the node that can be awaited.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Neighbor {
-    /// The pod's `namespace/name`.
-    pub name: String,
-    pub cause: Cause,
-    /// Whether the pod has an open EvictionHold.
-    pub is_recorded: bool,
-    /// The latest time at which the pod is released.
+pub struct Awaited {
+    pub pod: PodView,
+    pub activity: Activity,
+    /// The end of the wait for this pod.
     pub deadline: Timestamp,
 }
 
-impl Neighbor {
-    /// Returns the neighbor if `outcome`, the result of a real eviction request for it, is a hold.
-    pub fn from_outcome(namespace: &str, outcome: &EvictionOutcome, strategy: Option<Strategy>) -> Option<Self> {
-        let held = outcome.answer.held()?;
-        let cause = match strategy {
+impl Awaited {
+    /// Returns the pod if `outcome`, the result of a real eviction request for it, is a hold.
+    pub fn held(outcome: &EvictionOutcome, facts: &Facts<'_>) -> Option<Self> {
+        let (held, pod) = outcome.answer.held().zip(facts.victim)?;
+        let cause = match strategy(facts) {
             _ if outcome.is_decided_by_rule => Cause::Busy,
             Some(Strategy::Recreate) => Cause::Recreate,
             _ => Cause::Handover,
         };
-        let name = format!("{namespace}/{}", held.victim);
-        Some(Self { name, cause, is_recorded: outcome.record.is_none(), deadline: held.deadline })
+        let activity = if outcome.record.is_none() { Activity::Held(cause) } else { Activity::Queued(Some(cause)) };
+        Some(Self { pod: pod.clone(), activity, deadline: pod.shutdown.end_after(held.deadline) })
+    }
+
+    /// Returns a pod that was released or is terminating, unless its time is over. `limit` is the latest deadline of the
+    /// node's holds, plus the grace period of that hold's pod.
+    pub fn leaving(pod: &PodView, limit: Timestamp, now: Timestamp) -> Option<Self> {
+        let (activity, deadline) = if pod.terminating {
+            (Activity::Terminating, limit.min(pod.shutdown.deadline()))
+        } else {
+            (Activity::Queued(None), limit)
+        };
+        (now < deadline && !pod.is_finished()).then(|| Self { pod: pod.clone(), activity, deadline })
+    }
+
+    /// Returns whether the pod's hold or termination has started.
+    pub fn has_started(&self) -> bool {
+        !matches!(self.activity, Activity::Queued(_))
     }
 }
 
-/// A pod that is held if it is pinned.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Candidate {
-    /// A rule for jobs selects the pod, so it can take a job while it waits.
-    pub can_become_busy: bool,
+/// Returns the pod if it is ready, and would otherwise stop now: its eviction would be allowed without a
+/// hold, or would restart its `Recreate` Deployment. A pod that was held and released is not held again.
+pub fn candidate(
+    request: &Request<'_>,
+    rules: &Rules,
+    by_rule: &BusyRuleResult,
+    facts: &Facts<'_>,
+    now: Moment,
+) -> Option<LastPod> {
+    let can_become_busy = match by_rule {
+        BusyRuleResult::NoRule | BusyRuleResult::Evaluated(Step::Pass(PassReason::Recovered)) => false,
+        BusyRuleResult::Evaluated(Step::Pass(_)) => true,
+        BusyRuleResult::NotSynced | BusyRuleResult::Evaluated(_) => return None,
+    };
+    let group = facts.victim.filter(|pod| pod.ready_since.is_some())?.shutdown.group;
+    if policy::evictor_matches(&rules.ignore_evictors, request.evictor) || rules.ignores_restarter(request.evictor) {
+        return None;
+    }
+    let by_policy = hold::decide(&Request { dry_run: false, ..*request }, rules, facts, None, now);
+    let would_stop = match by_policy.answer {
+        Answer::Allow(Allowed::Unsupported(why)) => why != Unsupported::ZeroReplicas,
+        Answer::Allow(Allowed::NotProtected | Allowed::InvalidOptIn(_) | Allowed::NoController) => true,
+        Answer::Allow(_) => false,
+        Answer::Hold(_) => by_policy.record.is_some() && strategy(facts) == Some(Strategy::Recreate),
+    };
+    would_stop.then_some(LastPod { group, can_become_busy })
 }
 
-impl Candidate {
-    /// Returns the candidate if the pod is ready, and would otherwise stop now: its eviction would be allowed without a
-    /// hold, or would restart its `Recreate` Deployment. A pod that was held and released is not held again.
-    pub fn new(
-        request: &Request<'_>,
-        rules: &Rules,
-        by_rule: &BusyRuleResult,
-        facts: &Facts<'_>,
-        now: Moment,
-    ) -> Option<Self> {
-        let can_become_busy = match by_rule {
-            BusyRuleResult::NoRule | BusyRuleResult::Evaluated(Step::Pass(PassReason::Recovered)) => false,
-            BusyRuleResult::Evaluated(Step::Pass(_)) => true,
-            BusyRuleResult::NotSynced | BusyRuleResult::Evaluated(_) => return None,
-        };
-        facts.victim?.ready_since?;
-        if policy::evictor_matches(&rules.ignore_evictors, request.evictor) || rules.ignores_restarter(request.evictor)
-        {
-            return None;
-        }
-        let by_policy = hold::decide(&Request { dry_run: false, ..*request }, rules, facts, None, now);
-        let would_stop = match by_policy.answer {
-            Answer::Allow(Allowed::Unsupported(why)) => why != Unsupported::ZeroReplicas,
-            Answer::Allow(Allowed::NotProtected | Allowed::InvalidOptIn(_) | Allowed::NoController) => true,
-            Answer::Allow(_) => false,
-            Answer::Hold(_) => by_policy.record.is_some() && strategy(facts) == Some(Strategy::Recreate),
-        };
-        would_stop.then_some(Self { can_become_busy })
-    }
-
-    /// Returns whether the pod waits for a neighbor. `is_recorded` means that the neighbor's hold has started.
-    pub fn waits_for(self, cause: Cause, is_recorded: bool) -> bool {
-        match cause {
-            Cause::Handover => true,
-            // Until its hold starts, the neighbor can be a candidate itself.
-            Cause::Recreate => is_recorded,
-            // Two such pods could take jobs in turn, each while it waits for the other.
-            Cause::Busy => !self.can_become_busy,
-        }
-    }
+/// Returns the order of the client that sent a request.
+pub fn client_order(request: &Request<'_>, removal: Option<&NodeRemoval>) -> ClientOrder {
+    let client = evictors::identify(request.evictor, removal.and_then(|removal| removal.tainted_by));
+    client.map(|client| client.order).unwrap_or_default()
 }
 
 /// Returns the strategy of a protected pod's workload.
-pub fn strategy(facts: &Facts<'_>) -> Option<Strategy> {
+fn strategy(facts: &Facts<'_>) -> Option<Strategy> {
     facts.workload.map(|workload| workload.deployment.strategy)
 }
 
@@ -134,8 +126,6 @@ pub fn is_recreated_after_drain(controller_kind: Option<&str>) -> bool {
 pub struct PinnedPod<'a> {
     pub pod: &'a PodView,
     pub removal: &'a NodeRemoval,
-    /// `spec.terminationGracePeriodSeconds`.
-    pub grace_period_seconds: Option<i64>,
 }
 
 /// A webhook replica's in-memory state for a pinned pod.
@@ -143,7 +133,7 @@ pub struct PinnedPod<'a> {
 pub struct Memory {
     /// When the drain's first request arrived.
     first: Timestamp,
-    /// Uptime at the first request of the drain, or at the last request that found a recorded hold. A busy pod's
+    /// Uptime at the first request of the drain, or at the last request that found a hold or a termination. A busy pod's
     /// handover starts only after its job, and has no EvictionHold until its next eviction request.
     grace_started: Duration,
     /// Uptime at the latest request.
@@ -158,48 +148,53 @@ pub struct Decision {
     pub memory: Memory,
 }
 
-/// Decides the eviction of a pinned pod. `neighbors` are the pods that it [waits for](Candidate::waits_for).
+/// Decides the eviction of a pinned pod. `neighbors` are the pods that it [waits for](LastPod::waits_for).
 pub fn decide(
     request: &Request<'_>,
     rules: &Rules,
     pinned: &PinnedPod<'_>,
-    neighbors: &[Neighbor],
+    neighbors: &[Awaited],
     memory: Option<Memory>,
     now: Moment,
 ) -> Decision {
-    let PinnedPod { pod, removal, grace_period_seconds } = *pinned;
+    let PinnedPod { pod, removal } = *pinned;
+    let grace_period_seconds = Some(pod.shutdown.grace_seconds.into());
     let elapsed = |since: Duration| now.uptime.saturating_sub(since);
     let memory = memory.filter(|memory| elapsed(memory.last) < rules.abandon_after.unsigned_abs());
-    let unrequested = memory.filter(|_| !neighbors.iter().any(|neighbor| neighbor.is_recorded));
+    let unrequested = memory.filter(|_| !neighbors.iter().any(Awaited::has_started));
     let memory = Memory {
         first: memory.map_or(now.wall, |memory| memory.first),
         grace_started: unrequested.map_or(now.uptime, |memory| memory.grace_started),
         last: now.uptime,
     };
     let node_deadlines = [
-        removal.until_for(grace_period_seconds),
+        removal.until_for(grace_period_seconds, pod.shutdown.group),
         client_deadline(request.evictor, removal.tainted_by, memory.first, grace_period_seconds),
     ];
     let deadline = neighbors.iter().map(|neighbor| neighbor.deadline).max();
     let deadline = deadline.map(|latest| node_deadlines.into_iter().flatten().fold(latest, Timestamp::min));
     let deadline = deadline.filter(|at| now.wall < *at && elapsed(memory.grace_started) < UNREQUESTED_GRACE);
-    let awaited = neighbors.iter().max_by_key(|neighbor| (neighbor.is_recorded, neighbor.deadline));
+    let awaited = neighbors.iter().max_by_key(|neighbor| (neighbor.has_started(), neighbor.deadline));
     let held = awaited.zip(deadline).map(|(neighbor, deadline)| {
-        Held::with_message(pod, "PinnedPodLast", describe(neighbor, neighbors.len() - 1), None, deadline, now.wall)
+        let (reason, why) = if pod.shutdown.group.is_daemon() {
+            ("DaemonSetPodLast", "the node's other pods may need this DaemonSet pod")
+        } else {
+            ("PinnedPodLast", "the pod can run only on this node")
+        };
+        let message = format!("{why}, so it is evicted last; {}", describe(neighbor, neighbors.len() - 1));
+        Held::with_message(pod, reason, message, None, deadline, now.wall)
     });
     Decision { held, memory }
 }
 
-fn describe(awaited: &Neighbor, others: usize) -> String {
-    let event = match awaited.cause {
-        _ if !awaited.is_recorded => "eviction",
-        Cause::Handover => "handover",
-        Cause::Recreate => "restart",
-        Cause::Busy => "job",
+fn describe(awaited: &Awaited, others: usize) -> String {
+    let event = match awaited.activity {
+        Activity::Queued(_) => "eviction",
+        Activity::Held(Cause::Handover) => "handover",
+        Activity::Held(Cause::Recreate) => "restart",
+        Activity::Held(Cause::Busy) => "job",
+        Activity::Terminating => "termination",
     };
     let others = if others == 0 { String::new() } else { format!(" and {others} more") };
-    format!(
-        "the pod can run only on this node, so it is evicted last; waiting for the {event} of pod {}{others}",
-        awaited.name
-    )
+    format!("waiting for the {event} of pod {}/{}{others}", awaited.pod.namespace, awaited.pod.name)
 }

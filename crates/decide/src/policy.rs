@@ -120,6 +120,11 @@ pub fn is_opted_out(annotation: Option<&str>) -> bool {
     annotation.and_then(OptIn::parse) == Some(OptIn::Off)
 }
 
+/// Returns whether the value of the handover annotation allows detaching a pod.
+pub(crate) fn allows_detach(annotation: Option<&str>) -> bool {
+    matches!(annotation.and_then(OptIn::parse), Some(OptIn::Auto | OptIn::Fixed(Mode::Detach)))
+}
+
 /// Returns whether an annotation is probably a misspelling of the handover annotation.
 pub fn is_misspelled_opt_in(key: &str, value: &str) -> bool {
     /// Enough to match `belay/handover` and `belay.io/handover`.

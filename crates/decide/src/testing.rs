@@ -98,6 +98,8 @@ pub(crate) fn pod(name: &str, hash: &str, node: &str) -> PodView {
         scale_down_mark: ScaleDownMark::Free,
         created_at: jiff::Timestamp::UNIX_EPOCH,
         hold_mark: None,
+        do_not_disrupt: None,
+        shutdown: <_>::default(),
     }
 }
 
@@ -353,13 +355,23 @@ impl Scene {
                     let detached = detach.map(|detach| HoldMark::Detached { since: detach.since.as_second() });
                     self.named(&pod.name).hold_mark = detached.or(Some(HoldMark::Labeled));
                 }
-                Action::UnmarkPod { pod } => self.named(&pod.name).hold_mark = None,
+                Action::SetDoNotDisrupt { pod, seconds } => self.set_do_not_disrupt(&pod.name, seconds),
+                Action::UnmarkPod { pod } => {
+                    self.set_do_not_disrupt(&pod.name, None);
+                    self.named(&pod.name).hold_mark = None;
+                }
                 Action::EvictPod { pod, .. } => self.named(&pod.name).terminating = true,
                 Action::Event(_) => {}
                 other => others.push(other),
             }
         }
         others
+    }
+
+    fn set_do_not_disrupt(&mut self, name: &str, seconds: Option<u32>) {
+        if let Some(mark) = &mut self.named(name).do_not_disrupt {
+            mark.seconds = seconds.and_then(std::num::NonZeroU32::new);
+        }
     }
 
     /// Reconciles until no hold or pod changes, and returns the last reconcile's other actions.
@@ -445,6 +457,7 @@ pub(crate) fn describe_plan(plan: &Plan) -> Vec<Vec<String>> {
         Action::MarkPod { pod, detach } => {
             format!("{}: {}", pod.name, if detach.is_some() { "detach" } else { "mark" })
         }
+        Action::SetDoNotDisrupt { pod, seconds } => format!("{}: do-not-disrupt {seconds:?}", pod.name),
         Action::UnmarkPod { pod } => format!("{}: unmark", pod.name),
         Action::EvictPod { pod, .. } => format!("{}: evict", pod.name),
         Action::DeleteOwner { kind, owner } => format!("{kind} {}: delete", owner.name),
@@ -468,6 +481,7 @@ pub(crate) fn cordoned_long_ago() -> NodeRemoval {
         notice: None,
         deadline: None,
         only_cordoned: false,
+        groups: <_>::default(),
         tainted_by: None,
     }
 }

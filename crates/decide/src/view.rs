@@ -9,6 +9,7 @@ pub mod handover;
 pub mod hold;
 mod node;
 mod object;
+mod shutdown;
 mod startup;
 pub mod surge;
 mod template;
@@ -26,7 +27,8 @@ use self::handover::HandoverRecord;
 use self::hold::HoldView;
 pub use self::node::{NodeView, Preemption};
 pub use self::object::{GroupKind, ObjectRef};
-pub use self::startup::{STALL_WAIT, Starting, Startup};
+pub use self::shutdown::Shutdown;
+pub use self::startup::{Gate, MAX_PENDING, STALL_WAIT, Starting, Startup};
 use self::surge::SurgeRecord;
 pub use self::template::{Spread, TemplateView};
 
@@ -56,12 +58,24 @@ pub struct PodView {
     /// Why the pod is not ready, if the scheduler or the kubelet reports a reason, such as `ImagePullBackOff`.
     pub problem: Option<Box<str>>,
     pub startup: Startup,
+    pub shutdown: Shutdown,
     /// The pod has hints that Belay wrote for a busy rule.
     pub has_busy_hints: bool,
     /// Whether the pod is marked to be deleted first in a scale-down.
     pub scale_down_mark: ScaleDownMark,
     /// What Belay changed on the pod for a hold.
     pub hold_mark: Option<HoldMark>,
+    /// `None` if the pod has not started, or if its `karpenter.sh/do-not-disrupt` was not set for a hold.
+    pub do_not_disrupt: Option<DoNotDisruptMark>,
+}
+
+/// The duration form of `karpenter.sh/do-not-disrupt` that Belay sets on a held pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DoNotDisruptMark {
+    /// `status.startTime` in Unix seconds, from which Karpenter measures the duration.
+    pub start_second: u32,
+    /// The duration, or `None` if the annotation is not set.
+    pub seconds: Option<std::num::NonZeroU32>,
 }
 
 /// The changes that Belay makes to a held pod, and reverts if the pod outlives its hold.
@@ -292,6 +306,8 @@ pub struct AutoscalerView {
     pub target: String,
     /// `spec.minReplicas` or `spec.minReplicaCount`, if set.
     pub minimum: Option<i32>,
+    /// For a ScaledObject, `spec.minReplicas` of the HorizontalPodAutoscaler that KEDA updates from it.
+    pub generated_minimum: Option<i32>,
     /// `spec.maxReplicas` or `spec.maxReplicaCount`.
     pub maximum: i32,
     /// Set by KEDA's annotations `autoscaling.keda.sh/paused` and `autoscaling.keda.sh/paused-replicas`.

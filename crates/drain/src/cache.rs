@@ -11,6 +11,7 @@ use belay_cluster::tasks::Tasks;
 use belay_cluster::watch::subset::PodSubset;
 use belay_cluster::watch::{Health, Sink, Watches};
 use belay_decide::handover::Workload;
+use belay_forecast::WorkloadId;
 use belay_objects::{Meta, Owner};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -64,16 +65,21 @@ impl Cache {
     }
 
     /// Calls `query` with a workload, if it is an existing Deployment.
-    pub(crate) fn with_deployment<R>(&self, workload: &str, query: impl FnOnce(&Workload<'_>) -> R) -> Option<R> {
-        let (namespace, name) = workload.strip_prefix("Deployment/")?.split_once('/')?;
+    pub(crate) fn with_deployment<R>(
+        &self,
+        workload: &WorkloadId,
+        query: impl FnOnce(&Workload<'_>) -> R,
+    ) -> Option<R> {
+        let (namespace, name) = workload.as_deployment()?;
         self.index
             .with_deployment(&WorkloadKey::new(namespace, name), &<_>::default(), |_, workload, _| query(workload))
     }
 
-    pub(crate) fn scale(&self, workload: &str) -> Option<Scale> {
+    pub(crate) fn scale(&self, workload: &WorkloadId) -> Option<Scale> {
         let of_deployment = self.with_deployment(workload, |Workload { deployment, .. }| Scale {
             replicas: deployment.replicas.try_into().unwrap_or(0),
             min_ready_seconds: deployment.min_ready_seconds,
+            is_stateful_set: false,
         });
         of_deployment.or_else(|| self.stateful_sets.0.lock().get(workload).copied())
     }
@@ -98,26 +104,29 @@ fn identity(pod: &ObjectMeta) -> Meta {
 }
 
 /// The forecast rejects a cluster with a StatefulSet that cannot be parsed.
-fn stateful_set(object: &DynamicObject) -> Option<(String, Scale)> {
+fn stateful_set(object: &DynamicObject) -> Option<(WorkloadId, Scale)> {
     let set: belay_objects::Workload = read(object).ok()?;
-    let scale =
-        Scale { replicas: set.replicas() as usize, min_ready_seconds: set.spec.min_ready_seconds.unwrap_or(0) as i32 };
-    Some((format!("StatefulSet/{}/{}", set.metadata.namespace, set.metadata.name), scale))
+    let scale = Scale {
+        replicas: set.replicas() as usize,
+        min_ready_seconds: set.spec.min_ready_seconds.unwrap_or(0) as i32,
+        is_stateful_set: true,
+    };
+    Some((WorkloadId::new("StatefulSet", &set.metadata.namespace, &set.metadata.name), scale))
 }
 
 #[derive(Clone, Default)]
-struct StatefulSets(Arc<Mutex<HashMap<String, Scale>>>);
+struct StatefulSets(Arc<Mutex<HashMap<WorkloadId, Scale>>>);
 
-impl Sink<(String, Scale)> for StatefulSets {
-    fn replace(&mut self, sets: Vec<(String, Scale)>) {
+impl Sink<(WorkloadId, Scale)> for StatefulSets {
+    fn replace(&mut self, sets: Vec<(WorkloadId, Scale)>) {
         *self.0.lock() = sets.into_iter().collect();
     }
 
-    fn apply(&mut self, (name, scale): (String, Scale)) {
+    fn apply(&mut self, (name, scale): (WorkloadId, Scale)) {
         self.0.lock().insert(name, scale);
     }
 
-    fn delete(&mut self, (name, _): (String, Scale)) {
+    fn delete(&mut self, (name, _): (WorkloadId, Scale)) {
         self.0.lock().remove(&name);
     }
 }

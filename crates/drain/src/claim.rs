@@ -3,6 +3,9 @@
 //! A run renews its claim continuously. Another run treats a claim that does not change as abandoned, so the two need no
 //! common clock.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, RandomState};
 use std::time::Duration;
@@ -10,6 +13,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, ensure};
 use belay_cluster::apply::{ApplyError, FIELD_MANAGER};
 use belay_cluster::clock::Clock;
+use belay_forecast::NodeSelection;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Client;
@@ -19,17 +23,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::node;
+use crate::node::{self, CLAIM_ANNOTATION};
 use crate::options::Options;
-
-/// The annotation of a Node that `belay drain` is working on.
-pub const CLAIM_ANNOTATION: &str = "belay.dev/drain";
+use crate::progress::RESUMABLE_FOR;
 
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
 const ABANDONED_AFTER: Duration = Duration::from_secs(12);
-
-/// After this time, the same command is another maintenance, which must not skip any node.
-const RESUMABLE_FOR: SignedDuration = SignedDuration::from_hours(24);
 
 /// Claims by the name of their node.
 pub(crate) type Claims = BTreeMap<String, Claim>;
@@ -39,14 +38,38 @@ pub(crate) type Claims = BTreeMap<String, Claim>;
 pub(crate) struct Claim {
     /// A random identifier of the run.
     run: String,
-    /// A digest of the selection and of `--exec`, whose text can contain secrets.
+    /// Version 0.4.0 skips the nodes before a claim that has its own digest. It must not recognize this one, because the
+    /// nodes no longer start in alphabetical order.
     command: String,
     renewed_at: Timestamp,
 }
 
-fn digest(options: &Options) -> String {
-    let command = (format!("{:?}", options.query.nodes), &options.exec);
-    format!("{:016x}", BuildHasherDefault::<DefaultHasher>::default().hash_one(command))
+/// Returns the digest that version 0.4.0 computes.
+fn old_digest(nodes: &NodeSelection, exec: Option<&str>) -> String {
+    format!("{:016x}", BuildHasherDefault::<DefaultHasher>::default().hash_one((format!("{nodes:?}"), exec)))
+}
+
+/// Returns a random identifier.
+pub(crate) fn new_id() -> String {
+    format!("{:016x}", RandomState::new().hash_one(std::process::id()))
+}
+
+/// Returns the nodes that a crashed run of version 0.4.0 has finished. It recorded only the node that it had reached.
+pub(crate) fn finished_by_old_version(
+    claims: &Claims,
+    selection: &NodeSelection,
+    exec: &str,
+    selected: &[String],
+    now: Timestamp,
+) -> Vec<String> {
+    let mut nodes = selected.to_vec();
+    if !matches!(selection, NodeSelection::Named(_)) {
+        nodes.sort_unstable();
+    }
+    let command = old_digest(selection, Some(exec));
+    let is_current = |claim: &Claim| claim.command == command && now.duration_since(claim.renewed_at) < RESUMABLE_FOR;
+    nodes.truncate(nodes.iter().rposition(|node| claims.get(node).is_some_and(is_current)).unwrap_or(0));
+    nodes
 }
 
 impl Claim {
@@ -54,17 +77,15 @@ impl Claim {
     fn read(node: &ObjectMeta) -> Option<Self> {
         Some(serde_json::from_str(node.annotations.as_ref()?.get(CLAIM_ANNOTATION)?).unwrap_or_default())
     }
-
-    /// Returns whether a run with these options can skip the nodes before the claimed one.
-    pub(crate) fn continues(&self, options: &Options, now: Timestamp) -> bool {
-        options.exec.is_some() && self.command == digest(options) && now.duration_since(self.renewed_at) < RESUMABLE_FOR
-    }
 }
 
-pub(crate) async fn list(client: &Client) -> anyhow::Result<Claims> {
-    let nodes =
-        node::list(client).await.map_err(|error| anyhow!(error.for_user())).context("cannot read the cluster")?;
-    Ok(nodes.into_iter().filter_map(|node| Some((node.name.clone()?, Claim::read(&node)?))).collect())
+pub(crate) fn read_all(nodes: &[ObjectMeta]) -> Claims {
+    nodes.iter().filter_map(|node| Some((node.name.clone()?, Claim::read(node)?))).collect()
+}
+
+/// Lists the nodes before a run, when no request is retried.
+pub(crate) async fn list_nodes(client: &Client) -> anyhow::Result<Vec<ObjectMeta>> {
+    node::list(client).await.map_err(|error| anyhow!(error.for_user())).context("cannot read the cluster")
 }
 
 /// Returns the error for a node that another run has claimed.
@@ -77,7 +98,7 @@ pub(crate) async fn ensure_abandoned(client: &Client, claims: &Claims) -> anyhow
     let started = Instant::now();
     while !claims.is_empty() && started.elapsed() < ABANDONED_AFTER {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let current = list(client).await?;
+        let current = read_all(&list_nodes(client).await?);
         for (name, claim) in claims {
             ensure!(current.get(name) == Some(claim), taken(name));
         }
@@ -106,12 +127,8 @@ pub(crate) struct Claimant {
 
 impl Claimant {
     pub(crate) fn new(options: &Options, abandoned: Claims) -> Self {
-        let run = format!("{:016x}", RandomState::new().hash_one(std::process::id()));
-        Self {
-            client: options.client.clone(),
-            own: Claim { run, command: digest(options), ..Claim::default() },
-            abandoned,
-        }
+        let command = options.digest();
+        Self { client: options.client.clone(), own: Claim { run: new_id(), command, ..Claim::default() }, abandoned }
     }
 
     /// Creates or renews the claim on a node.

@@ -2,7 +2,13 @@
 
 use std::fmt;
 
+use belay_objects::Pod;
 use serde::Serialize;
+
+/// Returns `NAMESPACE/NAME`.
+pub(crate) fn name_of(pod: &Pod) -> String {
+    format!("{}/{}", pod.metadata.namespace, pod.metadata.name)
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(crate) enum EventKind {
@@ -20,6 +26,7 @@ pub(crate) enum EventKind {
     ExecFinished,
     Uncordoned,
     NodeFinished,
+    NodeSkipped,
     Warning,
     Stopped,
     Summary,
@@ -57,7 +64,7 @@ impl fmt::Display for Event {
     }
 }
 
-/// Something that the current node's drain is waiting for.
+/// Something that a node's drain is waiting for.
 #[derive(Clone, Debug)]
 pub(crate) struct Wait {
     /// `NAMESPACE/NAME`.

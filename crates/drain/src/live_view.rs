@@ -1,5 +1,9 @@
 //! The view that a terminal shows during a run: the state of each node, and what the remaining pods wait for.
 
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use belay_core::wording::{and_more, counted};
@@ -16,21 +20,43 @@ const MAX_QUEUED_NODES: usize = 4;
 pub(crate) struct LiveView {
     /// `None` while other output can be written.
     bar: Option<ProgressBar>,
-    pub(crate) nodes: Vec<String>,
+    /// The nodes that are not finished or skipped.
+    nodes: Vec<String>,
+    total: usize,
     finished: usize,
-    /// The number of pods that have left the current node.
+    /// The nodes that are in progress, or are waiting to start.
+    active: BTreeMap<String, Activity>,
+}
+
+#[derive(Default)]
+struct Activity {
+    /// The number of pods that have left the node.
     removed: usize,
+    waits: Vec<Wait>,
 }
 
 impl LiveView {
+    pub(crate) fn new(nodes: Vec<String>) -> Self {
+        Self { total: nodes.len(), nodes, ..Self::default() }
+    }
+
     /// Updates the counts. Returns whether the event also gets a permanent line.
     pub(crate) fn observe(&mut self, event: &Event) -> bool {
-        match event.kind {
-            EventKind::Deleted => self.removed += 1,
-            EventKind::NodeFinished => (self.finished, self.removed) = (self.finished + 1, 0),
+        match (event.kind, &event.node) {
+            (EventKind::Deleted, Some(node)) => self.active.entry(node.clone()).or_default().removed += 1,
+            (EventKind::NodeFinished | EventKind::NodeSkipped, Some(node)) => {
+                self.finished += usize::from(event.kind == EventKind::NodeFinished);
+                self.nodes.retain(|name| name != node);
+                self.active.remove(node);
+            }
             _ => {}
         }
         !matches!(event.kind, EventKind::Evicted | EventKind::Deleted)
+    }
+
+    pub(crate) fn set_waits(&mut self, node: &str, waits: &[Wait]) {
+        self.active.entry(node.to_owned()).or_default().waits = waits.to_vec();
+        self.active.retain(|_, activity| activity.removed > 0 || !activity.waits.is_empty());
     }
 
     pub(crate) fn hide(&mut self) {
@@ -39,20 +65,37 @@ impl LiveView {
         }
     }
 
-    pub(crate) fn draw(&mut self, waits: &[Wait]) {
-        let mut nodes = self.nodes.iter().skip(self.finished);
-        let mut lines = vec![format!("{} of {} finished", self.finished, counted(self.nodes.len(), "node"))];
-        lines.extend(nodes.next().map(|node| format!("  {node}: {} removed", counted(self.removed, "pod"))));
-        lines.extend(waits.iter().take(MAX_WAITS).map(|wait| format!("    {}", escape_invisible(&wait.to_string()))));
-        lines.extend((waits.len() > MAX_WAITS).then(|| format!("    {}", and_more(waits.len() - MAX_WAITS))));
-        lines.extend(nodes.by_ref().take(MAX_QUEUED_NODES).map(|node| format!("  {node}: queued")));
-        lines.extend((nodes.len() > 0).then(|| format!("  {}", and_more(nodes.len()))));
+    pub(crate) fn draw(&mut self) {
+        let text = self.lines().join("\n");
         let bar = self.bar.get_or_insert_with(|| {
             let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stdout())
                 .with_style(ProgressStyle::default_spinner());
             bar.enable_steady_tick(Duration::from_millis(200));
             bar
         });
-        bar.set_message(lines.join("\n"));
+        bar.set_message(text);
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let mut lines = vec![format!("{} of {} finished", self.finished, counted(self.total, "node"))];
+        let active: Vec<_> = self.nodes.iter().filter_map(|node| self.active.get_key_value(node)).collect();
+        let shown = MAX_WAITS / active.len().max(1);
+        for (node, Activity { removed, waits }) in &active {
+            let describe = |wait: &Wait| escape_invisible(&wait.to_string());
+            let title = format!("  {node}: {} removed", counted(*removed, "pod"));
+            if shown < 2 {
+                lines.push(waits.first().map(|wait| format!("{title}; {}", describe(wait))).unwrap_or(title));
+                continue;
+            }
+            lines.push(title);
+            lines.extend(waits.iter().take(shown).map(|wait| format!("    {}", describe(wait))));
+            lines.extend((waits.len() > shown).then(|| format!("    {}", and_more(waits.len() - shown))));
+        }
+        let queued: Vec<&String> = self.nodes.iter().filter(|node| !self.active.contains_key(*node)).collect();
+        lines.extend(queued.iter().take(MAX_QUEUED_NODES).map(|node| format!("  {node}: queued")));
+        lines.extend(
+            (queued.len() > MAX_QUEUED_NODES).then(|| format!("  {}", and_more(queued.len() - MAX_QUEUED_NODES))),
+        );
+        lines
     }
 }

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use belay_forecast::{Baseline, Severity};
+use belay_forecast::Baseline;
 use belay_inspect::drain_plan::DrainQuery;
 use kube::Client;
+
+use crate::consent::Consent;
+use crate::progress;
 
 /// The settings of one run. The flags of `belay drain` describe the fields.
 pub struct Options {
@@ -15,8 +18,17 @@ pub struct Options {
     pub request_timeout: Duration,
     pub belay_namespace: String,
     pub query: DrainQuery,
-    pub fail_on: Severity,
+    pub consent: Consent,
     pub baseline: Option<Baseline>,
     pub exec: Option<String>,
     pub until: Option<String>,
+    pub skip_blocked: bool,
+    pub restart: bool,
+}
+
+impl Options {
+    /// Returns the value that identifies the runs of one command.
+    pub(crate) fn digest(&self) -> String {
+        progress::digest(&self.query.nodes, self.exec.as_deref())
+    }
 }

@@ -1,26 +1,43 @@
-//! Waits until the workloads of evicted pods have their pods back.
+//! Follows the workloads of evicted pods until they have their pods back.
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, HashSet};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::time::Duration;
 
-use belay_core::eviction::Controller;
-use belay_decide::view::{PodView, STALL_WAIT};
-use belay_forecast::{FindingReason, Forecast};
+use belay_decide::view::{MAX_PENDING, PodView, STALL_WAIT};
+use belay_forecast::{FindingReason, Forecast, WorkloadId};
 use belay_objects::Pod;
+use jiff::Timestamp;
 use tokio::time::Instant;
 
 use crate::availability::workload_of;
-use crate::event::Wait;
-use crate::session::{Session, Stop};
+use crate::cache::Cache;
+use crate::event::{Wait, name_of};
 
-/// The replacements that a drain has caused.
+/// The replacements that a run has caused.
 #[derive(Default)]
 pub(crate) struct Recovery {
-    workloads: BTreeMap<String, Expected>,
+    workloads: RefCell<BTreeMap<WorkloadId, Expected>>,
     /// The UIDs of the evicted pods, which the cache can still show as ready.
-    evicted: HashSet<String>,
+    evicted: RefCell<HashSet<String>>,
+    /// The workloads that have lost a ready pod, and have not had all their pods back since.
+    unrecovered: RefCell<BTreeSet<WorkloadId>>,
+}
+
+/// A workload that lacks pods.
+pub(crate) struct Awaited {
+    pub(crate) workload: WorkloadId,
+    pub(crate) missing: u32,
+    pub(crate) wait: Wait,
+    /// The workload has no ready pod.
+    pub(crate) is_down: bool,
+    /// Nothing shows that the replacement starts normally, so its cause could affect the pods of any node.
+    pub(crate) is_failing: bool,
+    /// The last node that lost its pods, and how long ago that node was finished. `None` while one is in progress.
+    pub(crate) finished: Option<(String, Duration)>,
 }
 
 struct Expected {
@@ -30,6 +47,10 @@ struct Expected {
     may_fail: bool,
     /// The workload had a replica count, so the absence of one means that it was deleted.
     has_scale: bool,
+    /// The nodes in progress that have lost its pods.
+    nodes: BTreeSet<String>,
+    /// The last of those nodes, and when it was finished.
+    finished: Option<(String, Instant)>,
 }
 
 /// What is known about a workload that has lost pods.
@@ -38,6 +59,8 @@ enum State {
     Recovered,
     /// A pod has a node, or the scheduler has not rejected it.
     Starting,
+    /// A pod has a node, but reports a problem, such as a crash or a failed image pull.
+    Broken,
     /// A pod is unschedulable, or is missing although the replica count requires it.
     Stuck,
     /// A pod is missing, but its controller may not need it any more.
@@ -45,84 +68,136 @@ enum State {
 }
 
 impl State {
-    /// Returns whether the next drain can start. `has_waited` means that a controller or the scheduler has had time to react.
+    /// Returns whether the wait is over. `has_waited` means that a controller or the scheduler has had time to react.
     fn is_final(self, may_fail: bool, returns_nodes: bool, has_waited: bool) -> bool {
         match self {
             Self::Recovered => true,
-            Self::Starting => false,
+            Self::Starting | Self::Broken => false,
             // A pod that is pinned to the drained node starts once that node is uncordoned.
             Self::Stuck => may_fail && (has_waited || !returns_nodes),
             Self::Unknown => has_waited,
+        }
+    }
+
+    /// Returns the value of [`Awaited::is_failing`]. `waited` is the time since the workload's nodes were finished.
+    fn is_failing(self, waited: Option<Duration>) -> bool {
+        match self {
+            Self::Recovered | Self::Unknown => false,
+            Self::Starting => waited > Some(MAX_PENDING.unsigned_abs()),
+            Self::Broken => true,
+            // The pod can be waiting for the node in progress, or for its old pod's termination.
+            Self::Stuck => waited.is_some(),
         }
     }
 }
 
 impl Recovery {
     /// Records the workloads of the pods that are about to be evicted. A task ends by itself, so it is not awaited.
-    pub(crate) fn expect(&mut self, session: &Session<'_>, pods: &[Pod], forecast: &Forecast) {
+    pub(crate) fn expect(&self, cache: &Cache, node: &str, pods: &[Pod], forecast: &Forecast) {
         let failures = [FindingReason::NoNodeForReplacement, FindingReason::ReplacementRejected];
-        for pod in pods.iter().filter(|pod| pod.status.is_ready() && !pod.spec.runs_to_completion()) {
-            let (workload, controller) = (workload_of(&pod.metadata), pod.metadata.pod_controller());
-            if controller.replacement().is_some() || controller == Controller::Detached {
-                let availability = &session.cache.availability;
-                availability.track(&workload);
-                let ready = availability.active_pods(&workload).iter().filter(|pod| pod.ready_since.is_some()).count();
-                let may_fail =
-                    forecast.findings.iter().any(|one| one.workload == workload && failures.contains(&one.reason));
-                let has_scale = session.cache.scale(&workload).is_some();
-                self.workloads.entry(workload).or_insert(Expected { ready: ready.max(1), may_fail, has_scale });
-                self.evicted.insert(pod.metadata.uid.clone());
+        let is_replaced =
+            |pod: &Pod| forecast.handovers.pods.get(&name_of(pod)).is_some_and(|planned| planned.is_replaced);
+        for pod in pods.iter().filter(|pod| is_replaced(pod) && !pod.spec.runs_to_completion()) {
+            let workload = workload_of(&pod.metadata);
+            let scale = cache.scale(&workload);
+            cache.availability.track(&workload, scale);
+            if !pod.status.is_ready() {
+                continue;
+            }
+            let ready =
+                cache.availability.active_pods(&workload).iter().filter(|pod| pod.ready_since.is_some()).count();
+            let may_fail =
+                forecast.findings.iter().any(|one| one.workload == workload && failures.contains(&one.reason));
+            self.unrecovered.borrow_mut().insert(workload.clone());
+            self.evicted.borrow_mut().insert(pod.metadata.uid.clone());
+            let mut workloads = self.workloads.borrow_mut();
+            let expected = workloads.entry(workload).or_insert_with(|| Expected {
+                ready: ready.max(1),
+                may_fail,
+                has_scale: scale.is_some(),
+                nodes: BTreeSet::new(),
+                finished: None,
+            });
+            expected.may_fail |= may_fail;
+            expected.nodes.insert(node.to_owned());
+            expected.finished = None;
+        }
+    }
+
+    pub(crate) fn finish_node(&self, node: &str) {
+        for expected in self.workloads.borrow_mut().values_mut() {
+            if expected.nodes.remove(node) && expected.nodes.is_empty() {
+                expected.finished = Some((node.to_owned(), Instant::now()));
             }
         }
     }
 
-    /// Waits for all recorded workloads, and forgets them.
-    pub(crate) async fn wait(&mut self, session: &mut Session<'_>) -> Result<(), Stop> {
-        let started = Instant::now();
-        loop {
-            session.await_cache().await?;
-            let has_waited = started.elapsed() >= STALL_WAIT.unsigned_abs();
-            let waits = self
-                .workloads
-                .iter()
-                .filter_map(|(workload, expected)| self.awaited(session, workload, expected, has_waited));
-            let waits: Vec<Wait> = waits.collect();
-            if waits.is_empty() {
-                *self = Self::default();
-                return Ok(());
-            }
-            session.pause(waits).await?;
-        }
+    /// Returns whether a workload still lacks a pod that the run has evicted. A later outage has another cause.
+    pub(crate) fn is_unrecovered(&self, workload: &WorkloadId) -> bool {
+        self.unrecovered.borrow().contains(workload)
     }
 
-    fn awaited(&self, session: &Session<'_>, workload: &str, expected: &Expected, has_waited: bool) -> Option<Wait> {
-        let (scale, now) = (session.cache.scale(workload), session.now());
+    /// Returns the workloads that lack pods, and forgets those that need no further wait.
+    pub(crate) fn awaited(&self, cache: &Cache, returns_nodes: bool, now: Timestamp) -> Vec<Awaited> {
+        let mut all = Vec::new();
+        self.workloads.borrow_mut().retain(|workload, expected| {
+            let awaited = self.observe(cache, workload, expected, returns_nodes, now);
+            let is_needed = awaited.is_some() || expected.finished.is_none();
+            all.extend(awaited);
+            is_needed
+        });
+        all
+    }
+
+    fn observe(
+        &self,
+        cache: &Cache,
+        workload: &WorkloadId,
+        expected: &Expected,
+        returns_nodes: bool,
+        now: Timestamp,
+    ) -> Option<Awaited> {
+        let scale = cache.scale(workload);
         if scale.map_or(expected.has_scale, |scale| scale.replicas == 0) {
-            session.cache.availability.forget(workload);
+            cache.availability.forget(workload);
             return None;
         }
-        let pods = session
-            .cache
-            .availability
-            .active_pods(workload)
-            .into_iter()
-            .filter(|pod| !self.evicted.contains(&*pod.uid));
+        let mut pods = cache.availability.active_pods(workload);
+        let is_down = pods.iter().all(|pod| pod.ready_since.is_none());
+        pods.retain(|pod| !self.evicted.borrow().contains(&*pod.uid));
         let (available, others): (Vec<PodView>, Vec<PodView>) =
-            pods.partition(|pod| pod.is_available(scale.map_or(0, |scale| scale.min_ready_seconds), now));
+            pods.into_iter().partition(|pod| pod.is_available(scale.map_or(0, |scale| scale.min_ready_seconds), now));
         let needed = scale.map_or(expected.ready, |scale| scale.replicas.min(expected.ready));
         // Older pods can have been unready before the drain.
         let newest = others.iter().max_by_key(|pod| (pod.created_at, !pod.unschedulable));
         let state = match newest {
             _ if available.len() >= needed => State::Recovered,
+            Some(pod) if pod.node.is_some() && pod.problem.is_some() => State::Broken,
             Some(pod) if !pod.unschedulable => State::Starting,
             None if scale.is_none() => State::Unknown,
             _ => State::Stuck,
         };
+        if matches!(state, State::Recovered) && expected.finished.is_some() {
+            self.unrecovered.borrow_mut().remove(workload);
+        }
+        let finished = expected.finished.as_ref().map(|(node, at)| (node.clone(), at.elapsed()));
+        let waited = finished.as_ref().map(|(_, waited)| *waited);
+        let may_fail = expected.may_fail && waited.is_some();
+        if state.is_final(may_fail, returns_nodes, waited >= Some(STALL_WAIT.unsigned_abs())) {
+            return None;
+        }
         let problem =
             newest.and_then(|pod| pod.problem.as_ref()).map(|problem| format!(" ({problem})")).unwrap_or_default();
-        (!state.is_final(expected.may_fail, session.options.query.returns_nodes, has_waited)).then(|| Wait {
-            pod: newest.map(|pod| format!("{}/{}", pod.namespace, pod.name)),
-            message: format!("{workload} has {} of {needed} available pods{problem}", available.len()),
+        Some(Awaited {
+            workload: workload.clone(),
+            missing: (needed - available.len()) as u32,
+            wait: Wait {
+                pod: newest.map(|pod| format!("{}/{}", pod.namespace, pod.name)),
+                message: format!("{workload} has {} of {needed} available pods{problem}", available.len()),
+            },
+            is_down,
+            is_failing: state.is_failing(waited),
+            finished,
         })
     }
 }

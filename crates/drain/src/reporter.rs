@@ -1,6 +1,7 @@
 //! Writes a run's events to standard output.
 
-use std::collections::HashSet;
+use std::cell::{Cell, RefCell};
+use std::collections::{HashMap, HashSet};
 use std::io::Write as _;
 
 use belay_cluster::clock::Clock;
@@ -22,13 +23,18 @@ pub enum Format {
     Live,
 }
 
-/// The writer of a run's output.
+/// A pod, and the message of its wait.
+type WaitKey = (Option<String>, String);
+
+/// The writer of a run's output. Concurrent nodes share it.
 pub struct Reporter {
     format: Format,
     new_page: Box<dyn Fn() -> Page>,
-    pub(crate) view: LiveView,
-    /// The waits that were already reported.
-    waits: HashSet<(Option<String>, String)>,
+    view: RefCell<LiveView>,
+    /// The user's command can use the terminal, so the view is not drawn.
+    is_terminal_lent: Cell<bool>,
+    /// The waits of each node that were already reported.
+    waits: RefCell<HashMap<String, HashSet<WaitKey>>>,
 }
 
 #[derive(Serialize)]
@@ -42,13 +48,40 @@ struct Line<'a> {
 
 impl Reporter {
     pub fn new(format: Format, new_page: impl Fn() -> Page + 'static) -> Self {
-        Self { format, new_page: Box::new(new_page), view: LiveView::default(), waits: HashSet::new() }
+        Self {
+            format,
+            new_page: Box::new(new_page),
+            view: RefCell::default(),
+            is_terminal_lent: Cell::new(false),
+            waits: RefCell::default(),
+        }
     }
 
-    pub(crate) fn emit(&mut self, event: &Event) {
+    pub(crate) fn set_nodes(&self, nodes: &[String]) {
+        self.view.replace(LiveView::new(nodes.to_vec()));
+    }
+
+    /// Hides the view until `work` has finished.
+    pub(crate) async fn lend_terminal<T>(&self, work: impl Future<Output = T>) -> T {
+        self.view.borrow_mut().hide();
+        self.is_terminal_lent.set(true);
+        let result = work.await;
+        self.is_terminal_lent.set(false);
+        result
+    }
+
+    /// Writes a line of a command's output to standard error, after the name of its node.
+    pub(crate) fn command_output(&self, node: &str, line: &str) {
+        self.view.borrow_mut().hide();
+        if let Err(error) = writeln!(std::io::stderr(), "{node} | {}", escape_invisible(line)) {
+            tracing::debug!(%error, "cannot write to standard error");
+        }
+    }
+
+    pub(crate) fn emit(&self, event: &Event) {
         match self.format {
             Format::Json => self.write_json(event, None),
-            Format::Live if !self.view.observe(event) => {}
+            Format::Live if !self.view.borrow_mut().observe(event) => {}
             Format::Live | Format::Lines => {
                 self.write(&format!(
                     "{} {}",
@@ -60,14 +93,14 @@ impl Reporter {
     }
 
     /// Emits an event only as JSON, because standard error shows its message.
-    pub(crate) fn record(&mut self, event: &Event) {
+    pub(crate) fn record(&self, event: &Event, fields: Option<&Value>) {
         if self.format == Format::Json {
-            self.write_json(event, None);
+            self.write_json(event, fields);
         }
     }
 
     /// Emits an event with further `fields`, or otherwise the same content as `text`.
-    pub(crate) fn document(&mut self, kind: EventKind, fields: &Value, text: &dyn HumanReadable) {
+    pub(crate) fn document(&self, kind: EventKind, fields: &Value, text: &dyn HumanReadable) {
         if self.format == Format::Json {
             return self.write_json(&Event::new(kind, None), Some(fields));
         }
@@ -77,27 +110,28 @@ impl Reporter {
     }
 
     /// Shows everything that a node's drain is waiting for now.
-    pub(crate) fn waiting(&mut self, node: &str, waits: &[Wait]) {
+    pub(crate) fn waiting(&self, node: &str, waits: &[Wait]) {
         if self.format == Format::Live {
-            return self.view.draw(waits);
-        }
-        let reported = std::mem::take(&mut self.waits);
-        for Wait { pod, message } in waits {
-            // A denial can include a countdown.
-            let key = (pod.clone(), message.replace(|letter: char| letter.is_ascii_digit(), ""));
-            if !reported.contains(&key) {
-                self.emit(&Event { pod: pod.clone(), ..Event::new(EventKind::Waiting, Some(node)).with(message) });
+            let mut view = self.view.borrow_mut();
+            view.set_waits(node, waits);
+            if !self.is_terminal_lent.get() {
+                view.draw();
             }
-            self.waits.insert(key);
+            return;
+        }
+        // A denial can include a countdown.
+        let key = |wait: &Wait| (wait.pod.clone(), wait.message.replace(|letter: char| letter.is_ascii_digit(), ""));
+        let reported =
+            self.waits.borrow_mut().insert(node.to_owned(), waits.iter().map(key).collect()).unwrap_or_default();
+        for wait in waits.iter().filter(|wait| !reported.contains(&key(wait))) {
+            self.emit(&Event {
+                pod: wait.pod.clone(),
+                ..Event::new(EventKind::Waiting, Some(node)).with(&wait.message)
+            });
         }
     }
 
-    /// Forgets the waits of the previous node.
-    pub(crate) fn start_node(&mut self) {
-        self.waits.clear();
-    }
-
-    fn write_json(&mut self, event: &Event, fields: Option<&Value>) {
+    fn write_json(&self, event: &Event, fields: Option<&Value>) {
         match serde_json::to_string(&Line { time: Clock::wall(), event, fields }) {
             Ok(line) => self.write(&line),
             Err(error) => tracing::warn!(%error, %event, "cannot write an event as JSON"),
@@ -105,8 +139,8 @@ impl Reporter {
     }
 
     /// A closed pipe or terminal must not stop a run that has detached pods.
-    fn write(&mut self, text: &str) {
-        self.view.hide();
+    fn write(&self, text: &str) {
+        self.view.borrow_mut().hide();
         if let Err(error) = writeln!(std::io::stdout(), "{text}") {
             tracing::debug!(%error, "cannot write to standard output");
         }

@@ -1,13 +1,18 @@
-//! What the steps of a run share: the cluster, the output, and the reasons to stop.
+//! What the steps of one node need: the cluster, the output, and the reasons to stop.
 //!
 //! A step stops only where it waits. It never abandons a write, which could otherwise take effect after the pods were returned.
 
+#[cfg(test)]
+mod tests;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use belay_cluster::apply::ApplyError;
 use belay_cluster::clock::Clock;
 use belay_core::wording::list_at_most;
-use belay_forecast::duration;
+use belay_forecast::{WorkloadId, duration};
 use jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use thiserror::Error;
@@ -18,11 +23,16 @@ use crate::cache::Cache;
 use crate::claim;
 use crate::event::{Event, EventKind, Wait};
 use crate::options::Options;
+use crate::recovery::{Awaited, Recovery};
 use crate::reporter::Reporter;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Why a run did not drain every node.
+/// How long 401 and 403 responses are retried. A restarted API server sends them until it has read the RBAC objects
+/// (kubernetes/kubernetes#121635).
+const DENIALS_TOLERATED_FOR: Duration = Duration::from_mins(1);
+
+/// Why a run did not end well.
 #[derive(Debug, Error)]
 pub enum Stop {
     #[error("interrupted")]
@@ -45,42 +55,106 @@ impl From<ApplyError> for Stop {
     }
 }
 
+/// The user's requests to stop.
+#[derive(Clone, Default)]
+pub struct Signals {
+    /// The run stops, and returns its pods.
+    pub interrupted: CancellationToken,
+    /// The run also stops trying to return its pods.
+    pub aborted: CancellationToken,
+}
+
+/// The first and the latest of consecutive 401 and 403 responses.
+#[derive(Default)]
+struct AuthFailures(Cell<Option<(Instant, Instant)>>);
+
+impl AuthFailures {
+    /// Records a denial, and returns whether it is retried. After a pause, a denial has another cause.
+    fn tolerates(&self, now: Instant) -> bool {
+        let current = self.0.get().filter(|(_, latest)| now - *latest < DENIALS_TOLERATED_FOR / 4);
+        let first = current.map_or(now, |(first, _)| first);
+        self.0.set(Some((first, now)));
+        now - first < DENIALS_TOLERATED_FOR
+    }
+}
+
+/// What all nodes of a run share.
+pub(crate) struct Shared<'a> {
+    options: &'a Options,
+    reporter: &'a Reporter,
+    cache: Cache,
+    recovery: Recovery,
+    /// How far the API server's clock is ahead. Decisions compare the time with timestamps from the cluster.
+    pub(crate) skew: Cell<SignedDuration>,
+    /// The Jobs that have lost a running pod.
+    pub(crate) jobs: RefCell<BTreeSet<WorkloadId>>,
+    pub(crate) signals: Signals,
+    /// Canceled if the run has stopped. A running `--exec` is then not interrupted.
+    pub(crate) halted: CancellationToken,
+    auth_failures: AuthFailures,
+}
+
+impl<'a> Shared<'a> {
+    pub(crate) fn new(options: &'a Options, reporter: &'a Reporter, signals: Signals) -> Self {
+        Self {
+            options,
+            reporter,
+            cache: Cache::start(options),
+            recovery: Recovery::default(),
+            skew: Cell::default(),
+            jobs: RefCell::default(),
+            halted: signals.interrupted.child_token(),
+            signals,
+            auth_failures: AuthFailures::default(),
+        }
+    }
+}
+
+#[derive(Clone)]
 pub(crate) struct Session<'a> {
+    pub(crate) shared: &'a Shared<'a>,
     pub(crate) options: &'a Options,
     pub(crate) client: &'a Client,
-    pub(crate) reporter: &'a mut Reporter,
-    pub(crate) cache: Cache,
-    /// The current node.
+    pub(crate) reporter: &'a Reporter,
+    pub(crate) cache: &'a Cache,
+    pub(crate) recovery: &'a Recovery,
     pub(crate) node: String,
+    /// Ends the session's waits.
     pub(crate) interrupted: CancellationToken,
-    /// Canceled if another run has claimed the current node.
+    /// Canceled if another run has claimed the node.
     pub(crate) lost: CancellationToken,
-    /// How far the API server's clock is ahead. Decisions compare the time with timestamps from the cluster.
-    pub(crate) skew: SignedDuration,
     deadline: Option<Instant>,
-    /// What the run last waited for.
+    /// What the session last waited for.
     pub(crate) waits: Vec<Wait>,
 }
 
 impl<'a> Session<'a> {
-    pub(crate) fn new(options: &'a Options, reporter: &'a mut Reporter, interrupted: CancellationToken) -> Self {
-        let (node, lost, skew, deadline, waits) = <_>::default();
+    pub(crate) fn new(shared: &'a Shared<'a>) -> Self {
         Self {
-            options,
-            client: &options.client,
-            reporter,
-            cache: Cache::start(options),
-            node,
-            interrupted,
-            lost,
-            skew,
-            deadline,
-            waits,
+            shared,
+            options: shared.options,
+            client: &shared.options.client,
+            reporter: shared.reporter,
+            cache: &shared.cache,
+            recovery: &shared.recovery,
+            node: String::new(),
+            interrupted: shared.halted.clone(),
+            lost: CancellationToken::new(),
+            deadline: None,
+            waits: Vec::new(),
         }
     }
 
+    /// Returns a session for the writes that must also happen after a stop. Only `seconds` or a second signal ends it.
+    pub(crate) fn protected(&self, seconds: u64) -> Self {
+        let interrupted = self.shared.signals.aborted.clone();
+        let mut session = Self { node: self.node.clone(), interrupted, ..Self::new(self.shared) };
+        session.set_timeout(seconds);
+        session
+    }
+
     pub(crate) fn now(&self) -> Timestamp {
-        Clock::wall().saturating_add(self.skew).unwrap_or(Timestamp::MAX)
+        Clock::wall().saturating_add(self.shared.skew.get()).unwrap_or(Timestamp::MAX)
     }
 
     /// Limits the following steps. 0 removes the limit.
@@ -89,43 +163,47 @@ impl<'a> Session<'a> {
         self.waits.clear();
     }
 
-    /// Reports an event of the current node.
-    pub(crate) fn emit(&mut self, kind: EventKind, pod: Option<String>) {
+    /// Reports an event of the node.
+    pub(crate) fn emit(&self, kind: EventKind, pod: Option<String>) {
         self.reporter.emit(&Event { pod, ..Event::new(kind, Some(&self.node)) });
     }
 
-    pub(crate) fn warn(&mut self, message: String) {
+    pub(crate) fn warn(&self, message: String) {
         self.reporter.emit(&Event::new(EventKind::Warning, Some(&self.node)).with(message));
     }
 
-    /// Awaits `work`, unless the run must stop first.
+    /// Awaits `work`, unless the session must stop first.
     async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Result<T, Stop> {
         let expired = tokio::time::sleep_until(self.deadline.unwrap_or_else(Instant::now));
         tokio::select! {
             biased;
             () = self.interrupted.cancelled() => Err(Stop::Interrupted),
             () = self.lost.cancelled() => Err(Stop::Failed(claim::taken(&self.node))),
-            () = expired, if self.deadline.is_some() => {
-                let (limit, waits) = (duration(self.options.query.timeout_seconds), list_at_most(&self.waits, 3));
-                Err(Stop::TimedOut(format!("node {} exceeded --timeout ({limit}): {waits}", self.node)))
-            }
+            () = expired, if self.deadline.is_some() => Err(self.timed_out(&self.node, &self.waits)),
             result = work => Ok(result),
         }
     }
 
-    /// Fails if the run must stop.
+    pub(crate) fn timed_out(&self, node: &str, waits: &[Wait]) -> Stop {
+        let limit = duration(self.options.query.timeout_seconds);
+        let cause = if waits.is_empty() { String::new() } else { format!(": {}", list_at_most(waits, 3)) };
+        Stop::TimedOut(format!("node {node} exceeded --timeout ({limit}){cause}"))
+    }
+
+    /// Fails if the session must stop.
     pub(crate) async fn check(&self) -> Result<(), Stop> {
         self.unless_stopped(async {}).await
     }
 
-    /// Awaits work that can use the terminal, and that writes nothing to the cluster itself.
+    /// Awaits work that writes nothing to the cluster itself. `state` explains a timeout.
     pub(crate) async fn attend<T>(&mut self, state: &str, work: impl Future<Output = T>) -> Result<T, Stop> {
-        self.reporter.view.hide();
         self.waits = Wait::only(state);
-        self.unless_stopped(Box::pin(work)).await
+        let result = self.unless_stopped(Box::pin(work)).await?;
+        self.waits.clear();
+        Ok(result)
     }
 
-    /// Shows what the run is waiting for, and waits until the next poll.
+    /// Shows what the node is waiting for, and waits until the next poll.
     pub(crate) async fn pause(&mut self, waits: Vec<Wait>) -> Result<(), Stop> {
         self.pause_for(POLL_INTERVAL, waits).await
     }
@@ -136,18 +214,38 @@ impl<'a> Session<'a> {
         self.unless_stopped(tokio::time::sleep(time)).await
     }
 
-    /// Repeats a request while the API server is unavailable or reports a conflict, and shows the error meanwhile.
+    /// Waits until the next poll without any output.
+    pub(crate) async fn idle(&self) -> Result<(), Stop> {
+        self.unless_stopped(tokio::time::sleep(POLL_INTERVAL)).await
+    }
+
+    /// Returns whether a request can succeed later. The permissions were checked before the run.
+    pub(crate) fn is_transient(&self, error: &ApplyError) -> bool {
+        error.is_benign()
+            || matches!(error, ApplyError::Unreachable { .. })
+            || (error.is_missing_permission() && self.shared.auth_failures.tolerates(Instant::now()))
+    }
+
+    /// Repeats a request while its error is transient, and shows the error meanwhile.
     pub(crate) async fn retry<T>(
         &mut self,
         request: impl AsyncFn(&Client, &str) -> Result<T, ApplyError>,
     ) -> Result<T, Stop> {
         self.check().await?;
+        let mut is_first = true;
         loop {
             match Box::pin(request(self.client, &self.node)).await {
-                Err(error) if is_transient(&error) => self.pause(Wait::only(error.to_string())).await?,
+                // The kubelet also updates its Node, so one conflict is not worth a message.
+                Err(ApplyError::Conflict { .. }) if is_first => is_first = false,
+                Err(error) if self.is_transient(&error) => self.pause(Wait::only(error.for_user())).await?,
                 result => return Ok(result?),
             }
         }
+    }
+
+    /// Returns the workloads that lack pods because of the run.
+    pub(crate) fn awaited(&self) -> Vec<Awaited> {
+        self.recovery.awaited(self.cache, self.options.query.returns_nodes, self.now())
     }
 
     pub(crate) async fn await_cache(&mut self) -> Result<(), Stop> {
@@ -156,8 +254,4 @@ impl<'a> Session<'a> {
         }
         Ok(())
     }
-}
-
-pub(crate) fn is_transient(error: &ApplyError) -> bool {
-    error.is_benign() || matches!(error, ApplyError::Unreachable { .. })
 }

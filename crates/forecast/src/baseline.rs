@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use serde::Deserialize;
 
 use crate::findings::SHORTAGES;
-use crate::report::{Finding, FindingReason, Forecast, Harm, ReadyPods, Severity};
+use crate::report::{Finding, FindingReason, Forecast, Harm, ReadyPods, Severity, WorkloadId};
 
 /// The findings of an earlier forecast. It is deserialized from that forecast's JSON.
 #[derive(Debug, Deserialize)]
@@ -13,7 +13,7 @@ use crate::report::{Finding, FindingReason, Forecast, Harm, ReadyPods, Severity}
 pub struct Baseline {
     /// By [`identity`] and reason: the worst severity, and the fewest ready pods.
     findings: HashMap<(String, FindingReason), (Severity, u32)>,
-    guaranteed: BTreeMap<String, ReadyPods>,
+    guaranteed: BTreeMap<WorkloadId, ReadyPods>,
 }
 
 #[derive(Deserialize)]
@@ -21,13 +21,13 @@ pub struct Baseline {
 struct Saved {
     findings: Vec<SavedFinding>,
     #[serde(default)]
-    guaranteed: BTreeMap<String, ReadyPods>,
+    guaranteed: BTreeMap<WorkloadId, ReadyPods>,
 }
 
 #[derive(Deserialize)]
 #[serde(expecting = "a finding")]
 struct SavedFinding {
-    workload: String,
+    workload: WorkloadId,
     /// A later version can have other reasons.
     reason: String,
     severity: Severity,
@@ -39,7 +39,7 @@ impl From<Saved> for Baseline {
         Self::new(
             findings
                 .iter()
-                .filter_map(|one| Some((&*one.workload, FindingReason::parse(&one.reason)?, one.severity, one.ready))),
+                .filter_map(|one| Some((&one.workload, FindingReason::parse(&one.reason)?, one.severity, one.ready))),
             guaranteed,
         )
     }
@@ -48,7 +48,7 @@ impl From<Saved> for Baseline {
 impl From<&Forecast> for Baseline {
     fn from(forecast: &Forecast) -> Self {
         Self::new(
-            forecast.findings.iter().map(|one| (&*one.workload, one.reason, one.severity, one.ready)),
+            forecast.findings.iter().map(|one| (&one.workload, one.reason, one.severity, one.ready)),
             forecast.guaranteed.clone(),
         )
     }
@@ -56,16 +56,16 @@ impl From<&Forecast> for Baseline {
 
 /// Returns the name under which a workload is compared. All Jobs of a CronJob share one, because their names end with
 /// the scheduled minute (`getJobName` in `pkg/controller/cronjob`).
-fn identity(workload: &str) -> String {
+pub fn identity(workload: &WorkloadId) -> String {
     let stem = workload.trim_end_matches(|letter: char| letter.is_ascii_digit());
-    let is_scheduled = workload.starts_with("Job/") && stem.ends_with('-') && workload.len() - stem.len() == 8;
+    let is_scheduled = workload.kind() == "Job" && stem.ends_with('-') && workload.len() - stem.len() == 8;
     if is_scheduled { stem } else { workload }.to_owned()
 }
 
 impl Baseline {
     fn new<'a>(
-        all: impl Iterator<Item = (&'a str, FindingReason, Severity, Option<ReadyPods>)>,
-        guaranteed: BTreeMap<String, ReadyPods>,
+        all: impl Iterator<Item = (&'a WorkloadId, FindingReason, Severity, Option<ReadyPods>)>,
+        guaranteed: BTreeMap<WorkloadId, ReadyPods>,
     ) -> Self {
         let mut findings = HashMap::new();
         for (workload, reason, severity, ready) in all {

@@ -1,12 +1,12 @@
 //! The input that scheduling does not need: workloads, readiness, Services and the webhook's decisions.
 
 use belay_core::managers::{Manager, ManagerKind};
-use belay_decide::pinned::Candidate;
+use belay_decide::order::LastPod;
 use belay_decide::policy::Mode;
 use belay_plan_types::Warning;
 use belay_simulate::fit::Setback;
 
-use crate::report::{BelayState, FindingReason};
+use crate::report::{BelayState, FindingReason, WorkloadId};
 
 /// The value of the handover annotation that a fix sets.
 pub const OPT_IN: &str = "Auto";
@@ -16,6 +16,8 @@ pub const OPT_IN: &str = "Auto";
 pub struct Facts {
     /// Whether Belay's decisions apply.
     pub belay: BelayState,
+    /// The client is `belay drain`. The forecast sets this from its query.
+    pub is_standalone: bool,
     /// The workloads of all pods, in any order.
     pub workloads: Vec<Workload>,
     /// Every pod that has not finished, including DaemonSet and static pods, in any order.
@@ -25,6 +27,12 @@ pub struct Facts {
     /// The admission webhooks that the creation or the eviction of a pod depends on, except Belay's.
     pub webhooks: Vec<Webhook>,
     pub control_plane: ControlPlane,
+    /// The minor version of Karpenter 1.x, if the input has its pod.
+    pub karpenter_minor: Option<u16>,
+    /// The nodes whose kubelet has stopped reporting.
+    pub unreachable_nodes: Vec<String>,
+    /// The VolumeAttachments that remain long after their deletion, each after the name of its node.
+    pub stuck_attachments: Vec<(String, String)>,
     /// The flags that make kubectl select the user's cluster, each quoted for a shell and preceded by a space.
     pub kubectl_flags: String,
     /// The input does not show who manages an object, so no command is known to be safe.
@@ -44,11 +52,16 @@ pub struct Webhook {
     pub names_evictions: bool,
 }
 
-/// The names of the nodes that run the control plane. Both lists are empty if the provider hosts it.
+/// The names of the nodes that run the control plane. All lists are empty if the provider hosts it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ControlPlane {
     pub etcd_members: Vec<String>,
     pub api_servers: Vec<String>,
+    /// The subsets of those two lists that are not ready.
+    pub unready_etcd_members: Vec<String>,
+    pub unready_api_servers: Vec<String>,
+    /// The nodes that run either, or have a control plane label.
+    pub nodes: Vec<String>,
     /// The input has no pods of the control plane, so each control plane node is assumed to run both.
     pub is_inferred: bool,
 }
@@ -74,7 +87,8 @@ pub struct Workload {
     pub exclusive_claim: Option<String>,
     /// Set if the webhook does not hold the workload's pods, but would if its handover annotation were [`OPT_IN`].
     pub opt_in: Option<Handover>,
-    /// Set for a Deployment if the client is `belay drain`: its handover, or a clause that explains why it has none.
+    /// The handover of `belay drain`, or a clause that explains why there is none. For another client, it is set only
+    /// for a Deployment that has an `opt_in`.
     pub standalone: Option<Result<Handover, String>>,
     pub manager: Option<Manager>,
     /// The names of the Services that select the workload's pods.
@@ -95,6 +109,21 @@ pub struct Workload {
 }
 
 impl Workload {
+    pub fn id(&self) -> WorkloadId {
+        let kind = match &self.kind {
+            WorkloadKind::Deployment => "Deployment",
+            WorkloadKind::Rollout => "Rollout",
+            WorkloadKind::StatefulSet { .. } => "StatefulSet",
+            WorkloadKind::ReplicaSet => "ReplicaSet",
+            WorkloadKind::ReplicationController => "ReplicationController",
+            WorkloadKind::Job => "Job",
+            WorkloadKind::DaemonSet => "DaemonSet",
+            WorkloadKind::Static | WorkloadKind::Pod => "Pod",
+            WorkloadKind::Other { kind, .. } => kind.as_str(),
+        };
+        WorkloadId::new(kind, &self.namespace, &self.name)
+    }
+
     pub fn has_service(&self) -> bool {
         !self.services.is_empty()
     }
@@ -167,6 +196,8 @@ pub struct PodFacts {
     pub is_pending: bool,
     /// The pod was created only recently, so it is assumed to become ready if it has a node.
     pub is_starting: bool,
+    /// The pod is not ready, but has started only recently and has not crashed.
+    pub is_warming_up: bool,
     /// `metadata.deletionTimestamp` is set.
     pub is_terminating: bool,
     /// `spec.terminationGracePeriodSeconds`, or its default of 30.
@@ -185,15 +216,17 @@ pub struct PodFacts {
     pub member_hold: Option<BusyHold>,
     /// How long the pod has been ready, or not ready. Set only for a StatefulSet's pod whose input shows the time.
     pub readiness_age_seconds: Option<u32>,
-    /// The webhook can see that the pod runs on only one node.
+    /// No other node matches the selectors of the pod and of its volumes.
     pub needs_own_node: bool,
     /// Set if a policy holds the pod's eviction once no busy rule does.
     pub handover: Option<Handover>,
     /// Set if the pod can run only on its node, and the webhook evicts it last.
-    pub pinned: Option<Candidate>,
+    pub pinned: Option<LastPod>,
     pub active_hold: Option<ActiveHold>,
     /// The client is `belay drain`, and an earlier run has detached the pod.
     pub is_left_detached: bool,
+    /// The client is `belay drain`, and its `--pod-selector` does not match the pod.
+    pub is_unselected: bool,
 }
 
 /// A handover that has started before the forecast.

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_simulate::drain::{BudgetIndex, NodeIndex, Obstacle, Rejection, State};
+use belay_simulate::drain::{BudgetIndex, NodeIndex, Obstacle, PodIndex, Rejection, State};
 
 use crate::facts::Storage;
 use crate::inventory::Inventory;
 use crate::query::OutageScope;
-use crate::report::{Finding, FindingReason, Impact, ReadyPods, Severity};
+use crate::report::{Course, Finding, FindingReason, Impact, ReadyPods, Severity};
 use crate::{fixes, messages};
 
 /// The index of a workload, and a reason.
@@ -70,6 +70,8 @@ pub(crate) struct Findings {
     obstacles: BTreeMap<usize, Obstacle>,
     /// For each workload with downtime, why the API server would reject an additional pod.
     rejections: BTreeMap<usize, Rejection>,
+    /// For each workload with replacements that end without a node, whether all of them only wait for their own node.
+    awaits_own_nodes: BTreeMap<usize, bool>,
 }
 
 impl Findings {
@@ -81,6 +83,7 @@ impl Findings {
             fewest_ready: ready,
             obstacles: BTreeMap::new(),
             rejections: BTreeMap::new(),
+            awaits_own_nodes: BTreeMap::new(),
         }
     }
 
@@ -140,6 +143,11 @@ impl Findings {
         self.entries.entry(key).or_default().awaits_node = true;
     }
 
+    /// Records a replacement that has no node at the end, and whether it only waits for its own, cordoned node.
+    pub(crate) fn add_unplaced(&mut self, workload: usize, awaits_own_node: bool) {
+        *self.awaits_own_nodes.entry(workload).or_insert(true) &= awaits_own_node;
+    }
+
     /// Records why a replacement pod found no other node, unless the workload already has a cause.
     pub(crate) fn add_obstacle(&mut self, workload: usize, obstacle: impl FnOnce() -> Obstacle) {
         self.obstacles.entry(workload).or_insert_with(obstacle);
@@ -193,15 +201,37 @@ impl Findings {
                 related: inventory.related_objects(index),
                 managed_by: manager.or_else(|| workload.manager.clone()).map(|manager| manager.name),
                 impact: Impact {
+                    course: self.course(inventory, (index, reason), entry),
                     is_immediate: entry.is_immediate,
                     total_seconds: entry.total_seconds,
                     times: entry.times_in_one_run(outage),
                     ..Impact::of_workload(workload, reason, severity, downtime)
                 },
-                ..Finding::new(reason, messages::workload_name(workload), nodes, message, fix)
+                ..Finding::new(reason, workload.id(), nodes, message, fix)
             });
         }
         findings
+    }
+
+    fn course(&self, inventory: &Inventory<'_>, (workload, reason): Key, entry: &Entry) -> Course {
+        let is_shortage = SHORTAGES.contains(&reason);
+        let awaits_node = self.awaits_own_nodes.get(&workload) == Some(&true);
+        let restarts = || inventory.members(workload).iter().all(|pod| !inventory.runs_to_completion(*pod));
+        let is_warming_up = |pod: PodIndex| inventory.pod(pod).is_warming_up;
+        match reason {
+            FindingReason::BudgetUsedByUnhealthyPods
+                if entry.budget.is_some_and(|budget| inventory.budget_pods(budget).any(is_warming_up)) =>
+            {
+                Course::Transient
+            }
+            _ if is_shortage && inventory.members(workload).iter().copied().any(is_warming_up) => Course::Transient,
+            // The finding can stand for a lost quorum, which is then not listed.
+            _ if self.entries.contains_key(&(workload, FindingReason::QuorumLost)) => Course::Other,
+            _ if is_shortage && !entry.never_recovers => Course::Restart,
+            _ if (is_shortage || reason == FindingReason::NoNodeForReplacement) && awaits_node => Course::AwaitsNode,
+            FindingReason::PodLeftOnNode if restarts() => Course::Restart,
+            _ => Course::Other,
+        }
     }
 
     /// Returns whether a shortage follows from a worse one that is no less certain and ends no earlier.
@@ -230,6 +260,7 @@ impl Findings {
             FindingReason::NodeDataLost => (messages::NODE_DATA_LOST, fixes::NODE_DATA_LOST),
             FindingReason::NoPreStop => (messages::NO_PRE_STOP, fixes::NO_PRE_STOP),
             FindingReason::UnmanagedPod => (messages::UNMANAGED_POD, fixes::UNMANAGED_POD),
+            FindingReason::PodLeftOnNode => (messages::POD_LEFT_ON_NODE, fixes::POD_LEFT_ON_NODE),
             FindingReason::TemplateChanged => (messages::TEMPLATE_CHANGED, fixes::TEMPLATE_CHANGED),
             FindingReason::SpreadCountsLostNodes => {
                 (messages::SPREAD_COUNTS_LOST_NODES, fixes::SPREAD_COUNTS_LOST_NODES)
@@ -242,7 +273,8 @@ impl Findings {
                 return (messages::min_ready_ignored(workload), fixes::min_ready_ignored(has_rule));
             }
             FindingReason::JobInterrupted => {
-                return (messages::job_interrupted(workload), fixes::job_interrupted(workload, outage.is_some()));
+                let fix = fixes::job_interrupted(workload, outage.is_some(), inventory.is_standalone);
+                return (messages::job_interrupted(workload), fix);
             }
             // Only shortages remain, whose duration is not known when they start.
             _ => {

@@ -45,6 +45,10 @@ pub(crate) const EVICTION_WEBHOOK: &str =
 pub(crate) const FAILED_EVICTION_WEBHOOK: &str =
     "# Run two replicas of the webhook with a PodDisruptionBudget, or exclude evictions from it.";
 pub(crate) const RAISE_TIMEOUT: &str = "# Raise the drain timeout, or move these pods before the upgrade.";
+pub(crate) const POD_LEFT_ON_NODE: &str = "# Change --pod-selector, so that the pod is evicted before the maintenance.";
+
+pub(crate) const CONTROL_PLANE_MEMBER: &str = "# Repair the member that is not ready before you drain another one.";
+
 pub(crate) const CONTROL_PLANE: &str = "# Run at least three control plane nodes, each in a different failure domain.";
 
 /// Returns text as comment lines. A name in a dump can contain a line break, which would otherwise end the comment.
@@ -66,7 +70,10 @@ pub(crate) fn without_commands(fix: &str) -> String {
     fix.lines().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Adapts a fix to `belay drain`, which has `--scale-up` but not `--surge`.
+pub(crate) const BLOCKS_SCALE_DOWN: &str = "# To see the rule, run `belay explain pod NAMESPACE/NAME`.\n# If the pod can be evicted, set \
+    cluster-autoscaler.kubernetes.io/safe-to-evict: \"true\" on it.";
+
+/// Adapts a fix to a client that has `--scale-up` but not `--surge`.
 pub(crate) fn without_surge_flag(fix: &str) -> String {
     fix.replace("--surge 1 or ", "").replace("--surge 1", "--scale-up")
 }
@@ -111,9 +118,10 @@ pub(crate) fn min_ready_ignored(has_rule: bool) -> String {
     })
 }
 
-pub(crate) fn job_interrupted(workload: &Workload, is_outage: bool) -> String {
+pub(crate) fn job_interrupted(workload: &Workload, is_outage: bool, is_standalone: bool) -> String {
     comment(match workload.kind {
         _ if is_outage => "Make the run save its progress, so that a new pod can resume the work.",
+        _ if is_standalone => "Run the command again when the work is done. To delay each node, use --until.",
         WorkloadKind::Job => "Wait for the Job before the drain, or protect its pods with the busy rule preset jobs.",
         _ => "Wait for the run before the drain, or protect its pods with a busy rule.",
     })

@@ -4,7 +4,8 @@ mod limits;
 
 use std::collections::BTreeSet;
 
-use belay_core::eviction::{ClientRules, Controller, PodState, Timing, Treatment};
+use belay_core::drainability::{Blocker, Drainability};
+use belay_core::eviction::{ClientRules, Controller, Marker, PodState, Protection, Timing, Treatment};
 use belay_core::operators::{Operator, spans_deployments};
 use belay_core::quorum;
 use belay_simulate::drain::{BudgetCounts, Model, PodIndex};
@@ -28,9 +29,12 @@ pub(crate) struct Inventory<'a> {
     /// Call [`Self::count_budgets`] after a change.
     pub(crate) budgets: Budgets<'a>,
     pub(crate) belay: BelayState,
+    /// The client is `belay drain`.
+    pub(crate) is_standalone: bool,
     pub(crate) workloads: Vec<Workload>,
     pub(crate) webhooks: Vec<Webhook>,
     pub(crate) control_plane: ControlPlane,
+    pub(crate) karpenter_minor: Option<u16>,
     /// The start of every suggested command.
     pub(crate) kubectl: String,
     /// Set if manifests were applied.
@@ -51,7 +55,18 @@ pub(crate) struct Inventory<'a> {
 impl<'a> Inventory<'a> {
     /// Skips the pods that either the model or the facts lack.
     pub(crate) fn new(model: &'a Model, facts: Facts) -> Self {
-        let Facts { belay, workloads, pods: facts, webhooks, control_plane, kubectl_flags, setbacks, .. } = facts;
+        let Facts {
+            belay,
+            is_standalone,
+            workloads,
+            pods: facts,
+            webhooks,
+            control_plane,
+            karpenter_minor,
+            kubectl_flags,
+            setbacks,
+            ..
+        } = facts;
         let mut pods = vec![PodFacts::default(); model.pod_count()];
         let mut has_facts = vec![false; model.pod_count()];
         let mut members: Vec<Vec<PodIndex>> = vec![Vec::new(); workloads.len()];
@@ -71,9 +86,11 @@ impl<'a> Inventory<'a> {
             model,
             budgets: Budgets::new(model),
             belay,
+            is_standalone,
             workloads,
             webhooks,
             control_plane,
+            karpenter_minor,
             setbacks,
             kubectl: format!("kubectl{kubectl_flags}"),
             pods,
@@ -118,7 +135,7 @@ impl<'a> Inventory<'a> {
 
     /// Returns whether a drain evicts the pod.
     pub(crate) fn is_evictable(&self, pod: PodIndex) -> bool {
-        self.has_facts[pod.0] && !self.controller(pod).is_skipped_by_drains()
+        self.has_facts[pod.0] && !self.controller(pod).is_skipped_by_drains() && !self.pod(pod).is_unselected
     }
 
     /// Returns whether the pod is a DaemonSet or static pod that is not terminating.
@@ -247,7 +264,17 @@ impl<'a> Inventory<'a> {
         if self.pod(pod).busy.is_some() {
             state.do_not_disrupt = None;
         }
-        state.treatment(rules, now)
+        if rules.markers.contains(&Marker::SafeToEvict) && self.pod(pod).busy.is_none() {
+            // The annotation is only one of Cluster Autoscaler's rules. The run checks the budgets, because they change.
+            match self.model.drainability(pod) {
+                Drainability::Blocked(blocker) if blocker != Blocker::Budget => {
+                    return Treatment::Protected(Protection { marker: Marker::SafeToEvict, until: None });
+                }
+                Drainability::Expendable => return Treatment::RemovedWithNode(Marker::SafeToEvict),
+                _ => {}
+            }
+        }
+        PodState { safe_to_evict: None, ..state }.treatment(rules, now)
     }
 
     /// Returns the value of [`crate::Finding::related`].
@@ -273,6 +300,13 @@ impl<'a> Inventory<'a> {
     pub(crate) fn startup_seconds(&self, pod: PodIndex) -> u64 {
         let facts = self.pod(pod);
         u64::from(facts.startup_seconds.unwrap_or(self.startups[facts.workload]).max(1))
+    }
+
+    /// Returns whether the pod's workload is down while `belay drain` moves the pod.
+    pub(crate) fn is_fragile(&self, pod: PodIndex) -> bool {
+        self.desired_pods(self.pod(pod).workload) == 1
+            && !matches!(self.workload_of(pod).standalone, Some(Ok(_)))
+            && self.downtime_reason(pod).is_some()
     }
 
     /// Returns the finding for a time in which the pod's workload has no ready pod, if that is a problem.

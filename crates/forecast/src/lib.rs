@@ -18,6 +18,7 @@ mod guarantee;
 mod harm;
 mod inventory;
 mod messages;
+mod node_order;
 mod node_pools;
 mod origins;
 mod query;
@@ -28,17 +29,18 @@ mod simulation;
 #[cfg(test)]
 mod tests;
 
-pub use baseline::Baseline;
+pub use baseline::{Baseline, identity};
 pub use belay_decide::evictors::{EvictionClient, format_duration as duration};
 pub use belay_decide::policy::HANDOVER_ANNOTATION;
-pub use belay_simulate::drain::NotFound;
+pub use belay_simulate::drain::{NotFound, label_matcher};
 pub use engine::forecast;
 pub use facts::{
     ActiveHold, BusyHold, ControlPlane, Facts, Handover, OPT_IN, PodFacts, Storage, Termination, Webhook, Workload,
     WorkloadKind,
 };
-pub use query::{Drain, NodeSelection, Outage, OutageScope, Query};
+pub use query::{Drain, NodeSelection, Outage, OutageScope, Progress, Query};
 pub use report::{
-    BelayState, ClientSettings, Finding, FindingReason, Fold, Forecast, ForecastResult, Handovers, Harm, Impact,
-    Location, LongestWait, NodeForecast, NodeResult, PlannedHandover, PodForecast, PodOutcome, ReadyPods, Severity,
+    BelayState, ClientSettings, Course, Finding, FindingReason, Fold, Forecast, ForecastResult, Handovers, Harm,
+    Impact, Location, LongestWait, NodeForecast, NodeResult, NodeSchedule, PlannedHandover, PlannedPod, PodForecast,
+    PodOutcome, ReadyPods, Severity, WorkloadId,
 };

@@ -1,7 +1,8 @@
 //! The wording of findings.
 
+use belay_core::drainability::Blocker;
 use belay_core::eviction::Marker;
-use belay_core::operators::Operator;
+use belay_core::operators::{Operator, Requirement};
 use belay_core::wording::abbreviated_list;
 use belay_decide::evictors::format_duration;
 use belay_decide::policy::Mode;
@@ -17,6 +18,9 @@ pub(crate) const STATEFUL_SET_OUTAGE: &str = " A StatefulSet's pod is not replac
 /// Added to the findings of a workload with an attached volume in an outage.
 pub(crate) const VOLUME_DETACH: &str = " This includes 6 min in which Kubernetes does not detach the volume from the lost \
     node, unless the Node has the taint node.kubernetes.io/out-of-service.";
+
+pub(crate) const POD_LEFT_ON_NODE: &str =
+    "--pod-selector does not match a pod, so it is not evicted, and is assumed to be down during --exec.";
 
 pub(crate) const UNMANAGED_POD: &str =
     "The pod has no controller, so nothing recreates it. `kubectl drain` stops at it without --force.";
@@ -34,27 +38,15 @@ pub(crate) const NEVER_STARTS: &str =
 pub(crate) const LOWER_ORDINAL: &str =
     "The StatefulSet creates no replacement pod, because a pod with a lower ordinal is not ready.";
 
-/// Returns `KIND/NAMESPACE/NAME`.
-pub(crate) fn workload_name(workload: &Workload) -> String {
-    let kind = match &workload.kind {
-        WorkloadKind::Deployment => "Deployment",
-        WorkloadKind::Rollout => "Rollout",
-        WorkloadKind::StatefulSet { .. } => "StatefulSet",
-        WorkloadKind::ReplicaSet => "ReplicaSet",
-        WorkloadKind::ReplicationController => "ReplicationController",
-        WorkloadKind::Job => "Job",
-        WorkloadKind::DaemonSet => "DaemonSet",
-        WorkloadKind::Static | WorkloadKind::Pod => "Pod",
-        WorkloadKind::Other { kind, .. } => kind.as_str(),
-    };
-    format!("{kind}/{}/{}", workload.namespace, workload.name)
-}
-
 /// Returns a budget's name and limit, such as `PodDisruptionBudget db (minAvailable: 1)`.
 fn budget_title(inventory: &Inventory<'_>, budget: BudgetIndex) -> String {
     let object = &inventory.budget(budget).object;
     let limit = object.spec.describe_limit().unwrap_or_else(|| "no limit set".to_owned());
     format!("PodDisruptionBudget {} ({limit})", object.metadata.name)
+}
+
+pub(crate) fn blocks_scale_down(blocker: Blocker) -> String {
+    format!("Cluster Autoscaler does not remove the pod's node, for the reason {}.", blocker.name())
 }
 
 pub(crate) fn protected(marker: Marker) -> String {
@@ -119,7 +111,7 @@ pub(crate) fn preempted(inventory: &Inventory<'_>, preemptor: PodIndex) -> Strin
     format!(
         "A replacement pod of {} fits on no node, so kube-scheduler preempts a pod of this workload, which has a lower \
          priority. PodDisruptionBudgets and Belay's holds do not prevent preemption.",
-        workload_name(inventory.workload_of(preemptor))
+        inventory.workload_of(preemptor).id()
     )
 }
 
@@ -193,9 +185,11 @@ pub(crate) fn local_traffic_policy(workload: &Workload) -> String {
 
 pub(crate) fn held_by_operator(inventory: &Inventory<'_>, budget: BudgetIndex, operator: Operator) -> String {
     let (title, name) = (budget_title(inventory, budget), operator.profile().name);
-    format!(
-        "{title} denies the eviction. {name} does not open it, because a pod on another node is Pending or not ready."
-    )
+    let cause = match operator.profile().requirement {
+        Requirement::ReadyStandby => "no standby is ready on a schedulable node, or an instance is not ready",
+        _ => "a pod on another node is Pending or not ready",
+    };
+    format!("{title} denies the eviction. {name} does not open it, because {cause}.")
 }
 
 /// Describes what delays or prevents the end of a pod's termination.
@@ -282,8 +276,9 @@ impl Shortage {
             (None, None) => "No pod remains ready, and no replacement becomes ready.".to_owned(),
         };
         if self.times > 1 && self.seconds.is_some() {
-            message =
-                format!("{message} This happens {} times, because pods move to nodes that drain later.", self.times);
+            let cause =
+                if of > 1 { "its pods are evicted at different times" } else { "pods move to nodes that drain later" };
+            message = format!("{message} This happens {} times, because {cause}.", self.times);
         }
         if self.is_unguarded && of > 1 {
             message.push_str(

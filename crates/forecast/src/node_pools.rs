@@ -7,7 +7,7 @@ use belay_plan_types::{Warning, WarningReason};
 use belay_simulate::drain::{ClosedPool, Closure, Model};
 
 use crate::fixes::comment;
-use crate::report::{Finding, FindingReason, NodeForecast, NodeResult};
+use crate::report::{Finding, FindingReason, NodeForecast, NodeResult, WorkloadId};
 
 /// Marks the nodes that Karpenter never replaces as blocked, and returns the warnings about the other NodePools.
 ///
@@ -18,7 +18,7 @@ pub(crate) fn block_nodes(model: &Model, nodes: &mut [NodeForecast], findings: &
         block(node);
         let message = format!("The node has the annotation {DO_NOT_DISRUPT}, so Karpenter does not replace it.");
         let fix = comment(&format!("If the node can be replaced, remove its annotation {DO_NOT_DISRUPT}."));
-        let subject = format!("Node/{}", node.name);
+        let subject = WorkloadId::cluster_scoped("Node", &node.name);
         findings.push(Finding::new(FindingReason::DoNotDisrupt, subject, vec![node.name.clone()], message, fix));
     }
     warnings
@@ -59,8 +59,13 @@ fn apply_budgets(model: &Model, nodes: &mut [NodeForecast], findings: &mut Vec<F
                     "The NodePool's disruption budgets allow no disruption for the reason Drifted, so Karpenter \
                      replaces none of its nodes: {because}."
                 );
-                let finding =
-                    Finding::new(reason, format!("NodePool/{name}"), names, message, comment(&format!("{fix}.")));
+                let finding = Finding::new(
+                    reason,
+                    WorkloadId::cluster_scoped("NodePool", &name),
+                    names,
+                    message,
+                    comment(&format!("{fix}.")),
+                );
                 findings.push(Finding { certain: !is_used_by_nodes, ..finding });
             }
         }

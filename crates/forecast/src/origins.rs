@@ -8,7 +8,7 @@ use belay_plan_types::{Warning, WarningReason};
 
 use crate::baseline::Baseline;
 use crate::findings::SHORTAGES;
-use crate::report::{Finding, FindingReason, Forecast, Location, namespace_of};
+use crate::report::{Finding, FindingReason, Forecast, Location};
 
 const BUDGET: &str = "PodDisruptionBudget";
 
@@ -23,7 +23,7 @@ impl Forecast {
         let (baseline, origins) = (Baseline::from(before), Origins::new(changes));
         let known =
             before.latent.iter().chain(&self.findings).filter(|one| one.reason == FindingReason::BudgetAllowsNone);
-        let known: HashSet<String> = known.map(|one| one.workload.clone()).collect();
+        let known: HashSet<_> = known.map(|one| one.workload.clone()).collect();
         self.findings.extend(self.latent.drain(..).filter(|one| !known.contains(&one.workload)));
         crate::harm::sort(&mut self.findings);
         for budget in &self.idle_budgets {
@@ -46,7 +46,12 @@ impl Forecast {
         for finding in &mut self.findings {
             let became_certain = finding.certain
                 && uncertain.contains(&(&finding.workload, finding.reason))
-                && finding.related.iter().chain([&finding.workload]).any(|name| origins.about(name).next().is_some());
+                && finding
+                    .related
+                    .iter()
+                    .map(String::as_str)
+                    .chain([&*finding.workload])
+                    .any(|name| origins.about(name).next().is_some());
             if baseline.covers(finding) && !became_certain {
                 finding.accepted = true;
                 continue;
@@ -99,10 +104,10 @@ impl<'a> Origins<'a> {
             finding.related.iter().filter(|name| name.starts_with(kind)).find_map(|name| self.about(name).next())
         };
         let nearby = |kinds: &[&str]| {
-            kinds.iter().find_map(|kind| self.by_kind.get(&(*kind, namespace_of(&finding.workload)?)).copied())
+            kinds.iter().find_map(|kind| self.by_kind.get(&(*kind, finding.workload.namespace()?)).copied())
         };
         // The workload itself comes before its autoscaler and its policy.
-        let own = self.about(&finding.workload).min_by_key(|change| !finding.workload.starts_with(&change.kind));
+        let own = self.about(&finding.workload).min_by_key(|change| finding.workload.kind() != change.kind);
         let capacity = self.largest.filter(|change| change.growth > Some(0));
         let likely = match finding.reason {
             FindingReason::MultipleBudgets

@@ -1,8 +1,12 @@
 //! The question that a forecast answers.
 
+use std::collections::BTreeMap;
+
 use belay_core::IntOrPercent;
 use belay_core::labels::{HOSTNAME, ZONE};
 use belay_decide::evictors::EvictionClient;
+
+use crate::report::WorkloadId;
 
 /// What to forecast.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,8 +26,27 @@ pub struct Drain {
     pub parallel: Option<IntOrPercent>,
     /// How long the client waits for one node. `None` uses the client's default, and 0 waits indefinitely.
     pub timeout_seconds: Option<u64>,
+    /// For `belay drain`, how long `--exec` takes. If it is set, each node returns after its drain.
+    pub maintenance_seconds: Option<u64>,
     /// An autoscaler adds nodes for pods that fit on no existing node.
     pub scale_up: bool,
+    /// The client does not wait for pods that never finish terminating.
+    pub skips_stuck_pods: bool,
+    /// The client evicts only the pods that match this label selector, in kubectl's syntax.
+    pub pod_selector: Option<String>,
+    /// Set during a run of `belay drain`. The forecast then covers only the node that can start now, if there is one.
+    pub progress: Option<Progress>,
+}
+
+/// What a run of `belay drain` is still waiting for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The selected nodes that are draining or in maintenance.
+    pub nodes: Vec<String>,
+    /// The number of pods that each workload lacks because of the run.
+    pub missing_pods: BTreeMap<WorkloadId, u32>,
+    /// A node can overtake another one.
+    pub can_reorder: bool,
 }
 
 /// Deletes nodes and their pods without evictions. Every scenario starts from the current state.

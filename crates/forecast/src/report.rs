@@ -2,6 +2,8 @@
 
 mod handovers;
 mod impact;
+mod node_schedule;
+mod workload_id;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +12,10 @@ use belay_plan_types::{ManifestAccount, Warning};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::handovers::{Handovers, PlannedHandover};
-pub use self::impact::{Fold, Harm, Impact};
+pub use self::handovers::{Handovers, PlannedHandover, PlannedPod};
+pub use self::impact::{Course, Fold, Harm, Impact};
+pub use self::node_schedule::NodeSchedule;
+pub use self::workload_id::WorkloadId;
 
 /// What happens if the nodes are drained or lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -45,10 +49,14 @@ pub struct Forecast {
     pub removed: Option<Vec<Finding>>,
     /// For each workload of which a drain can evict several pods together, the ready pods that its budget guarantees. `--baseline` reads it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub guaranteed: BTreeMap<String, ReadyPods>,
+    #[schemars(with = "BTreeMap<String, ReadyPods>")]
+    pub guaranteed: BTreeMap<WorkloadId, ReadyPods>,
     /// Empty unless the client is `belay drain`.
     #[serde(skip)]
     pub handovers: Handovers,
+    /// Empty unless the client is `belay drain`.
+    #[serde(skip)]
+    pub schedule: NodeSchedule,
     /// The findings outside the selected namespaces.
     #[serde(skip)]
     pub omitted: Vec<Finding>,
@@ -90,6 +98,17 @@ impl Forecast {
         self.findings.iter().filter(|finding| !finding.accepted)
     }
 
+    /// Returns the nodes whose drain and maintenance can take longer than the client's timeout.
+    pub fn slow_nodes(&self, maintenance_seconds: u64) -> impl Iterator<Item = &str> {
+        let timeout = self.evictor.as_ref().and_then(|client| client.timeout_seconds);
+        self.nodes
+            .iter()
+            .filter(move |node| {
+                timeout.is_some() && node.estimated_seconds.map(|drain| drain + maintenance_seconds) > timeout
+            })
+            .map(|node| &*node.name)
+    }
+
     /// Returns the findings that explain the result, including the accepted and omitted ones.
     pub fn all_findings(&self) -> impl Iterator<Item = &Finding> {
         self.findings.iter().chain(&self.omitted)
@@ -102,7 +121,7 @@ impl Forecast {
 
     /// Omits the findings that are not about a workload in one of these namespaces.
     pub fn select_namespaces(&mut self, namespaces: &[String]) {
-        let is_selected = |workload: &str| is_in(workload, namespaces);
+        let is_selected = |workload: &WorkloadId| is_in(workload, namespaces);
         (self.findings, self.omitted) =
             std::mem::take(&mut self.findings).into_iter().partition(|one| is_selected(&one.workload));
         if let Some(removed) = &mut self.removed {
@@ -132,13 +151,8 @@ fn count_preventable<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> usi
     preventable.map(|finding| &finding.workload).collect::<BTreeSet<_>>().len()
 }
 
-fn is_in(workload: &str, namespaces: &[String]) -> bool {
-    namespace_of(workload).is_some_and(|name| namespaces.iter().any(|one| one == name))
-}
-
-/// Returns the namespace in a value of [`Finding::workload`].
-pub(crate) fn namespace_of(workload: &str) -> Option<&str> {
-    Some(workload.split_once('/')?.1.split_once('/')?.0)
+fn is_in(workload: &WorkloadId, namespaces: &[String]) -> bool {
+    workload.namespace().is_some_and(|name| namespaces.iter().any(|one| one == name))
 }
 
 /// The overall result of a forecast.
@@ -225,7 +239,8 @@ pub struct PodForecast {
     /// `NAMESPACE/NAME`. A replacement that is evicted by a later drain has the name of the original pod.
     pub pod: String,
     /// `KIND/NAMESPACE/NAME` of the pod's top-level controller, or of the pod if it has none.
-    pub workload: String,
+    #[schemars(with = "String")]
+    pub workload: WorkloadId,
     /// What happens to the pod.
     pub outcome: PodOutcome,
     /// The node of the replacement pod.
@@ -268,7 +283,8 @@ pub struct Finding {
     /// Machine-readable reason, such as `BudgetAllowsNone`.
     pub reason: FindingReason,
     /// `KIND/NAMESPACE/NAME` of the workload, `NodePool/NAME`, `Node/NAME`, `Webhook/NAME` or `ControlPlane/NAME`.
-    pub workload: String,
+    #[schemars(with = "String")]
+    pub workload: WorkloadId,
     /// Names of the nodes whose drain or loss causes the problem.
     pub nodes: Vec<String>,
     /// The zones of those nodes. Omitted except with `--outage zone`.
@@ -320,13 +336,7 @@ impl Finding {
     }
 
     /// Creates a finding that is not about a workload.
-    pub(crate) fn new(
-        reason: FindingReason,
-        subject: String,
-        nodes: Vec<String>,
-        message: String,
-        fix: String,
-    ) -> Self {
+    pub fn new(reason: FindingReason, subject: WorkloadId, nodes: Vec<String>, message: String, fix: String) -> Self {
         let (severity, impact) = (reason.severity(), Impact::default());
         Self {
             severity,
@@ -375,7 +385,7 @@ pub enum Severity {
 pub enum FindingReason {
     /// The disruption budgets of a NodePool never let Karpenter replace its drifted nodes.
     NodePoolBudgetAllowsNone,
-    /// The eviction client does not evict the pod, because of `karpenter.sh/do-not-disrupt` or `cluster.x-k8s.io/drain`.
+    /// The eviction client does not evict the pod, because of `karpenter.sh/do-not-disrupt`, `cluster.x-k8s.io/drain` or a rule of Cluster Autoscaler.
     DoNotDisrupt,
     /// Several PodDisruptionBudgets select the pod, so the API server rejects its eviction.
     MultipleBudgets,
@@ -391,7 +401,7 @@ pub enum FindingReason {
     PodNeverTerminates,
     /// A pod's grace period, or the wait for a budget or a StatefulSet, can exceed the eviction client's timeout.
     DrainOutlastsEvictor,
-    /// An outage leaves etcd without its quorum, or leaves no API server.
+    /// An outage or a maintenance leaves etcd without its quorum, or leaves no API server.
     ControlPlaneLost,
     /// For some time, no pod of a workload that runs continuously is ready.
     NoReplicaLeft,
@@ -405,6 +415,8 @@ pub enum FindingReason {
     ReplacementRejected,
     /// A replacement pod remains Pending. A `Warning` in an outage if only its own spread or volume causes that, and enough pods remain.
     NoNodeForReplacement,
+    /// `belay drain --pod-selector` leaves a pod on its node during the maintenance.
+    PodLeftOnNode,
     /// A pod has no controller, so nothing recreates it.
     UnmanagedPod,
     /// A running Job or task loses its work.
@@ -461,7 +473,8 @@ impl FindingReason {
             | Self::BelowBudget
             | Self::WebhookLosesBackends
             | Self::ReplacementRejected
-            | Self::NoNodeForReplacement => Severity::Downtime,
+            | Self::NoNodeForReplacement
+            | Self::PodLeftOnNode => Severity::Downtime,
             Self::UnmanagedPod | Self::JobInterrupted | Self::NodeDataLost => Severity::DataLoss,
             Self::Preempted
             | Self::BudgetManagedByOperator

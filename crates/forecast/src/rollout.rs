@@ -6,7 +6,6 @@ use belay_simulate::fit::{Setback, SetbackCause};
 use crate::findings::Findings;
 use crate::fixes;
 use crate::inventory::Inventory;
-use crate::messages::workload_name;
 use crate::report::{Finding, FindingReason, ReadyPods, Severity};
 
 pub(crate) fn report_setbacks(inventory: &Inventory<'_>, findings: &mut Findings) {
@@ -64,6 +63,6 @@ pub(crate) fn blocked_at_minimum(inventory: &Inventory<'_>, index: usize) -> Opt
         managed_by: workload.manager.clone().map(|manager| manager.name),
         accepted: workload.accepted.contains(&reason),
         related: inventory.related_objects(index),
-        ..Finding::new(reason, workload_name(workload), Vec::new(), message, fix)
+        ..Finding::new(reason, workload.id(), Vec::new(), message, fix)
     })
 }

@@ -2,9 +2,11 @@
 
 mod admission;
 mod blocked;
+mod control_plane;
 mod downtime;
 mod drain;
 mod eviction;
+mod extra_nodes;
 mod handover;
 mod health;
 mod holds;
@@ -24,6 +26,7 @@ mod webhooks;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use admission::Rejected;
+use belay_decide::evictors::StuckPods;
 use belay_simulate::drain::{Admission, NodeIndex, PodIndex, State};
 use downtime::FastClock;
 use drain::ActiveDrain;
@@ -32,11 +35,10 @@ use eviction::Denials;
 use health::{Health, Replica, Row};
 use operators::Operators;
 use queue::{Event, EventKind, Queue};
-use standalone::Standalone;
+pub(crate) use standalone::NodeOrder;
 
 use crate::findings::{Findings, Key};
 use crate::inventory::Inventory;
-use crate::messages::workload_name;
 use crate::query::OutageScope;
 use crate::report::{
     Finding, FindingReason, Handovers, LongestWait, NodeForecast, NodeResult, PodForecast, PodOutcome, Severity,
@@ -72,6 +74,8 @@ pub(crate) struct Run<'a> {
     /// For each webhook that had no backend when it received evictions, the nodes of those evictions.
     failed_webhooks: BTreeMap<usize, BTreeSet<String>>,
     longest_wait: Option<LongestWait>,
+    /// The drained nodes for whose held pods Karpenter launches another node.
+    extra_nodes: BTreeSet<NodeIndex>,
     /// The replacements of the current drains or scenario that have no node.
     unplaced: Vec<PodIndex>,
     /// The other pods without a node. They are retried only between drains.
@@ -84,7 +88,8 @@ pub(crate) struct Run<'a> {
     shortages: BTreeMap<Key, (PodIndex, u64)>,
     nodes: Vec<NodeForecast>,
     pub(crate) findings: Findings,
-    standalone: Standalone,
+    /// Replaces the client's rule for pods that never finish terminating.
+    pub(crate) stuck_pods: Option<StuckPods>,
     pub(crate) handovers: Handovers,
 }
 
@@ -114,6 +119,7 @@ impl<'a> Run<'a> {
             operators: Operators::default(),
             failed_webhooks: BTreeMap::new(),
             longest_wait: None,
+            extra_nodes: BTreeSet::new(),
             unplaced: Vec::new(),
             backlog: Vec::new(),
             uncreated: BTreeSet::new(),
@@ -121,7 +127,7 @@ impl<'a> Run<'a> {
             shortages: BTreeMap::new(),
             nodes: Vec::new(),
             findings,
-            standalone: Standalone::default(),
+            stuck_pods: None,
             handovers: Handovers::default(),
         }
     }
@@ -186,6 +192,7 @@ impl<'a> Run<'a> {
             EventKind::Gone(node) => self.finish_termination(pod, node),
             EventKind::VictimGone => self.finish_preemption(pod),
             EventKind::Ready => self.become_ready(pod),
+            EventKind::Available => {}
             EventKind::Retry => self.retry(pod),
             EventKind::ProtectionEnds => self.request_eviction(pod),
             EventKind::Expires => self.expire(pod),
@@ -213,7 +220,7 @@ impl<'a> Run<'a> {
             self.replica_mut(pod).row = Some(Row { entry, index });
             rows.push(PodForecast {
                 pod: pod_name,
-                workload: workload_name(inventory.workload_of(pod)),
+                workload: inventory.workload_of(pod).id(),
                 outcome: PodOutcome::Moved,
                 to: None,
                 reason: None,

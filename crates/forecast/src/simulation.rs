@@ -3,20 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::labels::ZONE;
-use belay_decide::evictors::{Cordons, Upgrade};
+use belay_decide::evictors::{StuckPods, Upgrade};
 use belay_objects::Options;
 use belay_plan_types::{Warning, WarningReason};
 use belay_simulate::Builder;
 use belay_simulate::drain::{Model, NodeIndex, NotFound, Targets};
 use jiff::Timestamp;
 
-use crate::facts::Storage;
+use crate::facts::{Storage, Workload};
 use crate::guarantee::Guarantees;
 use crate::inventory::Inventory;
-use crate::messages::workload_name;
 use crate::query::{Drain, NodeSelection, Outage, OutageScope, Query};
-use crate::report::{Finding, Forecast, ForecastResult, Handovers, NodeResult};
-use crate::run::{Afterward, Run};
+use crate::report::{Finding, Forecast, ForecastResult, Handovers, NodeResult, NodeSchedule};
+use crate::run::{Afterward, NodeOrder, Run};
 use crate::{node_pools, rollout};
 
 /// What all simulations of one forecast share.
@@ -24,6 +23,8 @@ pub(crate) struct Simulation<'a> {
     pub(crate) now: Timestamp,
     pub(crate) options: Options,
     pub(crate) query: &'a Query,
+    /// Set if the client is `belay drain`. A fix is tried with the same order.
+    pub(crate) order: Option<NodeOrder>,
 }
 
 impl Simulation<'_> {
@@ -35,7 +36,7 @@ impl Simulation<'_> {
     /// Returns a forecast whose findings are in any order, and have only advice as their fixes.
     pub(crate) fn run(&self, inventory: &Inventory<'_>) -> Result<Forecast, NotFound> {
         match self.query {
-            Query::Drain(drain) => Ok(forecast_drains(inventory, drain)),
+            Query::Drain(drain) => Ok(forecast_drains(inventory, drain, self.order.as_ref())),
             Query::Outage(outage) => forecast_outages(inventory, outage),
         }
     }
@@ -69,34 +70,45 @@ fn targets(query: &Query) -> Targets<'_> {
     }
 }
 
-fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain) -> Forecast {
+/// `order` is set if the client is `belay drain`.
+pub(crate) fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain, order: Option<&NodeOrder>) -> Forecast {
     let client = drain.settings(inventory.model);
-    let is_standalone = drain.client.rollout.is_standalone;
+    let is_standalone = order.is_some();
     let afterward = match drain.nodes {
-        _ if is_standalone && drain.client.rollout.cordons == Cordons::OneByOne => Afterward::Returns,
-        _ if is_standalone => Afterward::Cordoned,
         _ if client.surge > 0 && drain.client.rollout.upgrade == Upgrade::Reimage => Afterward::Returns,
-        _ if client.surge > 0 => Afterward::Deleted,
+        _ if client.surge > 0 || drain.client.rollout.scales_down => Afterward::Deleted,
         NodeSelection::Named(_) => Afterward::Cordoned,
         _ => Afterward::Returns,
     };
     let mut run = Run::new(inventory, drain.scale_up);
+    run.stuck_pods = drain.skips_stuck_pods.then_some(StuckPods::Skips);
     let are_named = is_standalone || matches!(drain.nodes, NodeSelection::Named(_));
-    let (seconds, longest_wait) = run.drain_targets(&client, afterward, are_named);
+    let mut schedule = order.map_or_else(NodeSchedule::default, |order| node_schedule(inventory, &run, order));
+    let (seconds, longest_wait) = match (order, &drain.progress) {
+        (Some(_), Some(progress)) => {
+            run.drain_next(&client, progress, drain.maintenance_seconds).unwrap_or_else(|delay| {
+                schedule.delay = Some(delay);
+                (0, None)
+            })
+        }
+        (Some(order), None) => run.drain_standalone(&client, order, drain.maintenance_seconds),
+        (None, _) => run.drain_targets(&client, afterward, are_named || drain.client.rollout.scales_down),
+    };
     let guarantees = Guarantees { inventory, client: &client };
     if !are_named {
         guarantees.report(&mut run.findings);
     }
     let handovers = std::mem::take(&mut run.handovers);
+    let mut warnings = Vec::from_iter(run.extra_node_warning());
     let (mut nodes, mut findings) = run.finish(None);
-    let mut warnings = Vec::new();
     if drain.client.rollout.uses_node_pools {
-        warnings = node_pools::block_nodes(inventory.model, &mut nodes, &mut findings);
+        warnings.extend(node_pools::block_nodes(inventory.model, &mut nodes, &mut findings));
     }
     if client.surge > 0 && afterward == Afterward::Returns {
         warnings.extend(zone_of_surge_node(inventory));
     }
-    let ready_pods = |(index, workload)| guarantees.ready_pods(index).map(|pods| (workload_name(workload), pods));
+
+    let ready_pods = |(index, workload): (_, &Workload)| guarantees.ready_pods(index).map(|pods| (workload.id(), pods));
     let is_blocked = nodes.iter().any(|node| node.result == NodeResult::Blocked);
     Forecast {
         result: if is_blocked { ForecastResult::Blocked } else { ForecastResult::Completes },
@@ -112,6 +124,7 @@ fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain) -> Forecast {
         removed: None,
         omitted: Vec::new(),
         handovers,
+        schedule,
         // As a baseline, the guarantees would accept downtime that `belay drain` has not shown.
         guaranteed: inventory.workloads.iter().enumerate().filter(|_| !is_standalone).filter_map(ready_pods).collect(),
         belay: inventory.belay,
@@ -124,6 +137,16 @@ fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain) -> Forecast {
     }
 }
 
+fn node_schedule(inventory: &Inventory<'_>, run: &Run<'_>, order: &NodeOrder) -> NodeSchedule {
+    let queue: Vec<String> = order.queue.iter().map(|node| run.node_name(*node)).collect();
+    NodeSchedule {
+        control_plane_nodes: queue.iter().filter(|it| inventory.control_plane.nodes.contains(it)).cloned().collect(),
+        queue,
+        can_reorder: order.can_reorder,
+        ..NodeSchedule::default()
+    }
+}
+
 /// Returns the warning that a pool with several zones can get its surge node in any of them (Azure/AKS#3292).
 fn zone_of_surge_node(inventory: &Inventory<'_>) -> Option<Warning> {
     let model = inventory.model;
@@ -133,7 +156,7 @@ fn zone_of_surge_node(inventory: &Inventory<'_>) -> Option<Warning> {
         inventory.pod(*pod).storage == Storage::Attached
             && model.initial_node(*pod).is_some_and(|node| targets.contains(&node))
     });
-    let names: BTreeSet<String> = attached.map(|pod| workload_name(inventory.workload_of(pod))).collect();
+    let names: BTreeSet<String> = attached.map(|pod| inventory.workload_of(pod).id().to_string()).collect();
     let first = names.first().filter(|_| zones.len() > 1)?;
     let message = format!(
         "The surge node is assumed to be in the zone of the first drained node, but it can be in any zone. A pod with a \
@@ -196,6 +219,7 @@ fn forecast_outages(inventory: &Inventory<'_>, outage: &Outage) -> Result<Foreca
         removed: None,
         omitted: Vec::new(),
         handovers: Handovers::default(),
+        schedule: NodeSchedule::default(),
         guaranteed: BTreeMap::new(),
         belay: inventory.belay,
         nodes,

@@ -9,9 +9,11 @@ mod holds;
 mod markers;
 mod members;
 mod node_pools;
+mod order;
 mod outages;
 mod preemption;
 mod trials;
+mod upgrades;
 
 use belay_core::labels::{HOSTNAME, ZONE};
 use belay_decide::policy::Mode;

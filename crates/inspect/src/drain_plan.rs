@@ -2,8 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use belay_core::IntOrPercent;
 pub use belay_forecast::PlannedHandover;
-use belay_forecast::{Drain, EvictionClient, FindingReason, Forecast, Harm, NodeSelection, Query, Severity};
+use belay_forecast::{
+    Drain, EvictionClient, FindingReason, Forecast, Harm, NodeSelection, Progress, Query, Severity, Workload,
+    WorkloadId,
+};
 use belay_snapshot::Cluster;
 use serde::Serialize;
 
@@ -11,7 +15,7 @@ use crate::forecast::installation::{self, Installation};
 use crate::forecast::{ForecastInput, warnings};
 
 /// The arguments of `belay drain` that affect its forecast.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct DrainQuery {
     pub nodes: NodeSelection,
     /// Each node is uncordoned after its drain (`--exec`). Otherwise all are cordoned first, and remain so.
@@ -19,8 +23,19 @@ pub struct DrainQuery {
     pub scale_up: bool,
     /// The limit for one node. 0 waits indefinitely.
     pub timeout_seconds: u64,
-    /// The Deployments that are not handed over, as `NAMESPACE/NAME`.
-    pub skipped: Vec<String>,
+    /// The Deployments that are not handed over.
+    pub skipped: Vec<WorkloadId>,
+    /// No Deployment is handed over.
+    pub skips_all_handovers: bool,
+    /// `None` drains one node at a time, and does not check whether more would be faster.
+    pub parallel: Option<IntOrPercent>,
+    /// Replaces the grace period of each evicted pod.
+    pub grace_period_seconds: Option<u32>,
+    pub pod_selector: Option<String>,
+    /// A pod is not awaited once its grace period has ended this many seconds ago.
+    pub skip_wait_seconds: Option<u32>,
+    /// Set during a run. The plan then has only the node that can start now, if there is one.
+    pub progress: Option<Progress>,
     /// The flags that select the cluster in suggested commands.
     pub kubectl_flags: String,
 }
@@ -29,29 +44,50 @@ pub struct DrainQuery {
 #[derive(Clone, Debug)]
 pub struct DrainPlan {
     pub forecast: Forecast,
-    /// In drain order: as named, and otherwise alphabetical.
+    /// In the order in which they are considered. For a run in progress, this is only the node that can start now.
     pub nodes: Vec<String>,
+    pub unreachable_nodes: Vec<String>,
+    /// All workloads that have pods.
+    pub workloads: Vec<WorkloadId>,
+    /// The kinds that could not be listed.
+    pub unread_kinds: BTreeSet<String>,
     pub handovers: Vec<PlannedHandover>,
     pub skipped: Vec<SkippedHandover>,
     /// The entries of [`DrainQuery::skipped`] that match no Deployment.
-    pub unknown_skips: Vec<String>,
+    pub unknown_skips: Vec<WorkloadId>,
     /// Problems with the arguments, as clauses without a period.
     pub warnings: Vec<String>,
     /// For each workload with downtime, the total seconds without a ready pod. `None` if it does not recover.
-    pub downtime: BTreeMap<String, Option<u64>>,
+    pub downtime: BTreeMap<WorkloadId, Option<u64>>,
+}
+
+impl DrainPlan {
+    /// Removes all nodes, and their effects.
+    pub fn clear(&mut self) {
+        self.nodes.clear();
+        self.handovers.clear();
+        self.skipped.clear();
+        self.downtime.clear();
+        self.warnings.clear();
+        self.forecast.nodes.clear();
+        self.forecast.findings.clear();
+        self.forecast.schedule.control_plane_nodes.clear();
+    }
 }
 
 /// A Deployment with a `Blocked` or `Downtime` finding that lacks a handover.
 #[derive(Clone, Debug, Serialize)]
 pub struct SkippedHandover {
-    pub workload: String,
+    pub workload: WorkloadId,
     /// A clause without a period.
     pub why: String,
 }
 
 /// Plans the drains of a cluster that was read with its related objects. Fails if a selected node or pool is unknown.
 pub fn plan(cluster: Cluster, installation: Installation, query: &DrainQuery) -> anyhow::Result<DrainPlan> {
-    let client = EvictionClient::standalone(query.returns_nodes);
+    let client = EvictionClient::standalone();
+    let unread = cluster.related.header.unread.iter().chain(cluster.info.header.iter().flat_map(|one| &one.unread));
+    let unread_kinds = unread.map(|one| one.kind.clone()).collect();
     let ForecastInput { input, mut facts } = ForecastInput::from_cluster(cluster, installation, Some(client), None)?;
     facts.kubectl_flags.clone_from(&query.kubectl_flags);
     for warning in &mut facts.warnings {
@@ -59,20 +95,30 @@ pub fn plan(cluster: Cluster, installation: Installation, query: &DrainQuery) ->
     }
     let mut obstacles = BTreeMap::new();
     for workload in &mut facts.workloads {
+        let id = workload.id();
         let Some(verdict) = &mut workload.standalone else { continue };
-        let name = format!("{}/{}", workload.namespace, workload.name);
-        if query.skipped.contains(&name) {
+        if query.skips_all_handovers || query.skipped.contains(&id) {
             *verdict = Err("--skip-handover excludes it".to_owned());
         }
-        obstacles.insert(format!("Deployment/{name}"), verdict.clone().err());
+        obstacles.insert(id, verdict.clone().err());
     }
+    for pod in &mut facts.pods {
+        pod.grace_seconds = query.grace_period_seconds.unwrap_or(pod.grace_seconds);
+    }
+    let workloads = facts.workloads.iter().map(Workload::id).collect();
+    let unreachable_nodes = facts.unreachable_nodes.clone();
     let drain = Drain {
         nodes: query.nodes.clone(),
         client,
-        // The estimates assume whole grace periods, and a timeout stops the run safely, so it is no reason to refuse.
+        // The command reports slow nodes as its own warnings.
         timeout_seconds: Some(0),
+        maintenance_seconds: query.returns_nodes.then_some(0),
         scale_up: query.scale_up,
-        ..Drain::default()
+        parallel: query.parallel,
+        skips_stuck_pods: query.skip_wait_seconds.is_some(),
+        pod_selector: query.pod_selector.clone(),
+        progress: query.progress.clone(),
+        surge: None,
     };
     let mut forecast = belay_forecast::forecast(input.builder, input.now, input.options, facts, &Query::Drain(drain))?;
     forecast.source = input.about.name;
@@ -80,23 +126,29 @@ pub fn plan(cluster: Cluster, installation: Installation, query: &DrainQuery) ->
     if let Some(evictor) = &mut forecast.evictor {
         evictor.timeout_seconds = timeout;
     }
-    let slow = forecast.nodes.iter().filter(|node| timeout.is_some() && node.estimated_seconds > timeout);
-    let slow = slow.map(|node| format!("the drain of node {} can take longer than --timeout", node.name));
-    let unknown = query.skipped.iter().filter(|name| !obstacles.contains_key(&format!("Deployment/{name}")));
+    let slow = forecast.slow_nodes(0).map(|node| format!("the drain of node {node} can take longer than --timeout"));
+    let unknown = query.skipped.iter().filter(|id| !obstacles.contains_key(*id));
+    let nodes = match query.progress {
+        Some(_) => forecast.nodes.iter().map(|node| node.name.clone()).collect(),
+        None => forecast.schedule.queue.clone(),
+    };
     Ok(DrainPlan {
         warnings: slow.take(3).collect(),
         unknown_skips: unknown.cloned().collect(),
-        nodes: forecast.nodes.iter().map(|node| node.name.clone()).collect(),
+        nodes,
         handovers: forecast.handovers.planned.clone(),
         skipped: skipped(&forecast, obstacles),
         downtime: downtime(&forecast),
         forecast,
+        unreachable_nodes,
+        workloads,
+        unread_kinds,
     })
 }
 
 /// `deployments` has every Deployment, with the cause if its settings exclude a handover.
-fn skipped(forecast: &Forecast, mut deployments: BTreeMap<String, Option<String>>) -> Vec<SkippedHandover> {
-    let handed_over: BTreeSet<&String> = forecast.handovers.planned.iter().map(|one| &one.workload).collect();
+fn skipped(forecast: &Forecast, mut deployments: BTreeMap<WorkloadId, Option<String>>) -> Vec<SkippedHandover> {
+    let handed_over: BTreeSet<_> = forecast.handovers.planned.iter().map(|one| &one.workload).collect();
     let findings = forecast.findings.iter().filter(|finding| finding.severity <= Severity::Downtime);
     let skipped = findings.filter_map(|finding| {
         let workload = &finding.workload;
@@ -111,7 +163,7 @@ fn skipped(forecast: &Forecast, mut deployments: BTreeMap<String, Option<String>
     skipped.collect()
 }
 
-fn downtime(forecast: &Forecast) -> BTreeMap<String, Option<u64>> {
+fn downtime(forecast: &Forecast) -> BTreeMap<WorkloadId, Option<u64>> {
     let reasons = [FindingReason::NoReplicaLeft, FindingReason::WebhookLosesBackends];
     let findings = forecast.findings.iter().filter(|one| reasons.contains(&one.reason));
     findings

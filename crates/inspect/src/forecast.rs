@@ -25,8 +25,11 @@ mod workloads;
 use std::collections::{BTreeSet, HashMap};
 
 use belay_core::PodPhase;
+use belay_core::duration::{grace_period, saturating_seconds};
 use belay_decide::policy::evictor_matches;
+use belay_decide::view::MAX_PENDING;
 use belay_forecast::{BelayState, BusyHold, EvictionClient, Facts, PodFacts, Storage, Termination};
+use belay_objects::autoscaler_flags::karpenter_minor;
 use belay_objects::{EvictionHold, Object, Pod};
 use belay_plan_types::Warning;
 use belay_simulate::Builder;
@@ -49,14 +52,8 @@ use self::webhooks::Webhooks;
 use self::workloads::Workloads;
 use crate::input::{Input, add_warnings};
 
-/// The default of `terminationGracePeriodSeconds`.
-const DEFAULT_GRACE_SECONDS: u32 = 30;
-
 /// A pod that became ready later than this after its start has probably failed a probe since.
 const MAX_STARTUP_SECONDS: u32 = 30 * 60;
-
-/// A pod that is `Pending` for longer than this is treated as stuck, for example on an image pull or a volume mount.
-const MAX_PENDING_SECONDS: i64 = 5 * 60;
 
 /// A cluster that is ready for a forecast.
 pub struct ForecastInput {
@@ -96,6 +93,7 @@ struct FactsBuilder {
     workloads: Workloads,
     claims: Claims,
     control_planes: ControlPlanes,
+    karpenter_minor: Option<u16>,
     terminations: Terminations,
     webhooks: Webhooks,
     handovers: Handovers,
@@ -110,8 +108,8 @@ struct FactsBuilder {
     pods: Vec<PodFacts>,
     /// The finished pods that a finalizer holds. They have the phase `Running`, so that the model includes them.
     finalizing: Vec<Pod>,
-    /// The position and start time of each `Pending` pod.
-    pending_since: Vec<(PodIndex, Timestamp)>,
+    /// The position and start time of each pod that is `Pending`, or that is not ready and has not crashed.
+    unready_since: Vec<(PodIndex, Timestamp)>,
     defects: Defects,
     warnings: Vec<Warning>,
 }
@@ -150,6 +148,7 @@ impl FactsBuilder {
             workloads,
             claims: Claims::default(),
             control_planes: ControlPlanes::default(),
+            karpenter_minor: None,
             terminations: Terminations::default(),
             webhooks,
             handovers,
@@ -161,7 +160,7 @@ impl FactsBuilder {
             shows_hooks,
             pods: Vec::new(),
             finalizing: Vec::new(),
-            pending_since: Vec::new(),
+            unready_since: Vec::new(),
             defects: Defects::default(),
             warnings,
         }
@@ -189,7 +188,9 @@ impl FactsBuilder {
             Object::Node(node) => {
                 self.control_planes.add_node(node);
                 self.terminations.add_node(node);
+                self.pinned.add_node(node);
             }
+            Object::VolumeAttachment(attachment) => self.terminations.add_attachment(attachment),
             Object::PersistentVolume(volume) => self.pinned.add_volume(volume),
             Object::DaemonSet(set) => self.workloads.add_daemon_set(&set.metadata),
             Object::PodDisruptionBudget(budget) => self.workloads.add_budget(budget),
@@ -212,8 +213,9 @@ impl FactsBuilder {
             is_ready: ready.is_some(),
             is_pending: pod.status.phase == "Pending",
             is_starting: false,
+            is_warming_up: false,
             is_terminating: pod.metadata.deletion_timestamp.is_some(),
-            grace_seconds: grace.map_or(DEFAULT_GRACE_SECONDS, saturating_seconds),
+            grace_seconds: saturating_seconds(grace_period(grace).as_secs()),
             startup_seconds: startup
                 .and_then(|startup| u32::try_from(startup.as_secs()).ok())
                 .filter(|seconds| *seconds <= MAX_STARTUP_SECONDS),
@@ -232,20 +234,26 @@ impl FactsBuilder {
             pinned: None,
             active_hold: None,
             is_left_detached: false,
+            is_unselected: false,
         };
         let index = PodIndex(self.pods.len());
-        if facts.is_pending
+        let has_crashed = pod.status.container_statuses.iter().any(|container| container.restart_count > 0);
+        if (facts.is_pending || !(facts.is_ready || facts.is_terminating || has_crashed))
             && let Some(since) = pod.status.start_time.or(pod.metadata.creation_timestamp)
         {
-            self.pending_since.push((index, since));
+            self.unready_since.push((index, since));
         }
         self.claims.add_pod(pod, index, position, &tracked.workload);
         self.control_planes.add_pod(pod);
+        let karpenter_minors = pod.spec.containers.iter().filter_map(|container| karpenter_minor(&container.image));
+        self.karpenter_minor = karpenter_minors.chain(self.karpenter_minor).max();
         self.terminations.add_pod(pod, index);
         self.webhooks.add_pod(&pod.metadata, position, &tracked.services);
         self.handovers.add_pod(pod, index, &facts, &tracked.workload);
-        if self.installation.state != BelayState::NotInstalled {
+        if self.installation.state != BelayState::NotInstalled || self.standalone.is_some() {
             self.pinned.add_pod(pod, index);
+        }
+        if self.installation.state != BelayState::NotInstalled {
             self.members.add_pod(pod, index, &tracked.workload);
         }
         if let Some(standalone) = &mut self.standalone {
@@ -261,6 +269,7 @@ impl FactsBuilder {
             mut workloads,
             claims,
             control_planes,
+            karpenter_minor,
             terminations,
             webhooks,
             handovers,
@@ -270,13 +279,15 @@ impl FactsBuilder {
             standalone,
             busy_pods,
             mut pods,
-            pending_since,
+            unready_since,
             defects,
             mut warnings,
             ..
         } = self;
-        for (position, since) in pending_since {
-            pods[position.0].is_starting = now.duration_since(since).as_secs() <= MAX_PENDING_SECONDS;
+        for (position, _) in unready_since.into_iter().filter(|(_, since)| now.duration_since(*since) <= MAX_PENDING) {
+            let pod = &mut pods[position.0];
+            pod.is_starting = pod.is_pending;
+            pod.is_warming_up = !pod.is_pending;
         }
         warnings.extend(defects.into_warnings());
         warnings.extend(warnings::missing_pods(workloads.without_pods()));
@@ -286,6 +297,7 @@ impl FactsBuilder {
         let control_plane = control_planes.finish();
         let mut facts =
             Facts { belay: installation.state, workloads, pods, warnings, control_plane, ..Facts::default() };
+        facts.karpenter_minor = karpenter_minor;
         claims.apply(&mut facts);
         terminations.apply(now, is_time_known, &mut facts);
         webhooks.apply(&mut facts);
@@ -317,8 +329,4 @@ fn add_busy_holds(verdicts: &[BusyVerdict], installation: &Installation, facts: 
             workload.and_then(|workload| by_namespace.get(workload.namespace.as_str())?.get(pod.name.as_str()));
         pod.busy = verdict.map(|verdict| BusyHold { rule: verdict.rule.clone(), limit_seconds: verdict.limit_seconds });
     }
-}
-
-fn saturating_seconds(seconds: i64) -> u32 {
-    u32::try_from(seconds.max(0)).unwrap_or(u32::MAX)
 }

@@ -10,6 +10,7 @@ use belay_objects::{FitQuery, Object, Options, Pod};
 use belay_plan_types::Warning;
 use belay_simulate::Builder;
 use belay_simulate::fit::{FitReport, fit};
+pub use belay_snapshot::Progress;
 use belay_snapshot::{Cluster, InputInfo, RelatedKind, karpenter_metrics};
 use jiff::Timestamp;
 use kube::Client;
@@ -78,7 +79,17 @@ pub enum Kinds {
 /// Reads the live cluster. Fails if nodes or pods cannot be listed.
 pub async fn read_live_cluster(client: &Client, belay_namespace: &str, kinds: Kinds) -> anyhow::Result<Cluster> {
     let line = ProgressLine::on_stderr("Reading the cluster");
-    let (now, progress) = (Clock::wall(), &line.progress);
+    read_with_progress(client, belay_namespace, kinds, &line.progress).await
+}
+
+/// Like [`read_live_cluster`], but draws no progress line.
+pub async fn read_with_progress(
+    client: &Client,
+    belay_namespace: &str,
+    kinds: Kinds,
+    progress: &Progress,
+) -> anyhow::Result<Cluster> {
+    let now = Clock::wall();
     let read = match kinds {
         Kinds::Scheduling => Box::pin(snapshot::read(client, belay_namespace, now, progress)).await,
         Kinds::WithRelated => Box::pin(snapshot::read_with_related(client, belay_namespace, now, progress)).await,

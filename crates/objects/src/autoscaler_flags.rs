@@ -14,7 +14,7 @@ use crate::version::KubernetesVersion;
 /// The retained image name of a Cluster Autoscaler container. A tag such as `:1.34` follows if the version is known.
 pub const CLUSTER_AUTOSCALER: &str = "cluster-autoscaler";
 
-/// The retained image name of a Karpenter container.
+/// The retained image name of a Karpenter container. A tag such as `:1.15` follows if the version is known.
 pub const KARPENTER: &str = "karpenter";
 
 pub const SPOT_TO_SPOT: &str = "SpotToSpotConsolidation";
@@ -91,12 +91,19 @@ impl CommandLine<'_> {
         }
         // Karpenter's image and container are both named `controller`, so only its settings identify it.
         // A snapshot has the retained image name, which still identifies it if the settings are unreadable.
-        let is_karpenter = self.image == Some(KARPENTER)
+        let is_karpenter = self.image.is_some_and(|image| image.split(':').next() == Some(KARPENTER))
             || words().any(|word| word.contains(SPOT_TO_SPOT) || word.starts_with("--preference-policy"));
-        is_karpenter
-            .then(|| (KARPENTER.to_owned(), flags(words(), &KARPENTER_FLAGS)))
-            .filter(|(_, flags)| !flags.is_empty())
+        let image = || match tag.parse::<KubernetesVersion>() {
+            Ok(version) => format!("{KARPENTER}:{version}"),
+            Err(_) => KARPENTER.to_owned(),
+        };
+        is_karpenter.then(|| (image(), flags(words(), &KARPENTER_FLAGS))).filter(|(_, flags)| !flags.is_empty())
     }
+}
+
+/// Returns the minor version in a retained image name of Karpenter 1.x.
+pub fn karpenter_minor(image: &str) -> Option<u16> {
+    image.strip_prefix(KARPENTER)?.strip_prefix(":1.")?.parse().ok()
 }
 
 /// Returns the `known` flags. Arguments are split at whitespace, because they can be a script for `sh -c`.

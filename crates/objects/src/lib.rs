@@ -73,6 +73,7 @@ pub use node::{Node, NodeInfo, NodeSpec, NodeStatus, Resources, Taint};
 pub use object::{Kind, Object};
 pub use options::{Options, Preferences};
 pub use owners::{ReplicaSetOwners, WorkloadRef};
+pub use pinning::NodeConstraint;
 pub use pod::{
     Claim, ClaimStatus, Container, ContainerResources, ContainerState, ContainerStatus, EmptyDir, EphemeralVolume,
     ExtendedClaimStatus, Gate, Hook, HostPath, Lifecycle, POD_CONDITIONS, Pod, PodCondition, PodOs, PodSpec, PodStatus,

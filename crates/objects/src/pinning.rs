@@ -23,32 +23,64 @@ impl HandoverSpec {
     }
 }
 
-impl PersistentVolumeSpec {
-    /// Returns whether the volume's node affinity specifies only this node. CSI drivers for local disks use dedicated
-    /// topology keys, such as `topology.topolvm.io/node`, whose value is the node's name.
-    pub fn is_local_to(&self, node: &str) -> bool {
-        let terms = self.node_affinity.required.as_ref().map_or(&[][..], |selector| &selector.node_selector_terms);
-        // A hostname label can differ from the node's name.
-        let specifies_node = |requirement: &Expression| {
-            only_value(requirement)
-                .is_some_and(|value| value == node || requirement.key == HOSTNAME && terms.len() == 1)
-        };
-        // A node must match any one of the terms.
-        !terms.is_empty()
-            && terms.iter().all(|term| term.match_expressions.iter().chain(&term.match_fields).any(specifies_node))
+/// What the selectors of a pod and of its volumes require of a node. The pod is *pinned* if only one node matches.
+///
+/// A list request cannot express alternative terms or every operator. Omitting a requirement only matches more nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct NodeConstraint {
+    name: Option<String>,
+    /// Each label must have one of its values.
+    labels: Vec<(String, BTreeSet<String>)>,
+}
+
+impl NodeConstraint {
+    pub fn new(node_selector: &BTreeMap<String, String>, affinity: &Affinity) -> Self {
+        let labels = node_selector.iter().map(|(key, value)| (key.clone(), [value.clone()].into())).collect();
+        affinity.node_affinity.required.iter().fold(Self { name: None, labels }, Self::with_selector)
+    }
+
+    #[must_use]
+    pub fn with_volume(self, volume: &PersistentVolumeSpec) -> Self {
+        volume.node_affinity.required.iter().fold(self, Self::with_selector)
+    }
+
+    fn with_selector(mut self, selector: &NodeSelector) -> Self {
+        self.name = self.name.or_else(|| selector.required_name().map(str::to_owned));
+        for (key, values) in selector.required_labels() {
+            self.labels.push((key.to_owned(), values.into_iter().map(str::to_owned).collect()));
+        }
+        self
+    }
+
+    /// Returns whether the constraint has this node's name, so that no other node must be checked. CSI drivers for local
+    /// disks use dedicated labels, such as `topology.topolvm.io/node`, whose value is that name.
+    pub fn specifies(&self, node: &str) -> bool {
+        self.name.as_deref() == Some(node) || self.labels.iter().any(|(_, values)| values.iter().eq([node]))
+    }
+
+    pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
+        self.labels.iter().all(|(key, values)| labels.get(key).is_some_and(|value| values.contains(value)))
+    }
+
+    /// Returns the label selector that lists the nodes that [match](Self::matches).
+    pub fn label_selector(&self) -> String {
+        let requirements = self.labels.iter().map(|(key, values)| {
+            format!("{key} in ({})", values.iter().map(String::as_str).collect::<Vec<_>>().join(","))
+        });
+        requirements.collect::<Vec<_>>().join(",")
     }
 }
 
 impl NodeSelector {
-    /// Returns whether the `matchFields` of every term specify this node.
-    pub fn requires_name(&self, node: &str) -> bool {
-        let specifies_node = |term: &NodeTerm| term.match_fields.iter().any(|field| only_value(field) == Some(node));
-        !self.node_selector_terms.is_empty() && self.node_selector_terms.iter().all(specifies_node)
+    /// Returns the node that the `matchFields` of every term specify.
+    fn required_name(&self) -> Option<&str> {
+        let mut names = self.node_selector_terms.iter().map(|term| term.match_fields.iter().find_map(only_value));
+        names.next()?.filter(|first| names.all(|name| name == Some(first)))
     }
 
     /// Returns the labels whose values every term lists, with those values. Each matching node has such labels, but a node
     /// that has them does not always match.
-    pub fn required_labels(&self) -> BTreeMap<&str, BTreeSet<&str>> {
+    fn required_labels(&self) -> BTreeMap<&str, BTreeSet<&str>> {
         let terms = &self.node_selector_terms;
         let keys = terms.iter().take(1).flat_map(|term| &term.match_expressions).map(|label| label.key.as_str());
         keys.filter_map(|key| {

@@ -79,4 +79,8 @@ pub enum WarningReason {
     EstimatedAllocatable,
     /// A price is an estimate.
     EstimatedPrices,
+    /// A volume does not detach from a drained node. Some eviction clients wait for it.
+    StuckAttachment,
+    /// Karpenter launches a node for a held pod, although its replacement already has one.
+    ExtraNode,
 }

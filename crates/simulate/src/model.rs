@@ -7,6 +7,7 @@ pub mod autoscaler;
 pub mod claims;
 pub(crate) mod daemons;
 pub(crate) mod declared_features;
+mod drainability;
 pub(crate) mod expression;
 pub mod groups;
 pub mod health;

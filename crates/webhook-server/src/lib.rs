@@ -79,6 +79,8 @@ pub struct Options {
     /// Maximum time from a request's head to its response. It is well below the webhook timeouts of several seconds,
     /// because the API server discards a late response.
     pub request_timeout: Duration,
+    /// How long after `request_timeout` a body can still arrive. The handler then gets no time to wait.
+    pub late_body_grace: Duration,
     /// How long to keep serving after shutdown starts. New connections arrive until the endpoints update has propagated.
     pub linger: Duration,
     /// How long to wait for in-flight requests after the linger period.
@@ -100,6 +102,7 @@ impl Default for Options {
             // At 15,000 responses per second, this is a 70 ms queue.
             max_in_flight: 1024,
             request_timeout: Duration::from_secs(1),
+            late_body_grace: Duration::ZERO,
             linger: Duration::from_secs(10),
             drain: Duration::from_secs(5),
         }

@@ -85,7 +85,8 @@ async fn respond(shared: &Shared, request: Request<Incoming>) -> Response {
     let permit = shared.in_flight.try_acquire();
     let (parts, incoming) = request.into_parts();
     let may_wait = parts.version <= Version::HTTP_11;
-    let read = with_deadline(deadline, pin!(read(shared, incoming, permit.is_ok(), may_wait))).await;
+    let body_deadline = deadline + shared.options.late_body_grace;
+    let read = with_deadline(body_deadline, pin!(read(shared, incoming, permit.is_ok(), may_wait))).await;
     let (body, _reservation) = match read.unwrap_or(Err(BodyError::Slow)) {
         Ok(read) => read,
         Err(error) => return reject_body(shared, &error),

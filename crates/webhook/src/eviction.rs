@@ -13,6 +13,7 @@ use belay_decide::eviction::{self, BusyRuleResult};
 use belay_decide::evictors::pace::Pace;
 use belay_decide::hold;
 use belay_decide::view::hold::{HoldView, Phase};
+use futures::FutureExt as _;
 use tokio::time::Instant;
 
 use super::memory::PodMemoryGuard;
@@ -35,6 +36,17 @@ pub enum Entry {
 
 /// Handles the review of an eviction.
 pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) -> AdmissionResponse {
+    answer_after(handlers, request, entry, Duration::ZERO).await
+}
+
+/// Handles the review immediately, as if each read from the API server had timed out. Returns `None` if the cache has not
+/// synced.
+pub(super) fn answer_from_cache(handlers: &Handlers, request: &Request<'_>, entry: Entry) -> Option<AdmissionResponse> {
+    answer_after(handlers, request, entry, Duration::MAX).now_or_never()
+}
+
+/// Handles a review that has already used `waited` of its time for reads.
+async fn answer_after(handlers: &Handlers, request: &Request<'_>, entry: Entry, waited: Duration) -> AdmissionResponse {
     let eviction: Eviction<'_> =
         request.object.and_then(|object| serde_json::from_str(object.get()).ok()).unwrap_or_default();
     let meta = eviction.metadata.as_ref();
@@ -55,7 +67,7 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) ->
         watch::synced_within(&handlers.health, READ_TIMEOUT).await;
     }
     let settings = handlers.settings.load_full();
-    let live = || handlers.live.as_ref().map(|live| live.with_elapsed(started.elapsed()));
+    let live = || handlers.live.as_ref().map(|live| live.with_elapsed(waited.saturating_add(started.elapsed())));
     let is_policy_unseen = unseen_policy::is_cache_behind(handlers, &settings, &hold_request, live().as_ref()).await;
     let by_rule = check_busy_rule(handlers, entry, &settings, &hold_request, live().as_ref()).await;
     let pinned_check = pinned::hold_if_pinned(handlers, &settings, &hold_request, &by_rule, live().as_ref()).await;

@@ -281,6 +281,26 @@ async fn respond(Route { handlers, endpoint, seconds }: &Route, is_json: bool, b
     response
 }
 
+/// Returns the handler for reviews to which the router did not respond. It decides an eviction from the cache, unless its
+/// handler panicked. Any other review [fails open](fail_open).
+pub fn fallback(handlers: Arc<Handlers>) -> impl Fn(Unserved<'_>) -> Response + Send + Sync {
+    move |unserved| {
+        let from_cache = || {
+            let entry = match unserved.uri.path() {
+                _ if unserved.reason == UnservedReason::Panicked || !is_json(unserved.content_type) => return None,
+                EVICTION_PATH => eviction::Entry::First,
+                STANDBY_PATH => eviction::Entry::Standby,
+                _ => return None,
+            };
+            let review = Review::parse(unserved.body).ok()?;
+            let request = review.request.as_ref()?;
+            let answer = eviction::answer_from_cache(&handlers, request, entry)?;
+            Some(reply(&answer, review.api_version.as_deref(), &request.uid))
+        };
+        from_cache().unwrap_or_else(|| fail_open(unserved))
+    }
+}
+
 /// Allows a review with a warning if its handler did not finish, because of overload, a timeout or a panic. An error
 /// response would abort most drains and block pod creation.
 pub fn fail_open(unserved: Unserved<'_>) -> Response {
@@ -337,7 +357,8 @@ fn bad_request(problem: &str) -> Response {
 
 /// Returns the limits of the webhook's server.
 pub fn server_options() -> Options {
-    Options { name: "belay", ..Options::default() }
+    // The API server waits 3 seconds for an eviction's review. On a starved node, the body can take over a second.
+    Options { name: "belay", late_body_grace: Duration::from_secs(2), ..Options::default() }
 }
 
 /// Builds the runtime that serves requests.

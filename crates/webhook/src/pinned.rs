@@ -1,4 +1,4 @@
-//! Holds a pod that can run only on its node while the node has other holds ([`belay_decide::pinned`]).
+//! Holds a pod that leaves its node last, if the node has other holds ([`belay_decide::pinned`]).
 //!
 //! The checks run from cheapest to most expensive. The API server is called only if the pod has a neighbor to wait for.
 
@@ -11,8 +11,10 @@ use belay_decide::answer::Held;
 use belay_decide::busy::eviction::{self as busy_eviction, PassReason, Step};
 use belay_decide::eviction::{self, BusyRuleResult};
 use belay_decide::hold;
-use belay_decide::pinned::{self, Candidate, Neighbor, PinnedPod};
+use belay_decide::order::{ClientOrder, Neighbor};
+use belay_decide::pinned::{self, Awaited, PinnedPod};
 use belay_decide::view::PodView;
+use tokio::time::Instant;
 
 use super::Handlers;
 use super::memory::PinnedState;
@@ -28,25 +30,36 @@ pub(super) async fn hold_if_pinned(
     live: Option<&LiveReader>,
 ) -> Result<Option<Held>, String> {
     let Some(live) = live.filter(|_| settings.pinned_pods_last) else { return Ok(None) };
+    let started = Instant::now();
+    let live = || live.with_elapsed(started.elapsed());
     let (index, namespace, name) = (&handlers.index, request.namespace, request.name);
     let Some(LeavingPod { pod, removal }) = index.possibly_pinned_pod(namespace, name) else { return Ok(None) };
-    let known = handlers.pinned_pods.lock().get(&pod.uid).and_then(|state| state.placement);
+    let client = pinned::client_order(request, removal.as_ref());
+    let known = match (pod.shutdown.group.is_daemon(), client) {
+        (false, _) => known_placement(handlers, settings, &pod),
+        (true, ClientOrder::WithDaemons) => Some(Placement::Pinned),
+        (true, ClientOrder::WithoutDaemons | ClientOrder::ByGroup) => return Ok(None),
+    };
     let candidate =
         index.with_eviction_facts(namespace, name, &settings.default_policy, handlers.is_synced(), |facts| {
-            Candidate::new(request, &settings.rules, by_rule, facts, handlers.clock.now())
+            pinned::candidate(request, &settings.rules, by_rule, facts, handlers.clock.now())
         });
     let Some(candidate) = candidate.filter(|_| known != Some(Placement::Free)) else { return Ok(None) };
-    let neighbors = awaited_neighbors(handlers, settings, request, &pod, candidate).await;
+    let waits_for = |other: &Awaited, is_pinned| {
+        candidate.waits_for(Neighbor { activity: other.activity, group: other.pod.shutdown.group, is_pinned }, client)
+    };
+    let mut neighbors = neighbors(handlers, settings, request, &pod, removal.is_some()).await;
+    neighbors.retain(|other| waits_for(other, false));
     if neighbors.is_empty() {
         return Ok(None);
     }
     let removal = match removal {
-        None => live.read_removal(&pod).await.map_err(|problem| report_failure(&pod, &problem))?,
+        None => live().read_removal(&pod).await.map_err(|problem| report_failure(&pod, &problem))?,
         cached => cached,
     };
     let Some(removal) = removal else { return Ok(None) };
     // A pinned pod is read for each request, because a user can opt it out. A failure must not end its hold.
-    let placement = match live.read_placement(&pod, known).await {
+    let placement = match live().read_placement(&pod, known).await {
         Ok(None) => return Ok(None),
         Ok(read) => read,
         Err(ReadError::Denied(problem)) if known.is_none() => return Err(report_failure(&pod, &problem)),
@@ -55,44 +68,85 @@ pub(super) async fn hold_if_pinned(
             known
         }
     };
-    let (now, mut states) = (handlers.clock.now(), handlers.pinned_pods.lock());
-    // An eviction cannot be undone, and the drain is waiting for the neighbors anyway, so the client retries.
-    let decision = match placement.unwrap_or(Placement::Pinned { grace_period_seconds: None }) {
-        Placement::Free => None,
-        Placement::Pinned { grace_period_seconds } => {
-            let memory = states.get(&pod.uid).and_then(|state| state.memory);
-            let pinned = PinnedPod { pod: &pod, removal: &removal, grace_period_seconds };
-            Some(pinned::decide(request, &settings.rules, &pinned, &neighbors, memory, now))
+    let mut awaited: Vec<Awaited> = Vec::new();
+    // A pod whose placement is unknown waits too. An eviction cannot be undone, and the drain is waiting anyway.
+    for other in neighbors.into_iter().filter(|_| placement != Some(Placement::Free)) {
+        let has_reason = awaited.iter().any(Awaited::has_started);
+        if waits_for(&other, true) || !has_reason && !is_pinned(handlers, settings, request, &live(), &other.pod).await
+        {
+            awaited.push(other);
         }
-    };
-    if !request.dry_run {
-        let memory = decision.as_ref().map(|decision| decision.memory);
-        states.put(&pod.uid, PinnedState { placement, memory, last: now.uptime });
     }
-    Ok(decision.and_then(|decision| decision.held))
+    let now = handlers.clock.now();
+    let mut states = handlers.pinned_pods.lock();
+    let memory = states.get(&pod.uid).and_then(|state| state.memory);
+    let decision =
+        pinned::decide(request, &settings.rules, &PinnedPod { pod: &pod, removal: &removal }, &awaited, memory, now);
+    if !request.dry_run {
+        states.put(&pod.uid, PinnedState { placement, memory: Some(decision.memory), last: now.uptime });
+    }
+    Ok(decision.held)
 }
 
-async fn awaited_neighbors(
+/// Returns the placement that was read during this drain. Nodes can have been added or removed since an earlier one.
+fn known_placement(handlers: &Handlers, settings: &Settings, pod: &PodView) -> Option<Placement> {
+    let state = handlers.pinned_pods.lock().get(&pod.uid)?;
+    let age = handlers.clock.now().uptime.saturating_sub(state.last);
+    state.placement.filter(|_| age < settings.rules.abandon_after.unsigned_abs())
+}
+
+/// Returns whether a neighbor is known to be pinned. The wait for any other neighbor has a deadline.
+async fn is_pinned(
+    handlers: &Handlers,
+    settings: &Settings,
+    request: &hold::Request<'_>,
+    live: &LiveReader,
+    pod: &PodView,
+) -> bool {
+    if handlers.index.possibly_pinned_pod(&pod.namespace, &pod.name).is_none() {
+        return false;
+    }
+    if let Some(known) = known_placement(handlers, settings, pod) {
+        return known == Placement::Pinned;
+    }
+    let placement = live.read_placement(pod, None).await.unwrap_or_else(|error| {
+        tracing::debug!(namespace = %pod.namespace, pod = %pod.name, ?error, "failed to read the placement of a neighbor");
+        None
+    });
+    if !request.dry_run {
+        let mut states = handlers.pinned_pods.lock();
+        let memory = states.get(&pod.uid).and_then(|state| state.memory);
+        states.put(&pod.uid, PinnedState { placement, memory, last: handlers.clock.now().uptime });
+    }
+    placement == Some(Placement::Pinned)
+}
+
+/// Returns the node's other pods that Belay holds or would hold, followed by those that are leaving.
+async fn neighbors(
     handlers: &Handlers,
     settings: &Settings,
     request: &hold::Request<'_>,
     pod: &PodView,
-    candidate: Candidate,
-) -> Vec<Neighbor> {
-    let mut others =
-        handlers.index.protected_pods_on(pod.node.as_deref().unwrap_or_default(), &settings.default_policy);
+    is_node_removed: bool,
+) -> Vec<Awaited> {
+    let node = pod.node.as_deref().unwrap_or_default();
+    let mut others = handlers.index.protected_pods_on(node, &settings.default_policy);
     others.remove(&PodKey::new(&pod.namespace, &pod.name));
-    let mut neighbors = Vec::new();
+    let mut neighbors: Vec<Awaited> = Vec::new();
     for PodKey { namespace, name } in &others {
         let request = hold::Request { namespace, name, uid: None, dry_run: false, ..*request };
-        let neighbor = predict_hold(handlers, settings, &request).await;
-        neighbors.extend(neighbor.filter(|neighbor| candidate.waits_for(neighbor.cause, neighbor.is_recorded)));
+        neighbors.extend(predict_hold(handlers, settings, &request).await);
+    }
+    if is_node_removed {
+        let mut leaving = handlers.index.leaving_pods_on(node, handlers.clock.now().wall);
+        leaving.retain(|other| other.pod.uid != pod.uid && neighbors.iter().all(|held| held.pod.uid != other.pod.uid));
+        neighbors.append(&mut leaving);
     }
     neighbors
 }
 
 /// Evaluates an eviction from the cache and this replica's memory, and changes neither.
-async fn predict_hold(handlers: &Handlers, settings: &Settings, request: &hold::Request<'_>) -> Option<Neighbor> {
+async fn predict_hold(handlers: &Handlers, settings: &Settings, request: &hold::Request<'_>) -> Option<Awaited> {
     let (index, rules, now) = (&handlers.index, &settings.rules, handlers.clock.now());
     let check = BusyRuleCheck { index, health: &handlers.rule_health, live: None, rules, now: now.wall };
     let by_rule = check.evaluate(request, |facts| {
@@ -112,7 +166,7 @@ async fn predict_hold(handlers: &Handlers, settings: &Settings, request: &hold::
     index.with_eviction_facts(request.namespace, request.name, &settings.default_policy, true, |facts| {
         let memory = facts.victim.and_then(|victim| handlers.victims.lock().get(&victim.uid));
         let outcome = eviction::decide(by_rule, || Some(hold::decide(request, rules, facts, memory.as_ref(), now)));
-        Neighbor::from_outcome(request.namespace, &outcome, pinned::strategy(facts))
+        Awaited::held(&outcome, facts)
     })
 }
 

@@ -5,7 +5,7 @@ use belay_decide::busy::OnBusy;
 use belay_decide::hold;
 use belay_decide::hold::stale_cache::{self, PodProtection};
 use belay_decide::node_affinity::TEMPLATE_HASH_LABEL;
-use belay_decide::view::Strategy;
+use belay_decide::view::{PodView, Strategy};
 use jiff::Timestamp;
 
 use super::Handlers;
@@ -23,7 +23,8 @@ use belay_cluster::watch::subset::PodSubset;
 /// `is_allowed_by_rule` means that the pod's busy rule allowed the eviction, after its own live read if one was needed.
 /// `is_policy_unseen` means that a policy reports the workload as protected, although the cache does not.
 ///
-/// If the read fails, the cached decision applies, and the error is a warning for the eviction client.
+/// If the read fails, a pod that the cache shows as protected is held. For any other pod, the cached decision applies, and
+/// the error is a warning for the eviction client.
 pub(super) async fn hold_if_stale(
     handlers: &Handlers,
     settings: &Settings,
@@ -48,6 +49,13 @@ pub(super) async fn hold_if_stale(
         Ok(Some(live)) => live,
         Ok(None) => return Ok(None),
         Err(problem) => {
+            let unread = handlers.index.with_eviction_facts(namespace, name, &settings.default_policy, true, |facts| {
+                stale_cache::assume_ready(request, facts, is_policy_unseen, now.wall).filter(|_| settings.hold_enabled)
+            });
+            let protection = PodProtection { rule: false, policy: true, unready: false };
+            if let Some(held) = unread.and_then(|view| hold_briefly(handlers, settings, request, &view, protection)) {
+                return Ok(Some(held));
+            }
             tracing::warn!(
                 %namespace,
                 pod = %name,
@@ -62,18 +70,29 @@ pub(super) async fn hold_if_stale(
         }
     };
     let view = project::pod(&live, false);
-    let mut memory = handlers.stale_pods.lock();
-    let first_request = memory.get(&view.uid).map_or(now, |StaleSince(first)| first);
     let mut protection =
         pod_protection(handlers, settings, request, is_allowed_by_rule, &live, view.ready_since.is_some());
     protection.policy |= is_policy_unseen;
     // The cache already shows the pod as running but not ready, and the decision accounted for that.
     protection.unready &= *cached_answer != Decided::Allow(Allowed::NotReady);
-    let held = stale_cache::hold(request, &settings.rules, &view, protection, first_request, now);
+    Ok(hold_briefly(handlers, settings, request, &view, protection))
+}
+
+/// Holds a protected pod until the cache has had time to catch up.
+fn hold_briefly(
+    handlers: &Handlers,
+    settings: &Settings,
+    request: &hold::Request<'_>,
+    view: &PodView,
+    protection: PodProtection,
+) -> Option<Held> {
+    let (now, mut memory) = (handlers.clock.now(), handlers.stale_pods.lock());
+    let first_request = memory.get(&view.uid).map_or(now, |StaleSince(first)| first);
+    let held = stale_cache::hold(request, &settings.rules, view, protection, first_request, now);
     if held.is_some() && !request.dry_run {
         memory.put(&view.uid, StaleSince(first_request));
     }
-    Ok(held)
+    held
 }
 
 /// Returns the warning for a hold that expired because its EvictionHold never appeared in the cache, if a failing watch

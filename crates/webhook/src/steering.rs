@@ -5,17 +5,19 @@
 //! except the nominated one, and kube-scheduler retries after its backoff.
 //!
 //! The review does not include the pod, and a cache would not have it yet, so the handler reads it from the API server.
-//! If any input is malformed, late or unknown, the Binding is allowed. The handler changes no state, so a dry run gets
-//! the same response.
+//! If that read fails, the Binding of a pod that is named like a steered workload is denied for a few seconds. If any other
+//! input is malformed or unknown, the Binding is allowed.
 
 use std::time::Duration;
 
+use belay_decide::consolidation::PodView;
 use kube::Client;
 use tokio::sync::Semaphore;
 use webhook_server::LogThrottle;
 
 use super::Handlers;
 use super::bindings::{Binding, MAX_CONCURRENT_READS};
+use super::memory::{PodMemory, StaleSince};
 use super::review::{AdmissionResponse, Denial, Request};
 use belay_cluster::cache::steering::SteeringCache;
 use belay_cluster::live::commands::live_pod;
@@ -30,12 +32,28 @@ pub struct SteeringState {
     client: Client,
     reads: Semaphore,
     pub(crate) read_timeout: Duration,
+    /// When the first binding of each pod that could not be read arrived, by namespace and name.
+    unread: PodMemory<StaleSince>,
 }
 
 impl SteeringState {
     /// Creates the state. `client` reads pods, and must belong to the runtime that serves requests.
     pub fn new(cache: SteeringCache, client: Client) -> Self {
-        Self { cache, client, reads: Semaphore::new(MAX_CONCURRENT_READS), read_timeout: READ_TIMEOUT }
+        Self {
+            cache,
+            client,
+            reads: Semaphore::new(MAX_CONCURRENT_READS),
+            read_timeout: READ_TIMEOUT,
+            unread: PodMemory::default(),
+        }
+    }
+
+    async fn read_pod(&self, namespace: &str, name: &str) -> Result<Option<PodView>, String> {
+        let _permit = self.reads.try_acquire().map_err(|_| "too many reads are in progress")?;
+        match tokio::time::timeout(self.read_timeout, live_pod(&self.client, namespace, name)).await {
+            Ok(result) => result.map_err(|error| error.to_string()),
+            Err(_) => Err("the API server did not respond in time".to_owned()),
+        }
     }
 }
 
@@ -53,17 +71,24 @@ async fn denial(handlers: &Handlers, request: &Request<'_>) -> Option<Denial> {
     }
     let binding: Binding<'_> = serde_json::from_str(request.object?.get()).ok()?;
     let node = binding.node()?;
-    let _permit = state.reads.try_acquire().ok()?;
-    let pod = match tokio::time::timeout(state.read_timeout, live_pod(&state.client, namespace, name)).await {
-        Ok(result) => result.map_err(|error| error.to_string()),
-        Err(_) => Err("the API server did not respond in time".to_owned()),
+    let pod = state.read_pod(namespace, name).await;
+    let now = handlers.clock.now();
+    let message = match pod {
+        Ok(pod) => workloads.denial(&pod?, node, now.wall)?,
+        Err(problem) => {
+            if FAILED_READ_LOG.is_due() {
+                tracing::warn!(%namespace, pod = %name, %problem, "failed to read a pod for steering; its binding may be delayed");
+            }
+            let (key, mut unread) = (format!("{namespace}/{name}"), state.unread.lock());
+            let StaleSince(first) = unread.get(&key).unwrap_or(StaleSince(now));
+            let message =
+                workloads.denial_if_unread(namespace, name, now.uptime.saturating_sub(first.uptime), now.wall)?;
+            if request.dry_run != Some(true) {
+                unread.put(&key, StaleSince(first));
+            }
+            message
+        }
     };
-    if let Err(problem) = &pod
-        && FAILED_READ_LOG.is_due()
-    {
-        tracing::warn!(%namespace, pod = %name, %problem, "failed to read the pod; binding allowed without steering");
-    }
-    let message = workloads.denial(&pod.ok().flatten()?, node, handlers.clock.now().wall)?;
     tracing::debug!(%namespace, pod = %name, %node, "binding denied");
     let awaited = "a binding to the nominated node".to_owned();
     // With `retryAfterSeconds`, client-go would repeat this Binding, and kube-scheduler would not choose a node again.

@@ -259,6 +259,34 @@ fn unserved_review_is_allowed_with_uid_and_warning() {
     }
 }
 
+#[tokio::test]
+async fn unserved_eviction_is_decided_from_the_cache() {
+    use UnservedReason::{Overloaded, Panicked, TimedOut};
+
+    let (json, body) = (HeaderValue::from_static("application/json"), Bytes::from_static(EVICTION.as_bytes()));
+    let api = busy_evictions::api(&[]).await;
+    let table = [
+        (EVICTION_PATH, TimedOut, true, false),
+        (EVICTION_PATH, Overloaded, true, false),
+        (STANDBY_PATH, TimedOut, true, false),
+        (EVICTION_PATH, TimedOut, false, true),
+        (EVICTION_PATH, Panicked, true, true),
+        (PODS_PATH, TimedOut, true, true),
+    ];
+    for (path, reason, is_cached, is_allowed) in table {
+        let live = LiveReader::new(api.client.clone(), Resources::default()).with_long_timeout();
+        let mut webhook = Webhook::with_setup(&testing::config(""), |handlers| handlers.live = Some(live));
+        if is_cached {
+            webhook.cache_deployment();
+        }
+        let unserved = Unserved { reason, uri: &path.parse().unwrap(), content_type: Some(&json), body: &body };
+        let response = fallback(Arc::clone(&webhook.handlers))(unserved);
+        let answer: Value = serde_json::from_slice(&response.into_body().collect().await.unwrap().to_bytes()).unwrap();
+        assert_eq!(answer["response"]["allowed"], is_allowed, "{path} {reason:?}: {answer}");
+        assert_eq!(webhook.records.try_recv().is_ok(), !is_allowed, "a denial starts the handover");
+    }
+}
+
 /// Decodes the patch of a response.
 fn decoded(response: &Value) -> Vec<u8> {
     use base64::Engine as _;

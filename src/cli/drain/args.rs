@@ -3,13 +3,16 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use belay_core::IntOrPercent;
 use belay_core::names::{is_dns_label, is_dns_subdomain};
+use belay_drain::{Consent, Mode};
+use belay_forecast::{NotFound, WorkloadId};
 use belay_inspect::drain_plan::DrainQuery;
 use clap::{ArgGroup, Args, ColorChoice, ValueEnum, ValueHint};
 
 use crate::cli::LogArgs;
 use crate::cli::connect::{BelayNamespace, ConnectArgs, timeout};
-use crate::cli::forecast::args::{Threshold, node_selection, parse_selector, whole_seconds};
+use crate::cli::forecast::args::{Threshold, node_selection, parse_positive_count, parse_selector, whole_seconds};
 
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
@@ -27,34 +30,49 @@ pub(in crate::cli) struct DrainArgs {
     /// Drain all nodes.
     #[arg(long, group = "nodes")]
     all: bool,
-    /// Print the forecast and the handovers, and change nothing.
-    #[arg(long)]
-    pub(super) dry_run: bool,
+    /// Print the forecast, the handovers and the order of the nodes, and change nothing. The modes client and server are the same.
+    #[arg(long, value_name = "MODE", num_args = 0..=1, require_equals = true, default_missing_value = "client")]
+    #[arg(hide_possible_values = true)]
+    dry_run: Option<DryRun>,
     /// Do not ask for confirmation. Without a terminal, --yes or --dry-run is required.
     #[arg(short, long)]
-    pub(super) yes: bool,
+    yes: bool,
     /// Shell command to run once a node is empty, with its name in BELAY_NODE. It must return only after the maintenance.
-    /// The node is uncordoned when it is Ready again. Without --exec, all nodes are cordoned first, and remain so.
+    /// The node is uncordoned when it and its DaemonSet and static pods are Ready again. Without --exec, all nodes are cordoned first, and remain so.
     #[arg(long, value_name = "COMMAND", value_parser = parse_command, value_hint = ValueHint::CommandString)]
     pub(super) exec: Option<String>,
     /// Shell command to repeat before each node until it succeeds.
     #[arg(long, value_name = "COMMAND", value_parser = parse_command, value_hint = ValueHint::CommandString)]
     pub(super) until: Option<String>,
-    /// Time limit for each node, including its waits and commands. 0 waits indefinitely.
+    /// The most nodes that are draining or in maintenance at once, as a number or a percentage. Belay starts fewer if more would harm a workload.
+    #[arg(long, value_name = "NODES", default_value = "1", value_parser = parse_positive_count)]
+    parallel: IntOrPercent,
+    /// Forget the progress of an unfinished run with the same nodes and --exec, and start with the first node.
+    #[arg(long)]
+    pub(super) restart: bool,
+    /// Time limit for each node, including its commands, and for the wait before it. 0 waits indefinitely.
     #[arg(long, value_name = "DURATION", default_value = "30m", value_parser = timeout)]
     timeout: Duration,
-    /// Evict the pods of this Deployment without a handover. Can be repeated.
+    /// Evict the pods of this Deployment without a handover. '*' selects all. Can be repeated.
     #[arg(long, value_name = "NAMESPACE/NAME", value_delimiter = ',', value_parser = parse_deployment)]
-    skip_handover: Vec<String>,
+    skip_handover: Vec<Deployments>,
     /// Assume that an autoscaler adds nodes for pods that fit on no existing node.
     #[arg(long)]
     scale_up: bool,
+    /// Accept findings. "restarts" accepts outages that end during the run, or when a pod's only node returns. NAMESPACE/NAME accepts every finding of that workload. Can be repeated.
+    #[arg(long, value_name = "WHAT", value_delimiter = ',', value_parser = parse_accepted, help_heading = "Findings")]
+    accept: Vec<String>,
+    /// Leave blocked and unreachable nodes as they are, drain the others, and exit with code 5.
+    #[arg(long, help_heading = "Findings")]
+    pub(super) skip_blocked: bool,
     /// Refuse to drain if a finding that is not accepted has this severity or a worse one.
     #[arg(long, value_name = "SEVERITY", default_value = "data-loss", help_heading = "Findings")]
-    pub(super) fail_on: Threshold,
+    fail_on: Threshold,
     /// Accept the findings in this output of belay forecast -o json, unless they became worse.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Findings")]
     pub(super) baseline: Option<PathBuf>,
+    #[command(flatten)]
+    kubectl: KubectlArgs,
     /// Output format.
     #[arg(short, long, default_value = "text", help_heading = "Output")]
     pub(super) output: Output,
@@ -67,6 +85,54 @@ pub(in crate::cli) struct DrainArgs {
     pub(super) belay: BelayNamespace,
     #[command(flatten)]
     pub(in crate::cli) log: LogArgs,
+}
+
+/// The `--help` heading for [`KubectlArgs`].
+const KUBECTL: &str = "As in kubectl drain";
+
+const RESTARTS: &str = "restarts";
+
+#[derive(Debug, Args)]
+struct KubectlArgs {
+    /// Accept the loss of pods without a controller.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(hide_possible_values = true, help_heading = KUBECTL)]
+    force: Option<bool>,
+    /// Seconds that each pod gets to terminate. If negative, the pod's own grace period applies.
+    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, help_heading = KUBECTL)]
+    grace_period: Option<i32>,
+    /// Evict only the pods that match this label selector. With --exec, the others are down, which must be accepted.
+    #[arg(long, value_name = "SELECTOR", value_parser = parse_pod_selector, help_heading = KUBECTL)]
+    pod_selector: Option<String>,
+    /// Stop waiting for a pod whose grace period ended this many seconds ago. 0 waits for all pods.
+    #[arg(long, value_name = "SECONDS", help_heading = KUBECTL)]
+    skip_wait_for_delete_timeout: Option<u32>,
+    /// Has no effect, because Belay never evicts DaemonSet pods.
+    #[arg(long, value_name = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(value_parser = ["true"], hide_possible_values = true, help_heading = KUBECTL)]
+    ignore_daemonsets: Option<String>,
+    /// Has no effect, because Belay always evicts pods with emptyDir volumes.
+    #[arg(long, value_name = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(value_parser = ["true"], hide_possible_values = true, help_heading = KUBECTL)]
+    delete_emptydir_data: Option<String>,
+    /// Has no effect, because Belay chooses the size of its lists.
+    #[arg(long, value_name = "COUNT", help_heading = KUBECTL)]
+    chunk_size: Option<u64>,
+}
+
+/// The values of kubectl's `--dry-run`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum DryRun {
+    None,
+    Client,
+    Server,
+}
+
+/// A value of `--skip-handover`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Deployments {
+    All,
+    One(WorkloadId),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -89,21 +155,65 @@ fn parse_command(text: &str) -> Result<String, &'static str> {
     if text.trim().is_empty() { Err("the command is empty") } else { Ok(text.to_owned()) }
 }
 
-fn parse_deployment(text: &str) -> Result<String, &'static str> {
+/// As in kubectl, an empty selector matches every pod.
+fn parse_pod_selector(text: &str) -> Result<String, NotFound> {
+    if text.trim().is_empty() { Ok(String::new()) } else { parse_selector(text) }
+}
+
+fn parse_accepted(text: &str) -> Result<String, &'static str> {
+    let text = text.trim();
+    let parts: Vec<&str> = text.split('/').collect();
+    let is_name = matches!(parts.len(), 2 | 3) && parts.iter().all(|part| !part.is_empty());
+    let accepted = (text == RESTARTS || is_name).then(|| text.to_owned());
+    accepted.ok_or("expected restarts, or a workload's namespace and name, such as shop/db")
+}
+
+fn parse_deployment(text: &str) -> Result<Deployments, &'static str> {
+    if text == "*" {
+        return Ok(Deployments::All);
+    }
     let path = text.strip_prefix("Deployment/").unwrap_or(text);
-    let is_valid =
-        path.split_once('/').is_some_and(|(namespace, name)| is_dns_label(namespace) && is_dns_subdomain(name));
-    is_valid.then(|| path.to_owned()).ok_or("expected a Deployment's namespace and name, such as shop/web")
+    let parts = path.split_once('/').filter(|(namespace, name)| is_dns_label(namespace) && is_dns_subdomain(name));
+    parts
+        .map(|(namespace, name)| Deployments::One(WorkloadId::deployment(namespace, name)))
+        .ok_or("expected a Deployment's namespace and name, such as shop/web, or '*' in quotes")
 }
 
 impl DrainArgs {
+    pub(super) fn mode(&self) -> Mode {
+        match self.dry_run {
+            Some(DryRun::Client | DryRun::Server) => Mode::DryRun,
+            _ if self.yes => Mode::Unattended,
+            _ => Mode::Prompt,
+        }
+    }
+
+    pub(super) fn consent(&self) -> Consent {
+        Consent {
+            fail_on: self.fail_on.severity(),
+            restarts: self.accept.iter().any(|text| text == RESTARTS),
+            unmanaged_pods: self.kubectl.force == Some(true),
+            workloads: self.accept.iter().filter(|text| *text != RESTARTS).cloned().collect(),
+        }
+    }
+
     pub(super) fn query(&self) -> DrainQuery {
+        let skipped = self.skip_handover.iter().filter_map(|value| match value {
+            Deployments::All => None,
+            Deployments::One(workload) => Some(workload.clone()),
+        });
         DrainQuery {
             nodes: node_selection(&self.names, &self.node_pools, self.selector.as_deref()),
             returns_nodes: self.exec.is_some(),
             scale_up: self.scale_up,
             timeout_seconds: whole_seconds(self.timeout),
-            skipped: self.skip_handover.clone(),
+            skipped: skipped.collect(),
+            skips_all_handovers: self.skip_handover.contains(&Deployments::All),
+            parallel: Some(self.parallel),
+            grace_period_seconds: self.kubectl.grace_period.and_then(|seconds| seconds.try_into().ok()),
+            pod_selector: self.kubectl.pod_selector.clone().filter(|selector| !selector.is_empty()),
+            skip_wait_seconds: self.kubectl.skip_wait_for_delete_timeout.filter(|seconds| *seconds > 0),
+            progress: None,
             kubectl_flags: self.connect.kubectl_flags(),
         }
     }

@@ -26,7 +26,7 @@ pub(in crate::cli) struct ForecastArgs {
     /// Drain the nodes that match this label selector, like --all.
     #[arg(short = 'l', long, value_parser = parse_selector, conflicts_with = "all")]
     selector: Option<String>,
-    /// Drain all nodes in any order, as an upgrade does. Each node returns empty or is replaced. This is the default.
+    /// Drain all nodes in any order, as an upgrade does. With most clients, each node returns empty or is replaced. This is the default.
     #[arg(long)]
     all: bool,
     /// Simulate an outage instead of a drain. Without names, each node or zone is a separate scenario.
@@ -47,6 +47,9 @@ pub(in crate::cli) struct ForecastArgs {
     /// How long the eviction client waits for one node, such as 20m. 0 waits indefinitely. Defaults to the timeout of --evictor.
     #[arg(long, value_name = "DURATION", value_parser = parse_timeout, conflicts_with = "outage")]
     timeout: Option<Duration>,
+    /// With --evictor belay, how long --exec takes for one node, such as 5m. Each node then returns after its drain. Otherwise all selected nodes remain cordoned.
+    #[arg(long, value_name = "DURATION", value_parser = parse_timeout, conflicts_with = "outage")]
+    maintenance: Option<Duration>,
     /// Assume that an autoscaler adds nodes for pods that fit on no existing node.
     #[arg(long)]
     scale_up: bool,
@@ -149,7 +152,7 @@ fn parse_count(text: &str) -> Result<IntOrPercent, &'static str> {
     count.ok_or("expected a number of nodes or a percentage up to 100%, such as 3 or 33%")
 }
 
-fn parse_positive_count(text: &str) -> Result<IntOrPercent, &'static str> {
+pub(in crate::cli) fn parse_positive_count(text: &str) -> Result<IntOrPercent, &'static str> {
     Some(parse_count(text)?).filter(|count| !count.is_zero()).ok_or("at least one node must be drained at a time")
 }
 
@@ -171,6 +174,21 @@ impl ForecastArgs {
         Ok(())
     }
 
+    /// Rejects the flags that the eviction client does not support.
+    pub(super) fn check_client(&self) -> Result<(), UsageError> {
+        let rollout = self.evictor.rollout;
+        let problem = if self.maintenance.is_some() && !rollout.is_standalone {
+            "--maintenance requires --evictor belay"
+        } else if self.maintenance > Some(Duration::from_hours(7 * 24)) {
+            "--maintenance is the time for one node, and can be at most 168h"
+        } else if self.surge.is_some() && !rollout.can_surge() {
+            "this --evictor adds no surge nodes: remove --surge, or use --scale-up"
+        } else {
+            return Ok(());
+        };
+        Err(UsageError(problem.to_owned()))
+    }
+
     pub(super) fn query(&self) -> Query {
         let scale_up = self.scale_up;
         let scope = match self.outage {
@@ -183,7 +201,9 @@ impl ForecastArgs {
                     surge: self.surge,
                     parallel: self.parallel,
                     timeout_seconds: self.timeout.map(whole_seconds),
+                    maintenance_seconds: self.maintenance.map(whole_seconds),
                     scale_up,
+                    ..Drain::default()
                 });
             }
         };

@@ -49,6 +49,7 @@ fn flags_become_the_query() {
         parallel: Some(IntOrPercent::Percent(33)),
         timeout_seconds: Some(1200),
         scale_up: true,
+        ..Drain::default()
     };
     let table = [
         ("b node/a", drain(NodeSelection::Named(names(&["b", "a"])))),
@@ -182,5 +183,20 @@ async fn documented_output_is_up_to_date() {
             &format!("belay forecast {line} --from {EXAMPLE}"),
             page.text(),
         );
+    }
+}
+
+#[test]
+fn flag_that_the_client_does_not_support_is_rejected() {
+    for (line, is_valid) in [
+        ("--evictor belay --maintenance 5m --parallel 1", true),
+        ("--evictor cluster-autoscaler --parallel 2", true),
+        ("--maintenance 5m", false),
+        ("--evictor belay --maintenance 169h", false),
+        ("--evictor belay --parallel 2", true),
+        ("--evictor belay --surge 1", false),
+        ("--evictor cluster-autoscaler --surge 1", false),
+    ] {
+        assert_eq!(parse(line).unwrap().check_client().is_ok(), is_valid, "{line}");
     }
 }

@@ -44,11 +44,7 @@ fn kubectl_habits_get_the_intended_flag() {
         ("belay forecast -R -f prod", "reads subdirectories"),
         ("belay fit -Rf prod", "reads subdirectories"),
         ("belay forecast -A", "use '--all'"),
-        ("belay drain a --ignore-daemonsets", "never evicts DaemonSet pods"),
-        ("belay drain a --delete-emptydir-data", "LocalDataLost"),
-        ("belay drain a --force", "--fail-on downtime"),
-        ("belay drain a --pod-selector=app=web", "kubectl drain"),
-        ("belay drain a --grace-period=0", "kubectl drain"),
+        ("belay drain a --delete-local-data", "emptyDir"),
         ("belay drain a --disable-eviction", "kubectl drain"),
         ("belay drain a --from=dump.yaml", "belay forecast"),
         ("belay drain a --evictor=eks", "belay forecast"),
@@ -57,15 +53,5 @@ fn kubectl_habits_get_the_intended_flag() {
         let args: Vec<OsString> = line.split(' ').map(OsString::from).collect();
         let error = InvokedAs::Program.parse(&args).unwrap_err().to_string();
         assert!(error.contains(expected) && !error.contains("-- -") && !error.contains("similar argument"), "{error}");
-    }
-}
-
-#[test]
-fn cluster_autoscaler_as_evictor_points_to_plan() {
-    for (client, is_autoscaler) in [("cluster-autoscaler", true), ("clusterapi", false)] {
-        let args = ["belay", "forecast", "--all", "--evictor", client].map(OsString::from);
-        let error = InvokedAs::Program.parse(&args).unwrap_err().to_string();
-        assert_eq!(error.contains("'belay plan'"), is_autoscaler, "{error}");
-        assert_eq!(error.contains("similar value"), !is_autoscaler, "{error}");
     }
 }

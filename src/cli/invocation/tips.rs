@@ -19,17 +19,6 @@ pub(super) fn with_tip(mut error: Error, subcommand: &str) -> Error {
         let tip = "to apply several files, repeat '-f' or pass their directory";
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
-    // Cluster Autoscaler selects nodes by utilization and skips those with blocking pods, which only a plan simulates.
-    if let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg)
-        && let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue)
-        && argument.starts_with("--evictor")
-        && value.to_lowercase().contains("autoscaler")
-    {
-        let tip = "Cluster Autoscaler chooses which nodes it drains; to see them and what blocks the others, run \
-                   'belay plan'";
-        error.remove(ContextKind::SuggestedValue);
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
-    }
     error
 }
 
@@ -42,15 +31,9 @@ fn tip(subcommand: &str, argument: &str) -> Option<&'static str> {
         }
         ("forecast" | "fit", "-R" | "--recursive") => Some("omit this flag, because '-f' also reads subdirectories"),
         ("forecast" | "plan" | "snapshot" | "template", _) if is_file => Some("to read a dump, use '--from <PATH>'"),
-        ("drain", "--ignore-daemonsets") => Some("omit this flag, because Belay never evicts DaemonSet pods"),
-        ("drain", "--delete-emptydir-data") => {
-            Some("omit this flag; Belay evicts pods with emptyDir volumes, and reports LocalDataLost first")
-        }
-        ("drain", "--force") => {
-            Some("to accept the loss of pods without a controller, confirm the drain or use '--fail-on downtime'")
-        }
-        ("drain", "--pod-selector" | "--grace-period" | "--disable-eviction") => {
-            Some("Belay evicts all pods of a node with their own grace periods; for this flag, use 'kubectl drain'")
+        ("drain", "--disable-eviction") => Some("Belay never bypasses a budget; for this flag, use 'kubectl drain'"),
+        ("drain", "--delete-local-data") => {
+            Some("omit this flag, because Belay always evicts pods with emptyDir volumes")
         }
         ("drain", "--from" | "--evictor" | "--surge") => {
             Some("to simulate a drain with this flag, use 'belay forecast'")

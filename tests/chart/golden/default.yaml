@@ -722,12 +722,14 @@ spec:
               port: admin
             periodSeconds: 1
             failureThreshold: 60
-          # Ready once the caches are synced, and removed from the Service within seconds if it cannot serve.
+          # Ready once the caches are synced, and removed from the Service within seconds if it cannot serve. A slow
+          # replica must remain, because it can be the last one.
           readinessProbe:
             httpGet:
               path: /readyz
               port: admin
             periodSeconds: 2
+            timeoutSeconds: 5
             failureThreshold: 2
           livenessProbe:
             httpGet:
@@ -740,7 +742,7 @@ spec:
             limits:
               memory: 256Mi
             requests:
-              cpu: 20m
+              cpu: 100m
               memory: 48Mi
           securityContext:
             allowPrivilegeEscalation: false
@@ -877,12 +879,14 @@ spec:
               port: admin
             periodSeconds: 1
             failureThreshold: 60
-          # Ready once the caches are synced, and removed from the Service within seconds if it cannot serve.
+          # Ready once the caches are synced, and removed from the Service within seconds if it cannot serve. A slow
+          # replica must remain, because it can be the last one.
           readinessProbe:
             httpGet:
               path: /readyz
               port: admin
             periodSeconds: 2
+            timeoutSeconds: 5
             failureThreshold: 2
           livenessProbe:
             httpGet:
@@ -895,7 +899,7 @@ spec:
             limits:
               memory: 256Mi
             requests:
-              cpu: 20m
+              cpu: 100m
               memory: 48Mi
           securityContext:
             allowPrivilegeEscalation: false
@@ -1246,6 +1250,14 @@ spec:
         || variables.hasRecord && ("annotation " + key) in variables.keys && key in variables.annotationsBefore
         && (key.startsWith("belay.dev/") || !(key in variables.annotationsAfter))
         )).map(key, "annotation " + string(key))
+    # A Detach handover sets do-not-disrupt to a duration, and renews only the value that it has recorded.
+    - name: leases
+      expression: >-
+        variables.resource == "pods" && variables.mayStart && true
+        && string(variables.annotationsAfter[?"karpenter.sh/do-not-disrupt"].orValue("")).matches("^[0-9]+s$")
+        && (!("karpenter.sh/do-not-disrupt" in variables.annotationsBefore)
+        || ("karpenter.sh/do-not-disrupt=" + string(variables.annotationsBefore["karpenter.sh/do-not-disrupt"]))
+        in string(variables.annotationsBefore[?"belay.dev/held-annotations"].orValue("")).split(","))
     # The keys that Belay changes on objects that it otherwise does not modify.
     - name: exceptions
       expression: >-
@@ -1256,6 +1268,7 @@ spec:
         + (variables.resource == "nodes"
         && variables.labelsBefore[?"node.kubernetes.io/exclude-from-external-load-balancers"].orValue("") == "belay"
         ? ["label node.kubernetes.io/exclude-from-external-load-balancers"] : [])
+        + (variables.leases ? ["annotation karpenter.sh/do-not-disrupt"] : [])
     - name: countField
       expression: >-
         {"deployments": "replicas", "rollouts": "replicas", "horizontalpodautoscalers": "minReplicas",
@@ -1829,7 +1842,7 @@ subjects:
 apiVersion: v1
 kind: Pod
 metadata:
-  name: belay-probe-940f8041
+  name: belay-probe-990acf6c
   namespace: "belay-system"
   labels:
     app.kubernetes.io/component: probe
@@ -1878,7 +1891,7 @@ spec:
         limits:
           memory: 256Mi
         requests:
-          cpu: 20m
+          cpu: 100m
           memory: 48Mi
       securityContext:
         allowPrivilegeEscalation: false
@@ -1891,7 +1904,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-cleanup-7d7bf539
+  name: belay-cleanup-90f24abf
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
@@ -1961,7 +1974,7 @@ spec:
             limits:
               memory: 256Mi
             requests:
-              cpu: 20m
+              cpu: 100m
               memory: 48Mi
           securityContext:
             allowPrivilegeEscalation: false
@@ -1974,7 +1987,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-leftovers-4448ee47
+  name: belay-leftovers-6f62fe8a
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
@@ -2044,7 +2057,7 @@ spec:
             limits:
               memory: 256Mi
             requests:
-              cpu: 20m
+              cpu: 100m
               memory: 48Mi
           securityContext:
             allowPrivilegeEscalation: false

@@ -26,6 +26,9 @@ const API_SERVER: &str = r#"job="apiserver",instance="10.0.0.1:6443","#;
 /// The target labels of a second API server, which the healthy baseline does not include.
 const OTHER_API_SERVER: &str = r#"job="apiserver",instance="10.0.0.2:6443","#;
 
+const UNPROTECTED: &str = "belay_unprotected_evictions_total";
+const POLICIES: &str = "belay_unprotected_policies";
+
 /// Formats a series of Belay or the API server. `values` uses promtool's notation.
 fn series(metric: &str, labels: &str, values: &str) -> String {
     let target = if metric.starts_with("apiserver_") { API_SERVER } else { RELEASE };
@@ -189,7 +192,8 @@ fn counters() -> Vec<Firing> {
         ),
         firing("BelayQueueFull", &["EvictionHold writes"], records, r#"result="QueueFull""#, step),
         firing("BelayQueueFull", &["Event writes"], writes, r#"kind="Event",result="QueueFull""#, step),
-        firing("BelayHandoverFailed", &["ended as Expired"], "belay_handovers_total", r#"outcome="Expired""#, step),
+        firing("BelayHandoverFailed", &["ended as Expired"], UNPROTECTED, r#"outcome="Expired""#, step),
+        firing("BelayHoldBypassed", &["eviction of 3 protected pods"], UNPROTECTED, r#"outcome="Bypassed""#, step),
         firing("BelayDeadlinePassed", in_release_namespace, reviews, r#"reason="DeadlinePassed""#, step),
         firing("BelayStateUnknown", in_release_namespace, reviews, r#"reason="PodStateUnknown""#, step),
         firing(
@@ -233,6 +237,13 @@ fn gauges() -> Vec<Firing> {
         phrases,
     };
     vec![
+        firing(
+            "BelayPolicyNotProtected",
+            &["2 HandoverPolicies", "reason Paused"],
+            POLICIES,
+            r#"reason="Paused""#,
+            "2x130",
+        ),
         firing(
             "BelayProbeFailed",
             &["belay-system", "belay probe"],
@@ -475,7 +486,10 @@ fn no_alert_fires_on_harmless_scenes() {
         ),
         ("write conflicts", single_series("belay_writes_total", r#"kind="Deployment",result="Conflict""#, "0+1x130")),
         ("a handover that succeeds", single_series("belay_handovers_total", r#"outcome="HandedOver""#, "0+1x130")),
-        ("handovers that failed hours ago", single_series("belay_handovers_total", r#"outcome="Failed""#, "4x130")),
+        ("handovers that failed hours ago", single_series(UNPROTECTED, r#"outcome="Failed""#, "4x130")),
+        ("a canceled drain", single_series("belay_handovers_total", r#"outcome="Expired""#, "0x125 1x5")),
+        ("a rollout that takes half an hour", single_series(POLICIES, r#"reason="RolloutInProgress""#, "_x70 1x60")),
+        ("a workload that opted out", single_series(POLICIES, r#"reason="OptedOut""#, "1x130")),
         (
             "oversized request bodies",
             single_series("belay_webhook_requests_unserved_total", r#"reason="TooLarge""#, "0+1x130"),

@@ -25,6 +25,7 @@ use anyhow::Context as _;
 pub use crds::{cert_manager, prometheus_operator, scaled_objects};
 use go_builder::GoBuilder;
 pub use needs::{NEEDS, Need};
+pub use prebuilt::argo_cd;
 
 /// The environment variable that overrides the cache directory.
 const CACHE: &str = "BELAY_CACHE";

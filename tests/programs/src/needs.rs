@@ -17,6 +17,8 @@ pub enum Need {
     Karpenter,
     Descheduler,
     ArgoRollouts,
+    /// Argo CD, Redis and Helm 3 from conda-forge.
+    ArgoCd,
     /// The Go programs of `tests/oracles`. A stage without them uses their recorded responses.
     Oracles,
     /// Prometheus's parsers, the API types of each Kubernetes version, and the Prometheus Operator's CRDs.

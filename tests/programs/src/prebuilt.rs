@@ -8,7 +8,7 @@ use std::process::Stdio;
 use anyhow::{Context as _, ensure};
 
 use super::go_builder::{GoBuilder, error_tail};
-use super::{Programs, SOURCES, cache_dir, control_plane, lock, which};
+use super::{Need, Programs, SOURCES, cache_dir, control_plane, lock, which};
 use crate::process;
 
 /// The environment variable for a directory of prebuilt programs, as in the Kubernetes test tooling.
@@ -59,7 +59,13 @@ pub(super) fn ensure() -> anyhow::Result<Programs> {
     }
     if let Some(micromamba) = which("micromamba") {
         eprintln!("installing Kubernetes {KUBERNETES}, etcd and Helm from conda-forge (once)");
-        match install(&micromamba, &conda) {
+        let packages = [
+            format!("kubernetes-server={KUBERNETES}"),
+            format!("kubernetes-client={KUBERNETES}"),
+            format!("etcd={CONDA_ETCD}"),
+            format!("kubernetes-helm={HELM}"),
+        ];
+        match install(&micromamba, &conda, &packages.each_ref().map(String::as_str)) {
             Ok(()) => return in_directory(&conda.join("bin")),
             Err(error) => eprintln!("{error:#}"),
         }
@@ -70,6 +76,23 @@ pub(super) fn ensure() -> anyhow::Result<Programs> {
         format!("cannot get a control plane; install micromamba, or set {ASSETS} to a directory with {}", names())
     })?;
     in_directory(&releases)
+}
+
+/// Returns the directory with `argocd`, `redis-server` and the `helm` that Argo CD ships. Blocks to install them.
+///
+/// # Errors
+/// Fails if the stage does not declare them, or if micromamba is missing or fails.
+pub fn argo_cd() -> anyhow::Result<PathBuf> {
+    const PACKAGES: [&str; 3] = ["argocd-cli=3.4.3", "kubernetes-helm=3.19", "redis-server"];
+    Need::ArgoCd.ensure_allowed("Argo CD")?;
+    let _lock = lock("argo-cd")?;
+    let prefix = cache_dir()?.join(PACKAGES[0].replace('=', "-"));
+    if !["argocd", "helm", "redis-server"].iter().all(|name| prefix.join("bin").join(name).is_file()) {
+        let micromamba = which("micromamba").context("Argo CD comes from conda-forge; install micromamba")?;
+        eprintln!("installing Argo CD from conda-forge (once)");
+        install(&micromamba, &prefix, &PACKAGES)?;
+    }
+    Ok(prefix.join("bin"))
 }
 
 fn names() -> String {
@@ -100,20 +123,14 @@ fn path_str(path: &Path) -> anyhow::Result<&str> {
     path.to_str().with_context(|| format!("{} is not UTF-8", path.display()))
 }
 
-fn install(micromamba: &Path, prefix: &Path) -> anyhow::Result<()> {
+fn install(micromamba: &Path, prefix: &Path, packages: &[&str]) -> anyhow::Result<()> {
     // micromamba rejects the directory that an interrupted installation leaves behind.
     if prefix.exists() {
         std::fs::remove_dir_all(prefix).with_context(|| format!("cannot remove {}", prefix.display()))?;
     }
     let create =
         ["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge", "--prefix", path_str(prefix)?];
-    let packages = [
-        format!("kubernetes-server={KUBERNETES}"),
-        format!("kubernetes-client={KUBERNETES}"),
-        format!("etcd={CONDA_ETCD}"),
-        format!("kubernetes-helm={HELM}"),
-    ];
-    run(micromamba, &[&create[..], &packages.each_ref().map(String::as_str)].concat()).map(drop)
+    run(micromamba, &[&create[..], packages].concat()).map(drop)
 }
 
 /// Returns the release downloads for the versions that the tests pin.

@@ -10,6 +10,7 @@ impl Need {
             Self::Karpenter => super::karpenter().map(drop),
             Self::Descheduler => super::descheduler().map(drop),
             Self::ArgoRollouts => super::argo_rollouts().map(drop),
+            Self::ArgoCd => super::argo_cd().map(drop),
             Self::Oracles => ORACLES.iter().try_for_each(|oracle| oracle.ensure().map(drop)),
             Self::ChartOracles => {
                 super::promql()?;

@@ -20,11 +20,14 @@ pub const SECOND: Release = Release("2513dd4");
 /// The last release that cannot detach pods.
 pub const THIRD: Release = Release("c7fbec59");
 
+/// The last release without `belay drain`.
+pub const FOURTH: Release = Release("8eace780");
+
 /// The most recent release. CI builds only this one.
-pub const LATEST: Release = Release("8eace780");
+pub const LATEST: Release = Release("d054c16e");
 
 /// The releases before [`LATEST`].
-pub(super) const EARLIER: [Release; 3] = [FIRST, SECOND, THIRD];
+pub(super) const EARLIER: [Release; 4] = [FIRST, SECOND, THIRD, FOURTH];
 
 /// The dev profile of today's `Cargo.toml`, with which Cargo can reuse the dependencies that it has already built.
 const PROFILE: [&str; 4] = [
@@ -78,7 +81,7 @@ impl Release {
         let build_dir = ["CARGO_BUILD_BUILD_DIR", "CARGO_TARGET_DIR"].into_iter().find_map(std::env::var_os);
         let shared_build_dir = repository().join(build_dir.unwrap_or_else(|| "target".into()));
         // This is how xtask builds today's binary, so the dependencies have the same features and are not compiled again.
-        let build: &[&str] = if self == LATEST {
+        let build: &[&str] = if [FOURTH, LATEST].contains(&self) {
             &["test", "--no-run", "--workspace", "--test=seeds"]
         } else {
             &["build", "--bin=belay"]

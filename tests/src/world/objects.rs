@@ -11,12 +11,13 @@ use serde_json::{Value, json};
 use super::belay;
 use super::cluster::Cluster;
 use super::namespace::Namespace;
+use super::waiting::eventually;
 use super::workload::{PodInfo, merge};
 use crate::audit::Write;
 use crate::node_agent::IDLE_IMAGE;
 
 /// Timeout for a CRD to be established, which normally takes a second or two.
-const ESTABLISHED_WITHIN: &str = "--timeout=60s";
+const ESTABLISHED_WITHIN: Duration = Duration::from_mins(1);
 
 impl Cluster {
     /// Installs CRDs and waits until they are established. Safe to call repeatedly and concurrently.
@@ -31,8 +32,10 @@ impl Cluster {
         }
         // Some CRDs are too large for the annotation that client-side apply writes.
         self.kubectl(["apply", "--server-side", "-f", "-"]).stdin(yaml).ok().await?;
-        let wait = ["wait", "--for=condition=Established", ESTABLISHED_WITHIN, "-f", "-"];
-        self.kubectl(wait).stdin(yaml).ok().await?;
+        // `kubectl wait` fails instead of waiting while a new CRD's `status.conditions` is null.
+        let check = ["wait", "--for=condition=Established", "--timeout=0s", "-f", "-"];
+        let established = || self.kubectl(check).stdin(yaml).ok();
+        eventually("the CRDs are established", ESTABLISHED_WITHIN, established).await?;
         installed.insert(yaml.to_owned());
         Ok(())
     }

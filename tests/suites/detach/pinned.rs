@@ -1,11 +1,11 @@
-//! Drains of a node that has a protected pod and a pod that can run only on that node.
+//! Drains of a node that has a protected pod and a pod that must leave after it.
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::Namespace;
 use serde_json::json;
 
 use crate::detach::stage::detach;
-use crate::support::{SOON, evict, holds, protected_web};
+use crate::support::{SOON, daemon_pod, evict, evict_until_allowed, holds, protected_web};
 
 #[test]
 fn pod_with_a_local_volume_is_evicted_after_the_handover() {
@@ -40,5 +40,35 @@ fn pod_with_a_local_volume_is_evicted_after_the_handover() {
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success() && exit.text().contains("so it is evicted last"), "{exit}");
         Ok(())
+    });
+}
+
+/// Cluster Autoscaler taints the node, and then requests all evictions concurrently.
+#[test]
+fn cluster_autoscaler_evicts_a_daemon_set_pod_after_the_held_pod_is_gone() {
+    detach("daemon", async |ns: &Namespace| {
+        let node = ns.nodes(1).await?.remove(0);
+        let daemon = daemon_pod(ns, "agent", json!({})).await?;
+        let web = ns.web("web").slow_startup().pre_stop(300).grace(300);
+        let (web, victim) = protected_web(web, "handover: Auto").await?;
+        ns.kubectl(["taint", "node", &node, "ToBeDeletedByClusterAutoscaler=1:NoSchedule"]).ok().await?;
+        ns.nodes(1).await?;
+        let gate = web.block_readiness();
+        let waits_for = async |event: &str| {
+            ns.eventually(&format!("the DaemonSet's pod waits for the {event}"), SOON, async || {
+                let denial = evict(ns, &daemon.name).await?.context("the eviction was allowed")?;
+                ensure!(denial.contains(&format!("{event} of pod {}/{}", ns.name(), victim.name)), "{denial}");
+                Ok(())
+            })
+            .await
+        };
+
+        waits_for("eviction").await?;
+        evict(ns, &victim.name).await?.context("the eviction was allowed")?;
+        waits_for("handover").await?;
+        gate.open();
+        waits_for("termination").await?;
+        ns.kubectl(["delete", "pod", &victim.name, "--force"]).ok().await?;
+        evict_until_allowed(ns, &daemon).await
     });
 }

@@ -4,7 +4,7 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Cluster, Namespace, PodInfo, Workload, test_on};
 use serde_json::json;
 
-use crate::support::{SOON, evict, protected_web};
+use crate::support::{SOON, awaiting_capacity, evict, protected_web};
 
 /// Runs a test in its own namespace with the shared Belay installation.
 pub(crate) fn detach(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
@@ -40,7 +40,7 @@ pub(crate) async fn detached(ns: &Namespace, victim: &PodInfo) -> anyhow::Result
 /// Creates a pod on the only node, and has it detached. Its replacement is unschedulable until the test adds a node.
 pub(crate) async fn detached_without_capacity(ns: &Namespace) -> anyhow::Result<(Workload, PodInfo)> {
     ns.nodes(1).await?;
-    let (web, victim) = protected_web(ns.web("web"), "handover: Detach").await?;
+    let (web, victim) = protected_web(ns.web("web"), &awaiting_capacity("Detach")).await?;
     evict_once(ns, &victim).await?;
     Ok((web, victim))
 }

@@ -14,6 +14,7 @@ use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
+use super::agreement;
 use super::scene::Scene;
 use super::upgrade::{Drain, Outcome};
 use crate::support::SOON;
@@ -79,17 +80,22 @@ impl<'a> BelayDrain<'a> {
     pub(super) async fn finish(mut self, outcome: &mut Outcome) -> anyhow::Result<()> {
         let exit = self.running.exit(self.scene.case.limit.duration()).await?;
         ensure!(exit.success(), "{exit}");
-        ensure_unmarked(self.scene).await.with_context(|| exit.to_string())?;
+        self.check_run(&exit).await.with_context(|| exit.to_string())?;
         self.transcript.push(exit.to_string());
         outcome.transcript = self.transcript;
         outcome.stalled = self.stalled;
         Ok(())
     }
 
+    async fn check_run(&self, exit: &Exit) -> anyhow::Result<()> {
+        agreement::check(self.scene, &events(&exit.lines).collect::<Vec<_>>(), &self.stalled)?;
+        ensure_unmarked(self.scene, exit.success() && self.transcript.is_empty()).await
+    }
+
     /// Drains the remaining nodes without the handovers that stopped the run.
     async fn follow_advice(&mut self, exit: &Exit) -> anyhow::Result<()> {
         ensure!(exit.code == Some(STOPPED), "the run ended early");
-        ensure_unmarked(self.scene).await?;
+        self.check_run(exit).await?;
         let advised = advised_skips(&exit.lines, self.scene.ns.name());
         ensure!(!advised.is_subset(&self.stalled), "the message has no new {SKIP_FLAG}");
         self.stalled.extend(advised);
@@ -108,7 +114,9 @@ async fn spawn(scene: &Scene<'_>, nodes: Vec<String>, skipped: &BTreeSet<String>
     args.extend(skipped.iter().map(|name| format!("{SKIP_FLAG}={}/{name}", scene.ns.name())));
     args.extend(nodes);
     let cluster = scene.ns.cluster();
-    cluster.tool(&cluster.belay_binary().await?, args).start().await
+    let belay = cluster.belay_binary().await?;
+    args.push(agreement::until_flag(scene, &belay));
+    cluster.tool(&belay, args).start().await
 }
 
 /// Returns the events, the latest first.
@@ -135,14 +143,16 @@ async fn renew_lease(scene: &Scene<'_>, node: usize) -> anyhow::Result<Infallibl
     }
 }
 
-/// Fails if a node, or a pod that is not terminating, has a label or an annotation of Belay's.
-async fn ensure_unmarked(scene: &Scene<'_>) -> anyhow::Result<()> {
+/// Fails if a node, or a pod that is not terminating, has a label or an annotation of Belay's. A run that has stopped
+/// leaves its progress, so that is checked only if the upgrade `is_one_run`.
+async fn ensure_unmarked(scene: &Scene<'_>, is_one_run: bool) -> anyhow::Result<()> {
     let pods = scene.ns.api::<Pod>().list(&ListParams::default()).await?;
     let nodes = Api::<Node>::all(scene.ns.client()).list(&ListParams::default()).await?;
     let nodes = nodes.into_iter().filter(|node| scene.nodes.contains(&node.name_any())).map(|node| node.metadata);
     for metadata in pods.into_iter().map(|pod| pod.metadata).chain(nodes).filter(|it| it.deletion_timestamp.is_none()) {
         let mut marks = metadata.labels.iter().chain(&metadata.annotations).flatten();
-        if let Some((key, _)) = marks.find(|(key, _)| key.starts_with("belay.dev/") && *key != SIMULATED) {
+        let is_expected = |key: &str| key == SIMULATED || (key == "belay.dev/drain-progress" && !is_one_run);
+        if let Some((key, _)) = marks.find(|(key, _)| key.starts_with("belay.dev/") && !is_expected(key)) {
             bail!("{} still has {key}", metadata.name.unwrap_or_default());
         }
     }

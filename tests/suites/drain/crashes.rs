@@ -15,10 +15,11 @@ use super::run::{RUN_WITHIN, Run};
 use super::scene::{
     ACCEPT_DOWNTIME, Scene, add_node, clear, ensure_node_unmarked, is_cordoned, start_database, test, web,
 };
+use super::script::Script;
 use crate::support::SOON;
 
 /// Limits the load, which could otherwise cause timeouts in the other tests.
-const CONCURRENT_CRASHES: usize = 5;
+const CONCURRENT_CRASHES: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scenario {
@@ -36,6 +37,7 @@ struct Case {
     spare_node: String,
     gate: Option<ReadinessGate>,
     proxy: ApiProxy,
+    script: Script,
 }
 
 impl Case {
@@ -49,7 +51,8 @@ impl Case {
         let spare_node = add_node(&ns).await?;
         let gate = (scenario == Scenario::Interrupted).then(|| scene.web.block_readiness());
         let proxy = ApiProxy::start(cluster, &scene.operator.kubeconfig, kill_at).await?;
-        let case = Self { scenario, ns, scene, spare_node, gate, proxy };
+        let script = Script::create(&ns)?;
+        let case = Self { scenario, ns, scene, spare_node, gate, proxy, script };
 
         let run = case.scene.operator.drain_with(case.proxy.kubeconfig(), &case.args()).await?;
         let last_write = case.ns.eventually("the last write", RUN_WITHIN, async || {
@@ -69,7 +72,9 @@ impl Case {
 
     fn args(&self) -> Vec<&str> {
         match self.scenario {
-            Scenario::Maintenance => vec![&self.spare_node, &self.scene.node, ACCEPT_DOWNTIME, "--exec=true"],
+            Scenario::Maintenance => {
+                vec![&self.spare_node, &self.scene.node, ACCEPT_DOWNTIME, "--exec", &self.script.command]
+            }
             Scenario::Interrupted => vec![&self.scene.node],
         }
     }
@@ -94,6 +99,9 @@ impl Case {
         run.exits_with(0).await?;
         ensure!(is_cordoned(ns, &scene.node).await? == (self.scenario == Scenario::Interrupted), "{run}");
         ensure!(!is_cordoned(ns, &self.spare_node).await?, "{run}");
+        let maintained = self.script.successes();
+        let is_once_each = maintained == [self.spare_node.as_str(), &scene.node];
+        ensure!(is_once_each || self.scenario == Scenario::Interrupted, "{maintained:?}: {run}");
         ensure_node_unmarked(ns, &self.spare_node).await?;
         scene.ensure_moved(ns).await.with_context(|| run.to_string())
     }
@@ -122,7 +130,8 @@ async fn kill_points(cluster: &Cluster) -> anyhow::Result<Vec<(Scenario, usize)>
         let (cordon, detach) = (position("unschedulable")?, position("belay.dev/detached")?);
         ensure!(cordon < detach, "the pod was detached before the cordon");
         let numbers = match scenario {
-            Scenario::Maintenance => 1..=writes.len(),
+            // After the last write, the run is complete, and the same command starts another maintenance.
+            Scenario::Maintenance => 1..=writes.len() - 1,
             // The other scenario covers the writes to the Node, which precede the detachment and follow the return.
             Scenario::Interrupted => detach + 1..=writes.len() - 1,
         };

@@ -20,7 +20,7 @@ use crate::support::SOON;
 /// A ServiceAccount of one test, so that the audit log shows that test's writes.
 pub(super) struct Operator {
     cluster: Cluster,
-    user: String,
+    pub(super) user: String,
     /// The size of the audit log when the account was created.
     log_offset: u64,
     pub(super) kubeconfig: PathBuf,
@@ -79,6 +79,21 @@ impl Operator {
     pub(super) async fn drain_with(&self, kubeconfig: &Path, args: &[&str]) -> anyhow::Result<Run> {
         let tool = self.command(&[args, &["--yes", "-o", "json"]].concat()).await?;
         Ok(Run { process: tool.env("KUBECONFIG", kubeconfig).start().await? })
+    }
+
+    /// Expects a refusal without any write, and returns the flags that it prints.
+    pub(super) async fn refused_flags(&self, args: &[&str]) -> anyhow::Result<Vec<String>> {
+        let run = self.drain(args).await?;
+        run.exits_with(4).await?;
+        let flags: Vec<String> = serde_json::from_value(run.event("Refused", "").await?["flags"].take())?;
+        ensure!(run.stderr_contains(&flags.join(" ")), "{run}");
+        self.ensure_no_writes()?;
+        Ok(flags)
+    }
+
+    /// Like [`Self::drain`], with further flags.
+    pub(super) async fn drain_adding(&self, args: &[&str], flags: &[String]) -> anyhow::Result<Run> {
+        self.drain(&args.iter().copied().chain(flags.iter().map(String::as_str)).collect::<Vec<_>>()).await
     }
 
     /// Returns the account's writes, including rejected ones. Omits access reviews, which store nothing.

@@ -5,16 +5,19 @@ use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use belay_e2e::availability::Availability;
+use belay_e2e::clock;
 use belay_e2e::node_agent::IDLE_IMAGE;
 use belay_e2e::world::{Cluster, Namespace, PodInfo, Web, Workload, merge, test_without_clean_up};
 use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Node, Pod, PodSpec};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::api::{DeleteParams, PostParams};
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use kube::{Api, Resource, ResourceExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::operator::Operator;
 use crate::support::SOON;
@@ -24,6 +27,9 @@ pub(super) const QUIET: Duration = Duration::from_secs(3);
 
 /// The argument that accepts unavoidable downtime.
 pub(super) const ACCEPT_DOWNTIME: &str = "--fail-on=blocked";
+
+/// The label that takes a node out of external load balancers.
+pub(super) const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
 /// Runs a test in a new namespace of the shared cluster.
 pub(super) fn test(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
@@ -35,7 +41,9 @@ pub(super) fn test(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Res
 
 /// Deletes the objects that every later run would otherwise read.
 pub(super) async fn clear(ns: &Namespace) -> anyhow::Result<()> {
-    ns.clear(&["services", "poddisruptionbudgets", "deployments", "replicasets", "statefulsets"]).await
+    let kinds =
+        ["services", "poddisruptionbudgets", "deployments", "replicasets", "statefulsets", "daemonsets", "jobs"];
+    ns.clear(&kinds).await
 }
 
 /// A node with the only pod of the Deployment `web`, whose budget has `minAvailable: 1`.
@@ -130,12 +138,7 @@ pub(super) async fn start_on(web: Web<'_>, node: &str) -> anyhow::Result<(Worklo
 
 /// Creates the StatefulSet `db` with `overrides` merged into its pod spec, and returns its only pod once it is available.
 pub(super) async fn start_database(ns: &Namespace, overrides: Value) -> anyhow::Result<PodInfo> {
-    let mut spec = json!({"containers": [{"name": "db", "image": IDLE_IMAGE}]});
-    merge(&mut spec, &overrides);
-    let mut spec: PodSpec = serde_json::from_value(spec)?;
-    ns.pin(&mut spec);
-    let labels = json!({"app": "db"});
-    let spec = json!({"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": spec}});
+    let spec = json!({"selector": {"matchLabels": {"app": "db"}}, "template": template(ns, "db", &overrides)?});
     create::<StatefulSet>(ns.api(), "db", json!({"spec": spec})).await?;
     ns.eventually("the database is available", SOON, async || {
         let status = ns.api::<StatefulSet>().get("db").await?.status.unwrap_or_default();
@@ -145,12 +148,66 @@ pub(super) async fn start_database(ns: &Namespace, overrides: Value) -> anyhow::
     .await
 }
 
+/// Returns the template of idle pods with the label `app`, with `overrides` merged into its spec.
+pub(super) fn template(ns: &Namespace, app: &str, overrides: &Value) -> anyhow::Result<Value> {
+    let mut spec = json!({"containers": [{"name": app, "image": IDLE_IMAGE}]});
+    merge(&mut spec, overrides);
+    let mut spec: PodSpec = serde_json::from_value(spec)?;
+    ns.pin(&mut spec);
+    Ok(json!({"metadata": {"labels": {"app": app}}, "spec": spec}))
+}
+
+/// Starts the StatefulSet `db` with one member on each of `count` new nodes. Returns those nodes by ordinal.
+pub(super) async fn start_spread_members(ns: &Namespace, count: usize) -> anyhow::Result<Vec<String>> {
+    ns.nodes(count).await?;
+    let term = json!({"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "db"}}});
+    let affinity = json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}});
+    start_database(ns, json!({"affinity": affinity})).await?;
+    scale_database(ns, count).await?;
+    let mut nodes = Vec::new();
+    for ordinal in 0..count {
+        nodes.push(ns.ready(&format!("db-{ordinal}"), SOON).await?.node);
+    }
+    Ok(nodes)
+}
+
+pub(super) async fn scale_database(ns: &Namespace, replicas: usize) -> anyhow::Result<()> {
+    patch::<StatefulSet>(ns.api(), "db", json!({"spec": {"replicas": replicas}})).await
+}
+
+pub(super) async fn patch<K>(api: Api<K>, name: &str, changes: Value) -> anyhow::Result<()>
+where
+    K: Resource + Clone + Debug + DeserializeOwned,
+{
+    api.patch(name, &PatchParams::default(), &Patch::Merge(changes)).await?;
+    Ok(())
+}
+
+/// Renews the Leases of the nodes continuously, so that a run does not wait 10 seconds for each.
+pub(super) fn renew_leases(ns: &Namespace, nodes: &[String]) -> AbortOnDropHandle<()> {
+    let leases = Api::<Lease>::namespaced(ns.client(), "kube-node-lease");
+    let nodes = nodes.to_vec();
+    AbortOnDropHandle::new(tokio::spawn(async move {
+        loop {
+            for node in &nodes {
+                // A failed renewal only delays the run.
+                let _ = patch(leases.clone(), node, json!({"spec": {"renewTime": clock::micro_time()}})).await;
+            }
+            tokio::time::sleep(Duration::from_secs(2)).await;
+        }
+    }))
+}
+
 /// Creates a budget with `minAvailable: 1`, and waits until its status counts the app's only pod.
 pub(super) async fn add_budget(ns: &Namespace, app: &str) -> anyhow::Result<()> {
-    let spec = json!({"minAvailable": 1, "selector": {"matchLabels": {"app": app}}});
-    create::<PodDisruptionBudget>(ns.api(), app, json!({"spec": spec})).await?;
+    add_budget_with(ns, app, json!({"spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": app}}}})).await
+}
+
+/// Creates a budget, and waits until its status counts one healthy pod.
+pub(super) async fn add_budget_with(ns: &Namespace, name: &str, budget: Value) -> anyhow::Result<()> {
+    create::<PodDisruptionBudget>(ns.api(), name, budget).await?;
     ns.eventually("the budget has a status", SOON, async || {
-        let status = json!(ns.api::<PodDisruptionBudget>().get(app).await?.status);
+        let status = json!(ns.api::<PodDisruptionBudget>().get(name).await?.status);
         ensure!(status["currentHealthy"] == 1, "{status}");
         Ok(())
     })
@@ -185,6 +242,7 @@ pub(super) async fn is_cordoned(ns: &Namespace, node: &str) -> anyhow::Result<bo
 pub(super) async fn ensure_node_unmarked(ns: &Namespace, node: &str) -> anyhow::Result<()> {
     let node = Api::<Node>::all(ns.client()).get_opt(node).await?.unwrap_or_default();
     ensure!(!node.annotations().keys().any(|key| key.starts_with("belay.dev/")), "{:?}", node.annotations());
+    ensure!(!node.labels().contains_key(EXCLUDED), "{:?}", node.labels());
     Ok(())
 }
 

@@ -33,8 +33,8 @@ impl Script {
             r#"cd "${{0%/*}}" || exit
             echo {OUTPUT}
             echo "$BELAY_NODE" >> calls
-            while [ -e Blocked ]; do sleep 0.2; done
-            [ ! -e Failing ]"#
+            while [ -e Blocked ] || [ -e "Blocked-$BELAY_NODE" ]; do sleep 0.2; done
+            [ ! -e Failing ] && [ ! -e "Failing-$BELAY_NODE" ] && echo "$BELAY_NODE" >> successes"#
         );
         std::fs::write(dir.join("script"), text)?;
         Ok(Self { command: format!("sh '{}/script'", dir.display()), dir })
@@ -48,9 +48,24 @@ impl Script {
         std::fs::remove_file(self.dir.join(format!("{mode:?}")))
     }
 
+    /// Sets or clears a mode for the calls of one node.
+    pub(super) fn set_for(&self, node: &str, mode: Mode, is_set: bool) -> std::io::Result<()> {
+        let path = self.dir.join(format!("{mode:?}-{node}"));
+        if is_set { std::fs::write(path, "") } else { std::fs::remove_file(path) }
+    }
+
     /// Returns the `BELAY_NODE` of each call so far.
     pub(super) fn calls(&self) -> Vec<String> {
-        std::fs::read_to_string(self.dir.join("calls")).unwrap_or_default().lines().map(str::to_owned).collect()
+        self.lines("calls")
+    }
+
+    /// Returns the `BELAY_NODE` of each call that has succeeded.
+    pub(super) fn successes(&self) -> Vec<String> {
+        self.lines("successes")
+    }
+
+    fn lines(&self, file: &str) -> Vec<String> {
+        std::fs::read_to_string(self.dir.join(file)).unwrap_or_default().lines().map(str::to_owned).collect()
     }
 
     /// Waits until the script has started `count` times. Fails if the run exits first.
@@ -67,6 +82,6 @@ impl Script {
 
 impl Drop for Script {
     fn drop(&mut self) {
-        let _ = self.clear(Mode::Blocked);
+        let _ = std::fs::remove_dir_all(&self.dir);
     }
 }

@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Namespace, Paused};
 
 use crate::faults::stage::{PATIENCE, Scene, fault, finally, scale};
-use crate::support::{SOON, evict};
+use crate::support::{SOON, events_with, evict, evict_until_allowed, hold_in_phase, protected_web};
 
 #[test]
 fn standby_entry_holds_eviction_when_a_replica_hangs() {
@@ -42,6 +42,34 @@ fn pdb_and_on_doom_hand_over_a_pod_without_a_webhook() {
             let exit = drain.exit(PATIENCE).await?;
             ensure!(exit.success() && exit.text().contains("disruption budget"), "{exit}");
             scene.ensure_handed_over(ns).await
+        };
+        finally(Box::pin(body), scale(ns, belay, "webhook", 2)).await
+    });
+}
+
+#[test]
+fn eviction_without_a_webhook_is_reported_with_and_without_a_hold() {
+    fault("bypassed", async |ns: &Namespace, belay: &Belay| {
+        ns.nodes(2).await?;
+        let (web, held) = protected_web(ns.web("web"), "handover: Auto").await?;
+        let (_, unheld) = protected_web(ns.web("api"), "handover: Auto").await?;
+        let counted = async || {
+            let (name, labels) = ("belay_unprotected_evictions_total", r#"outcome="Bypassed""#);
+            belay.metric_sum(&belay.controller_pods().await?, name, labels).await
+        };
+        let (before, _gate) = (counted().await?, web.block_readiness());
+        evict(ns, &held.name).await?.context("the eviction was allowed")?;
+        hold_in_phase(ns, &held, "Active").await?;
+        ns.cordon(&held.node).await?;
+        ns.cordon(&unheld.node).await?;
+        let body = async {
+            scale(ns, belay, "webhook", 0).await?;
+            for (workload, pod) in [("web", &held), ("api", &unheld)] {
+                evict_until_allowed(ns, pod).await?;
+                events_with(ns, workload, &["EvictedWithoutHandover"]).await?;
+            }
+            ensure!(counted().await? == before + 2, "the metric went from {before} to {}", counted().await?);
+            Ok(())
         };
         finally(Box::pin(body), scale(ns, belay, "webhook", 2)).await
     });

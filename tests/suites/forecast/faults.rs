@@ -183,6 +183,37 @@ fn each_client_has_its_known_behavior() -> anyhow::Result<()> {
 }
 
 #[test]
+fn extra_node_of_karpenter_is_counted() -> anyhow::Result<()> {
+    let requests =
+        |cpu: &str| json!({"spec": {"containers": [{"name": "main", "resources": {"requests": {"cpu": cpu}}}]}});
+    let directory = belay_testing::TempDir::new();
+    let values = directory.write("values.yaml", "evictionHold: {enabled: true}");
+    let table = [
+        ("Detach", "1.12.0", "3", "karpenter", false),
+        ("Detach", "1.11.2", "3", "karpenter", true),
+        ("Scale", "1.12.0", "3", "karpenter", true),
+        ("Scale", "1.12.0", "1", "karpenter", false),
+        ("Scale", "1.12.0", "3", "gke", false),
+    ];
+    for (method, version, cpu, evictor, expected) in table {
+        let container = json!({"name": "controller", "image": format!("example.com/controller:{version}"),
+            "args": ["--preference-policy=Respect"]});
+        let dump = Dump::new()
+            .deployment_with("web", &[1], &requests(cpu))
+            .edit("Deployment", "web", &json!({"metadata": {"annotations": {"belay.dev/handover": method}}}))
+            .deployment_with("full", &[2, 3], &requests("4"))
+            .deployment_with("karpenter", &[2], &json!({"spec": {"containers": [container]}}));
+        let args = format!("node-1 --evictor {evictor} -o json --config {}", values.display());
+        let output = dump.run(&belay_binary()?, &args)?;
+        ensure!(
+            output.contains("HandedOver") && output.contains("ExtraNode") == expected,
+            "{method} {version}: {output}"
+        );
+    }
+    Ok(())
+}
+
+#[test]
 fn remaining_pods_are_counted() -> anyhow::Result<()> {
     let selector = json!({"matchLabels": {"app": "web"}});
     let spread = |policy: &str| {
@@ -190,7 +221,8 @@ fn remaining_pods_are_counted() -> anyhow::Result<()> {
         Dump::new().deployment_with("web", &[1, 2, 3], &json!({"spec": {"topologySpreadConstraints": [rule]}}))
     };
     let apart = json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": ZONE, "labelSelector": selector}]}});
-    let mirror = |node: &str| json!({"metadata": {"annotations": {"kubernetes.io/config.mirror": "a"}}, "spec": {"nodeName": node}, "status": {"phase": "Running"}});
+    let mirror = |node: &str| json!({"metadata": {"annotations": {"kubernetes.io/config.mirror": "a"}}, "spec": {"nodeName": node}, "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}});
+    let unready = json!({"status": {"conditions": [{"type": "Ready", "status": "False"}]}});
     let etcd = || {
         ["node-1", "node-2", "node-3"]
             .into_iter()
@@ -214,6 +246,9 @@ fn remaining_pods_are_counted() -> anyhow::Result<()> {
         (spread("Ignore"), "--outage zone", "Recovers Warning:SpreadCountsLostNodes?"),
         (spread("Honor"), "--outage zone", "Recovers"),
         (etcd(), "--outage node", "Recovers"),
+        (etcd().edit("Pod", "etcd-node-1", &unready), "--outage node node-1", "Recovers"),
+        (etcd().edit("Pod", "etcd-node-1", &unready), "--outage node node-2", "Degraded Downtime:ControlPlaneLost"),
+        (etcd().edit("Pod", "etcd-", &unready), "--outage node node-1 node-2", "Degraded Downtime:ControlPlaneLost"),
         (
             etcd().deployment("web", &[1]),
             "--outage node node-1 node-2",

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::busy_support::{self, WORKING, wait_for_hints, worker};
 use crate::karpenter::scene::{NEVER, PATIENCE, cluster};
-use crate::support::{SOON, events_with, hold_of, protected_web};
+use crate::support::{SOON, daemon_pod, events_with, hold_of, protected_web};
 
 /// Starts a protected pod whose replacement takes longer than any test.
 async fn slow_pod(ns: &Namespace, grace_period: i64) -> anyhow::Result<PodInfo> {
@@ -49,7 +49,46 @@ fn with_karpenter(name: &str, values: &Value, body: impl AsyncFnOnce(&Namespace)
     });
 }
 
-/// The AWS provider emits the Event, and then deletes the NodeClaim.
+/// Emits the Event and then deletes the NodeClaim, as the AWS provider does. Returns the time of the notice.
+async fn interrupt(ns: &Namespace, node: &str, seconds_ago: i64) -> anyhow::Result<Timestamp> {
+    let noticed_at = Timestamp::from_second(clock::now().as_second() - seconds_ago)?;
+    let event = json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": "spot", "namespace": "default"},
+        "reason": "SpotInterrupted", "type": "Warning", "firstTimestamp": noticed_at,
+        "involvedObject": {"kind": "Node", "name": node}});
+    ns.cluster().kubectl(["create", "-f", "-"]).stdin(&event.to_string()).ok().await?;
+    delete_node_claim(ns).await?;
+    Ok(noticed_at)
+}
+
+#[test]
+fn spot_interruption_leaves_time_for_the_groups_that_karpenter_evicts_later() {
+    with_karpenter("groups", &json!({}), async |ns: &Namespace| {
+        let pod = slow_pod(ns, 30).await?;
+        let daemon = daemon_pod(ns, "logs", json!({"terminationGracePeriodSeconds": 10})).await?;
+        let skipped = json!({"terminationGracePeriodSeconds": 600, "tolerations": [{"operator": "Exists"}]});
+        daemon_pod(ns, "network", skipped).await?;
+        let dns = ns.web("dns").grace(20).edit(|it| {
+            it.spec.template.spec.get_or_insert_default().priority_class_name = Some("system-cluster-critical".into());
+        });
+        let dns = dns.create().await?;
+        dns.available(SOON).await?;
+        let critical = dns.only_pod().await?;
+        let noticed_at = interrupt(ns, &pod.node, 25).await?;
+
+        let deadline = noticed_at + SignedDuration::from_secs(120 - 30 - 10 - 20);
+        wait_for_deadline(ns, &pod, deadline).await?;
+        let evicted_at = |pod: &PodInfo| {
+            let mut attempts = evictions::attempts(ns)?.into_iter();
+            let attempt = attempts.find(|it| it.user == USER && it.pod == pod.name && it.was_allowed());
+            anyhow::Ok(attempt.context("no eviction")?.answers[0].0)
+        };
+        let last = ns.eventually("the critical pod is evicted", PATIENCE, async || evicted_at(&critical)).await?;
+        let times = [deadline, evicted_at(&daemon)?, last];
+        ensure!(times.is_sorted(), "Karpenter did not evict the groups in sequence: {times:?}");
+        Ok(())
+    });
+}
+
 #[test]
 fn spot_interruption_ends_holds_and_hints_while_pods_still_have_their_grace_period() {
     let values = json!({"busyHints": {"enabled": true, "rules": [busy_support::by_label("job", &json!({}))]}});
@@ -59,12 +98,7 @@ fn spot_interruption_ends_holds_and_hints_while_pods_still_have_their_grace_peri
         ensure!(ns.ready("worker", SOON).await?.node == pod.node, "the pods are on different nodes");
         wait_for_hints(ns, "worker", WORKING, &[]).await?;
         // Most of the two minutes have passed, which keeps the test short.
-        let noticed_at = Timestamp::from_second(clock::now().as_second() - 55)?;
-        let event = json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": "spot", "namespace": "default"},
-            "reason": "SpotInterrupted", "type": "Warning", "firstTimestamp": noticed_at,
-            "involvedObject": {"kind": "Node", "name": pod.node}});
-        ns.cluster().kubectl(["create", "-f", "-"]).stdin(&event.to_string()).ok().await?;
-        delete_node_claim(ns).await?;
+        let noticed_at = interrupt(ns, &pod.node, 55).await?;
 
         wait_for_deadline(ns, &pod, noticed_at + SignedDuration::from_secs(120 - 40)).await?;
         ns.eventually("both pods are evicted", PATIENCE, async || {

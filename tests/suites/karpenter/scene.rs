@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::karpenter::{Consolidation, Pool};
+use belay_e2e::karpenter::{Consolidation, Pool, USER};
 use belay_e2e::metrics;
 use belay_e2e::world::{Belay, Cluster, Namespace, Options, PodInfo, Workload};
 use kube::ResourceExt;
@@ -31,6 +31,12 @@ pub(crate) struct Scene<'a> {
 /// Starts a dedicated cluster for one test.
 pub(crate) fn cluster() -> Cluster {
     Cluster::start(Options::default()).expect("cannot start the cluster")
+}
+
+/// Returns how many NodeClaims Karpenter has created in the cluster.
+pub(crate) fn launches(ns: &Namespace) -> anyhow::Result<usize> {
+    let writes = ns.cluster().writes_by(USER)?;
+    Ok(writes.iter().filter(|write| write.verb == "create" && write.resource == "nodeclaims").count())
 }
 
 impl<'a> Scene<'a> {

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::evictions::{self, Table};
-use belay_e2e::karpenter::{Consolidation, Karpenter, Pool, USER};
-use belay_e2e::world::{Namespace, test_on};
+use belay_e2e::karpenter::{ANNOTATION_DO_NOT_DISRUPT, Consolidation, Karpenter, Pool, USER};
+use belay_e2e::world::{Namespace, PodInfo, ReadinessGate, test_on};
+use kube::ResourceExt as _;
 use serde_json::json;
 
 use crate::handover::scene::{Scene, only_node, web};
 use crate::handover::surge::{up_and_back, written_by_belay};
-use crate::karpenter::scene::{NEVER, PATIENCE, cluster};
-use crate::support::hold_in_phase;
+use crate::karpenter::scene::{NEVER, PATIENCE, cluster, launches};
+use crate::support::{hold_in_phase, protected_web};
 
 /// Three pods with this request fill a node, so a fourth needs a new node.
 const CPU: &str = "1200m";
@@ -58,39 +59,53 @@ fn karpenter_node_termination_causes_no_downtime() {
     });
 }
 
-/// Karpenter simulates every running pod of a terminating node as pending, and has no annotation that exempts a pod
-/// (`pkg/controllers/provisioning/provisioner.go`). docs/integrations/karpenter.md describes the result.
+/// Starts the termination of a full node whose pod has a replacement that does not become ready. Returns the pod once its
+/// annotation has silenced Karpenter.
+async fn start_detach(ns: &Namespace) -> anyhow::Result<(PodInfo, ReadinessGate)> {
+    let web = ns.web("web").grace(1).edit(|deployment| {
+        let spec = deployment.spec.template.spec.get_or_insert_default();
+        spec.containers[0].resources = serde_json::from_value(json!({ "requests": { "cpu": "3" } })).ok();
+    });
+    let (web, victim) = protected_web(web, "handover: Auto").await?;
+    let gate = web.block_readiness();
+    ns.kubectl(["delete", "nodeclaims", "--all", "--wait=false"]).ok().await?;
+    ns.eventually("the pod is detached and annotated", PATIENCE, async || {
+        let meta = ns.get("pod", &victim.name).await?["metadata"].take();
+        let is_annotated = meta["annotations"][ANNOTATION_DO_NOT_DISRUPT].is_string();
+        ensure!(is_annotated && meta["labels"]["belay.dev/detached"] == "true", "{meta}");
+        Ok(())
+    })
+    .await?;
+    Ok((victim, gate))
+}
+
 #[test]
-fn node_that_karpenter_adds_for_a_held_pod_is_consolidated() {
+fn detach_needs_no_extra_node_and_karpenter_continues_if_belay_stops() {
     let cluster = cluster();
-    test_on(&cluster, "extra-node", async |ns: &Namespace| {
+    test_on(&cluster, "stopped", async |ns: &Namespace| {
         let _karpenter = Karpenter::start(&cluster, &[]).await?;
-        cluster.install_belay(json!({})).await?;
+        let belay = cluster.install_belay(json!({})).await?;
         let pool = Pool::create(ns, Consolidation::WhenEmpty, NEVER).await?;
-        // A node has room for one such pod.
-        let web = web(ns, 1).edit(|deployment| {
-            let spec = deployment.spec.template.spec.get_or_insert_default();
-            spec.containers[0].resources = serde_json::from_value(json!({ "requests": { "cpu": "3" } })).ok();
-        });
-        let scene = Scene::create(web, "handover: Detach").await?;
-        let (old_node, gate) = (only_node(&scene.pods)?, scene.web.block_readiness());
-        let open_at_two_new_nodes = async {
-            ns.eventually("Karpenter adds nodes for the held pod and its replacement", PATIENCE, async || {
-                let nodes = pool.nodes().await?;
-                let added = nodes.iter().filter(|node| node.metadata.name.as_ref() != Some(&old_node)).count();
-                ensure!(added >= 2, "Karpenter added {added} nodes");
-                Ok(())
-            })
-            .await?;
-            gate.open();
-            Ok(())
+        let (victim, _gate) = start_detach(ns).await?;
+        // Karpenter has reconsidered the held pod by the time that Belay renews the annotation.
+        let lease = async || {
+            let pod = ns.get("pod", &victim.name).await?;
+            pod["metadata"]["annotations"][ANNOTATION_DO_NOT_DISRUPT].as_str().map(str::to_owned).context("no lease")
         };
-        let delete = ns.kubectl(["delete", "nodeclaims", "--all", "--timeout=120s"]);
-        tokio::try_join!(delete.ok(), open_at_two_new_nodes)?;
-        let added = pool.nodes().await?.len();
-        ensure!(added == 2, "Karpenter added {added} nodes");
-        pool.consolidate(Consolidation::WhenEmpty, Duration::ZERO).await?;
-        pool.wait_until_initialized(1, PATIENCE).await?;
-        scene.ensure_served().await
+        let first = lease().await?;
+        ns.eventually("Belay renews the annotation", PATIENCE, async || {
+            ensure!(lease().await? != first, "it is still {first}");
+            Ok(())
+        })
+        .await?;
+        ensure!(launches(ns)? == 2, "Karpenter launched {} nodes in total", launches(ns)?);
+
+        belay.scale(ns, "controller", 0, PATIENCE).await?;
+        belay.scale(ns, "webhook", 0, PATIENCE).await?;
+        ns.eventually("Karpenter removes the node", PATIENCE, async || {
+            ensure!(pool.nodes().await?.iter().all(|node| node.name_any() != victim.node), "the node still exists");
+            Ok(())
+        })
+        .await
     });
 }

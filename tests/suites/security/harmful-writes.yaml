@@ -33,6 +33,7 @@ policy:
     - metadata: {labels: {app.kubernetes.io/component: webhook}}
     - metadata: {labels: {belay.dev/busy: "true"}}
     - metadata: {annotations: {karpenter.sh/do-not-disrupt: null}}
+    - metadata: {annotations: {karpenter.sh/do-not-disrupt: 1s}}
     - metadata: {annotations: {k8s.v1.cni.cncf.io/networks: other}}
     - metadata: {finalizers: [example.com/forever]}
     - metadata:

@@ -8,7 +8,7 @@ use super::stage::{ACCOUNTS, RBAC, ensure_denied, grant_hook_permissions};
 use crate::detach::stage::{detached_without_capacity, returned};
 use crate::handover::scene::handed_over;
 use crate::handover::surge;
-use crate::support::{SOON, evict, hold_in_phase, holds, protected_web};
+use crate::support::{SOON, awaiting_capacity, evict, hold_in_phase, holds, protected_web};
 
 const WORKLOADS: [&str; 8] = [
     "/apis/apps/v1/~/deployments",
@@ -89,7 +89,7 @@ fn upgrade_undoes_handovers_only_in_namespaces_that_leave_the_scope() {
         let (web, original) = detached_without_capacity(detached).await?;
         let start_surge = async |ns: &Namespace| {
             ns.nodes(1).await?;
-            let (_, victim) = protected_web(ns.web("web"), "handover: Scale").await?;
+            let (_, victim) = protected_web(ns.web("web"), &awaiting_capacity("Scale")).await?;
             ns.cordon(&victim.node).await?;
             evict(ns, &victim.name).await?;
             surge::begun(ns, "deployment", "web").await.map(|record| (victim, record))

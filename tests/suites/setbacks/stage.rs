@@ -23,11 +23,13 @@ pub(crate) fn setback(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::
     });
 }
 
-/// Creates a protected pod and cordons the only node. Replacement pods are unschedulable until the test adds a node.
+/// Creates a protected pod and cordons all nodes. Replacement pods are unschedulable until the test adds a node.
+/// The pod remains held, because the other cordoned node can return.
 pub(crate) async fn without_capacity(web: Web<'_>, spec: &str) -> anyhow::Result<(Workload, PodInfo)> {
     let ns = web.namespace();
     ns.nodes(1).await?;
     let (web, victim) = protected_web(web, spec).await?;
+    ns.cordon(&ns.nodes(1).await?[0]).await?;
     ns.cordon(&victim.node).await?;
     Ok((web, victim))
 }

@@ -51,7 +51,7 @@ fn pod_deleted_during_hold_ends_as_victim_gone() {
         held_with(ns, &victim, "is unschedulable").await?;
         ns.kubectl(["delete", "pod", &victim.name, "--wait=false"]).ok().await?;
         ends_as(ns, &victim, "VictimGone").await?;
-        policy_status_contains(ns, "another client deleted the pod").await
+        policy_status_contains(ns, "the pod was removed before a replacement was available").await
     });
 }
 

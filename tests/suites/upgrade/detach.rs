@@ -8,12 +8,17 @@ use serde_json::json;
 use super::{helm, helm_with_values, start_blocked_surge, upgrade};
 use crate::detach::stage::{detached, detached_without_capacity, evict_once, gone, returned};
 use crate::handover::scene::handed_over;
-use crate::support::{SOON, evict, evict_until_allowed, protected_web};
+use crate::support::{SOON, awaiting_capacity, evict, evict_until_allowed, protected_web};
 
 #[test]
 fn detached_pods_survive_upgrade_and_rollback_from_latest_release() {
-    let chart = released::LATEST.source().unwrap().join("charts/belay").display().to_string();
-    let old_binary = released::LATEST.binary().unwrap();
+    upgrade_and_roll_back(released::LATEST);
+}
+
+#[expect(clippy::unwrap_used, reason = "it is the body of several tests")]
+pub(super) fn upgrade_and_roll_back(release: released::Release) {
+    let chart = release.source().unwrap().join("charts/belay").display().to_string();
+    let old_binary = release.binary().unwrap();
     test_alone("detached", async |ns: &Namespace| {
         Belay::prepare(ns.cluster()).await?;
         Belay::register_image(ns.cluster(), "old", old_binary);
@@ -27,7 +32,7 @@ fn detached_pods_survive_upgrade_and_rollback_from_latest_release() {
         upgrade(ns).await?;
         let victim = complete_handover(ns, &web, &victim).await?;
 
-        // After the rollback, `Auto` would choose a restart, but must finish the handover that has detached the pod.
+        // After a rollback to 0.3.0, `Auto` would choose a restart, but must finish the handover that has detached the pod.
         ns.apply(&policy("web", "handover: Auto\nonBlocked: Wait")).await?;
         Belay::in_cluster(ns.cluster()).held_by_all(ns, &victim.name, SOON).await?;
         evict_once(ns, &victim).await?;
@@ -81,7 +86,7 @@ pub(super) fn roll_back_as_documented_and_uninstall() {
         .await?;
         let (web, victim) = detached_without_capacity(ns).await?;
 
-        ns.apply(&policy("web", "handover: Scale")).await?;
+        ns.apply(&policy("web", &awaiting_capacity("Scale"))).await?;
         let chart = Belay::chart()?;
         helm(ns, &["upgrade", "belay", &chart, "--reuse-values", "--set=evictionHold.detach.enabled=false"]).await?;
         returned(ns, &web, &victim).await?;

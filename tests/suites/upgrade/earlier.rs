@@ -1,8 +1,11 @@
 //! The upgrades from the releases before the latest one. Only the release run builds these commits.
 
-use belay_e2e::programs::released::{FIRST, SECOND, THIRD};
+use belay_e2e::programs::released::{FIRST, FOURTH, SECOND, THIRD};
 
-use super::{commands, detach, ensure_workload_is_read, exchange_plans_and_snapshots, restarts, upgrade_and_roll_back};
+use super::{
+    commands, detach, ensure_workload_is_read, exchange_plans_and_snapshots, exchange_plans_snapshots_and_baselines,
+    restarts, upgrade_and_roll_back,
+};
 
 #[test]
 fn holds_and_surges_survive_upgrade_and_rollback_from_first_release() {
@@ -47,4 +50,29 @@ fn min_ready_seconds_is_restored_after_upgrade_and_rollback_from_third_release()
 #[test]
 fn no_pod_stays_detached_after_the_documented_rollback_to_third_release_or_an_uninstall() {
     detach::roll_back_as_documented_and_uninstall();
+}
+
+#[test]
+fn holds_and_surges_survive_upgrade_and_rollback_from_fourth_release() {
+    upgrade_and_roll_back(FOURTH, "is unschedulable");
+}
+
+#[test]
+fn plans_snapshots_and_baselines_are_compatible_with_fourth_release() {
+    exchange_plans_snapshots_and_baselines(FOURTH);
+}
+
+#[test]
+fn concurrent_commands_with_several_nodes_survive_upgrade_and_rollback_from_fourth_release() {
+    commands::upgrade_and_roll_back_concurrent_commands(FOURTH);
+}
+
+#[test]
+fn min_ready_seconds_is_restored_after_upgrade_and_rollback_from_fourth_release() {
+    restarts::upgrade_and_roll_back(FOURTH);
+}
+
+#[test]
+fn detached_pods_survive_upgrade_and_rollback_from_fourth_release() {
+    detach::upgrade_and_roll_back(FOURTH);
 }

@@ -5,7 +5,7 @@ use belay_e2e::programs::released::{self, Release};
 use belay_e2e::world::{Belay, Namespace, PodInfo, Workload, test_alone};
 use serde_json::json;
 
-use crate::support::{SOON, evict, hold_in_phase, policy, protected, protected_web};
+use crate::support::{SOON, awaiting_capacity, evict, hold_in_phase, policy, protected, protected_web};
 use crate::upgrade::{helm_with_values, upgrade};
 
 /// The label with the original `minReadySeconds`.
@@ -29,14 +29,14 @@ pub(super) fn upgrade_and_roll_back(release: Release) {
         helm_with_values(ns, &install, &json!({})).await?;
         ns.nodes(1).await?;
         let web = ns.web("web").edit(|deployment| deployment.spec.min_ready_seconds = Some(ORIGINAL_SECONDS));
-        let (web, victim) = protected_web(web, "handover: Auto").await?;
-
-        // The earlier version's `Auto` restarts a single replica, and the handover must keep that method.
+        // Before 0.4.0, `Auto` restarts a single replica, and the handover must keep that method.
+        let method = if [released::THIRD, released::FOURTH].contains(&release) { "Auto" } else { "Restart" };
+        let (web, victim) = protected_web(web, &awaiting_capacity(method)).await?;
         start_blocked_restart(ns, &victim).await?;
         upgrade(ns).await?;
         let victim = complete_restart(ns, &web, &victim).await?;
 
-        ns.apply(&policy("web", "handover: Restart")).await?;
+        ns.apply(&policy("web", &awaiting_capacity("Restart"))).await?;
         protected(ns, "web").await?;
         start_blocked_restart(ns, &victim).await?;
         helm_with_values(ns, &["rollback", "belay", "1"], &json!({})).await?;

@@ -1,22 +1,19 @@
-//! `--changed`: finds the stages that the changed files can affect.
+//! Decides which files can affect a stage, for `--changed` and for reusing a pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 
-use super::stages::{CHARTS, Inputs, STAGES, SUITES, Stage, Suite};
+use super::stages::{CHARTS, Inputs, STAGES, SUITES, Stage, Suite, Tier};
 use crate::workspace::{self, Package};
 
 /// The package of the `belay` binary.
 const BELAY: &str = "belay";
 
-/// The binary links these crates, but runs them only for plans, forecasts and `belay fit`.
-const SIMULATION: [&str; 3] = ["belay-forecast", "belay-planner", "belay-simulate"];
-
 /// The prefixes of the files that only `format`, `lint` and `unit` read.
-const QUICK_FILES: [&str; 10] = [
+const QUICK_FILES: [&str; 11] = [
     "CHANGELOG.md",
     "CONTRIBUTING.md",
     "SECURITY.md",
@@ -24,6 +21,7 @@ const QUICK_FILES: [&str; 10] = [
     "clippy.toml",
     "contributing/",
     "fuzz/",
+    "release/",
     "rustfmt.toml",
     "tests/benches/",
     "tests/oracles/benches/",
@@ -72,6 +70,7 @@ fn changed_files(repository: &Path, base: &str) -> anyhow::Result<Vec<String>> {
 }
 
 /// What a changed file is part of.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Change<'a> {
     /// Only the quick stages read the file.
     Quick,
@@ -83,14 +82,14 @@ enum Change<'a> {
 }
 
 /// The dependencies between the parts of the workspace.
-struct Graph {
+pub(super) struct Graph {
     packages: Vec<Package>,
     /// The source text of each top-level module of the end-to-end suites.
     suite_modules: BTreeMap<String, String>,
 }
 
 impl Graph {
-    fn read() -> anyhow::Result<Self> {
+    pub(super) fn read() -> anyhow::Result<Self> {
         let root = workspace::root_dir().join(SUITES_DIR);
         let mut suite_modules = BTreeMap::<String, String>::new();
         let mut paths = vec![root.clone()];
@@ -110,14 +109,29 @@ impl Graph {
 
     /// Returns the names of the stages that these files can affect. Fails if the effect of a file is unknown.
     fn affected(&self, files: &[String]) -> anyhow::Result<BTreeSet<&'static str>> {
-        let mut changes = Vec::new();
-        for file in files {
-            changes.push(self.classify(file).with_context(|| format!("{file} can affect any stage"))?);
+        if let Some(file) = files.iter().find(|file| self.classify(file).is_none()) {
+            bail!("{file} can affect any stage");
         }
         let is_affected = |stage: &&Stage| {
-            matches!(stage.inputs, Inputs::Everything) || changes.iter().any(|change| self.affects(change, stage))
+            stage.tier == Tier::Quick || self.inputs(stage, files.iter().map(String::as_str)).next().is_some()
         };
         Ok(STAGES.iter().filter(is_affected).map(|stage| stage.name).collect())
+    }
+
+    /// Returns the files that can affect a stage, including each file whose effect is unknown.
+    pub(super) fn inputs<'a>(
+        &'a self,
+        stage: &'a Stage,
+        files: impl Iterator<Item = &'a str>,
+    ) -> impl Iterator<Item = &'a str> {
+        let mut known = BTreeMap::new();
+        files.filter(move |file| match (stage.inputs, self.classify(file)) {
+            (Inputs::Everything, _) | (_, None) => true,
+            (Inputs::Code, _) => !is_page(file),
+            (_, Some(change)) => {
+                has_prefix(file, stage.subject) || *known.entry(change).or_insert_with(|| self.affects(change, stage))
+            }
+        })
     }
 
     fn classify<'a>(&'a self, file: &'a str) -> Option<Change<'a>> {
@@ -146,22 +160,21 @@ impl Graph {
         (nested.count() == 1).then_some(Change::Package(&package.name))
     }
 
-    fn affects(&self, change: &Change<'_>, stage: &Stage) -> bool {
-        match *change {
+    fn affects(&self, change: Change<'_>, stage: &Stage) -> bool {
+        match change {
             Change::Quick => false,
             Change::File(file) => match stage.inputs {
-                Inputs::Everything => true,
+                Inputs::Everything | Inputs::Code => true,
                 Inputs::Crates => false,
                 Inputs::Files(prefixes) => has_prefix(file, prefixes),
-                Inputs::Belay | Inputs::BelayWithoutSimulation => file.starts_with(CHARTS),
+                Inputs::BelayWithout(_) => file.starts_with(CHARTS),
             },
             Change::SuiteModule(module) => stage.suite().is_some_and(|suite| self.modules_of(suite).contains(module)),
             Change::Package(package) => {
                 let is_input = match stage.inputs {
-                    Inputs::Everything | Inputs::Crates => true,
+                    Inputs::Everything | Inputs::Code | Inputs::Crates => true,
                     Inputs::Files(_) => false,
-                    Inputs::Belay => self.dependencies(vec![BELAY], &[]).contains(package),
-                    Inputs::BelayWithoutSimulation => self.dependencies(vec![BELAY], &SIMULATION).contains(package),
+                    Inputs::BelayWithout(unused) => self.dependencies(vec![BELAY], unused).contains(package),
                 };
                 is_input || stage.suite().is_some_and(|suite| self.packages_of(suite).contains(package))
             }
@@ -194,6 +207,12 @@ impl Graph {
             modules.filter(|other| source.contains(&format!("{other}::"))).collect()
         })
     }
+}
+
+/// A crate's own Markdown is not a page, because its doc comments can include it.
+fn is_page(file: &str) -> bool {
+    let is_markdown = Path::new(file).extension().is_some_and(|extension| extension == "md");
+    is_markdown && (has_prefix(file, &["contributing/", "docs/"]) || !file.contains('/'))
 }
 
 fn has_prefix(file: &str, prefixes: &[&str]) -> bool {

@@ -1,7 +1,8 @@
-//! Stores the result of each stage, for `--failed` and for resuming the release run.
+//! Stores the result of each stage, for `--failed` and for reusing a pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,8 +11,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 
+use super::changes::Graph;
 use super::runner::Outcome;
 use super::selection::Selected;
+use super::stages::Stage;
 use super::steps::{self, Step};
 use crate::workspace;
 
@@ -33,11 +36,15 @@ pub(super) struct Failure {
     pub(super) is_release: bool,
 }
 
+/// The mode and Git's object ID of each file, by path.
+type Tree = BTreeMap<String, String>;
+
 pub(super) struct Results {
     path: PathBuf,
     repository: PathBuf,
     /// The files when the run started, or `None` if Git cannot identify them.
-    tree: Option<String>,
+    tree: Option<Tree>,
+    graph: Graph,
     /// The version of Cargo, which identifies the toolchain.
     toolchain: String,
     /// The environment variables that change what the tests do.
@@ -65,13 +72,16 @@ impl Results {
             path: directory.join("results.json"),
             repository,
             tree: None,
+            graph: Graph::read()?,
             toolchain,
             variables,
             passed_steps: Mutex::default(),
         };
         results.read()?;
-        results.tree =
-            results.current_tree().inspect_err(|error| eprintln!("this run cannot be resumed: {error:#}")).ok();
+        results.tree = results
+            .current_tree()
+            .inspect_err(|error| eprintln!("this run neither reuses nor stores a pass: {error:#}"))
+            .ok();
         Ok(results)
     }
 
@@ -114,8 +124,11 @@ impl Results {
         } else if has_stage_passed {
             result.failure = Failure::default();
             // A stage can have read files that were edited during the run.
-            if let Some(tree) = self.tree.as_ref().filter(|tree| self.current_tree().is_ok_and(|now| now == **tree)) {
-                result.passed_with.retain(|key| key.starts_with(tree));
+            let digest = |tree: &Tree| self.digest(step.selected.stage, tree);
+            if let Some(before) = self.tree.as_ref().map(digest)
+                && self.current_tree().is_ok_and(|now| digest(&now) == before)
+            {
+                result.passed_with.retain(|key| key.starts_with(&before));
                 result.passed_with.extend(self.key(step.selected));
             }
         }
@@ -129,18 +142,29 @@ impl Results {
     fn key(&self, selected: &Selected) -> Option<String> {
         // The binary at that path can change without a trace.
         let tree = self.tree.as_ref().filter(|_| !self.variables.contains_key(OsStr::new(workspace::BELAY_BIN)))?;
-        Some(format!("{tree} {} {:?} {:?}", self.toolchain, selected.needs(), self.variables))
+        let digest = self.digest(selected.stage, tree);
+        Some(format!("{digest} {} {:?} {:?}", self.toolchain, selected.needs(), self.variables))
     }
 
-    /// Returns Git's ID for the contents of the work tree, including untracked files. It does not change Git's index.
-    fn current_tree(&self) -> anyhow::Result<String> {
+    /// Hashes the files that can affect a stage. The hash function can change only with the toolchain.
+    fn digest(&self, stage: &Stage, tree: &Tree) -> String {
+        let mut hasher = DefaultHasher::new();
+        for file in self.graph.inputs(stage, tree.keys().map(String::as_str)) {
+            tree.get_key_value(file).hash(&mut hasher);
+        }
+        format!("{:016x}", hasher.finish())
+    }
+
+    /// Returns the files of the work tree, including untracked ones. It does not change Git's index.
+    fn current_tree(&self) -> anyhow::Result<Tree> {
         let index = self.path.with_extension(format!("{}.index", std::process::id()));
         let git = |args: &[&str]| {
             workspace::git(Command::new("git").current_dir(&self.repository).env("GIT_INDEX_FILE", &index), args)
         };
-        let tree = git(&["add", "--all"]).and_then(|_| git(&["write-tree"]))?;
+        let listing = git(&["add", "--all"]).and_then(|_| git(&["ls-files", "--stage", "-z"]))?;
         std::fs::remove_file(&index).with_context(|| format!("cannot remove {}", index.display()))?;
-        Ok(tree.trim().to_owned())
+        let entries = listing.split_terminator('\0').filter_map(|entry| entry.split_once('\t'));
+        Ok(entries.map(|(content, path)| (path.to_owned(), content.to_owned())).collect())
     }
 
     /// Returns a stage's stored result. [`Results::open`] has already reported an unreadable file.

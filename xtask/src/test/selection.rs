@@ -25,11 +25,11 @@ pub(super) struct SelectionArgs {
     #[arg(long, conflicts_with_all = ["all", "stages"])]
     extended: bool,
     /// The release run: every stage, with the newest Kubernetes and the real oracles. It does not repeat a stage that has
-    /// passed on the same files.
+    /// passed with the same inputs.
     #[arg(long)]
     all: bool,
-    /// Skip the stages that the changes since this commit or branch cannot affect. Add the stages of the release run whose
-    /// subject has changed.
+    /// Skip the stages that the changes since this commit or branch cannot affect, and those that have passed with the
+    /// same inputs. Add the stages whose subject has changed.
     #[arg(long, value_name = "BASE", num_args = 0..=1, default_missing_value = "origin/main", value_parser = NonEmptyStringValueParser::new(), conflicts_with = "stages")]
     changed: Option<String>,
     /// Run only the tests that have failed and have not passed since.
@@ -121,17 +121,21 @@ impl SelectionArgs {
         Ok(selected)
     }
 
-    /// Removes the stages that the release run does not have to repeat.
+    fn reuses_passes(&self) -> bool {
+        self.all || self.changed.is_some()
+    }
+
+    /// Removes the stages that do not have to be repeated.
     pub(super) fn resume(&self, selected: &mut Vec<Selected>, results: &Results) -> anyhow::Result<()> {
         // The oracles would answer from the recordings, and the other tests would compare nothing.
         ensure!(
             !self.all || std::env::var_os("UPDATE_GOLDEN").is_none(),
             "the release run must compare the generated files; unset UPDATE_GOLDEN"
         );
-        let has_passed = |one: &mut Selected| self.all && one.is_whole() && results.has_passed(one);
+        let has_passed = |one: &mut Selected| self.reuses_passes() && one.is_whole() && results.has_passed(one);
         let passed: Vec<_> = selected.extract_if(.., has_passed).map(|one| one.stage.name).collect();
         if !passed.is_empty() {
-            println!("passed on the same files: {}", passed.join(", "));
+            println!("passed with the same inputs: {}", passed.join(", "));
             println!("to repeat these stages, delete {}", results.path().display());
         }
         Ok(())

@@ -67,20 +67,26 @@ pub(super) enum Work {
     Suite(Suite),
 }
 
-/// What can change the result of a stage, for `--changed`. The code of a suite and the crates that it links always can.
+/// What can change the result of a stage. Its subject, the code of its suite and the crates that the suite links always can.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Inputs {
     /// Any file.
     Everything,
+    /// Any file except a page of the documentation.
+    Code,
     /// The code of every crate.
     Crates,
     /// The files whose paths have one of these prefixes.
     Files(&'static [&'static str]),
-    /// The chart and the `belay` binary.
-    Belay,
-    /// Like `Belay`, except for the crates that only plans, forecasts and `belay fit` run.
-    BelayWithoutSimulation,
+    /// The chart and the `belay` binary, except for these crates, which the binary links but the stage does not run.
+    BelayWithout(&'static [&'static str]),
 }
+
+/// The crates that only plans, forecasts, `belay fit` and `belay drain` run. `belay-simulate` is not one of them, because
+/// the policy controller checks quotas with it.
+const SIMULATION: &[&str] = &["belay-drain", "belay-forecast", "belay-manifests", "belay-planner"];
+
+const ALL_OF_BELAY: Inputs = Inputs::BelayWithout(&[]);
 
 /// Tests of one test binary that run in their own process or processes.
 #[derive(Debug)]
@@ -152,7 +158,7 @@ const fn tests(binary: &'static str, prefixes: &'static [&'static str], load: us
     Work::Suite(Suite { binary, prefixes, shards: 1, threads: 2, load })
 }
 
-/// Returns an end-to-end suite that runs no plan, forecast or `belay fit`.
+/// Returns an end-to-end suite that runs no crate of [`SIMULATION`].
 const fn suite(
     name: &'static str,
     tier: Tier,
@@ -162,7 +168,7 @@ const fn suite(
 ) -> Stage {
     let [shards, threads, load] = sizes;
     let work = Work::Suite(Suite { binary: SUITES, prefixes, shards, threads, load });
-    stage(name, tier, cpu_budget, work, Inputs::BelayWithoutSimulation)
+    stage(name, tier, cpu_budget, work, Inputs::BelayWithout(SIMULATION))
 }
 
 /// The licenses, banned crates and sources. Advisories are checked at a release, because they appear without any change.
@@ -171,10 +177,10 @@ const DENY_CHECKS: Work = Work::Tool(&DENY, &["--workspace", "check", "licenses"
 /// The stages after `unit` run concurrently and start in this order, so the longest ones come first. The number after
 /// the tier is the CPU budget. The three numbers of a suite are its shards, threads and load.
 pub(super) static STAGES: &[Stage] = &[
-    stage("format", Tier::Quick, 30, Work::Format, Inputs::Everything),
-    stage("lint", Tier::Quick, 600, Work::Lint, Inputs::Everything),
+    stage("format", Tier::Quick, 30, Work::Format, Inputs::Code),
+    stage("lint", Tier::Quick, 600, Work::Lint, Inputs::Code),
     stage("unit", Tier::Quick, 470, Work::Unit, Inputs::Everything),
-    Stage { package: Some(BUILDAH), ..stage("image", Tier::Release, 4000, Work::Image, Inputs::Belay) }.subject(&[
+    Stage { package: Some(BUILDAH), ..stage("image", Tier::Release, 4000, Work::Image, ALL_OF_BELAY) }.subject(&[
         "Dockerfile",
         ".dockerignore",
         "image/",
@@ -188,14 +194,17 @@ pub(super) static STAGES: &[Stage] = &[
     // Most of its time is spent waiting for deadlines.
     suite("differential", Tier::Extended, 180, &["differential::"], [1, 1, 50]),
     suite("drain-upgrades", Tier::Release, 90, &["differential::drain_command_"], [1, 1, 20])
-        .with_simulation()
-        .subject(&["tests/suites/differential/belay_drain.rs"]),
+        .with_drain()
+        .subject(&["tests/suites/differential/agreement.rs", "tests/suites/differential/belay_drain.rs"]),
     suite("situations", Tier::Release, 400, &["differential::situation_"], [1, 1, 100])
         .needs(&[Need::KedaCrd])
         .subject(&["tests/suites/differential/situations.rs"]),
     suite("execute", Tier::Extended, 500, &["execute::"], [1, 4, 100]).with_simulation().needs(&[Need::Karpenter]),
     suite("cost", Tier::Extended, 300, &["cost::"], [2, 1, 50]),
     suite("karpenter", Tier::Extended, 440, &["karpenter::"], [1, 3, 80]).with_simulation().needs(&[Need::Karpenter]),
+    suite("karpenter-launches", Tier::Release, 500, &["karpenter::launches::"], [1, 3, 80])
+        .needs(&[Need::Karpenter])
+        .subject(&["crates/decide/src/handover/do_not_disrupt", "tests/suites/karpenter/launches.rs"]),
     suite("upgrade", Tier::Extended, 360, &["upgrade::"], [1, 2, 100])
         .with_simulation()
         .needs(&[Need::Karpenter, Need::LatestRelease]),
@@ -209,18 +218,21 @@ pub(super) static STAGES: &[Stage] = &[
     suite("timeouts", Tier::Release, 150, &["setbacks::abandoned::"], [1, 7, 25])
         .subject(&["tests/suites/setbacks/abandoned.rs"]),
     suite("soak", Tier::Release, 400, &["soak::"], [1, 1, 100]).subject(&["tests/src/soak", "tests/suites/soak"]),
-    suite("forecast", Tier::Default, 300, &["forecast::"], [1, 2, 80]).with_simulation(),
+    suite("forecast", Tier::Default, 300, &["forecast::"], [1, 2, 80])
+        .with_simulation()
+        .subject(&["docs/examples/snapshot-role.yaml"]),
     suite("cost-order", Tier::Default, 150, &["cost::order::", "cost::bind::"], [1, 1, 50]),
-    suite("e2e", Tier::Default, 300, &["e2e::"], [1, 4, 90]),
+    suite("e2e", Tier::Default, 300, &["e2e::"], [1, 4, 90]).with_simulation(),
     suite("security", Tier::Default, 200, &["security::"], [1, 2, 80]),
     suite("plan", Tier::Default, 100, &["plan::"], [1, 2, 50]).with_simulation(),
     suite("handover", Tier::Extended, 290, &["handover::"], [1, 4, 65]).needs(&[Need::KedaCrd]),
-    suite("drain", Tier::Extended, 260, &["drain::"], [1, 6, 120]).with_simulation().subject(&[
+    suite("drain", Tier::Extended, 260, &["drain::"], [1, 6, 120]).with_drain().subject(&[
+        "crates/drain/",
         "README.md",
         "docs/examples/drain-role.yaml",
         "docs/images/drain-terminal.svg",
     ]),
-    suite("recovery", Tier::Extended, 120, &["recovery::"], [1, 7, 60]).with_simulation(),
+    suite("recovery", Tier::Extended, 120, &["recovery::"], [1, 7, 60]).with_drain(),
     suite("detach", Tier::Extended, 110, &["detach::"], [1, 5, 60]),
     suite("busy", Tier::Extended, 200, &["busy::"], [1, 1, 50]),
     suite("setbacks", Tier::Extended, 160, &["setbacks::"], [1, 4, 70]),
@@ -228,6 +240,11 @@ pub(super) static STAGES: &[Stage] = &[
     suite("rollouts", Tier::Release, 100, &["rollouts::"], [1, 3, 40])
         .needs(&[Need::ArgoRollouts])
         .subject(&["tests/go/argo-rollouts/", "tests/suites/rollouts"]),
+    suite("argo-cd", Tier::Release, 300, &["argo_cd::"], [1, 1, 100]).needs(&[Need::ArgoCd]).subject(&[
+        "docs/integrations/gitops.md",
+        "tests/src/argo_cd",
+        "tests/suites/argo_cd",
+    ]),
     suite("descheduler", Tier::Release, 100, &["handover::evictors::descheduler_"], [1, 1, 50])
         .needs(&[Need::Descheduler, Need::KedaCrd])
         .subject(&["tests/go/descheduler/", "tests/src/descheduler", "tests/suites/handover/evictors.rs"]),
@@ -279,9 +296,14 @@ pub(super) fn ensure_known<'a>(mut given: impl Iterator<Item = &'a String>) -> a
 }
 
 impl Stage {
-    /// Marks an end-to-end suite that can run any part of Belay.
+    /// Marks an end-to-end suite that can run any part of Belay except `belay drain`.
     const fn with_simulation(self) -> Self {
-        Self { inputs: Inputs::Belay, ..self }
+        Self { inputs: Inputs::BelayWithout(&["belay-drain"]), ..self }
+    }
+
+    /// Marks an end-to-end suite that can run any part of Belay.
+    const fn with_drain(self) -> Self {
+        Self { inputs: ALL_OF_BELAY, ..self }
     }
 
     const fn needs(self, needs: &'static [Need]) -> Self {

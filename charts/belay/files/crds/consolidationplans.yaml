@@ -1257,6 +1257,8 @@ spec:
                       - AssumedSetting
                       - EstimatedAllocatable
                       - EstimatedPrices
+                      - StuckAttachment
+                      - ExtraNode
                       type: string
                   required:
                   - message

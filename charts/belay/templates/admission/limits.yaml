@@ -110,6 +110,14 @@ spec:
         && (key.startsWith("belay.dev/") || !(key in variables.{{ $type }}sAfter))
         )).map(key, "{{ $type }} " + string(key))
         {{- end }}
+    # A Detach handover sets do-not-disrupt to a duration, and renews only the value that it has recorded.
+    - name: leases
+      expression: >-
+        variables.resource == "pods" && variables.mayStart && {{ not (empty $enabled.detach) }}
+        && string(variables.annotationsAfter[?"karpenter.sh/do-not-disrupt"].orValue("")).matches("^[0-9]+s$")
+        && (!("karpenter.sh/do-not-disrupt" in variables.annotationsBefore)
+        || ("karpenter.sh/do-not-disrupt=" + string(variables.annotationsBefore["karpenter.sh/do-not-disrupt"]))
+        in string(variables.annotationsBefore[?"belay.dev/held-annotations"].orValue("")).split(","))
     # The keys that Belay changes on objects that it otherwise does not modify.
     - name: exceptions
       expression: >-
@@ -120,6 +128,7 @@ spec:
         + (variables.resource == "nodes"
         && variables.labelsBefore[?"node.kubernetes.io/exclude-from-external-load-balancers"].orValue("") == "belay"
         ? ["label node.kubernetes.io/exclude-from-external-load-balancers"] : [])
+        + (variables.leases ? ["annotation karpenter.sh/do-not-disrupt"] : [])
     - name: countField
       expression: >-
         {"deployments": "replicas", "rollouts": "replicas", "horizontalpodautoscalers": "minReplicas",

@@ -55,10 +55,12 @@ impl ApplyError {
         matches!(self, Self::NotLeading { .. } | Self::Conflict { .. } | Self::Gone { .. })
     }
 
-    /// Returns whether a patch failed authorization (`forbiddenMessage` in the API server's `responsewriters/errors.go`) or
+    /// Returns whether a request failed authorization (`forbiddenMessage` in the API server's `responsewriters/errors.go`) or
     /// authentication. An admission denial has a different message.
     pub fn is_missing_permission(&self) -> bool {
-        matches!(self, Self::Forbidden { message, .. } if message.contains(" cannot patch ") || message.contains("Unauthorized"))
+        let Self::Forbidden { message, .. } = self else { return false };
+        let denials = ["get", "list", "watch", "create", "patch"].map(|verb| format!(" cannot {verb} resource"));
+        message.contains("Unauthorized") || denials.iter().any(|denial| message.contains(denial))
     }
 
     /// Returns whether the `NamespaceLifecycle` admission plugin denied the request.

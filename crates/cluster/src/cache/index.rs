@@ -14,6 +14,7 @@ mod namespaces;
 mod neighbors;
 mod nodes;
 mod obstacles;
+mod removals;
 mod sinks;
 mod stranded;
 mod terminations;
@@ -77,6 +78,7 @@ struct State {
     pods_by_set: HashMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// ReplicaSet UIDs of the pods on each node, with one entry per pod.
     sets_by_node: HashMap<Arc<str>, Vec<Arc<str>>>,
+    ordered_pods: neighbors::OrderedPods,
     replica_sets: NamespacedMap<ReplicaSetView>,
     /// Names of ReplicaSets by the UID of their Deployment.
     sets_by_deployment: HashMap<Box<str>, BTreeSet<Box<str>>>,
@@ -152,6 +154,7 @@ impl Index {
             pods,
             pods_by_set,
             sets_by_node,
+            ordered_pods,
             replica_sets,
             sets_by_deployment,
             set_owner,
@@ -177,6 +180,7 @@ impl Index {
         pods.is_empty()
             && pods_by_set.is_empty()
             && sets_by_node.is_empty()
+            && ordered_pods.is_empty()
             && replica_sets.is_empty()
             && sets_by_deployment.is_empty()
             && set_owner.is_empty()

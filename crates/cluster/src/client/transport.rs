@@ -27,6 +27,7 @@ pub(super) type Transport = BoxCloneSyncService<Request<Body>, Response<Incoming
 type Dialer = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<TcpStream>>, BoxError>;
 
 /// The socket and pool options, which kube's builder does not offer.
+#[derive(Clone)]
 pub(super) struct Connections {
     pub(super) tcp: HttpConnector,
     pub(super) pool: legacy::Builder,

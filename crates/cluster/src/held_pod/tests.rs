@@ -57,6 +57,28 @@ fn annotation_that_another_client_changed_is_kept() {
 }
 
 #[test]
+fn do_not_disrupt_is_renewed_and_removed_only_if_belay_set_it() {
+    let set = |meta: &ObjectMeta, seconds| changed(meta, set_do_not_disrupt(meta, seconds));
+    let seconds = |meta: &ObjectMeta| Some(read_do_not_disrupt(meta, Some(detachment().since))?.seconds.map(u32::from));
+    let original = pod(&json!({}));
+    let annotated = set(&original, Some(70));
+    assert_eq!((read(&annotated), seconds(&annotated)), (Some(HoldMark::Labeled), Some(Some(70))));
+    let renewed = set(&changed(&annotated, mark(&annotated, Some(&detachment()))), Some(100));
+    assert_eq!((annotation(&renewed, DO_NOT_DISRUPT), seconds(&renewed)), (Some("100s"), Some(Some(100))));
+    assert_eq!(seconds(&set(&renewed, None)), Some(None));
+    for meta in [&annotated, &renewed, &set(&renewed, None)] {
+        assert_eq!(changed(meta, unmark(meta)), original);
+    }
+    assert_eq!(read_do_not_disrupt(&original, None), None, "without a start time, a duration never expires");
+
+    for (mut meta, value) in [(original, "100s"), (renewed.clone(), "true"), (renewed, "1h")] {
+        meta.annotations.get_or_insert_default().insert(DO_NOT_DISRUPT.into(), value.into());
+        assert_eq!((seconds(&meta), set(&meta, Some(5)), set(&meta, None)), (None, meta.clone(), meta.clone()));
+        assert_eq!(changed(&meta, unmark(&meta)), pod(&json!({DO_NOT_DISRUPT: value})));
+    }
+}
+
+#[test]
 fn record_cannot_give_the_pod_another_kind_of_owner_or_remove_other_keys() {
     let original = pod(&json!({"keep": "me"}));
     let node = json!({"apiVersion": "v1", "kind": "Node", "name": "n", "uid": "n", "controller": true});

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use belay_decide::handover::plan::{Outlook, OutlookQuery};
+use belay_decide::view::STALL_WAIT;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Event, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -34,7 +35,8 @@ const SCALE_UP_DURATION: SignedDuration = SignedDuration::from_mins(5);
 
 /// The Event with which a kubelet starts to pull an image, and those with which it ends (`pkg/kubelet/events`).
 const PULLING: &str = "Pulling";
-const PULL_ENDED: [&str; 3] = ["Pulled", "Failed", "BackOff"];
+const PULLED: &str = "Pulled";
+const PULL_ENDED: [&str; 3] = [PULLED, "Failed", "BackOff"];
 
 /// Reads the budgets and Events that can be a reason for a hold. `is_node_launching` is the evidence of NodeClaims.
 pub async fn outlook(
@@ -65,12 +67,12 @@ pub async fn progress(
         outlook.is_node_being_added = unless_forbidden(is_node_being_added(client, namespace, query, now).await)?;
     }
     let events = unless_forbidden(events_of(client, namespace, &query.creating).await)?;
-    outlook.is_pulling_image = events.iter().any(|events| reports_pull(events));
+    outlook.is_pulling_image = events.iter().any(|events| reports_pull(events, now));
     Ok(outlook)
 }
 
 /// Treats a missing permission as no evidence. A retry would not help, and would keep the hold until its timeout.
-fn unless_forbidden<T: Default>(result: Result<T, ApplyError>) -> Result<T, ApplyError> {
+pub(super) fn unless_forbidden<T: Default>(result: Result<T, ApplyError>) -> Result<T, ApplyError> {
     match result {
         Err(error @ ApplyError::Forbidden { .. }) => {
             tracing::warn!(%error, "cannot check whether a hold has a reason to continue, so it can end too early");
@@ -107,11 +109,16 @@ async fn is_node_being_added(
     Ok(scale_ups.items.iter().filter_map(last_seen).any(|at| now.duration_since(at) < SCALE_UP_DURATION))
 }
 
-/// Returns whether a pod's Events show a pull that has not ended.
-fn reports_pull(events: &[Event]) -> bool {
+/// Returns whether a pod's Events show a pull that has not ended, or has just succeeded. The pod's status shows the
+/// container only later.
+fn reports_pull(events: &[Event], now: Timestamp) -> bool {
     let has_reason = |event: &Event, reasons: &[&str]| event.reason.as_deref().is_some_and(|it| reasons.contains(&it));
+    let is_fresh = |event: &Event| {
+        has_reason(event, &[PULLED]) && last_seen(event).is_some_and(|at| now.duration_since(at) < STALL_WAIT)
+    };
     let ends = |pull: &Event, other: &Event| {
         has_reason(other, &PULL_ENDED)
+            && !is_fresh(other)
             && other.involved_object.field_path == pull.involved_object.field_path
             && last_seen(other) >= last_seen(pull)
     };

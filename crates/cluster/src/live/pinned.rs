@@ -4,7 +4,7 @@ use belay_decide::node_removal::{NodeRemoval, Signals, evaluate_signals};
 use belay_decide::pinned::is_recreated_after_drain;
 use belay_decide::policy::{HANDOVER_ANNOTATION, is_opted_out};
 use belay_decide::view::PodView;
-use belay_objects::{HandoverSpec, PersistentVolumeSpec};
+use belay_objects::{HandoverSpec, NodeConstraint, PersistentVolumeSpec};
 use futures::future::{BoxFuture, try_join_all};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -20,10 +20,10 @@ use crate::watch::subset::NodeSubset;
 /// A Pod, with the fields that constrain its node.
 #[derive(Resource, Deserialize, Clone, Debug)]
 #[resource(inherit = Pod)]
-struct PodPlacement {
+pub(super) struct PodPlacement {
     metadata: ObjectMeta,
     #[serde(default)]
-    spec: HandoverSpec,
+    pub(super) spec: HandoverSpec,
 }
 
 /// A PersistentVolume, with its node affinity.
@@ -35,16 +35,13 @@ struct VolumePlacement {
     spec: PersistentVolumeSpec,
 }
 
-/// Where a pod's replacement can run. It does not change while the pod exists.
+/// Where a pod's replacement can run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Placement {
     /// On another node, or the pod has no replacement that would wait for the node.
     Free,
     /// Only on the pod's node.
-    Pinned {
-        /// `spec.terminationGracePeriodSeconds`.
-        grace_period_seconds: Option<i64>,
-    },
+    Pinned,
 }
 
 /// Why a placement could not be read, with a message for users.
@@ -114,34 +111,30 @@ async fn placement(client: &Client, namespace: &str, pod: PodPlacement) -> kube:
         return Ok(Placement::Free);
     }
     // Every scheduled pod has a `nodeName`. If its template has one too, the replacement starts despite the cordon.
-    let is_pinned = spec.selects_one_node() || {
-        // A generic ephemeral volume is deleted with its pod, so it does not constrain the replacement.
-        let reads: Vec<_> = spec.claims().map(|claim| bound_volume(client, namespace, claim)).collect();
-        try_join_all(reads).await?.iter().flatten().any(|volume| volume.spec.is_local_to(&spec.node_name))
-    };
-    let grace_period_seconds = spec.termination_grace_period_seconds;
-    Ok(if is_pinned { Placement::Pinned { grace_period_seconds } } else { Placement::Free })
+    let can_be_pinned = spec.selects_one_node() || spec.claims().next().is_some();
+    let is_pinned = can_be_pinned && needs_node(client, namespace, &spec, &spec.node_name).await?;
+    Ok(if is_pinned { Placement::Pinned } else { Placement::Free })
 }
 
-/// Returns whether `node` is the only one that matches the selectors of an unscheduled pod and of its volumes.
+/// Returns whether `node` is the only one that an unscheduled pod can use.
 pub(super) async fn member_needs_node(client: &Client, namespace: &str, name: &str, node: &str) -> kube::Result<bool> {
     let Some(pod) = Api::<PodPlacement>::namespaced(client.clone(), namespace).get_opt(name).await? else {
         return Ok(false);
     };
-    let reads: Vec<_> = pod.spec.claims().map(|claim| bound_volume(client, namespace, claim)).collect();
+    needs_node(client, namespace, &pod.spec, node).await
+}
+
+/// Returns whether `node` is the only one that matches the pod's [`NodeConstraint`].
+async fn needs_node(client: &Client, namespace: &str, pod: &HandoverSpec, node: &str) -> kube::Result<bool> {
+    // A generic ephemeral volume is deleted with its pod, so it does not constrain the replacement.
+    let reads: Vec<_> = pod.claims().map(|claim| bound_volume(client, namespace, claim)).collect();
     let volumes = try_join_all(reads).await?;
-    let affinities = volumes.iter().flatten().map(|volume| &volume.spec.node_affinity.required);
-    let selectors = affinities.chain([&pod.spec.affinity.node_affinity.required]).flatten();
-    // A list request cannot express alternative terms or every operator. Omitting a requirement only matches more nodes.
-    let mut labels: Vec<String> = pod.spec.node_selector.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    for selector in selectors {
-        if selector.requires_name(node) {
-            return Ok(true);
-        }
-        let required = selector.required_labels().into_iter();
-        labels.extend(required.map(|(key, values)| format!("{key} in ({})", Vec::from_iter(values).join(","))));
+    let own = NodeConstraint::new(&pod.node_selector, &pod.affinity);
+    let constraint = volumes.iter().flatten().map(|volume| &volume.spec).fold(own, NodeConstraint::with_volume);
+    if constraint.specifies(node) {
+        return Ok(true);
     }
-    let params = ListParams::default().labels(&labels.join(",")).limit(2);
+    let params = ListParams::default().labels(&constraint.label_selector()).limit(2);
     let nodes = Api::<NodeSubset>::all(client.clone()).list_metadata(&params).await?.items;
     Ok(matches!(&nodes[..], [only] if only.metadata.name.as_deref() == Some(node)))
 }

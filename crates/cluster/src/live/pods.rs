@@ -27,7 +27,7 @@ use crate::watch::subset::PodSubset;
 
 /// The total time limit for the live reads of one admission request. It is longer than a healthy API server needs for
 /// two small reads, and shorter than [`request_timeout`](webhook_server::Options::request_timeout), after which the
-/// server fails open.
+/// webhook decides without them.
 pub const READ_TIMEOUT: Duration = Duration::from_millis(800);
 
 const TIMEOUT_MESSAGE: &str = "the API server did not respond in time";
@@ -148,6 +148,10 @@ impl LiveReader {
     where
         F: Future<Output = kube::Result<T>>,
     {
+        // An expired timer still yields once, and a starved process can then miss the request's own deadline.
+        if self.timeout.is_zero() {
+            return Err(TIMEOUT_MESSAGE.to_owned());
+        }
         let first_response = async {
             let mut pooled = Box::pin(read(self.clone()));
             let Some(unpooled) = &self.unpooled else { return pooled.await };

@@ -27,6 +27,16 @@ pub struct Autoscaler {
     pub name: Box<str>,
     /// `None` if the autoscaler governs no Deployment.
     pub view: Option<AutoscalerView>,
+    /// Set if KEDA generated the autoscaler.
+    pub generated: Option<Generated>,
+}
+
+/// What a HorizontalPodAutoscaler that KEDA generated enforces.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Generated {
+    /// The qualified name of the workload.
+    pub target: String,
+    pub minimum: Option<i32>,
 }
 
 impl Autoscaler {
@@ -39,11 +49,18 @@ impl Autoscaler {
             object: object_ref(meta),
             target,
             minimum: spec.minimum().map(count),
+            generated_minimum: None,
             maximum: count(spec.maximum()),
             paused: scaler_kind == ScalerKind::ScaledObject && is_paused(meta),
             surge,
         });
-        Self { scaler_kind, namespace: text(meta.namespace.as_ref()), name: text(meta.name.as_ref()), view }
+        Self {
+            scaler_kind,
+            namespace: text(meta.namespace.as_ref()),
+            name: text(meta.name.as_ref()),
+            view,
+            generated: None,
+        }
     }
 }
 
@@ -61,7 +78,11 @@ fn is_paused(meta: &ObjectMeta) -> bool {
 pub fn horizontal(autoscaler: &AutoscalerSubset) -> Autoscaler {
     let (meta, spec) = (&autoscaler.metadata, &autoscaler.spec);
     let projected = Autoscaler::new(ScalerKind::HorizontalPodAutoscaler, meta, spec, target_name(spec, ""));
-    if is_owned_by_scaled_object(meta) { Autoscaler { view: None, ..projected } } else { projected }
+    if !is_owned_by_scaled_object(meta) {
+        return projected;
+    }
+    let generated = projected.view.map(|view| Generated { target: view.target, minimum: view.minimum });
+    Autoscaler { view: None, generated, ..projected }
 }
 
 /// Returns whether KEDA created the autoscaler.

@@ -5,6 +5,7 @@ mod tests;
 
 use std::ops::Range;
 
+use belay_decide::view::STALL_WAIT;
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
@@ -16,7 +17,7 @@ use super::termination::{self, Termination};
 const REGISTRATION_TIMEOUT: SignedDuration = SignedDuration::from_mins(15);
 
 /// How long kube-scheduler can take to bind a pending pod to a node that has just become usable.
-const BINDING_TIME: SignedDuration = SignedDuration::from_secs(30);
+pub(crate) const BINDING_TIME: SignedDuration = SignedDuration::from_secs(30);
 
 /// The reason of a condition that Karpenter has not evaluated yet.
 const NOT_EVALUATED: &str = "AwaitingReconciliation";
@@ -47,6 +48,11 @@ pub fn node_claim(claim: &DynamicObject) -> NodeClaim {
         launch: claim.creation_timestamp().zip(launching_until(claim)).map(|(created, until)| created.0..until),
         termination: termination::node_claim(claim),
     }
+}
+
+/// Returns whether a launch can be for a pod. Karpenter reacts within seconds, so a much later launch is for other pods.
+pub(crate) fn is_launch_for(launch: &Range<Timestamp>, needed_since: Timestamp, now: Timestamp) -> bool {
+    now < launch.end && launch.start.duration_since(needed_since) <= STALL_WAIT
 }
 
 fn launching_until(claim: &DynamicObject) -> Option<Timestamp> {

@@ -2,21 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use belay_core::duration::grace_period;
 use belay_core::eviction::{Controller, OwnerRef, PodFields, PodState};
 use belay_core::operators::{BudgetIdentity, Operator};
 use belay_core::pod_disruption_budget::BudgetStatus;
 use belay_decide::removers::{PodBudget, PodFacts};
 use belay_decide::view::PodPhase;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::{Selector, SelectorExt as _};
 
 use super::condition;
 use crate::watch::subset::PodSubset;
-
-/// The default of `terminationGracePeriodSeconds`.
-const GRACE_SECONDS: i64 = 30;
 
 static EMPTY_MAP: BTreeMap<String, String> = BTreeMap::new();
 
@@ -25,7 +23,7 @@ static EMPTY_MAP: BTreeMap<String, String> = BTreeMap::new();
 pub fn pod(pod: &PodSubset, now: Timestamp) -> PodFacts<'_> {
     let meta = &pod.metadata;
     let controller = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
-    let grace = SignedDuration::from_secs(pod.spec.termination_grace_period_seconds.unwrap_or(GRACE_SECONDS));
+    let grace = grace_period(pod.spec.termination_grace_period_seconds);
     let deleted = meta.deletion_timestamp.as_ref();
     let labels = meta.labels.as_ref().unwrap_or(&EMPTY_MAP);
     let annotations = meta.annotations.as_ref().unwrap_or(&EMPTY_MAP);

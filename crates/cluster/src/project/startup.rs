@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use belay_decide::view::{Starting, Startup};
+use belay_decide::view::{Gate, Starting, Startup};
 use jiff::Timestamp;
 
 use crate::watch::subset::{Condition, ContainerStatus, PodSubset};
@@ -69,7 +69,18 @@ fn starting(pod: &PodSubset, began_at: Timestamp) -> Starting {
         init_container: init_containers
             .find(|container| container.state.running.is_some() && !is_sidecar(&container.name))
             .map(|container| container.name.as_str().into()),
+        gate: closed_gate(pod),
     }
+}
+
+fn closed_gate(pod: &PodSubset) -> Option<Gate> {
+    let condition = |type_: &str| super::condition(&pod.status.conditions, type_);
+    let is_true = |type_: &str| condition(type_).is_some_and(|condition| condition.status == "True");
+    if condition("PodScheduled").is_some_and(|scheduled| scheduled.reason.as_deref() == Some("SchedulingGated")) {
+        return Some(Gate::Scheduling);
+    }
+    let is_closed = pod.spec.readiness_gates.iter().any(|gate| !is_true(&gate.condition_type));
+    (is_closed && is_true("ContainersReady")).then_some(Gate::Readiness)
 }
 
 fn is_failing(container: &ContainerStatus) -> bool {

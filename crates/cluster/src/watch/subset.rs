@@ -41,6 +41,16 @@ pub(crate) struct PodSpec {
     pub(crate) termination_grace_period_seconds: Option<i64>,
     #[serde(default)]
     pub(crate) init_containers: Vec<InitContainer>,
+    #[serde(default)]
+    pub(crate) tolerations: Vec<belay_objects::Toleration>,
+    #[serde(default)]
+    pub(crate) readiness_gates: Vec<ReadinessGate>,
+}
+
+#[derive(Deserialize, Clone, Debug, Default)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ReadinessGate {
+    pub(crate) condition_type: String,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]

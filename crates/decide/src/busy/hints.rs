@@ -4,7 +4,7 @@
 //! `cluster.x-k8s.io/drain: skip` is omitted on purpose: it makes Cluster API remove the machine *without* waiting for
 //! the pod.
 //!
-//! Belay also never writes `descheduler.alpha.kubernetes.io/evict`, which overrides the descheduler's own protections,
+//! A hint also never uses `descheduler.alpha.kubernetes.io/evict`, which overrides the descheduler's own protections,
 //! or a duration in `do-not-disrupt`, which Karpenter measures from the start of the pod instead of the job. For jobs
 //! within `idleDebounce` of each other, the busy-since timestamp is updated at most once per 1% of `maxBusy`.
 

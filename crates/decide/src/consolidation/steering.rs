@@ -16,6 +16,7 @@
 //! - Any pod with a higher priority can take the capacity of a placeholder pod.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -99,12 +100,34 @@ impl SteeredWorkloads {
     /// Returns the message with which to deny the pod's binding to `node`, or `None` to allow the binding.
     pub fn denial(&self, pod: &PodView, node: &str, now: Timestamp) -> Option<String> {
         let until = self.until.get(&pod.object.namespace)?.get(&pod.workload)?;
-        (now < *until && pod.is_steerable && pod.nominated_node != node && pod.is_younger_than(DENIAL_WINDOW, now)).then(|| {
-            format!(
-                "Belay is consolidating nodes, and steers the new pods of {} to their planned nodes. kube-scheduler \
-                 retries within seconds. No action is needed",
-                pod.workload
-            )
-        })
+        let is_denied = pod.is_steerable && pod.nominated_node != node && pod.is_younger_than(DENIAL_WINDOW, now);
+        (now < *until && is_denied).then(|| denial_message(&pod.workload))
     }
+
+    /// Like [`Self::denial`], for a pod that could not be read. Its name shows its workload, and its age is counted from
+    /// its first binding. Allowing the binding could take the capacity that was planned for another pod.
+    pub fn denial_if_unread(&self, namespace: &str, name: &str, waited: Duration, now: Timestamp) -> Option<String> {
+        let is_of = |workload: &str| is_named_like(workload, name);
+        let (workload, _) =
+            self.until.get(namespace)?.iter().find(|(workload, until)| now < **until && is_of(workload))?;
+        (waited < DENIAL_WINDOW.unsigned_abs()).then(|| denial_message(workload))
+    }
+}
+
+/// Returns whether a workload, as `KIND/NAME`, gives its pods names like this one.
+fn is_named_like(workload: &str, pod: &str) -> bool {
+    let Some((kind, name)) = workload.split_once('/') else { return false };
+    let suffix: Vec<&str> = pod.strip_prefix(name).unwrap_or(pod).split('-').collect();
+    match (kind, &suffix[..]) {
+        ("StatefulSet", ["", ordinal]) => ordinal.parse::<u32>().is_ok(),
+        ("Deployment" | "Rollout", ["", _, random]) | ("ReplicaSet" | "Job", ["", random]) => random.len() == 5,
+        _ => false,
+    }
+}
+
+fn denial_message(workload: &str) -> String {
+    format!(
+        "Belay is consolidating nodes, and steers the new pods of {workload} to their planned nodes. kube-scheduler \
+         retries within seconds. No action is needed"
+    )
 }

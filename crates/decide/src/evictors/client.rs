@@ -3,7 +3,7 @@
 use serde::{Serialize, Serializer};
 
 use super::evictor::{Evictor, Rollout};
-use super::table::{BELAY_CORDONING, BELAY_DRAIN, BELAY_RETURNING, KNOWN, KUBECTL, KUBECTL_ROLLOUT};
+use super::table::{BELAY_DRAIN, BELAY_ROLLOUT, KNOWN, KUBECTL, KUBECTL_ROLLOUT};
 
 /// A client that can drain a set of nodes. It is serialized as the value of `--evictor`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,12 +16,12 @@ impl EvictionClient {
     /// Returns all clients, with the default first.
     pub fn all() -> impl Iterator<Item = Self> {
         let listed = KNOWN.iter().filter_map(|evictor| Some(Self { evictor, rollout: evictor.forecast.as_ref()? }));
-        std::iter::once(Self::default()).chain(listed.filter(|client| *client != Self::default()))
+        [Self::default(), Self::standalone()].into_iter().chain(listed.filter(|client| *client != Self::default()))
     }
 
-    /// Returns `belay drain`, which is not one of [`Self::all`]. Unless it `returns_nodes`, it cordons all of them first.
-    pub fn standalone(returns_nodes: bool) -> Self {
-        Self { evictor: &BELAY_DRAIN, rollout: if returns_nodes { &BELAY_RETURNING } else { &BELAY_CORDONING } }
+    /// Returns `belay drain`.
+    pub fn standalone() -> Self {
+        Self { evictor: &BELAY_DRAIN, rollout: &BELAY_ROLLOUT }
     }
 
     /// Returns the client for a value of `--evictor`.

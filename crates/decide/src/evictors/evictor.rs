@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use belay_core::eviction::ClientRules;
 
+use crate::client_order::ClientOrder;
+
 /// An eviction client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Evictor {
@@ -23,14 +25,15 @@ pub struct Evictor {
     pub pause: Option<Duration>,
     /// The client drains a node that terminates this long after the drain starts, even if the node still has pods.
     pub node_terminates_after: Option<Duration>,
-    /// The client adds nodes for the pods that it could not evict yet, as if they were pending.
-    pub provisions_for_held_pods: bool,
+    /// Set if the client adds nodes for the pods that it could not evict yet, as if they were pending.
+    pub scale_up_exemption: Option<ScaleUpExemption>,
     /// What the client does after a 429 response, as a clause without a subject or period.
     pub when_denied: &'static str,
     /// Source of this information: a repository and file, or a document.
     pub source: &'static str,
     /// The annotations that the client respects, and how it checks PodDisruptionBudgets.
     pub rules: ClientRules,
+    pub order: ClientOrder,
     /// How `belay explain` predicts the client's decision. `None` omits the client.
     pub explain: Option<Predictor>,
     /// How `belay forecast` simulates the client. `None` if `--evictor` does not accept it.
@@ -75,6 +78,17 @@ pub struct Rollout {
     pub waits_until_empty: bool,
     /// The client is `belay drain`, which hands pods over, and waits for the replacements between nodes.
     pub is_standalone: bool,
+    /// The client is Cluster Autoscaler, which checks each pod first, and deletes the nodes without adding any.
+    pub scales_down: bool,
+    /// The client shortens longer grace periods to this many seconds. Its timeout then covers only the evictions.
+    pub max_grace_seconds: Option<u32>,
+}
+
+impl Rollout {
+    /// Returns whether the client can be combined with surge nodes.
+    pub fn can_surge(&self) -> bool {
+        !self.is_standalone && !self.scales_down
+    }
 }
 
 /// When a client cordons the nodes.
@@ -179,4 +193,13 @@ pub fn format_duration(seconds: u64) -> String {
         (hours, 0, _) => format!("{hours} h"),
         (hours, minutes, _) => format!("{hours} h {minutes} min"),
     }
+}
+
+/// The annotation that keeps an autoscaler from adding a node for a pod that it is waiting to evict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScaleUpExemption {
+    /// `cluster-autoscaler.kubernetes.io/pod-scale-up-delay`.
+    ScaleUpDelay,
+    /// `karpenter.sh/do-not-disrupt`. The client also stops requesting the pod's eviction.
+    DoNotDisrupt,
 }

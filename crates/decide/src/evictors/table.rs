@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use belay_core::eviction::{ClientRules, Marker};
 
-use super::evictor::{Cordons, Evictor, Predictor, RetryLimit, Rollout, StuckPods, Upgrade, User};
+use super::evictor::{Cordons, Evictor, Predictor, RetryLimit, Rollout, ScaleUpExemption, StuckPods, Upgrade, User};
+use crate::client_order::ClientOrder;
 
 const fn minutes(minutes: u64, setting: Option<&'static str>) -> RetryLimit {
     RetryLimit::Fixed { limit: Duration::from_mins(minutes), setting }
@@ -20,10 +21,11 @@ const DEFAULT: Evictor = Evictor {
     limit: RetryLimit::Unknown,
     pause: None,
     node_terminates_after: None,
-    provisions_for_held_pods: false,
+    scale_up_exemption: None,
     when_denied: "",
     source: "",
     rules: ClientRules::DRAIN,
+    order: ClientOrder::WithoutDaemons,
     explain: None,
     forecast: None,
 };
@@ -42,6 +44,8 @@ const fn in_place(flag: &'static str) -> Rollout {
         stuck_pods: StuckPods::Waits,
         waits_until_empty: false,
         is_standalone: false,
+        scales_down: false,
+        max_grace_seconds: None,
     }
 }
 
@@ -65,13 +69,23 @@ pub(crate) const CLUSTER_AUTOSCALER: Evictor = Evictor {
     // After a failed drain, `--scale-down-unneeded-time` starts again.
     pause: Some(Duration::from_mins(10)),
     // pkg/core/podlistprocessor/currently_drained_nodes.go
-    provisions_for_held_pods: true,
+    scale_up_exemption: Some(ScaleUpExemption::ScaleUpDelay),
     when_denied: "retries every 10 s, then cancels the scale-down, uncordons the node and tries again after 10 min",
     source: "kubernetes-sigs/cluster-autoscaler pkg/config/flags/flags.go, pkg/core/scaledown/actuation/drain.go; \
              users: cloudprovider/*/examples, charts/cluster-autoscaler, kubernetes/kubernetes \
              cluster/addons/rbac/cluster-autoscaler, aws-ia/terraform-aws-eks-blueprints-addons main.tf",
     rules: ClientRules { markers: &[Marker::SafeToEvict], ..ClientRules::DRAIN },
+    // `--daemonset-eviction-for-occupied-nodes` is enabled by default.
+    order: ClientOrder::WithDaemons,
     explain: Some(Predictor::ClusterAutoscaler),
+    forecast: Some(Rollout {
+        retry_seconds: 10,
+        cordons: Cordons::NamedFirst,
+        scales_down: true,
+        // `--max-graceful-termination-sec`
+        max_grace_seconds: Some(600),
+        ..in_place("cluster-autoscaler")
+    }),
     ..DEFAULT
 };
 
@@ -80,11 +94,14 @@ pub(crate) const KARPENTER: Evictor = Evictor {
     name: "Karpenter",
     users: &[User::ServiceAccount("karpenter"), User::ServiceAccount("karpenter-sa")],
     limit: RetryLimit::Configurable("terminationGracePeriod of the NodeClaim, none by default"),
+    // pkg/utils/pdb/pdb.go, `IsCurrentlyReschedulable`
+    scale_up_exemption: Some(ScaleUpExemption::DoNotDisrupt),
     when_denied: "retries at most every 10 s; shortly before the NodeClaim's terminationGracePeriod expires, it \
                    deletes the pod, which bypasses eviction webhooks",
     source: "kubernetes-sigs/karpenter pkg/controllers/node/termination/terminator/eviction.go; users: \
              aws/karpenter-provider-aws charts/karpenter, Azure/karpenter-provider-azure README.md",
     rules: ClientRules::KARPENTER,
+    order: ClientOrder::ByGroup,
     explain: Some(Predictor::Karpenter),
     forecast: Some(Rollout {
         forces: true,
@@ -107,11 +124,11 @@ pub(super) const KUBECTL: Evictor = Evictor {
     ..DEFAULT
 };
 
-/// `belay drain`. It is not in [`KNOWN`], because neither a user name nor a flag selects it.
+/// `belay drain`. It is not in [`KNOWN`], because the webhook cannot recognize it.
 pub(super) const BELAY_DRAIN: Evictor =
     Evictor { name: "belay drain", limit: minutes(30, Some("--timeout")), ..DEFAULT };
-pub(super) const BELAY_RETURNING: Rollout = Rollout { is_standalone: true, ..in_place("belay") };
-pub(super) const BELAY_CORDONING: Rollout = Rollout { cordons: Cordons::NamedFirst, ..BELAY_RETURNING };
+pub(super) const BELAY_ROLLOUT: Rollout =
+    Rollout { is_standalone: true, cordons: Cordons::NamedFirst, ..in_place("belay") };
 
 /// An update of an EKS managed node group. EKS also drains interrupted Spot nodes, but nothing distinguishes that drain
 /// from an update, so it has no `node_terminates_after`.

@@ -22,7 +22,7 @@ mod tests;
 use jiff::Timestamp;
 
 use super::awaited::{Awaited, check_rolled_out};
-use super::hold_status::{abandon, event, held_event, is_abandoned, release, update_waiting_status};
+use super::hold_status::{POD_GONE, abandon, event, held_event, is_abandoned, release, update_waiting_status};
 use super::min_ready;
 use super::plan::{Input, Plan};
 use super::situation::{self, Workload};
@@ -267,7 +267,7 @@ impl<'a> Step<'a> {
         } else if self.input.now >= hold.spec.deadline {
             (Outcome::Expired, "the hold timed out and the pod was removed before a replacement was available")
         } else {
-            (Outcome::VictimGone, "another client deleted the pod before a replacement was available")
+            (Outcome::VictimGone, POD_GONE)
         };
         release(hold, outcome, message.to_owned(), self.input.now)
     }

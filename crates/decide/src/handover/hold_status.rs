@@ -26,6 +26,10 @@ use crate::view::{DeploymentView, PodView};
 /// pod is gone by then, and recovery is up to the Deployment.
 const RECOVERY_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
+/// The message of the outcome `VictimGone`. The pod can have been deleted, or evicted after it became unready.
+/// [`crate::hold::unprotected`] reports an eviction that should have been denied.
+pub(super) const POD_GONE: &str = "the pod was removed before a replacement was available";
+
 /// Updates an open hold's status if it changed. Emits a Warning Event when the handover becomes blocked.
 pub(super) fn update_waiting_status(deployment: &DeploymentView, hold: &HoldView, status: HoldStatus) -> Vec<Action> {
     if status == hold.status {

@@ -2,7 +2,7 @@
 //!
 //! The held pod keeps running while its replacement is placed, so the scheduler and Cluster Autoscaler would count
 //! both. The label excludes it from the replacement's topology spread ([`crate::topology_spread`]), and an annotation
-//! keeps Cluster Autoscaler from adding a node for it.
+//! keeps Cluster Autoscaler from adding a node for it. For Karpenter, see [`super::do_not_disrupt`].
 //!
 //! No controller deletes a detached pod. Belay therefore evicts it after its release, and returns it to its ReplicaSet if
 //! that does not succeed or no replacement is available.
@@ -17,6 +17,7 @@ use super::detach::{desired_pods, is_still_replaced, lacks_pods};
 use super::method::SWITCHING;
 use super::plan::{Input, Plan};
 use crate::action::Action;
+use crate::evictors::ScaleUpExemption;
 use crate::view::hold::{HoldView, Mode, Outcome, Phase};
 use crate::view::{HoldMark, PodView};
 
@@ -62,7 +63,7 @@ pub(super) fn finish_released(input: &Input<'_>, plan: &mut Plan) {
 /// does not fight with a client that removes the label.
 fn needs_mark(input: &Input<'_>, hold: &HoldView, plan: &Plan) -> bool {
     let (Some(workload), Some(protection)) = (input.workload, input.protection) else { return false };
-    let would_add_node = hold.spec.client().is_some_and(|known| known.provisions_for_held_pods);
+    let would_add_node = hold.spec.scale_up_exemption() == Some(ScaleUpExemption::ScaleUpDelay);
     // Detach marks a pod when it is its turn, which never comes if a rollout replaces the pod.
     let is_outdated = workload
         .newest()

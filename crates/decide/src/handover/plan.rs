@@ -99,10 +99,13 @@ pub struct OutlookQuery {
 
 /// Facts about a hold that are not part of the cached workload. The default is no evidence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Outlook {
     /// An autoscaler is adding a node that a replacement pod could use.
     pub is_node_being_added: bool,
-    /// A kubelet is pulling an image for a replacement pod.
+    /// Another node that a replacement pod could use is cordoned or not Ready, or has just returned.
+    pub is_node_returning: bool,
+    /// A kubelet is pulling an image for a replacement pod, or has just pulled one.
     pub is_pulling_image: bool,
     /// A PodDisruptionBudget denies the held pod's eviction, and would without the surge replicas.
     pub budget_denies: bool,

@@ -9,11 +9,20 @@ use super::min_ready;
 use super::plan::Outlook;
 use super::situation::{Replacement, Workload};
 use crate::policy::{DEFAULT_READINESS_DEADLINE_SECONDS, Settings};
-use crate::view::{PodPhase, PodView, STALL_WAIT, Starting};
+use crate::view::{Gate, PodPhase, PodView, STALL_WAIT, Starting};
 
 /// How long a rejection must last. It covers one retry of Belay's write, and an admission webhook that restarts. With
 /// the client's next retry, the eviction is allowed after about 30 seconds.
 pub const REJECTED_WAIT: SignedDuration = SignedDuration::from_secs(25);
+
+/// How long an unschedulable replacement waits for an autoscaler's reaction if the workload has other available pods.
+/// Karpenter and Cluster Autoscaler both look for such pods within 10 seconds.
+const AUTOSCALER_WAIT: SignedDuration = SignedDuration::from_secs(30);
+
+/// Returns how long a handover can stand still.
+pub fn stall_wait(is_unschedulable: bool, is_last_pod: bool) -> SignedDuration {
+    if is_unschedulable && !is_last_pod { AUTOSCALER_WAIT } else { STALL_WAIT }
+}
 
 /// The state of one held pod's handover.
 pub(super) struct Handover<'a> {
@@ -25,6 +34,8 @@ pub(super) struct Handover<'a> {
     pub(super) requested_at: Timestamp,
     /// Since when the hold has waited for the same step.
     pub(super) step_since: Timestamp,
+    /// The workload has no other available pod that is not released.
+    pub(super) is_last_pod: bool,
 }
 
 pub(super) fn later(time: Timestamp, duration: SignedDuration) -> Timestamp {
@@ -37,7 +48,16 @@ impl Handover<'_> {
         // All pods count, because a hold can wait for a rollout, or for the handover of another pod.
         let pods = self.workload.active_pods().filter(|pod| pod.uid != self.victim.uid);
         let evidence = pods.map(|pod| self.pod_progresses_until(pod, outlook, now)).chain(self.step_progresses_until());
-        evidence.fold(later(self.requested_at, STALL_WAIT), Timestamp::max)
+        evidence.fold(later(self.requested_at, self.stall_wait()), Timestamp::max)
+    }
+
+    fn stall_wait(&self) -> SignedDuration {
+        stall_wait(self.awaited.pod().is_some_and(|pod| pod.unschedulable), self.is_last_pod)
+    }
+
+    /// Returns whether the scheduler has rejected the replacement pod, or a scheduling gate holds it.
+    pub(super) fn is_replacement_unschedulable(&self) -> bool {
+        self.awaited.pod().is_some_and(|pod| pod.unschedulable || starting(pod).gate == Some(Gate::Scheduling))
     }
 
     /// Returns whether the containers of the replacement pod have run.
@@ -66,14 +86,14 @@ impl Handover<'_> {
     fn pod_progresses_until(&self, pod: &PodView, outlook: Outlook, now: Timestamp) -> Timestamp {
         if let Some(available_at) = pod.available_at(min_ready::required_seconds(self.workload.deployment)) {
             // A pod that becomes available is followed by the next pod of a rollout, or by the next pod's turn.
-            return later(available_at, STALL_WAIT);
+            return later(available_at, self.stall_wait());
         }
         let starting = starting(pod);
         if pod.node.is_none() {
             return if starting.is_nominated || pod.unschedulable && outlook.is_node_being_added {
                 Timestamp::MAX
             } else {
-                later(self.unscheduled_since(pod), STALL_WAIT)
+                later(self.unscheduled_since(pod), self.stall_wait())
             };
         }
         // The init container may be waiting for the stranded pod, which is waiting for this node.
@@ -85,7 +105,8 @@ impl Handover<'_> {
             return Timestamp::MAX;
         }
         let timeout = self.settings.readiness_deadline_seconds;
-        let allowance = self.workload.startup_allowance(self.victim);
+        // A load balancer opens a readiness gate, so the held pod's startup does not show how long that takes.
+        let allowance = self.workload.startup_allowance(self.victim).filter(|_| starting.gate != Some(Gate::Readiness));
         match allowance.filter(|_| timeout <= DEFAULT_READINESS_DEADLINE_SECONDS) {
             Some(allowance) => later(starting.since, allowance),
             None if self.awaited.pod().is_some_and(|replacement| replacement.uid == pod.uid) => Timestamp::MAX,

@@ -5,7 +5,7 @@
 //! The next reconcile observes the result.
 
 use super::plan::{Input, Plan};
-use super::{deadlines, detach, marks, method, min_ready, proactive, restart, revisions, scale, wait};
+use super::{deadlines, detach, do_not_disrupt, marks, method, min_ready, proactive, restart, revisions, scale, wait};
 use crate::action::Action;
 use crate::policy::Mode;
 use crate::view::hold::HoldView;
@@ -49,6 +49,7 @@ pub fn reconcile(input: &Input<'_>) -> Plan {
         wait::reconcile(input, workload, &protection.settings, &mut plan);
     }
     marks::reconcile(input, &mut plan);
+    do_not_disrupt::reconcile(input, &mut plan);
     if let Some(workload) = input.workload {
         scale::sync_surge_copy(workload, &mut plan);
         min_ready::restore(input, workload, &mut plan);

@@ -24,7 +24,7 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::hold_status::{
-    abandon, complete, complete_if_not_evicted, delete_after_ttl, event, held_event, is_abandoned, release,
+    POD_GONE, abandon, complete, complete_if_not_evicted, delete_after_ttl, event, held_event, is_abandoned, release,
     update_waiting_status, with_node_removal_canceled,
 };
 use super::plan::{Input, Plan};
@@ -154,7 +154,7 @@ fn victim_gone(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> V
         // The webhook allows the eviction at the deadline, without the controller.
         expired(input, workload, hold, "the hold timed out and the pod was removed before a replacement was available")
     } else {
-        let why = "another client deleted the pod before a replacement was available";
+        let why = POD_GONE;
         release(hold, Outcome::VictimGone, why.to_owned(), now)
     }
 }

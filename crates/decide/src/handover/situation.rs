@@ -135,7 +135,8 @@ impl<'a> Workload<'a> {
 
     /// Returns until when the workload's pods can be held on a node, or `None` if its removal waits for them.
     pub fn node_deadline(&self, node: &str) -> Option<Timestamp> {
-        self.node_removals.get(node)?.until_for(self.deployment.template.grace_period_seconds)
+        let group = self.pods.first().map(|pod| pod.shutdown.group).unwrap_or_default();
+        self.node_removals.get(node)?.until_for(self.deployment.template.grace_period_seconds, group)
     }
 
     /// Like [`Self::node_deadline`] for a hold's node, but also limited by the client that started the hold.

@@ -40,15 +40,22 @@ pub fn settings() -> Settings {
 
 /// Checks whether the workload's pods can be handed over.
 pub fn check(workload: &Workload<'_>) -> Result<(), Skip> {
-    let deployment = workload.deployment;
+    check_spec(workload.deployment)?;
+    workload.supported(&settings()).map_err(Skip::Unsupported)
+}
+
+/// Checks the conditions that `belay drain` has in addition to those of the controller.
+pub fn check_spec(deployment: &DeploymentView) -> Result<(), Skip> {
+    let is_opted_in = policy::allows_detach(deployment.handover.as_deref());
     if policy::is_opted_out(deployment.handover.as_deref()) {
         Err(Skip::OptedOut)
-    } else if !matches!(deployment.strategy, Strategy::RollingUpdate { max_surge, .. } if !max_surge.is_zero()) {
+    } else if !matches!(deployment.strategy, Strategy::RollingUpdate { max_surge, .. } if is_opted_in || !max_surge.is_zero())
+    {
         Err(Skip::NoSurge)
     } else if deployment.template.spread == Some(Spread::Required) && deployment.replicas > 1 {
         Err(Skip::RequiredSpread)
     } else {
-        workload.supported(&settings()).map_err(Skip::Unsupported)
+        Ok(())
     }
 }
 

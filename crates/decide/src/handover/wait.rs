@@ -9,12 +9,12 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::awaited::Awaited;
 use super::plan::{Input, Outlook, Plan};
-pub use super::progress::REJECTED_WAIT;
 use super::progress::{Handover, later};
+pub use super::progress::{REJECTED_WAIT, stall_wait};
 use super::situation::Workload;
 use super::{deadlines, hold_status, outlook, step};
 use crate::drain::is_unrequested;
-use crate::policy::{OnBlocked, Settings, Unsupported};
+use crate::policy::{DEFAULT_READINESS_DEADLINE_SECONDS, OnBlocked, Settings, Unsupported};
 use crate::view::PodView;
 pub use crate::view::STALL_WAIT;
 pub use crate::view::hold::WaitReason;
@@ -42,13 +42,23 @@ pub struct Evidence {
     pub has_replacement_started: bool,
     /// Another pod that was evicted from the node has been unschedulable for [`STALL_WAIT`].
     pub is_neighbor_stranded: bool,
+    /// The scheduler has rejected the replacement, or a scheduling gate holds it.
+    pub is_unschedulable: bool,
+    /// A node is launching, or another node that the replacement could use is cordoned or not Ready.
+    pub expects_capacity: bool,
+    /// The policy's `readinessDeadlineSeconds`. A value above the default asks for a long wait.
+    pub deadline_seconds: u32,
 }
 
 /// Returns why a hold continues, or `None` if it must be released.
 pub fn reason(evidence: &Evidence) -> Option<WaitReason> {
     // Even the last pod is released after a rejection, because its eviction can be what frees the quota.
     let can_help = !evidence.is_rejected;
-    let protects_last_pod = evidence.is_last_pod && !evidence.has_replacement_started && !evidence.is_neighbor_stranded;
+    let can_start = !evidence.is_unschedulable
+        || evidence.expects_capacity
+        || evidence.deadline_seconds > DEFAULT_READINESS_DEADLINE_SECONDS;
+    let protects_last_pod =
+        evidence.is_last_pod && can_start && !evidence.has_replacement_started && !evidence.is_neighbor_stranded;
     let reasons = [
         (WaitReason::Progress, can_help && evidence.makes_progress),
         (WaitReason::Policy, evidence.policy_waits),
@@ -58,19 +68,30 @@ pub fn reason(evidence: &Evidence) -> Option<WaitReason> {
     reasons.into_iter().find_map(|(reason, applies)| applies.then_some(reason))
 }
 
+fn is_last_pod(
+    workload: &Workload<'_>,
+    victim: &PodView,
+    is_released: impl Fn(&PodView) -> bool,
+    now: Timestamp,
+) -> bool {
+    let mut others = workload.active_pods().filter(|pod| pod.uid != victim.uid && !is_released(pod));
+    !others.any(|pod| pod.is_available(workload.deployment.min_ready_seconds, now))
+}
+
 impl Handover<'_> {
-    fn evidence(&self, is_released: impl Fn(&PodView) -> bool, outlook: Outlook, now: Timestamp) -> Evidence {
-        let min_ready = self.workload.deployment.min_ready_seconds;
-        let mut others = self.workload.active_pods().filter(|pod| pod.uid != self.victim.uid && !is_released(pod));
+    fn evidence(&self, outlook: Outlook, now: Timestamp) -> Evidence {
         let is_restart_denied = outlook.budget_denies && self.awaits_recreate();
         Evidence {
             policy_waits: self.settings.on_blocked == OnBlocked::Wait,
             is_rejected: false,
             makes_progress: now < self.progresses_until(outlook, now) && !is_restart_denied,
             budget_denies: outlook.budget_denies,
-            is_last_pod: !others.any(|pod| pod.is_available(min_ready, now)),
+            is_last_pod: self.is_last_pod,
             has_replacement_started: self.has_replacement_started(),
             is_neighbor_stranded: outlook.is_neighbor_stranded(now),
+            is_unschedulable: self.is_replacement_unschedulable(),
+            expects_capacity: outlook.is_node_being_added || outlook.is_node_returning,
+            deadline_seconds: self.settings.readiness_deadline_seconds,
         }
     }
 
@@ -96,12 +117,14 @@ pub fn is_overdue(
     }
     let awaited = step::awaited(workload, victim, settings.mode, true, now);
     let step_since = stored.map(|wait| wait.since).or(hold.map(|hold| hold.created_at)).unwrap_or(requested_at);
-    let handover = Handover { workload, settings, victim, awaited, requested_at, step_since };
-    let outlook = Outlook { is_node_being_added: true, is_pulling_image: true, ..Outlook::default() };
-    let makes_progress = now < later(handover.progresses_until(outlook, now), CONTROLLER_GRACE);
     // Concurrent requests would each count the other pod as available, so the last pod by name is the one that remains.
     let leaves_first = |pod: &PodView| pod.name < victim.name && !workload.is_stable_node(pod.node.as_deref());
-    reason(&Evidence { makes_progress, ..handover.evidence(leaves_first, outlook, now) }).is_none()
+    let is_last_pod = is_last_pod(workload, victim, leaves_first, now);
+    let handover = Handover { workload, settings, victim, awaited, requested_at, step_since, is_last_pod };
+    let outlook = Outlook { is_node_being_added: true, is_pulling_image: true, ..Outlook::default() };
+    let makes_progress = now < later(handover.progresses_until(outlook, now), CONTROLLER_GRACE);
+
+    reason(&Evidence { makes_progress, ..handover.evidence(outlook, now) }).is_none()
 }
 
 /// Records in the plan why each open hold continues, or replaces its update with its release.
@@ -120,25 +143,24 @@ pub(super) fn reconcile(input: &Input<'_>, workload: &Workload<'_>, settings: &S
             awaited: step::awaited(workload, victim, settings.mode, true, now),
             requested_at: hold.spec.requested_at,
             step_since: deadlines::turn_started_at(input, hold).into_iter().fold(since, Timestamp::max),
+            is_last_pod: is_last_pod(workload, victim, |pod| is_released(input, plan, pod), now),
         };
         let rejection = rejection(input, &handover, hold, &status, plan);
-        let evidence = |outlook: Outlook, plan: &Plan| Evidence {
-            is_rejected: rejection.is_some(),
-            ..handover.evidence(|pod| is_released(input, plan, pod), outlook, now)
-        };
+        let evidence =
+            |outlook: Outlook| Evidence { is_rejected: rejection.is_some(), ..handover.evidence(outlook, now) };
         // An outlook is expensive, so it is read only if the worst one would end the hold.
         let worst = Outlook { stranded_since: Some(Timestamp::MIN), ..Outlook::default() };
-        let needs_outlook = rejection.is_none() && reason(&evidence(worst, plan)).is_none();
+        let needs_outlook = rejection.is_none() && reason(&evidence(worst)).is_none();
         if needs_outlook {
             outlook::request(input, workload, hold, victim, plan);
         }
         let known = outlook.or((!needs_outlook).then_some(worst));
         let reason = match known {
-            Some(known) => reason(&evidence(known, plan)),
+            Some(known) => reason(&evidence(known)),
             None => Some(hold.status.wait.map_or(WaitReason::Progress, |wait| wait.reason)),
         };
         let Some(reason) = reason else {
-            let evidence = evidence(known.unwrap_or_default(), plan);
+            let evidence = evidence(known.unwrap_or_default());
             let message = rejection.unwrap_or_else(|| status.ending_message(describe_stall(evidence)));
             let hold = &HoldView { status, ..hold.clone() };
             plan.replace(hold, hold_status::release(hold, Outcome::Failed, message, now));
@@ -188,6 +210,8 @@ fn describe_stall(evidence: Evidence) -> &'static str {
     } else if evidence.has_replacement_started {
         "the replacement pod did not become ready in time, and may be waiting for this pod; if it starts slowly, add a \
          startup probe"
+    } else if !evidence.is_neighbor_stranded {
+        "the handover made no progress, and the replacement pod is not expected to be scheduled; to wait anyway, set onBlocked: Wait"
     } else {
         "the handover made no progress, and a pod that was evicted from the same node is unschedulable"
     }

@@ -65,6 +65,22 @@ pub fn needs_policy(request: &Request<'_>, facts: &Facts<'_>) -> bool {
         && !facts.workload.zip(facts.protection).is_some_and(is_supported)
 }
 
+/// Returns what a pod that could not be read may have become: ready. Returns `None` unless a handover would then protect it.
+/// `is_policy_unseen` means that a policy reports the workload as protected, although the cache does not.
+pub fn assume_ready(
+    request: &Request<'_>,
+    facts: &Facts<'_>,
+    is_policy_unseen: bool,
+    now: Timestamp,
+) -> Option<PodView> {
+    let is_protected = facts.workload.zip(facts.protection).is_some_and(|(workload, protection)| {
+        workload.supported(&protection.settings).is_ok()
+            && !policy::evictor_matches(&protection.settings.ignore_evictors, request.evictor)
+    });
+    let pod = facts.victim.filter(|pod| (is_protected || is_policy_unseen) && pod.is_active())?;
+    Some(PodView { phase: PodPhase::Running, ready_since: Some(now), ..pod.clone() })
+}
+
 /// Returns a hold if the live pod needs protection that the cache does not show yet. `first` is the time of the first
 /// request that this replica received while its cache was stale.
 pub fn hold(

@@ -142,6 +142,7 @@ fn deadline_is_capped_by_node_notice_period() {
             notice,
             deadline: None,
             only_cordoned: false,
+            groups: <_>::default(),
             tainted_by: None,
         };
         Case::new(Scene::quiet()).with(|case| case.node = Some(node)).decide()

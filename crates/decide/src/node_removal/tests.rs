@@ -166,7 +166,11 @@ fn deadline_leaves_each_pod_its_grace_period() {
         let signals = evaluate_signals(&node(false, &[taint], &[]), &Signals::default()).unwrap();
         let removal =
             NodeRemoval::observe(None, signals, START).with_terminations(terminations.iter().map(|it| after(*it)));
-        assert_eq!(removal.until_for(grace_period), expected.map(after), "{taint} {terminations:?} {grace_period:?}");
+        assert_eq!(
+            removal.until_for(grace_period, Group::Regular),
+            expected.map(after),
+            "{taint} {terminations:?} {grace_period:?}"
+        );
     }
 }
 
@@ -204,5 +208,31 @@ fn only_a_client_with_a_final_deadline_and_no_taint_limits_a_hold() {
     for (user, tainted_by, grace_period, expected) in table {
         let deadline = client_deadline(user, evictors::named(tainted_by), START, grace_period);
         assert_eq!(deadline, expected.map(after), "{user} {tainted_by} {grace_period:?}");
+    }
+}
+
+#[test]
+fn notice_period_leaves_time_for_each_later_group() {
+    use Group::{Critical, CriticalDaemon, Daemon, Regular};
+    let pods = [
+        (Regular, 25, false),
+        (Daemon, 5, false),
+        (Daemon, 10, false),
+        (Critical, 20, false),
+        (CriticalDaemon, 40, true),
+    ];
+    let pods = pods.map(|(group, grace_seconds, is_skipped_by_karpenter)| PodView {
+        shutdown: crate::view::Shutdown { group, is_skipped_by_karpenter, grace_seconds, ..<_>::default() },
+        ..crate::testing::pod("a", crate::testing::OLD, "node-1")
+    });
+    for (taint, group, expected) in [
+        (taints::DISRUPTED, Regular, 60),
+        (taints::DISRUPTED, Daemon, 70),
+        (taints::DISRUPTED, Critical, 90),
+        (taints::TO_BE_DELETED, Regular, 90),
+    ] {
+        let signals = evaluate_signals(&node(false, &[taint], &[]), &Signals::default()).unwrap();
+        let removal = NodeRemoval::observe(None, signals, START).with_terminations([after(120)].into_iter());
+        assert_eq!(removal.with_pods(pods.iter()).until_for(None, group), Some(after(expected)), "{taint} {group:?}");
     }
 }

@@ -18,7 +18,7 @@ fn at(seconds: u32) -> Moment {
     Moment { wall: after(seconds.into()), uptime: Duration::from_secs(seconds.into()) }
 }
 
-fn candidate(scene: &Scene, request: &Request<'_>, by_rule: &BusyRuleResult) -> Option<Candidate> {
+fn candidate(scene: &Scene, request: &Request<'_>, by_rule: &BusyRuleResult) -> Option<LastPod> {
     let rules = Rules {
         excluded_namespaces: vec!["kube-system".into()],
         ignore_evictors: vec!["descheduler".into()],
@@ -34,7 +34,7 @@ fn candidate(scene: &Scene, request: &Request<'_>, by_rule: &BusyRuleResult) -> 
         hold: scene.holds.first(),
         ..Facts::default()
     };
-    Candidate::new(request, &rules, by_rule, &facts, at(0))
+    super::candidate(request, &rules, by_rule, &facts, at(0))
 }
 
 fn unprotected() -> Scene {
@@ -80,40 +80,48 @@ fn exempt_request_has_no_candidate() {
 #[test]
 fn pod_with_a_busy_rule_is_a_candidate_only_while_idle() {
     let with_step = |step| candidate(&unprotected(), &REQUEST, &BusyRuleResult::Evaluated(step));
-    assert_eq!(with_step(Step::Pass(PassReason::Idle)), Some(Candidate { can_become_busy: true }));
+    assert_eq!(with_step(Step::Pass(PassReason::Idle)), Some(LastPod { can_become_busy: true, ..LastPod::default() }));
     let timed_out = BusyDecision { answer: Answer::Allow(Allowed::DeadlinePassed), memory: None, record: None };
     assert_eq!(with_step(Step::Decided(Box::new(timed_out))), None);
 }
 
 #[test]
-fn pod_never_waits_for_a_pod_that_could_wait_for_it() {
-    let table = [
-        (false, Cause::Handover, false, true),
-        (true, Cause::Handover, false, true),
-        (false, Cause::Busy, false, true),
-        (true, Cause::Busy, true, false),
-        (false, Cause::Recreate, false, false),
-        (false, Cause::Recreate, true, true),
-    ];
-    for row @ (can_become_busy, cause, is_recorded, expected) in table {
-        assert_eq!(Candidate { can_become_busy }.waits_for(cause, is_recorded), expected, "{row:?}");
+fn leaving_pod_is_awaited_within_its_grace_period_and_the_limit_of_the_holds() {
+    // The end of the grace period, the limit, and the end of the wait, seen at second 10.
+    for (deletion, limit, expected) in [
+        (None, 630, Some(630)),
+        (Some(40), 630, Some(40)),
+        (Some(900), 630, Some(630)),
+        (Some(10), 630, None),
+        (Some(40), 10, None),
+    ] {
+        let mut pod = PodView { terminating: deletion.is_some(), ..pod("web", OLD, "node-1") };
+        pod.shutdown.deletion_second = deletion.map_or(0, |second| after(second).as_second() as u32);
+        let awaited = Awaited::leaving(&pod, after(limit), after(10));
+        assert_eq!(
+            awaited.map(|it| (it.deadline, it.has_started())),
+            expected.map(|end| (after(end), pod.terminating))
+        );
     }
 }
 
-fn neighbor(name: &str, is_recorded: bool, deadline: i64) -> Neighbor {
-    Neighbor { name: format!("shop/{name}"), cause: Cause::Handover, is_recorded, deadline: after(deadline) }
+fn neighbor(name: &str, is_recorded: bool, deadline: i64) -> Awaited {
+    let activity = if is_recorded { Activity::Held(Cause::Handover) } else { Activity::Queued(Some(Cause::Handover)) };
+    Awaited { pod: pod(name, OLD, "node-1"), activity, deadline: after(deadline) }
 }
 
 /// Sends requests at these seconds, each with these neighbors, and returns the responses.
 fn drain(
     request: &Request<'_>,
     removal: &NodeRemoval,
-    grace_period_seconds: Option<i64>,
-    requests: &[(u32, &[Neighbor])],
+    grace_period_seconds: Option<u32>,
+    requests: &[(u32, &[Awaited])],
 ) -> Vec<Option<Held>> {
-    let pinned = PinnedPod { pod: &pod("db-0", OLD, "node-1"), removal, grace_period_seconds };
+    let mut pod = pod("db-0", OLD, "node-1");
+    pod.shutdown.grace_seconds = grace_period_seconds.unwrap_or(30);
+    let pinned = PinnedPod { pod: &pod, removal };
     let mut memory = None;
-    let respond = |(second, neighbors): &(u32, &[Neighbor])| {
+    let respond = |(second, neighbors): &(u32, &[Awaited])| {
         let decision = decide(request, &Rules::default(), &pinned, neighbors, memory, at(*second));
         memory = Some(decision.memory);
         decision.held

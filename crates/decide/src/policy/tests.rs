@@ -80,6 +80,7 @@ fn scale_requires_autoscaler_headroom_unless_already_surged() {
         },
         target: "web".into(),
         minimum: Some(3),
+        generated_minimum: None,
         maximum: 4,
         paused,
         surge,

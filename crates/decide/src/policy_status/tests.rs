@@ -30,6 +30,7 @@ fn autoscaler(maximum: i32) -> AutoscalerView {
         },
         target: "web".into(),
         minimum: Some(2),
+        generated_minimum: None,
         maximum,
         paused: false,
         surge: None,

@@ -6,7 +6,7 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::ObjectRef;
-use crate::evictors::{self, Evictor};
+use crate::evictors::{self, Evictor, ScaleUpExemption};
 use crate::view::DeploymentView;
 
 /// One held eviction.
@@ -55,6 +55,11 @@ impl HoldSpec {
     /// Returns the known eviction client that started the hold.
     pub fn client(&self) -> Option<&'static Evictor> {
         evictors::identify(&self.evictor, self.tainted_by)
+    }
+
+    /// Returns the annotation without which the eviction client would add a node for the held pod.
+    pub fn scale_up_exemption(&self) -> Option<ScaleUpExemption> {
+        self.client()?.scale_up_exemption
     }
 }
 
@@ -168,7 +173,7 @@ pub struct Wait {
 pub enum WaitReason {
     /// The replacement pod makes progress, or a handover ahead of this one does.
     Progress,
-    /// The pod is the workload's last available pod, and its replacement has not started.
+    /// The pod is the workload's last available pod, and its replacement has not started but can expect a node.
     LastPod,
     /// A PodDisruptionBudget would deny the eviction even without the handover.
     Budget,
@@ -249,7 +254,8 @@ pub enum Outcome {
     /// There was nothing left to wait for: protection was disabled, the workload was scaled to zero, or the busy rule
     /// no longer holds the pod.
     NotNeeded,
-    /// Another client deleted the pod before it was replaced or finished its job, or the pod's workload was deleted.
+    /// The pod was removed before it was replaced or finished its job, for example after it became unready. Or the pod's
+    /// workload was deleted.
     VictimGone,
     /// The deadline passed before a replacement pod was available or the job finished.
     Expired,

@@ -6,6 +6,9 @@ use jiff::{SignedDuration, Timestamp};
 /// HorizontalPodAutoscaler syncs every 15 seconds.
 pub const STALL_WAIT: SignedDuration = SignedDuration::from_mins(1);
 
+/// A pod that is `Pending` for longer than this is treated as stuck, for example on an image pull or a volume mount.
+pub const MAX_PENDING: SignedDuration = SignedDuration::from_mins(5);
+
 /// The start of a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Startup {
@@ -30,6 +33,15 @@ pub struct Starting {
     pub is_failing: bool,
     /// The init container that is running. A sidecar is not included.
     pub init_container: Option<Box<str>>,
+    pub gate: Option<Gate>,
+}
+
+/// A gate that another controller must open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Gate {
+    Scheduling,
+    /// The containers are ready, but a readiness gate is not.
+    Readiness,
 }
 
 impl Startup {

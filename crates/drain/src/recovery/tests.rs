@@ -1,7 +1,9 @@
+use std::time::Duration;
+
 use super::State;
 
 #[test]
-fn next_drain_starts_only_for_a_reason() {
+fn wait_ends_only_for_a_reason() {
     let table = [
         ("recovered", State::Recovered, (false, true, false), true),
         ("slow start despite an accepted finding", State::Starting, (true, false, true), false),
@@ -14,5 +16,19 @@ fn next_drain_starts_only_for_a_reason() {
     ];
     for (name, state, (may_fail, returns_nodes, has_waited), expected) in table {
         assert_eq!(state.is_final(may_fail, returns_nodes, has_waited), expected, "{name}");
+    }
+}
+
+#[test]
+fn only_a_replacement_that_starts_normally_lets_other_nodes_start() {
+    let table = [
+        ("starting", State::Starting, Some(20), false),
+        ("starting for too long", State::Starting, Some(301), true),
+        ("crashing while its node drains", State::Broken, None, true),
+        ("pinned to a node in maintenance", State::Stuck, None, false),
+        ("Pending after its node has returned", State::Stuck, Some(0), true),
+    ];
+    for (name, state, waited, expected) in table {
+        assert_eq!(state.is_failing(waited.map(Duration::from_secs)), expected, "{name}");
     }
 }

@@ -58,7 +58,7 @@ impl Change {
             Self::OptIn { workload } => opt_in(inventory, *workload),
             Self::AwaitJob { workload } => {
                 let Target { namespace, name, .. } = Target::new(inventory, *workload);
-                let advice = fixes::job_interrupted(&inventory.workloads[*workload], false);
+                let advice = fixes::job_interrupted(&inventory.workloads[*workload], false, inventory.is_standalone);
                 format!("{advice}\n{kubectl} -n {namespace} wait --for=condition=Complete job/{name} --timeout=1h")
             }
         }

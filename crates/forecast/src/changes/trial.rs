@@ -9,12 +9,11 @@ use belay_simulate::drain::{Admission, Model, NotFound, State};
 use super::{Change, Field, NEW_MAX_UNAVAILABLE};
 use crate::facts::{Facts, PodFacts};
 use crate::inventory::Inventory;
-use crate::messages::workload_name;
-use crate::report::{FindingReason, Severity};
+use crate::report::{FindingReason, Severity, WorkloadId};
 use crate::simulation::Simulation;
 
 /// The severities of a simulation's findings, by workload and reason.
-pub(super) type Outcome = BTreeMap<String, BTreeMap<FindingReason, Severity>>;
+pub(super) type Outcome = BTreeMap<WorkloadId, BTreeMap<FindingReason, Severity>>;
 
 /// The cluster before any change.
 pub(crate) struct Trial<'a> {
@@ -78,7 +77,7 @@ impl Trial<'_> {
             } else {
                 FindingReason::NoNodeForReplacement
             };
-            outcome.entry(workload_name(workload)).or_default().insert(failure, Severity::Blocked);
+            outcome.entry(workload.id()).or_default().insert(failure, Severity::Blocked);
         }
         self.simulation.model(builder).map(Some)
     }

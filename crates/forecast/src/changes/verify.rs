@@ -14,7 +14,6 @@ use super::overlaps::Overlaps;
 use super::render::render;
 use super::trial::{Outcome, Trial};
 use crate::fixes::comment;
-use crate::messages::workload_name;
 use crate::report::{Finding, FindingReason, Fold, Forecast, Harm, Severity};
 
 /// Bounds the time of a forecast. A finding whose fix was not tried keeps its advice.
@@ -34,7 +33,7 @@ pub(crate) fn verify(trial: &Trial<'_>, forecast: &mut Forecast) -> Result<(), N
     }
     let inventory = trial.original;
     let overlaps = &Overlaps::new(inventory);
-    let indexes: HashMap<String, usize> = inventory.workloads.iter().map(workload_name).zip(0..).collect();
+    let indexes: HashMap<_, usize> = inventory.workloads.iter().map(crate::Workload::id).zip(0..).collect();
     let (mut attempts, mut opt_ins) = (Vec::new(), Vec::new());
     for (position, finding) in forecast.findings.iter().enumerate() {
         let Some(&workload) = indexes.get(&finding.workload) else { continue };
@@ -60,7 +59,10 @@ pub(crate) fn verify(trial: &Trial<'_>, forecast: &mut Forecast) -> Result<(), N
         }
     }
     for position in preventable {
-        forecast.findings[position].impact.is_preventable = true;
+        let Finding { workload, impact, .. } = &mut forecast.findings[position];
+        impact.is_preventable = true;
+        impact.is_preventable_by_drain =
+            indexes.get(workload).is_some_and(|index| matches!(inventory.workloads[*index].standalone, Some(Ok(_))));
     }
     forecast.count_preventable();
     Ok(())
@@ -168,7 +170,7 @@ impl<'a> Search<'a> {
             return Some((Severity::Blocked, format!("the fix of {} no longer works", workload(broken))));
         }
         let changed: BTreeSet<&str> = self.passed.iter().chain(batch).map(workload).collect();
-        let others = self.latest.1.keys().filter(|name| !changed.contains(name.as_str()));
+        let others = self.latest.1.keys().filter(|name| !changed.contains(&***name));
         let ((severity, reason), name) = others.filter_map(|name| Some((self.worst_added(name)?, name))).min()?;
         Some((severity, format!("{name} gets {reason:?}")))
     }

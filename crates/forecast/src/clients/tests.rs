@@ -4,6 +4,8 @@ use super::*;
 fn clients_have_their_surge_timeout_and_force() {
     let expected = [
         ("kubectl", 0, None, false),
+        ("belay", 0, Some(1800), false),
+        ("cluster-autoscaler", 0, Some(120), false),
         ("eks", 1, Some(900), false),
         ("gke", 1, Some(3600), true),
         ("aks", 1, Some(1800), false),

@@ -1,6 +1,7 @@
 //! What the budgets allow, given the workloads of their pods.
 
 use belay_core::operators::{Operator, Requirement};
+use belay_decide::order::nodes::Stage;
 use belay_simulate::drain::{Budget, BudgetCounts, BudgetIndex, PodIndex, Scale};
 
 use super::Inventory;
@@ -47,6 +48,26 @@ impl Inventory<'_> {
         let healthy = self.sizes[budget.0].healthy;
         let counts = self.counts(budget).filter(|_| self.allows(budget, healthy, true));
         counts.map_or(0, |counts| healthy.saturating_sub(counts.desired_healthy))
+    }
+
+    /// Returns how many of a budget's pods can be unavailable. An operator's budget shows no such number.
+    pub(crate) fn allowed_unavailable(&self, budget: BudgetIndex) -> u32 {
+        let counts = self.counts(budget).filter(|_| self.budget(budget).object.operator().is_none());
+        counts.map_or(0, |counts| self.budget_size(budget).saturating_sub(counts.desired_healthy))
+    }
+
+    /// Returns the stage of a node with these pods in an upgrade.
+    pub(crate) fn stage(&self, node: &String, pods: &[PodIndex]) -> Stage {
+        let is_primary = |pod: &PodIndex| {
+            self.operator_of(*pod).is_some_and(|operator| operator.profile().requirement == Requirement::ReadyStandby)
+        };
+        if self.control_plane.nodes.contains(node) {
+            Stage::ControlPlane
+        } else if pods.iter().any(is_primary) {
+            Stage::Primary
+        } else {
+            Stage::Regular
+        }
     }
 
     /// Returns whether a change of the budget belongs in its source, and not in a command.

@@ -1,8 +1,11 @@
 //! The handovers in a forecast of `belay drain`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use belay_decide::order::PodRules;
 use serde::Serialize;
+
+use super::WorkloadId;
 
 /// The handovers of `belay drain`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -10,7 +13,20 @@ pub struct Handovers {
     /// In drain order, and then by pod.
     pub planned: Vec<PlannedHandover>,
     /// For each workload with a pod that needs a handover but gets none, the first cause.
-    pub obstacles: BTreeMap<String, String>,
+    pub obstacles: BTreeMap<WorkloadId, String>,
+    /// The workloads with a replacement that cannot start before the first node returns.
+    pub stranded: BTreeSet<WorkloadId>,
+    /// The pods of the first node, by `NAMESPACE/NAME`. The command forecasts again before each node.
+    pub pods: BTreeMap<String, PlannedPod>,
+}
+
+/// What `belay drain` must know about a pod to take the same steps as its forecast.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlannedPod {
+    pub workload: WorkloadId,
+    pub rules: PodRules,
+    /// The workload is expected to have a pod in this one's place afterward.
+    pub is_replaced: bool,
 }
 
 /// A pod that is evicted only after its replacement is available.
@@ -20,8 +36,9 @@ pub struct PlannedHandover {
     pub node: String,
     /// `NAMESPACE/NAME`. A replacement that moves again from a later node has the name of the original pod.
     pub pod: String,
-    /// In the form of [`crate::Finding::workload`].
-    pub workload: String,
+    pub workload: WorkloadId,
     /// The installed Belay hands the pod over when its eviction is requested.
     pub by_webhook: bool,
+    /// A Service selects the workload. Otherwise it may be a singleton that must not run twice.
+    pub has_service: bool,
 }

@@ -4,6 +4,7 @@
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Impact {
     pub harm: Harm,
+    pub course: Course,
     /// The longest time with too few ready pods. 0 if the finding is not about downtime, or if that never ends.
     pub seconds: u64,
     /// How often the simulated drains cause that downtime.
@@ -13,8 +14,24 @@ pub struct Impact {
     pub fold: Fold,
     /// With a handover, the workload would have no `Blocked` or `Downtime` finding.
     pub is_preventable: bool,
+    /// `belay drain` can perform that handover, without any change to the workload.
+    pub is_preventable_by_drain: bool,
     /// Applying the manifests causes the finding, without any drain or outage.
     pub is_immediate: bool,
+}
+
+/// How the problem ends without a change by the user.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Course {
+    /// Pods restart during the drains, and no quorum is lost.
+    Restart,
+    /// Like [`Self::Restart`], but the pods can run only on a drained node, and start when it is uncordoned.
+    AwaitsNode,
+    /// A pod is starting, and the finding may disappear when it is ready.
+    Transient,
+    /// Nothing shows that it ends, or it loses a quorum or data.
+    #[default]
+    Other,
 }
 
 /// The kind of harm. The worst sorts first.

@@ -108,7 +108,8 @@ impl Run<'_> {
         }
         let healthy = self.health.healthy_pods(budget);
         let is_certain = !usage.is_unsettled && !usage.is_size_uncertain;
-        let is_ready = self.replica(pod).is_ready;
+        // Cluster Autoscaler's own check does not exempt an unready pod.
+        let is_ready = self.replica(pod).is_ready || self.drain_of(pod).is_some_and(|drain| drain.rollout.scales_down);
         let timeout = self.drain_of(pod).and_then(|drain| drain.timeout);
         if let Some(timeout) = timeout.filter(|_| inventory.allows(budget, healthy + usage.starting, is_ready)) {
             let key = self.key(pod, FindingReason::DrainOutlastsEvictor);

@@ -174,6 +174,10 @@ impl Run<'_> {
                     row.outcome = PodOutcome::Pending;
                 }
             });
+            if replica.stage != Stage::Uncreated {
+                let is_pinned = self.inventory.pod(pod).needs_own_node && self.inventory.becomes_ready(pod);
+                self.findings.add_unplaced(key.0, is_pinned && self.state.is_cordoned(removal.node));
+            }
             let mut is_certain = false;
             let obstacle = (replica.stage != Stage::Uncreated)
                 .then(|| *obstacles.entry(key.0).or_insert_with(|| self.state.obstacle(pod)));

@@ -4,15 +4,16 @@
 //! budget changes. A drain ends when its last pod has terminated. The pods of a blocked drain are then treated as
 //! deleted, without findings for downtime or data loss, so that one run shows every problem.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::eviction::{BudgetCheck, ClientRules};
 use belay_decide::evictors::{Cordons, Rollout};
+use belay_decide::order::ClientOrder;
 use belay_simulate::drain::{NodeIndex, PodIndex};
 
 use super::Run;
 use super::eviction::Denial;
-use super::health::{Cause, Stage};
+use super::health::{Cause, Departure, Stage};
 use super::queue::EventKind;
 use crate::report::{ClientSettings, LongestWait, NodeResult, PodOutcome};
 
@@ -27,6 +28,7 @@ pub(crate) enum Afterward {
 }
 
 /// A drain in progress.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct ActiveDrain {
     /// The position in the forecast's nodes.
     entry: usize,
@@ -34,8 +36,13 @@ pub(super) struct ActiveDrain {
     pods: Vec<PodIndex>,
     /// The pods that are still on the node.
     pub(super) remaining: BTreeSet<PodIndex>,
+    /// The pods of `belay drain`. It is empty for any other client.
+    pub(super) departures: BTreeMap<PodIndex, Departure>,
     pub(super) rules: ClientRules,
     pub(super) rollout: Rollout,
+    pub(super) order: ClientOrder,
+    /// The webhook has held one of the pods.
+    pub(super) has_held: bool,
     /// How long the client waits for the node to be empty.
     pub(super) timeout: Option<u64>,
     pub(super) forces: bool,
@@ -70,10 +77,7 @@ impl Run<'_> {
         let model = self.inventory.model;
         self.is_racing = client.parallel > 1;
         self.continue_input();
-        // `belay drain` forecasts again after its own cordons, which must not add a finding.
-        if !client.name.rollout.is_standalone {
-            self.report_stranded_pods();
-        }
+        self.report_stranded_pods();
         let mut surge_nodes = model.targets().iter().filter_map(|node| model.surge_node(*node));
         for surge_node in surge_nodes.by_ref().take(client.surge as usize) {
             self.state.join(surge_node);
@@ -86,9 +90,6 @@ impl Run<'_> {
             if client.surge > 0 {
                 self.retry_backlog(true);
             }
-            if client.name.rollout.is_standalone && !starting.is_empty() {
-                self.await_replacements();
-            }
             self.start_drains(&starting, client);
             if self.drains.is_empty() {
                 break;
@@ -96,12 +97,20 @@ impl Run<'_> {
             let ended = self.run_until_a_drain_ends();
             for node in &ended {
                 self.finish_drain(*node);
+                if afterward != Afterward::Cordoned {
+                    self.report_control_plane(&[*node], false);
+                }
             }
-            self.release_nodes(&ended, afterward);
+            self.release_nodes(&ended, afterward, false);
             for surge_node in surge_nodes.by_ref().take(if afterward == Afterward::Deleted { ended.len() } else { 0 }) {
                 self.state.join(surge_node);
             }
         }
+        self.finish_drains()
+    }
+
+    /// Lets the last replacements start. Returns the second in which the last drain ended, and the longest wait.
+    pub(super) fn finish_drains(&mut self) -> (u64, Option<LongestWait>) {
         let end = self.now;
         self.run_until(u64::MAX);
         self.report_unrecovered(false);
@@ -116,7 +125,7 @@ impl Run<'_> {
     }
 
     /// Schedules the events of the pods that are starting or terminating in the input.
-    fn continue_input(&mut self) {
+    pub(super) fn continue_input(&mut self) {
         let inventory = self.inventory;
         for pod in inventory.pods().filter(|pod| inventory.is_evictable(*pod)) {
             let replica = self.replica(pod);
@@ -152,7 +161,7 @@ impl Run<'_> {
     }
 
     /// Cordons the nodes, and then requests the eviction of all their pods.
-    fn start_drains(&mut self, nodes: &[NodeIndex], client: &ClientSettings) {
+    pub(super) fn start_drains(&mut self, nodes: &[NodeIndex], client: &ClientSettings) {
         for node in nodes {
             self.state.cordon(*node);
             // A replacement of a held pod on another node is evicted like any other pod.
@@ -204,9 +213,13 @@ impl Run<'_> {
             start: self.now,
             remaining: pods.iter().copied().collect(),
             pods,
+            departures: BTreeMap::new(),
             rules: client.name.evictor.rules,
             rollout,
-            timeout: client.timeout_seconds,
+            order: client.name.evictor.order,
+            has_held: false,
+            // The estimates assume whole grace periods, and the timeout of `belay drain` stops it safely.
+            timeout: client.timeout_seconds.filter(|_| !rollout.is_standalone),
             forces: client.forces,
             erases_node: client.surge > 0,
             is_evicting: true,
@@ -227,28 +240,42 @@ impl Run<'_> {
     /// Returns the nodes that have no pods left.
     fn run_until_a_drain_ends(&mut self) -> Vec<NodeIndex> {
         loop {
-            let evicting: Vec<NodeIndex> =
-                self.drains.iter().filter(|(_, drain)| drain.is_evicting).map(|(node, _)| *node).collect();
-            for node in evicting {
-                self.check_evictions(node, false);
-            }
-            let ended = self.drains.iter().filter(|(_, drain)| !drain.is_evicting && drain.remaining.is_empty());
-            let ended: Vec<NodeIndex> = ended.map(|(node, _)| *node).collect();
+            let ended = self.ended_drains();
             if !ended.is_empty() {
                 return ended;
             }
-            let deadline = self.drains.values().filter_map(ActiveDrain::deadline).min();
-            if self.step(deadline.unwrap_or(u64::MAX)) {
-                continue;
-            }
-            let evicting = self.drains.iter().filter(|(_, drain)| drain.is_evicting);
-            match (deadline, evicting.min_by_key(|(_, drain)| drain.entry).map(|(node, _)| *node)) {
-                (Some(deadline), _) => self.now = self.now.max(deadline),
-                // Nothing can change anymore. The other drains may continue once the oldest one is resolved.
-                (None, Some(oldest)) => self.check_evictions(oldest, true),
-                (None, None) => return self.drains.keys().copied().collect(),
+            if !self.advance(None) {
+                return self.drains.keys().copied().collect();
             }
         }
+    }
+
+    /// Takes the steps that are due, and returns the nodes that have no pods left.
+    pub(super) fn ended_drains(&mut self) -> Vec<NodeIndex> {
+        let evicting: Vec<NodeIndex> =
+            self.drains.iter().filter(|(_, drain)| drain.is_evicting).map(|(node, _)| *node).collect();
+        for node in evicting {
+            self.check_evictions(node, false);
+        }
+        let ended = self.drains.iter().filter(|(_, drain)| !drain.is_evicting && drain.remaining.is_empty());
+        ended.map(|(node, _)| *node).collect()
+    }
+
+    /// Continues until the next event or timeout, and at most to the second `until`. Returns false if nothing is left to
+    /// happen.
+    pub(super) fn advance(&mut self, until: Option<u64>) -> bool {
+        let deadline = self.drains.values().filter_map(ActiveDrain::deadline).chain(until).min();
+        if self.step(deadline.unwrap_or(u64::MAX)) {
+            return true;
+        }
+        let evicting = self.drains.iter().filter(|(_, drain)| drain.is_evicting);
+        match (deadline, evicting.min_by_key(|(_, drain)| drain.entry).map(|(node, _)| *node)) {
+            (Some(deadline), _) => self.now = self.now.max(deadline),
+            // Nothing can change anymore. The other drains may continue once the oldest one is resolved.
+            (None, Some(oldest)) => self.check_evictions(oldest, true),
+            (None, None) => return false,
+        }
+        true
     }
 
     /// Deletes a pod whose eviction is still denied when only its grace period is left.
@@ -267,13 +294,17 @@ impl Run<'_> {
 
     /// Ends the evictions of a drain if none is denied, if its deadline has passed, or if it `is_stalled`.
     fn check_evictions(&mut self, node: NodeIndex, is_stalled: bool) {
-        if self.advance_standalone(node, is_stalled) {
-            return;
-        }
+        // Without a denial, only `belay drain` itself can be waiting.
+        let has_denial = self.denied.iter().any(|(pod, _)| self.replica(pod).stage == Stage::Bound(node));
+        let is_queued = self.advance_standalone(node, is_stalled && !has_denial);
+        let is_stalled = is_stalled && has_denial;
         let Some(drain) = self.drains.get(&node) else { return };
         let on_node = drain.remaining.iter().filter(|pod| self.replica(**pod).stage == Stage::Bound(node));
         let denied: Vec<(PodIndex, Denial)> = on_node.filter_map(|pod| Some((*pod, self.denied.get(*pod)?))).collect();
-        if !denied.is_empty() && !is_stalled && drain.deadline().is_none_or(|deadline| deadline > self.now) {
+        if (is_queued || !denied.is_empty())
+            && !is_stalled
+            && drain.deadline().is_none_or(|deadline| deadline > self.now)
+        {
             return;
         }
         let forces = drain.forces;
@@ -288,7 +319,7 @@ impl Run<'_> {
         let has_failed = self.report_blocking_daemons(node) || !denied.is_empty();
         self.report_denials(node, &denied);
         if let Some(drain) = self.drains.get_mut(&node) {
-            drain.is_evicting = false;
+            drain.is_evicting = is_queued;
             if has_failed {
                 drain.fail();
             }
@@ -302,8 +333,9 @@ impl Run<'_> {
         }
     }
 
-    fn finish_drain(&mut self, node: NodeIndex) {
+    pub(super) fn finish_drain(&mut self, node: NodeIndex) {
         let Some(drain) = self.drains.remove(&node) else { return };
+        self.record_handovers(node, &drain.departures);
         self.mark_race_winners(&drain.pods);
         // Concurrent drains can all notice in the same second that their pods are gone.
         if !drain.pods.is_empty() && !self.is_racing {
@@ -350,7 +382,7 @@ impl Run<'_> {
     }
 
     /// Uncordons or deletes the drained nodes, and retries the replacements that have no node.
-    fn release_nodes(&mut self, nodes: &[NodeIndex], afterward: Afterward) {
+    pub(super) fn release_nodes(&mut self, nodes: &[NodeIndex], afterward: Afterward, is_maintenance_counted: bool) {
         for pod in &self.unplaced {
             self.findings.add_obstacle(self.inventory.pod(*pod).workload, || self.state.obstacle(*pod));
         }
@@ -361,7 +393,7 @@ impl Run<'_> {
         self.backlog.append(&mut self.unplaced);
         let waiting = self.backlog.clone();
         self.retry_backlog(afterward == Afterward::Returns);
-        if afterward == Afterward::Returns {
+        if afterward == Afterward::Returns && !is_maintenance_counted {
             self.mark_awaiting_node(&waiting, &nodes.iter().copied().collect());
         }
         // The replacements of the other drains are retried after every event.

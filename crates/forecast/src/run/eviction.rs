@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use belay_core::PodPhase;
+use belay_core::drainability::Drainability;
 use belay_core::eviction::{BudgetCheck, ClientRules, PodState, Protection, Readiness};
 use belay_core::operators::Operator;
 use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
@@ -136,6 +137,7 @@ impl Run<'_> {
             // The restart waits until the budgets would allow an eviction.
             Some(handover) if handover.stops_first => {
                 self.replica_mut(pod).held_since = Some(self.now);
+                self.note_hold(pod);
                 self.check_budgets(pod);
             }
             Some(handover) => self.start_handover(pod, self.remaining_hold_seconds(pod, handover.limit_seconds)),
@@ -151,15 +153,23 @@ impl Run<'_> {
         let is_closed = || inventory.budgets.of(pod).iter().any(|budget| inventory.is_closed(*budget));
         match drain.rules.budget_check {
             BudgetCheck::Karpenter => self.is_denied_by_budgets(pod),
+            BudgetCheck::EvictionApi if drain.rollout.scales_down => {
+                let is_exhausted =
+                    |budget: &BudgetIndex| !inventory.allows(*budget, self.health.healthy_pods(*budget), true);
+                matches!(inventory.model.drainability(pod), Drainability::Evictable | Drainability::Blocked(_))
+                    && inventory.budgets.of(pod).iter().any(is_exhausted)
+            }
             BudgetCheck::EvictionApi => {
                 drain.rollout.rejects_closed_budgets && self.is_denied_by_budgets(pod) && is_closed()
             }
         }
     }
 
-    /// Repeats a request. If Karpenter waited for a budget, the webhook sees the pod for the first time.
+    /// Repeats a request. If an autoscaler waited for a budget, the webhook sees the pod for the first time.
     pub(super) fn retry(&mut self, pod: PodIndex) {
-        if self.rules(pod).budget_check == BudgetCheck::Karpenter && self.replica(pod).held_since.is_none() {
+        let checks_first = self.rules(pod).budget_check == BudgetCheck::Karpenter
+            || self.drain_of(pod).is_some_and(|drain| drain.rollout.scales_down);
+        if checks_first && self.replica(pod).held_since.is_none() {
             self.check_policy(pod);
         } else {
             self.check_budgets(pod);
@@ -169,7 +179,7 @@ impl Run<'_> {
     /// Continues a request that no job or policy holds. Each retry checks a StatefulSet's other members again.
     pub(super) fn check_budgets(&mut self, pod: PodIndex) {
         let Stage::Bound(node) = self.replica(pod).stage else { return };
-        if self.hold_for_members(pod) || self.check_operator(pod, node) {
+        if self.postpone_retry(pod, node) || self.hold_for_members(pod) || self.check_operator(pod, node) {
             return;
         }
         if self.is_denied_by_budgets(pod) {
@@ -245,6 +255,9 @@ impl Run<'_> {
     /// Reports a hold that starts now and can last beyond the client's timeout. `busy_rule` is `None` for a handover.
     pub(super) fn check_hold_limit(&mut self, pod: PodIndex, busy_rule: Option<&str>, limit: u64) {
         let Some(drain) = self.drain_of(pod) else { return };
+        // Cluster Autoscaler's timeout is below the default deadline, so the limit would report every handover.
+        let expected = self.inventory.startup_seconds(pod) + self.inventory.availability_delay(pod);
+        let limit = if drain.rollout.scales_down && busy_rule.is_none() { limit.min(expected) } else { limit };
         let total = self.now - drain.start + limit;
         // Karpenter deletes a pod early enough for its grace period.
         let reserved = if drain.rollout.uses_node_pools { u64::from(self.inventory.pod(pod).grace_seconds) } else { 0 };
@@ -262,6 +275,9 @@ impl Run<'_> {
     }
 
     pub(super) fn wait(&mut self, pod: PodIndex, denial: Denial) {
+        if matches!(denial, Denial::Busy | Denial::Members | Denial::Detached) {
+            self.note_hold(pod);
+        }
         self.denied.set(pod, denial);
         self.set_outcome(pod, PodOutcome::Waits);
     }

@@ -20,6 +20,7 @@ impl Run<'_> {
         let deadline = self.now + limit;
         self.denied.set(pod, Denial::Handover { deadline, surge: None });
         self.replica_mut(pod).held_since = Some(self.now);
+        self.note_hold(pod);
         self.schedule(deadline, pod, EventKind::HandoverExpires);
         self.schedule(self.now + REJECTED_SECONDS, pod, EventKind::RejectionLasts);
         self.check_hold_limit(pod, None, limit);
@@ -62,7 +63,9 @@ impl Run<'_> {
             if is_excluded && !inventory.model.has_required_affinity(pod) {
                 self.state.terminate(pod);
             }
-            let Some((placed, victims_gone)) = self.place_or_preempt(pod, origin) else {
+            let placement = self.place_or_preempt(pod, origin);
+            self.replica_mut(pod).is_surge_unschedulable = placement.is_none();
+            let Some((placed, victims_gone)) = placement else {
                 // The next attempt creates the pod again.
                 self.admission.cancel(pod);
                 continue;

@@ -1,5 +1,6 @@
 //! The state of each pod, and the number of ready pods per workload and budget.
 
+use belay_decide::order::PodRules;
 use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
 
 use crate::facts::WorkloadKind;
@@ -56,6 +57,23 @@ pub(super) struct Removal {
     pub(super) row: Option<Row>,
 }
 
+/// A pod that `belay drain` removes from its node.
+#[derive(Clone, Copy)]
+pub(super) struct Departure {
+    pub(super) rules: PodRules,
+    pub(super) phase: Phase,
+}
+
+/// What `belay drain` has done with a pod.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    Queued,
+    Requested,
+    Detached,
+    /// The webhook hands the pod over.
+    Held,
+}
+
 /// A pod of the input, or its latest replacement.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Replica {
@@ -77,6 +95,8 @@ pub(super) struct Replica {
     pub(super) awaits_members_since: Option<u64>,
     /// When the pod's handover started.
     pub(super) held_since: Option<u64>,
+    /// The replacement of the pod's handover has found no node.
+    pub(super) is_surge_unschedulable: bool,
     /// When the pod's hold is checked next.
     pub(super) hold_check: Option<u64>,
     /// The removal of the previous pod.

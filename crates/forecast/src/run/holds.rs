@@ -2,7 +2,7 @@
 //! only collects their input.
 
 use belay_decide::handover::wait::{self, Evidence, REJECTED_WAIT, STALL_WAIT, WaitReason};
-use belay_decide::pinned::Cause;
+use belay_decide::order::{Activity, Cause, Group, Neighbor};
 use belay_simulate::drain::PodIndex;
 
 use super::Run;
@@ -18,6 +18,13 @@ impl Run<'_> {
     pub(super) fn note_progress(&mut self, pod: PodIndex, seconds: u64) {
         let until = &mut self.progress[self.inventory.pod(pod).workload];
         *until = (*until).max(self.now + seconds);
+    }
+
+    /// Records that the webhook holds a pod on its node.
+    pub(super) fn note_hold(&mut self, pod: PodIndex) {
+        if let Stage::Bound(node) = self.replica(pod).stage {
+            self.drains.entry(node).and_modify(|drain| drain.has_held = true);
+        }
     }
 
     /// Records a new pod that needs `startup` seconds. A pod that becomes available is followed by the next pod's turn.
@@ -74,16 +81,31 @@ impl Run<'_> {
             policy_waits: self.handover_of(pod).is_some_and(|handover| !handover.ends_if_blocked),
             makes_progress,
             budget_denies: self.is_denied_by_budgets(pod),
-            is_last_pod: self.health.ready_pods(facts.workload) <= 1,
+            is_last_pod: self.is_last_pod(pod),
+            is_unschedulable: self.replica(pod).is_surge_unschedulable,
+            expects_capacity: !makes_progress && self.matches_cordoned_node(pod),
+            deadline_seconds: facts.handover.map_or(0, |handover| handover.limit_seconds),
             has_replacement_started: matches!(self.denied.get(pod), Some(Denial::Handover { surge: Some(_), .. })),
             is_neighbor_stranded: !makes_progress && self.neighbor_stranded_at(pod).is_some_and(|at| at <= self.now),
             ..Evidence::default()
         }
     }
 
+    fn is_last_pod(&self, pod: PodIndex) -> bool {
+        self.health.ready_pods(self.inventory.pod(pod).workload) <= 1
+    }
+
+    fn matches_cordoned_node(&self, pod: PodIndex) -> bool {
+        let mut nodes = self.state.matching_nodes(pod).into_iter();
+        nodes.any(|node| self.state.is_cordoned(node) && self.replica(pod).stage != Stage::Bound(node))
+    }
+
     fn progresses_until(&self, pod: PodIndex) -> u64 {
-        let requested = self.replica(pod).held_since.map_or(0, |since| since + STALL_SECONDS);
-        requested.max(self.progress[self.inventory.pod(pod).workload])
+        let replica = self.replica(pod);
+        let requested = replica.held_since.map_or(0, |since| since + STALL_SECONDS);
+        let stall = wait::stall_wait(replica.is_surge_unschedulable, self.is_last_pod(pod)).as_secs().unsigned_abs();
+        // Both times end with the usual stall.
+        requested.max(self.progress[self.inventory.pod(pod).workload]).saturating_sub(STALL_SECONDS - stall)
     }
 
     /// Returns when a pod of another workload from the same node has been unschedulable for too long.
@@ -96,16 +118,22 @@ impl Run<'_> {
         neighbors.map(|neighbor| neighbor.created + STALL_SECONDS).min()
     }
 
-    /// Returns whether the pod is pinned to its node, and must wait for another hold on that node.
+    /// Returns whether the pod is pinned to its node, and the webhook holds it for another pod on that node.
     pub(super) fn is_evicted_later(&self, pod: PodIndex) -> bool {
         let replica = self.replica(pod);
         let candidate = self.inventory.pod(pod).pinned.filter(|_| replica.is_ready);
         let Some((candidate, drain)) = candidate.zip(self.drain_of(pod)) else { return false };
-        let mut neighbors = drain.remaining.iter().filter(|other| self.replica(**other).stage == replica.stage);
-        neighbors.any(|other| match self.denied.get(*other) {
-            Some(Denial::Handover { .. } | Denial::Detached) => candidate.waits_for(Cause::Handover, true),
-            Some(Denial::Busy | Denial::Members) => candidate.waits_for(Cause::Busy, true),
-            _ => false,
+        let Stage::Bound(node) = replica.stage else { return false };
+        drain.remaining.iter().any(|other| {
+            let activity = match self.denied.get(*other) {
+                _ if self.terminating.contains(&(*other, node)) => drain.has_held.then_some(Activity::Terminating),
+                Some(Denial::Handover { .. } | Denial::Detached) => Some(Activity::Held(Cause::Handover)),
+                Some(Denial::Busy | Denial::Members) => Some(Activity::Held(Cause::Busy)),
+                _ => None,
+            };
+            let facts = self.inventory.pod(*other);
+            let neighbor = |activity| Neighbor { activity, group: Group::Regular, is_pinned: facts.needs_own_node };
+            *other != pod && activity.is_some_and(|activity| candidate.waits_for(neighbor(activity), drain.order))
         })
     }
 }

@@ -4,7 +4,8 @@
 //! holds the pod, the rule is assumed to have set the annotation, and the hold applies instead.
 
 use belay_core::do_not_disrupt::DoNotDisrupt;
-use belay_core::eviction::{Protection, Treatment};
+use belay_core::drainability::Drainability;
+use belay_core::eviction::{Marker, Protection, Treatment};
 use belay_simulate::drain::{NodeIndex, PodIndex};
 use jiff::{SignedDuration, Timestamp};
 
@@ -34,7 +35,12 @@ impl Run<'_> {
 
     pub(super) fn report_protection(&mut self, pod: PodIndex, node: NodeIndex, protection: Protection) {
         let key = self.key(pod, FindingReason::DoNotDisrupt);
-        self.findings.describe(key, || (messages::protected(protection.marker), fixes::protected(protection.marker)));
+        self.findings.describe(key, || match (protection.marker, self.inventory.model.drainability(pod)) {
+            (Marker::SafeToEvict, Drainability::Blocked(blocker)) => {
+                (messages::blocks_scale_down(blocker), fixes::BLOCKS_SCALE_DOWN.to_owned())
+            }
+            (marker, _) => (messages::protected(marker), fixes::protected(marker)),
+        });
         // The protection ends if the pod finishes. A duration also ends for a pod whose start time is not known yet.
         let has_duration = self.eviction_state(pod).do_not_disrupt == Some(DoNotDisrupt::NotStarted);
         let can_end = protection.until.is_some() || has_duration || !self.inventory.runs_indefinitely(pod);

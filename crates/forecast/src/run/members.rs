@@ -98,7 +98,9 @@ impl Run<'_> {
     /// one at a time, which takes longest, but the webhook can allow simultaneous requests. Only a budget limits those.
     pub(super) fn report_simultaneous_evictions(&mut self, pod: PodIndex, node: NodeIndex) {
         let inventory = self.inventory;
-        if inventory.pod(pod).member_hold.is_none() {
+        if inventory.pod(pod).member_hold.is_none()
+            || self.drain_of(pod).is_some_and(|drain| drain.rollout.is_standalone)
+        {
             return;
         }
         let is_requested = |other: &&PodIndex| self.replica(**other).is_ready && self.drain_of(**other).is_some();

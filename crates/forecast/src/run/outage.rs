@@ -1,7 +1,6 @@
 //! Simulates the loss of nodes, without evictions.
 //!
-//! Each scenario starts from the current state, and places the replacements by priority. The control plane's members
-//! are the static pods `etcd` and `kube-apiserver`, or otherwise the nodes with a control plane label.
+//! Each scenario starts from the current state, and places the replacements by priority.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +9,7 @@ use belay_simulate::drain::{Admission, NodeIndex, Obstacle, PodIndex};
 use super::Run;
 use super::downtime::FastClock;
 use super::health::{Cause, Stage};
-use crate::fixes;
-use crate::report::{Finding, FindingReason, Fold, Harm, Impact, NodeResult};
+use crate::report::{FindingReason, NodeResult};
 
 impl Run<'_> {
     /// Runs one scenario, and then restores the state that the input shows.
@@ -20,7 +18,7 @@ impl Run<'_> {
         let mut pods = self.add_entry(name, NodeResult::Recovers, nodes);
         // A StatefulSet must see that a lower ordinal is lost before it creates a higher one.
         pods.sort_by_key(|pod| inventory.pod(*pod).name.len());
-        self.is_control_plane_lost = self.report_control_plane(nodes);
+        self.is_control_plane_lost = self.report_control_plane(nodes, true);
         let awaiting_deletion = self.blocked_by_failed_nodes(nodes, &pods);
         for node in nodes {
             self.state.delete_node(*node);
@@ -102,37 +100,5 @@ impl Run<'_> {
             self.state.reset();
         }
         spread
-    }
-
-    /// Reports the loss of etcd's quorum or of all API servers. Returns whether the loss of these nodes causes either.
-    fn report_control_plane(&mut self, nodes: &[NodeIndex]) -> bool {
-        let plane = &self.inventory.control_plane;
-        let lost: BTreeSet<String> = nodes.iter().map(|node| self.node_name(*node)).collect();
-        let components = [
-            ("etcd", &plane.etcd_members, plane.etcd_members.len() / 2 + 1),
-            ("kube-apiserver", &plane.api_servers, 1),
-        ];
-        let failed = components.into_iter().find_map(|(name, members, required)| {
-            let gone: Vec<String> = members.iter().filter(|member| lost.contains(*member)).cloned().collect();
-            (!gone.is_empty() && members.len() - gone.len() < required).then_some((name, members.len(), gone))
-        });
-        let Some((name, total, gone)) = failed else { return false };
-        let subject = format!("ControlPlane/{name}");
-        if let Some(earlier) = self.findings.others.iter_mut().find(|finding| finding.workload == subject) {
-            earlier.nodes.extend(gone);
-            earlier.nodes.sort_unstable();
-            return true;
-        }
-        let assumption = if plane.is_inferred { " This assumes that each control plane node runs etcd." } else { "" };
-        let message = format!(
-            "Only {} of {total} members of {name} remain, so the control plane stops. No replacement pod is created until \
-             it is restored.{assumption}",
-            total - gone.len()
-        );
-        let finding =
-            Finding::new(FindingReason::ControlPlaneLost, subject, gone, message, fixes::CONTROL_PLANE.to_owned());
-        let impact = Impact { harm: Harm::ControlPlane, fold: Fold::Never, ..Impact::default() };
-        self.findings.others.push(Finding { certain: !plane.is_inferred, impact, ..finding });
-        true
     }
 }

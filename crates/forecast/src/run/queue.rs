@@ -19,6 +19,8 @@ pub(super) enum EventKind {
     /// The grace period of a preempted pod ends.
     VictimGone,
     Ready,
+    /// The pod has been ready for `minReadySeconds`, which `belay drain` can be waiting for.
+    Available,
     /// The eviction client retries a denied eviction.
     Retry,
     /// The duration of `do-not-disrupt` has elapsed.

@@ -76,6 +76,7 @@ impl Run<'_> {
         }
         let replica = self.replica_mut(pod);
         replica.generation += 1;
+        replica.is_surge_unschedulable = false;
         (replica.held_since, replica.hold_check, replica.awaits_members_since) = (None, None, None);
         replica.removal = Some(Removal { node, second, cause, is_certain, row });
     }
@@ -102,6 +103,7 @@ impl Run<'_> {
         self.replica_mut(pod).ready_since = Some(self.now);
         let row = self.replica(pod).removal.and_then(|removal| removal.row);
         self.update_row(row, |row, seconds| row.ready_seconds = Some(seconds));
+        self.schedule_availability(pod);
         self.end_shortages(workload);
         self.schedule_retries(pod);
         self.retry_operators();
@@ -124,6 +126,7 @@ impl Run<'_> {
             let victims = self.victims.len();
             self.place_surge_pods();
             if self.victims.len() == victims {
+                self.count_extra_nodes();
                 return self.schedule_hold_checks();
             }
         }

@@ -1,113 +1,172 @@
-//! The order and the waits of `belay drain`: handovers first, then the other pods, then their replacements.
+//! Simulates `belay drain`. [`order::next_steps`] decides each step, as it does for the real command.
 
-mod choice;
+mod input;
+mod nodes;
 mod resumed;
+mod rules;
+mod upgrade;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use belay_decide::order::{self, Step};
 use belay_simulate::drain::{NodeIndex, PodIndex};
 
+pub(crate) use self::nodes::NodeOrder;
 use super::Run;
 use super::eviction::Denial;
-use super::health::Stage;
+use super::health::{Departure, Phase, Stage};
+use super::queue::EventKind;
 use crate::facts::Handover;
-use crate::messages;
-use crate::report::{PlannedHandover, PodOutcome};
-
-/// The current node of `belay drain`. It is empty for any other client.
-#[derive(Default)]
-pub(super) struct Standalone {
-    /// The pods that leave before the others.
-    first: BTreeSet<PodIndex>,
-    /// Those that the command detaches.
-    own: BTreeMap<PodIndex, Handover>,
-    /// The pods whose eviction has not been requested yet.
-    deferred: Vec<PodIndex>,
-    /// All pods of the node.
-    pods: Vec<PodIndex>,
-}
+use crate::report::{PlannedHandover, PlannedPod, PodOutcome};
 
 impl Run<'_> {
     /// Returns the handover of `belay drain`, or otherwise that of the webhook.
     pub(super) fn handover_of(&self, pod: PodIndex) -> Option<Handover> {
-        self.standalone.own.get(&pod).copied().or(self.inventory.pod(pod).handover)
+        match &self.inventory.workload_of(pod).standalone {
+            Some(Ok(handover)) if self.phase(pod) == Some(Phase::Detached) => Some(*handover),
+            _ => self.inventory.pod(pod).handover,
+        }
     }
 
-    /// Starts the handovers of a node, and defers the other evictions.
+    fn departure(&self, pod: PodIndex) -> Option<Departure> {
+        self.drain_of(pod)?.departures.get(&pod).copied()
+    }
+
+    fn phase(&self, pod: PodIndex) -> Option<Phase> {
+        Some(self.departure(pod)?.phase)
+    }
+
+    fn departures(&self, node: NodeIndex) -> impl Iterator<Item = (PodIndex, Departure)> {
+        self.drains.get(&node).into_iter().flat_map(|drain| &drain.departures).map(|(pod, it)| (*pod, *it))
+    }
+
+    fn set_departure(&mut self, node: NodeIndex, pod: PodIndex, departure: Departure) {
+        if let Some(drain) = self.drains.get_mut(&node) {
+            drain.departures.insert(pod, departure);
+        }
+    }
+
     pub(super) fn start_standalone(&mut self, node: NodeIndex, pods: Vec<PodIndex>) {
         let inventory = self.inventory;
-        self.standalone = Standalone { pods: pods.clone(), ..Standalone::default() };
         if pods.iter().any(|pod| inventory.pod(*pod).is_left_detached) {
             self.retry_backlog(true);
         }
         for pod in pods {
-            if self.terminating.contains(&(pod, node)) {
+            let rules = self.pod_rules(pod);
+            let phase = if self.terminating.contains(&(pod, node)) {
                 self.await_terminating(pod, node);
-                continue;
-            }
-            if inventory.pod(pod).is_left_detached {
+                Phase::Requested
+            } else if inventory.pod(pod).is_left_detached {
                 self.resume_handover(pod);
-            } else if self.is_handed_over_by_webhook(pod) {
-                self.request_eviction(pod);
-            } else if let Some(handover) = self.choose_handover(pod) {
-                self.standalone.own.insert(pod, handover);
-                self.denied.set(pod, Denial::Handover { deadline: u64::MAX, surge: None });
+                Phase::Detached
             } else {
-                self.standalone.deferred.push(pod);
-                continue;
-            }
-            self.standalone.first.insert(pod);
+                Phase::Queued
+            };
+            self.set_departure(node, pod, Departure { rules, phase });
         }
     }
 
-    /// Requests the deferred evictions once the handed-over pods are gone. Returns whether the node still waits for those.
-    pub(super) fn advance_standalone(&mut self, node: NodeIndex, is_stalled: bool) -> bool {
-        self.omit_failed_handovers(node);
-        let is_leaving = |pod: &PodIndex| {
-            self.terminating.contains(&(*pod, node)) || self.denied.get(*pod).is_some_and(Denial::is_temporary)
-        };
-        let is_waiting = !is_stalled && self.standalone.first.iter().any(is_leaving);
-        if is_waiting {
-            return true;
-        }
-        self.record_handovers(node);
-        let deferred = std::mem::take(&mut self.standalone.deferred);
-        for pod in &deferred {
-            if self.replica(*pod).stage == Stage::Bound(node) {
-                self.request_eviction(*pod);
+    /// Takes every step that is due. Returns whether a pod still waits for its turn.
+    /// `is_stalled` means that the awaited replacements never become available.
+    pub(super) fn advance_standalone(&mut self, node: NodeIndex, mut is_stalled: bool) -> bool {
+        loop {
+            self.omit_failed_handovers(node);
+            let mut steps = self.next_steps(node, None, std::mem::take(&mut is_stalled));
+            steps.retain(|(pod, _)| self.is_running_on(*pod, node) && self.denied.get(*pod).is_none());
+            if steps.iter().all(|(_, step)| matches!(step, Step::Wait(_) | Step::Stop(_))) {
+                return !steps.is_empty();
             }
-        }
-        if !deferred.is_empty() {
+            for (pod, step) in steps {
+                self.take_step(node, pod, step);
+            }
             self.place_replacements();
         }
-        false
+    }
+
+    fn take_step(&mut self, node: NodeIndex, pod: PodIndex, step: Step) {
+        let Some(Departure { rules, phase }) = self.departure(pod) else { return };
+        let set_phase = |run: &mut Self, phase| run.set_departure(node, pod, Departure { rules, phase });
+        match step {
+            Step::HandOver if rules.handover == order::Handover::ByWebhook => {
+                set_phase(self, Phase::Held);
+                self.request_eviction(pod);
+            }
+            Step::HandOver => {
+                set_phase(self, Phase::Detached);
+                self.denied.set(pod, Denial::Handover { deadline: u64::MAX, surge: None });
+            }
+            Step::Evict => {
+                set_phase(self, Phase::Queued);
+                if phase == Phase::Queued {
+                    self.request_eviction(pod);
+                } else {
+                    self.check_budgets(pod);
+                }
+                set_phase(self, Phase::Requested);
+            }
+            Step::Wait(_) | Step::Stop(_) => {}
+        }
+    }
+
+    /// Lets a pod whose eviction was denied wait for its turn again, if the command would not retry now.
+    pub(super) fn postpone_retry(&mut self, pod: PodIndex, node: NodeIndex) -> bool {
+        let is_postponed = self.phase(pod) == Some(Phase::Requested)
+            && !self.next_steps(node, Some(pod), false).contains(&(pod, Step::Evict));
+        if is_postponed {
+            self.denied.remove(pod);
+        }
+        is_postponed
+    }
+
+    pub(super) fn schedule_availability(&mut self, pod: PodIndex) {
+        let seconds = u64::from(self.inventory.workload_of(pod).min_ready_seconds);
+        if seconds > 0 && self.inventory.is_standalone {
+            self.schedule(self.now + seconds, pod, EventKind::Available);
+        }
     }
 
     /// Evicts a pod with the others if its replacement cannot start alongside it.
     fn omit_failed_handovers(&mut self, node: NodeIndex) {
-        for pod in self.standalone.own.keys().copied().collect::<Vec<_>>() {
+        let detached = self
+            .departures(node)
+            .filter(|(pod, departure)| departure.phase == Phase::Detached && self.is_running_on(*pod, node));
+        for (pod, mut departure) in detached.collect::<Vec<_>>() {
             let Some(why) = self.handover_failure(pod, node) else { continue };
             self.note_obstacle(pod, why);
             let is_certain = self.replica(pod).is_certain;
             self.cancel_handover(pod);
             self.replica_mut(pod).is_certain = is_certain;
             self.denied.remove(pod);
-            self.standalone.own.remove(&pod);
-            self.standalone.first.remove(&pod);
-            self.standalone.deferred.push(pod);
+            departure.rules.handover = order::Handover::Never;
+            self.set_departure(node, pod, Departure { phase: Phase::Queued, ..departure });
         }
     }
 
-    fn record_handovers(&mut self, node: NodeIndex) {
+    /// Records what the command must do on a node whose drain has ended.
+    pub(super) fn record_handovers(&mut self, node: NodeIndex, departures: &BTreeMap<PodIndex, Departure>) {
+        let inventory = self.inventory;
         let mut planned = Vec::new();
-        for pod in std::mem::take(&mut self.standalone.first) {
-            let Some(row) = self.replica(pod).row.map(|row| &self.nodes[row.entry].pods[row.index]) else { continue };
-            let by_webhook = self.standalone.own.remove(&pod).is_none() && !self.inventory.pod(pod).is_left_detached;
-            if by_webhook && row.outcome != PodOutcome::HandedOver {
+        for (&pod, &Departure { mut rules, phase }) in departures {
+            let Some(row) = self.replica(pod).row else { continue };
+            let workload = inventory.workload_of(pod).id();
+            let by_webhook = phase == Phase::Held;
+            if by_webhook && self.nodes[row.entry].pods[row.index].outcome != PodOutcome::HandedOver {
                 self.note_obstacle(pod, "the handover of the installed Belay is not expected to succeed".to_owned());
-            } else {
-                let (pod, workload) = (row.pod.clone(), row.workload.clone());
-                planned.push(PlannedHandover { node: self.node_name(node), pod, workload, by_webhook });
+                rules.handover = order::Handover::Never;
+            } else if by_webhook || phase == Phase::Detached {
+                planned.push(PlannedHandover {
+                    node: self.node_name(node),
+                    pod: inventory.pod_name(pod),
+                    workload: workload.clone(),
+                    by_webhook,
+                    has_service: inventory.workload_of(pod).has_service(),
+                });
+            }
+            if row.entry == 0 {
+                let is_stranded = !matches!(self.replica(pod).stage, Stage::Bound(_) | Stage::Absent);
+                self.handovers.stranded.extend(is_stranded.then(|| workload.clone()));
+                let is_replaced = inventory.is_replaced(pod) || inventory.is_detached(pod);
+                self.handovers.pods.insert(inventory.pod_name(pod), PlannedPod { workload, rules, is_replaced });
             }
         }
         planned.sort_by(|one, other| one.pod.cmp(&other.pod));
@@ -115,25 +174,14 @@ impl Run<'_> {
     }
 
     fn note_obstacle(&mut self, pod: PodIndex, why: String) {
-        self.handovers.obstacles.entry(messages::workload_name(self.inventory.workload_of(pod))).or_insert(why);
+        self.handovers.obstacles.entry(self.inventory.workload_of(pod).id()).or_insert(why);
     }
 
-    /// Waits until the replacements from the previous node are available, except those that cannot start.
-    pub(super) fn await_replacements(&mut self) {
-        let inventory = self.inventory;
-        let pods = std::mem::take(&mut self.standalone.pods);
-        while pods.iter().any(|pod| self.is_starting(*pod)) && self.step(u64::MAX) {}
-        let available = pods.iter().filter_map(|pod| {
-            let row = self.replica(*pod).row?;
-            let node = &self.nodes[row.entry];
-            let ready = node.start_seconds + node.pods[row.index].ready_seconds?;
-            Some(ready + u64::from(inventory.workload_of(*pod).min_ready_seconds))
-        });
-        let end = available.fold(self.now, u64::max);
-        self.run_until(end);
-        self.now = end;
-        // The next drain cannot overlap these startups, however fast the pods terminate.
-        self.fast_clock.advance_to(end);
+    /// Returns whether the pod is ready, but not yet for `minReadySeconds`.
+    fn is_warming(&self, pod: PodIndex) -> bool {
+        let replica = self.replica(pod);
+        let seconds = u64::from(self.inventory.workload_of(pod).min_ready_seconds);
+        replica.is_ready && replica.ready_since.is_some_and(|since| self.now < since + seconds)
     }
 
     /// Returns whether the pod, or its latest replacement, has a node and will become ready.

@@ -64,7 +64,7 @@ impl Run<'_> {
         let facts = self.inventory.pod(pod);
         let Some(drain) = self.drains.get_mut(&node) else { return grace_ends };
         let is_unreachable = facts.termination == Termination::Unreachable;
-        let is_skipped = match drain.rollout.stuck_pods {
+        let is_skipped = match self.stuck_pods.unwrap_or(drain.rollout.stuck_pods) {
             StuckPods::Waits => false,
             StuckPods::SkipsOnUnreachableNodes => is_unreachable,
             StuckPods::Skips => true,
@@ -92,6 +92,9 @@ impl Run<'_> {
     /// Reports a grace period that ends after the client's timeout. Returns the earlier of the two times.
     fn limit_grace(&mut self, pod: PodIndex, node: NodeIndex, cause: Cause, grace_ends: u64) -> u64 {
         let Some(drain) = self.drains.get_mut(&node) else { return grace_ends };
+        if let Some(limit) = drain.rollout.max_grace_seconds {
+            return grace_ends.min(self.now + u64::from(limit));
+        }
         let Some(timeout) = drain.timeout else { return grace_ends };
         if matches!(cause, Cause::Forced | Cause::Assumed) {
             return grace_ends.min(self.now.saturating_add(timeout));

@@ -7,7 +7,7 @@ use belay_simulate::drain::{NodeIndex, PodIndex};
 use super::Run;
 use super::drain::ActiveDrain;
 use crate::facts::Webhook;
-use crate::report::{Finding, FindingReason, Severity};
+use crate::report::{Finding, FindingReason, Severity, WorkloadId};
 use crate::{fixes, messages};
 
 impl Run<'_> {
@@ -53,7 +53,7 @@ impl Run<'_> {
             };
             let finding = Finding::new(
                 FindingReason::EvictionWebhook,
-                format!("Webhook/{name}"),
+                WorkloadId::cluster_scoped("Webhook", name),
                 Vec::from_iter(nodes),
                 message,
                 fix.to_owned(),

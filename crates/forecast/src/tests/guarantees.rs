@@ -39,7 +39,7 @@ fn generate(seed: u64, names: &[usize]) -> Cluster {
 
 fn unavailable(forecast: Forecast) -> BTreeSet<String> {
     let shortages = forecast.findings.into_iter().filter(|one| matches!(one.reason, NoReplicaLeft | QuorumLost));
-    shortages.map(|finding| finding.workload).collect()
+    shortages.map(|finding| finding.workload.to_string()).collect()
 }
 
 #[test]

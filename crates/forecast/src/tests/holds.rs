@@ -1,4 +1,4 @@
-use belay_decide::pinned::Candidate;
+use belay_decide::order::LastPod;
 use belay_decide::policy::Mode;
 use serde_json::json;
 
@@ -38,17 +38,19 @@ fn handovers_bypass_the_budget_and_respect_the_surge() {
 }
 
 #[test]
-fn handover_without_a_node_ends_at_its_limit() {
-    let forecast = protect(Cluster::new(1).web(&[1]), SCALE).drain(&["n1"]);
-    assert_eq!(rows(&forecast), [(Pending, Some(600), None)]);
-    assert_eq!(reasons(&forecast), [(NoReplicaLeft, false), (NoNodeForReplacement, false)]);
+fn last_pod_without_a_node_waits_only_for_a_cordoned_node_or_a_raised_deadline() {
+    for (nodes, limit_seconds, evicted) in [(&["n1"][..], 600, 60), (&["n1", "n2"], 600, 600), (&["n1"], 900, 900)] {
+        let forecast = protect(Cluster::new(nodes.len()).web(&[1]), Handover { limit_seconds, ..SCALE }).drain(nodes);
+        assert_eq!(rows(&forecast), [(Pending, Some(evicted), None)]);
+        assert_eq!(reasons(&forecast), [(NoReplicaLeft, false), (NoNodeForReplacement, false)]);
+    }
 }
 
 #[test]
-fn handover_without_a_node_ends_after_a_minute_except_for_the_last_pod() {
-    for (ends_if_blocked, first) in [(true, 60), (false, 600)] {
+fn handover_without_a_node_ends_sooner_if_another_pod_is_available() {
+    for (ends_if_blocked, first, last) in [(true, 30, 60), (false, 600, 600)] {
         let forecast = protect(Cluster::new(1).web(&[1, 1]), Handover { ends_if_blocked, ..SCALE }).drain(&["n1"]);
-        assert_eq!(rows(&forecast), [(Pending, Some(first), None), (Pending, Some(600), None)]);
+        assert_eq!(rows(&forecast), [(Pending, Some(first), None), (Pending, Some(last), None)]);
     }
 }
 
@@ -57,8 +59,8 @@ fn last_pod_is_released_a_minute_after_a_neighbor_became_unschedulable() {
     // A StatefulSet creates its replacement only after the old pod's 30 s of termination.
     let table = [(WorkloadKind::Deployment, true, 60), (PARALLEL, true, 90), (PARALLEL, false, 600)];
     for (kind, ends_if_blocked, released) in table {
-        let cluster = protect(Cluster::new(1).web(&[1]), Handover { ends_if_blocked, ..SCALE });
-        let forecast = cluster.workload(kind, "db", &[1]).drain(&["n1"]);
+        let cluster = protect(Cluster::new(2).web(&[1]), Handover { ends_if_blocked, ..SCALE });
+        let forecast = cluster.workload(kind, "db", &[1]).drain(&["n1", "n2"]);
         assert_eq!(rows(&forecast)[1], (Pending, Some(released), None));
     }
 }
@@ -81,14 +83,14 @@ fn only_detach_counts_a_replacement_on_the_drained_node() {
 }
 
 #[test]
-fn pinned_pod_is_evicted_after_the_other_holds_of_its_node() {
+fn pinned_pod_is_evicted_after_the_held_pods_are_gone() {
     let busy = BusyHold { rule: "jobs".to_owned(), limit_seconds: 300 };
-    let pinned = Some(Candidate::default());
+    let pinned = Some(LastPod::default());
     // The holds of the pinned pod and its neighbor, and when the pinned pod is evicted.
     let table = [
         (pinned, None, None, 0),
-        (pinned, None, Some(SCALE), 10),
-        (pinned, Some(busy), Some(SCALE), 310),
+        (pinned, None, Some(SCALE), 40),
+        (pinned, Some(busy), Some(SCALE), 340),
         (None, None, Some(SCALE), 0),
     ];
     for (pinned, busy, handover, evicted) in table {

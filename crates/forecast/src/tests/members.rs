@@ -1,5 +1,5 @@
 use belay_core::IntOrPercent;
-use belay_decide::pinned::Candidate;
+use belay_decide::order::LastPod;
 
 use super::{Cluster, ORDERED, PARALLEL, client, reasons, rows};
 use crate::FindingReason::{DrainOutlastsEvictor, MinReadySecondsIgnored, NoReplicaLeft, QuorumLost};
@@ -39,7 +39,7 @@ fn ignored_min_ready_seconds_is_a_warning() {
 
 #[test]
 fn belay_drain_waits_without_the_preset() {
-    let forecast = set(&[1, 2, 3], 60).drain_with(EvictionClient::standalone(false), &["n1", "n2"]);
+    let forecast = set(&[1, 2, 3], 60).drain_with(EvictionClient::standalone(), &["n1", "n2"]);
     assert_eq!((reasons(&forecast), forecast.nodes[1].start_seconds), (vec![], 100));
 }
 
@@ -96,7 +96,7 @@ fn expected_wait_is_compared_with_the_timeout() {
 #[test]
 fn pinned_neighbor_does_not_hide_the_timeout() {
     let cluster = preset(set(&[1, 1, 3], 900), 1800).max_unavailable(1).pinned(PARALLEL, "cache", 1);
-    let cluster = cluster.with(|facts| facts.pods[3].pinned = Some(Candidate::default()));
+    let cluster = cluster.with(|facts| facts.pods[3].pinned = Some(LastPod::default()));
     assert!(reasons(&cluster.drain_with(client("eks"), &["n1"])).contains(&(DrainOutlastsEvictor, false)));
 }
 

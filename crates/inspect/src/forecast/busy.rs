@@ -9,6 +9,7 @@ use belay_cluster::live::pods::LiveReader;
 use belay_cluster::project;
 use belay_cluster::settings::Settings;
 use belay_cluster::watch::discovery::{Resources, look_up};
+use belay_core::duration::saturating_seconds;
 use belay_decide::busy::eviction::ReadSource;
 use belay_decide::busy::{BusyPod, Rule, StateReason, evaluate_state};
 use belay_decide::view::hold::HoldReason;
@@ -20,7 +21,6 @@ use kube::core::ApiResource;
 use kube::{Api, Client, ResourceExt as _};
 
 use super::installation::Installation;
-use super::saturating_seconds;
 use crate::eviction;
 use crate::paging::list_selected;
 use crate::related::{RelatedLists, list_related};

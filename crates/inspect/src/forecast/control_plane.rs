@@ -1,24 +1,27 @@
 //! Finds the nodes that run etcd and the API servers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::eviction::Controller;
 use belay_core::labels::CONTROL_PLANE;
 use belay_forecast::ControlPlane;
-use belay_objects::{Node, Pod};
+use belay_objects::{Condition, Node, Pod};
 
-/// The names of the nodes, by what they run.
+/// Whether each member is ready, by the name of its node.
+type Members = BTreeMap<String, bool>;
+
 #[derive(Default)]
 pub(super) struct ControlPlanes {
-    etcd_members: BTreeSet<String>,
-    api_servers: BTreeSet<String>,
-    labeled: BTreeSet<String>,
+    etcd_members: Members,
+    api_servers: Members,
+    labeled: Members,
 }
 
 impl ControlPlanes {
     pub(super) fn add_node(&mut self, node: &Node) {
         if CONTROL_PLANE.iter().any(|key| node.metadata.label(key).is_some()) {
-            self.labeled.insert(node.metadata.name.clone());
+            let is_ready = Condition::find_true(&node.status.conditions, "Ready").is_some();
+            self.labeled.insert(node.metadata.name.clone(), is_ready);
         }
     }
 
@@ -31,17 +34,25 @@ impl ControlPlanes {
             _ => return,
         };
         if pod.metadata.pod_controller() == Controller::Kubelet {
-            members.insert(node.clone());
+            members.insert(node.clone(), pod.status.is_ready());
         }
     }
 
     pub(super) fn finish(self) -> ControlPlane {
+        let all = [&self.etcd_members, &self.api_servers, &self.labeled];
+        let nodes: BTreeSet<String> = all.into_iter().flat_map(Members::keys).cloned().collect();
         // Talos and k3s run etcd outside of pods.
         let is_inferred = self.etcd_members.is_empty();
         let etcd_members = if is_inferred { self.labeled } else { self.etcd_members };
+        let unready = |members: &Members| {
+            members.iter().filter(|(_, is_ready)| !**is_ready).map(|(node, _)| node.clone()).collect()
+        };
         ControlPlane {
-            etcd_members: Vec::from_iter(etcd_members),
-            api_servers: Vec::from_iter(self.api_servers),
+            unready_etcd_members: unready(&etcd_members),
+            unready_api_servers: unready(&self.api_servers),
+            etcd_members: etcd_members.into_keys().collect(),
+            api_servers: self.api_servers.into_keys().collect(),
+            nodes: Vec::from_iter(nodes),
             is_inferred,
         }
     }

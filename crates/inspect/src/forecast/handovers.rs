@@ -185,6 +185,9 @@ impl Handovers {
                 let held = groups.iter().find_map(|group| handover(&index, installation, &group.sample, now));
                 // With `Recreate`, a handover still interrupts the workload.
                 workload.opt_in = held.filter(|held| !held.stops_first);
+                let detached = workload.opt_in.filter(|held| held.mode == Mode::Detach);
+                workload.standalone = detached
+                    .map(|held| standalone::check_spec(deployment).map(|()| held).map_err(|skip| skip.to_string()));
             }
         }
     }

@@ -2,14 +2,13 @@
 
 use std::collections::{HashMap, HashSet};
 
+use belay_core::duration::saturating_seconds;
 use belay_core::wording::counted;
 use belay_decide::handover::wait::STALL_WAIT;
 use belay_forecast::{ActiveHold, Facts, duration};
 use belay_objects::{EvictionHold, HoldState};
 use belay_plan_types::{Warning, WarningReason};
 use jiff::Timestamp;
-
-use super::saturating_seconds;
 
 /// Gives each held pod the rest of its hold. Unless `is_time_known`, the input can be older than `now`.
 pub(super) fn apply(holds: &[EvictionHold], now: Timestamp, is_time_known: bool, facts: &mut Facts) {

@@ -1,13 +1,13 @@
 //! Finds the StatefulSet pods that a busy rule holds for the other members. This needs no live cluster.
 
 use belay_api::config::MemberRules;
+use belay_core::duration::saturating_seconds;
 use belay_forecast::{BusyHold, Facts, Workload};
 use belay_objects::Pod;
 use jiff::Timestamp;
 
 use super::indexes::PodIndex;
 use super::installation::Installation;
-use super::saturating_seconds;
 
 pub(super) struct Members {
     rules: MemberRules,

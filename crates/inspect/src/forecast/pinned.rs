@@ -1,6 +1,6 @@
-//! Finds the pods that the webhook evicts last, because they can run only on their node.
+//! Finds the pods that can run only on their node, and those of them that the webhook evicts last.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use belay_cluster::cache::index::{Index, IndexSink};
@@ -10,10 +10,11 @@ use belay_cluster::watch::subset::PodSubset;
 use belay_decide::drain::Moment;
 use belay_decide::eviction::BusyRuleResult;
 use belay_decide::hold::Request;
-use belay_decide::pinned::{Candidate, is_recreated_after_drain};
+use belay_decide::order::LastPod;
+use belay_decide::pinned::{self, is_recreated_after_drain};
 use belay_decide::view::PodView;
-use belay_forecast::Facts;
-use belay_objects::{PersistentVolume, PersistentVolumeSpec, Pod};
+use belay_forecast::{BelayState, Facts};
+use belay_objects::{Node, NodeConstraint, PersistentVolume, PersistentVolumeSpec, Pod};
 use jiff::Timestamp;
 
 use super::claims::Claims;
@@ -26,17 +27,23 @@ use super::installation::Installation;
 pub(super) struct PinnedPods {
     /// The PersistentVolumes that have a node affinity, by name.
     volumes: HashMap<String, PersistentVolumeSpec>,
+    /// The labels of each node.
+    nodes: HashMap<String, BTreeMap<String, String>>,
     pods: Vec<PossiblyPinned>,
 }
 
 struct PossiblyPinned {
     position: PodIndex,
     view: PodView,
-    specifies_node: bool,
+    constraint: NodeConstraint,
     claims: Vec<String>,
 }
 
 impl PinnedPods {
+    pub(super) fn add_node(&mut self, node: &Node) {
+        self.nodes.insert(node.metadata.name.clone(), node.metadata.labels.clone());
+    }
+
     pub(super) fn add_volume(&mut self, volume: &PersistentVolume) {
         if volume.spec.node_affinity.required.is_some() {
             self.volumes.insert(volume.metadata.name.clone(), volume.spec.clone());
@@ -49,10 +56,10 @@ impl PinnedPods {
         }
         let claims = pod.spec.volumes.iter().filter_map(|volume| volume.persistent_volume_claim.as_ref());
         let claims: Vec<String> = claims.map(|claim| claim.claim_name.clone()).collect();
-        let specifies_node = pod.spec.selects_one_node();
-        if specifies_node || !claims.is_empty() {
+        if pod.spec.selects_one_node() || !claims.is_empty() {
+            let constraint = NodeConstraint::new(&pod.spec.node_selector, &pod.spec.affinity);
             let view = project::pod(&PodSubset::from(pod), false);
-            self.pods.push(PossiblyPinned { position, view, specifies_node, claims });
+            self.pods.push(PossiblyPinned { position, view, constraint, claims });
         }
     }
 
@@ -65,14 +72,26 @@ impl PinnedPods {
         now: Timestamp,
         facts: &mut Facts,
     ) {
-        for PossiblyPinned { position, view, specifies_node, claims: names } in self.pods {
+        let mut matching: HashMap<NodeConstraint, Vec<&str>> = HashMap::new();
+        for PossiblyPinned { position, view, constraint, claims: names } in self.pods {
             let pod = &mut facts.pods[position.0];
-            let mut volumes =
-                names.iter().filter_map(|name| self.volumes.get(claims.volume_name(&view.namespace, name)?));
+            let volumes = names.iter().filter_map(|name| self.volumes.get(claims.volume_name(&view.namespace, name)?));
+            let constraint = volumes.fold(constraint, NodeConstraint::with_volume);
+            let node = view.node.as_deref().unwrap_or_default();
+            let first_matches = |constraint: &NodeConstraint| {
+                self.nodes
+                    .iter()
+                    .filter(|(_, labels)| constraint.matches(labels))
+                    .map(|(name, _)| &**name)
+                    .take(2)
+                    .collect()
+            };
             pod.needs_own_node =
-                specifies_node || volumes.any(|volume| volume.is_local_to(view.node.as_deref().unwrap_or_default()));
+                constraint.specifies(node) || *matching.entry(constraint).or_insert_with_key(first_matches) == [node];
             let would_stop = pod.busy.is_none() && pod.handover.is_none_or(|handover| handover.stops_first);
-            let is_last = pod.needs_own_node && installation.settings.pinned_pods_last;
+            let is_last = pod.needs_own_node
+                && installation.state != BelayState::NotInstalled
+                && installation.settings.pinned_pods_last;
             if is_last && would_stop && !handovers.is_opted_out(&facts.workloads[pod.workload]) {
                 pod.pinned = candidate(installation, view, now);
             }
@@ -80,7 +99,7 @@ impl PinnedPods {
     }
 }
 
-fn candidate(installation: &Installation, pod: PodView, now: Timestamp) -> Option<Candidate> {
+fn candidate(installation: &Installation, pod: PodView, now: Timestamp) -> Option<LastPod> {
     let (settings, namespace, name) = (&installation.settings, pod.namespace.clone(), pod.name.clone());
     let index = Index::new(Vec::new());
     IndexSink(index.clone()).apply(pod);
@@ -94,6 +113,6 @@ fn candidate(installation: &Installation, pod: PodView, now: Timestamp) -> Optio
     };
     let now = Moment { wall: now, uptime: Duration::ZERO };
     index.with_eviction_facts(&namespace, &name, &settings.default_policy, true, |facts| {
-        Candidate::new(&request, &settings.rules, &BusyRuleResult::NoRule, facts, now)
+        pinned::candidate(&request, &settings.rules, &BusyRuleResult::NoRule, facts, now)
     })
 }

@@ -1,10 +1,10 @@
-//! Finds the pods that may not disappear after their deletion.
+//! Finds the pods and VolumeAttachments that may not disappear after their deletion.
 
 use std::collections::{HashMap, HashSet};
 
 use belay_core::taints::OUT_OF_SERVICE;
 use belay_forecast::{Facts, Termination};
-use belay_objects::{Node, Pod};
+use belay_objects::{Node, Pod, VolumeAttachment};
 use jiff::Timestamp;
 
 use super::indexes::PodIndex;
@@ -30,6 +30,8 @@ pub(super) struct Terminations {
     /// The positions of the pods that need their kubelet to terminate, by the name of their node.
     by_node: HashMap<String, Vec<PodIndex>>,
     candidates: Vec<Candidate>,
+    /// The node and the name of each deleted VolumeAttachment, and the time of its deletion.
+    attachments: Vec<((String, String), Timestamp)>,
     /// The latest time at which a pod was created or changed a condition.
     last_change: Option<Timestamp>,
 }
@@ -39,6 +41,12 @@ impl Terminations {
         let is_unreachable = node.status.conditions.iter().any(|one| one.type_ == "Ready" && one.status == "Unknown");
         if is_unreachable && node.spec.taints.iter().all(|taint| taint.key != OUT_OF_SERVICE) {
             self.unreachable_nodes.push(node.metadata.name.clone());
+        }
+    }
+
+    pub(super) fn add_attachment(&mut self, attachment: &VolumeAttachment) {
+        if let Some(deleted_at) = attachment.metadata.deletion_timestamp {
+            self.attachments.push(((attachment.spec.node_name.clone(), attachment.metadata.name.clone()), deleted_at));
         }
     }
 
@@ -56,12 +64,17 @@ impl Terminations {
         }
     }
 
-    /// Sets [`belay_forecast::PodFacts::termination`].
+    /// Sets [`belay_forecast::PodFacts::termination`], [`Facts::unreachable_nodes`] and [`Facts::stuck_attachments`].
     pub(super) fn apply(&self, now: Timestamp, is_time_known: bool, facts: &mut Facts) {
         let unreachable: HashSet<PodIndex> =
             self.unreachable_nodes.iter().filter_map(|node| self.by_node.get(node)).flatten().copied().collect();
         // A dump often has pods that terminated normally soon after it was written.
         let observed_at = self.last_change.filter(|_| !is_time_known).unwrap_or(now);
+        let stuck =
+            self.attachments.iter().filter(|(_, at)| observed_at.duration_since(*at).as_secs() > OVERDUE_SECONDS);
+        facts.stuck_attachments = stuck.map(|(names, _)| names.clone()).collect();
+        facts.stuck_attachments.sort_unstable();
+        facts.unreachable_nodes.clone_from(&self.unreachable_nodes);
         let is_overdue = |pod: &Candidate, now: Timestamp| {
             pod.grace_ends.is_some_and(|end| now.duration_since(end).as_secs() > OVERDUE_SECONDS)
         };

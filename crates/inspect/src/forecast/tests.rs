@@ -163,6 +163,10 @@ fn pod_that_can_run_only_on_its_node_is_evicted_last() {
         member["spec"].as_object_mut().unwrap().extend(spec.as_object().unwrap().clone());
         member
     };
+    let node = |name: &str, hostname: &str| {
+        let labels = json!({"kubernetes.io/hostname": hostname, "topology.kubernetes.io/zone": "a"});
+        json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": labels}})
+    };
     let with_volume = |key: &str, value: &str| {
         let terms = json!([{"matchExpressions": [{"key": key, "operator": "In", "values": [value]}]}]);
         let spec = json!({"nodeAffinity": {"required": {"nodeSelectorTerms": terms}}});
@@ -170,6 +174,8 @@ fn pod_that_can_run_only_on_its_node_is_evicted_last() {
             member(&json!({"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]})),
             object("v1", "PersistentVolumeClaim", "data", &json!({"volumeName": "disk"})),
             json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "disk"}, "spec": spec}),
+            node("node-1", "a"),
+            node("node-2", "b"),
         ]
     };
     let by_name = json!({"kubernetes.io/hostname": "node-1"});

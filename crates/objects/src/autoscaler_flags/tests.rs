@@ -25,6 +25,10 @@ fn only_known_flags_of_autoscalers_are_retained() {
             "karpenter --feature-gates=SpotToSpotConsolidation=true",
         ),
         (json!({"env": env("FEATURE_GATES", "SpotToSpotConsolidation=$(SPOT)")}), "karpenter --feature-gates=?"),
+        (
+            json!({"image": "example.com/karpenter/controller:1.8.1@sha256:ab", "env": env("PREFERENCE_POLICY", "Ignore")}),
+            "karpenter:1.8 --preference-policy=Ignore",
+        ),
         (json!({"args": ["grep", "SpotToSpotConsolidation"]}), ""),
         (json!({"env": env("PREFERENCE_POLICY", "Ignore")}), "karpenter --preference-policy=Ignore"),
         (json!({"env": env("FEATURE_GATES", "Secret=true"), "args": ["--nodes=1:2:a"]}), ""),

@@ -37,6 +37,6 @@ fn name_is_required_only_if_every_term_specifies_it() {
         (vec![name("In", "a"), name("In", "b")], false),
         (vec![name("NotIn", "a")], false),
     ] {
-        assert_eq!(selector(&terms).requires_name("a"), expected, "{terms:?}");
+        assert_eq!(selector(&terms).required_name() == Some("a"), expected, "{terms:?}");
     }
 }

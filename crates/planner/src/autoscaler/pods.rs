@@ -1,7 +1,7 @@
-//! Applies Cluster Autoscaler's drainability rules to the pods of the cluster model, and describes blocking pods.
+//! Describes the pods that block Cluster Autoscaler's scale-down.
 
 use belay_core::annotations::SAFE_TO_EVICT;
-use belay_core::drainability::{Blocker, Drainability, Facts, SAFE_LOCAL_VOLUMES, Settings, drainability};
+use belay_core::drainability::{Blocker, SAFE_LOCAL_VOLUMES, Settings};
 use belay_core::eviction::Controller;
 use belay_simulate::ids::PodId;
 use belay_simulate::model::autoscaler::Host;
@@ -22,26 +22,6 @@ impl<'a> PodRules<'a> {
 
     pub(super) fn exhausted_budget(&self, pod: &Pod) -> Option<&'a PodBudget> {
         self.cluster.pod_budgets.selecting(pod.shape).find(|budget| budget.status.is_exhausted)
-    }
-
-    pub(super) fn drainability(&self, pod: PodId, settings: &Settings) -> Drainability {
-        let (cluster, pod) = (self.cluster, &self.cluster.pods[pod]);
-        let facts = Facts {
-            namespace: cluster.text(pod.namespace),
-            controller_kind: pod.drain.controller_kind.is_some().then(|| cluster.text(pod.drain.controller_kind)),
-            is_controller_missing: pod.drain.is_controller_missing,
-            is_daemon: pod.drain.is_daemon,
-            is_mirror: pod.drain.is_mirror,
-            is_finished: pod.drain.is_finished,
-            safe_to_evict: pod.drain.safe_to_evict,
-            has_local_storage: pod.drain.local_volumes.is_some(),
-            has_budget: cluster.pod_budgets.selecting(pod.shape).next().is_some(),
-            has_exhausted_budget: self.exhausted_budget(pod).is_some(),
-            priority: pod.priority,
-            created: pod.created.unwrap_or(cluster.now),
-            overdue_at: pod.drain.overdue_at,
-        };
-        drainability(&facts, settings, cluster.now)
     }
 
     /// Returns why a pod blocks scale-down, and the fix if there is one.

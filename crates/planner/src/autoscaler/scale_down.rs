@@ -107,7 +107,7 @@ impl<'a> Planner<'a> {
 
     fn candidate(&self, id: NodeId, scaled: ScaledNode, settings: &'a Settings) -> Candidate<'a> {
         let pods = self.cluster.nodes[id].pods.iter();
-        let pods: Vec<_> = pods.map(|pod| (*pod, self.rules.drainability(*pod, &settings.drainability))).collect();
+        let pods: Vec<_> = pods.map(|pod| (*pod, self.cluster.drainability(*pod, &settings.drainability))).collect();
         let moving = pods.iter().filter(|(pod, drainability)| {
             use Drainability::{Blocked, Evictable, OldSystemPod, SafeToEvict};
             matches!(drainability, Blocked(_) | Evictable | OldSystemPod | SafeToEvict)

@@ -5,7 +5,6 @@ use belay_simulate::builder::Builder;
 use belay_simulate::testing::{Scene, merge, now, object_of};
 use serde_json::{Value, json};
 
-use super::pods::PodRules;
 use super::*;
 
 /// Creates the group `g`, whose node `a` is too full to be removed and whose node `b` runs `web-1`.
@@ -79,7 +78,7 @@ fn verdicts_match_recorded_cluster_autoscaler_results() {
             || name.ends_with("budgets allow 1 and 1");
         assert_eq!(verdict.reason, if is_denied { Some("NotEnoughPdb") } else { expected }, "{}", case["name"]);
         if case["unseen"].is_null() {
-            let rule = match PodRules::new(&cluster).drainability(pod.unwrap(), &Settings::default()) {
+            let rule = match cluster.drainability(pod.unwrap(), &Settings::default()) {
                 Drainability::Mirror | Drainability::LongTerminating => "skip",
                 Drainability::Evictable => "undefined",
                 Drainability::Blocked(Blocker::OnCompletion) => "wait",

@@ -161,7 +161,7 @@ fn title(severity: Severity) -> &'static str {
 
 /// Returns the workload without its kind.
 fn name(finding: &Finding) -> &str {
-    finding.workload.split_once('/').map_or(&finding.workload, |(_, name)| name)
+    finding.workload.path()
 }
 
 fn titled(title: String, finding: Option<&Finding>) -> Entry<'_> {

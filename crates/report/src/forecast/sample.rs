@@ -10,7 +10,7 @@ pub(crate) fn finding(severity: Severity, reason: FindingReason, name: &str) -> 
     Finding {
         severity,
         reason,
-        workload: format!("Deployment/shop/{name}"),
+        workload: belay_forecast::WorkloadId::deployment("shop", name),
         nodes: vec![format!("{name}-node")],
         zones: Vec::new(),
         certain: true,
@@ -33,7 +33,7 @@ pub(crate) fn node(name: &str, result: NodeResult, start_seconds: u64, estimated
 pub(crate) fn pod(name: &str, outcome: PodOutcome, evicted: Option<u64>, ready: Option<u64>) -> PodForecast {
     PodForecast {
         pod: format!("shop/{name}"),
-        workload: format!("Deployment/shop/{name}"),
+        workload: belay_forecast::WorkloadId::deployment("shop", name),
         outcome,
         to: ready.map(|_| format!("{name}-to")),
         reason: (outcome == PodOutcome::Blocked).then_some(FindingReason::BudgetAllowsNone),
@@ -84,6 +84,7 @@ pub(crate) fn blocked(prefix: &str) -> Forecast {
         latent: Vec::new(),
         idle_budgets: <_>::default(),
         handovers: belay_forecast::Handovers::default(),
+        schedule: belay_forecast::NodeSchedule::default(),
         omitted: Vec::new(),
         guaranteed: <_>::default(),
         source: named("cluster.json"),

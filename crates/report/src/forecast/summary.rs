@@ -104,8 +104,10 @@ pub(crate) fn preventable(forecast: &Forecast) -> Option<String> {
 /// Suggests `belay drain` if it can replace the assumed client, and a handover would save a workload.
 pub(super) fn drain_hint(forecast: &Forecast) -> Option<&'static str> {
     let is_kubectl = forecast.evictor.as_ref().is_some_and(|client| client.name == EvictionClient::default());
-    (is_kubectl && forecast.belay == BelayState::NotInstalled && forecast.open_preventable() > 0)
-        .then_some("To preview handovers without the webhook, run `belay drain NODE --dry-run`.")
+    (is_kubectl
+        && forecast.belay == BelayState::NotInstalled
+        && forecast.open_findings().any(|one| one.impact.is_preventable_by_drain))
+    .then_some("To preview handovers without the webhook, run `belay drain NODE --dry-run`.")
 }
 
 /// Returns whether the result depends on something that is not modeled.

@@ -182,8 +182,8 @@ fn screen_suggests_belay_drain_only_if_it_can_replace_kubectl() {
         ("kubectl", BelayState::Installed, true, false),
         ("eks", BelayState::NotInstalled, true, false),
     ];
-    for (client, belay, is_preventable, expected) in table {
-        let impact = Impact { is_preventable, ..Impact::default() };
+    for (client, belay, is_preventable_by_drain, expected) in table {
+        let impact = Impact { is_preventable: true, is_preventable_by_drain, ..Impact::default() };
         let findings = vec![Finding { impact, ..finding(Severity::Downtime, FindingReason::NoReplicaLeft, "web") }];
         let mut forecast = Forecast { belay, findings, ..complete() };
         forecast.evictor.as_mut().unwrap().name = EvictionClient::from_flag(client).unwrap();

@@ -5,17 +5,15 @@ use std::collections::BTreeMap;
 use belay_core::PodPhase;
 use belay_core::annotations::{MIRROR, SAFE_TO_EVICT, SafeToEvict};
 use belay_core::drainability::{self, DAEMON_SET_POD, SAFE_LOCAL_VOLUMES};
+use belay_core::duration::grace_period;
 use belay_core::eviction::Readiness;
 use belay_objects::autoscaler_flags::{CLUSTER_AUTOSCALER, KARPENTER, SPOT_TO_SPOT};
 use belay_objects::{NodePool, Options, Pod, Preferences};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
 use crate::model::PoolKind;
 use crate::model::autoscaler::DrainFacts;
 use crate::names::{Name, Names};
-
-/// The default `terminationGracePeriodSeconds`.
-const DEFAULT_GRACE_SECONDS: i64 = 30;
 
 /// The newest unfinished pod of each autoscaler.
 #[derive(Clone, Debug, Default)]
@@ -91,7 +89,7 @@ pub(super) fn drain_facts(names: &mut Names, pod: &Pod) -> DrainFacts {
     let on_disk = pod.spec.volumes.iter().filter(|volume| volume.is_on_local_disk()).map(|volume| &*volume.name);
     let local_volumes: Vec<&str> =
         on_disk.filter(|name| !drainability::is_safe_volume(meta.annotation(SAFE_LOCAL_VOLUMES), name)).collect();
-    let grace = SignedDuration::from_secs(pod.spec.termination_grace_period_seconds.unwrap_or(DEFAULT_GRACE_SECONDS));
+    let grace = grace_period(pod.spec.termination_grace_period_seconds);
     DrainFacts {
         controller_kind: controller.map_or(Name::NONE, |owner| names.intern(&owner.kind)),
         is_controller_missing,

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use belay_core::drainability::Drainability;
 use belay_core::eviction::PodState;
 use belay_core::taints::UNSCHEDULABLE;
 use belay_objects::{Node, Object, Options};
@@ -189,6 +190,11 @@ impl Model {
     /// Returns the `terminationGracePeriod` of a node's NodeClaim.
     pub fn termination_grace_period(&self, node: NodeIndex) -> Option<SignedDuration> {
         self.grace_periods.get(&node.id()).copied()
+    }
+
+    /// Returns what Cluster Autoscaler decides for a pod of the input.
+    pub fn drainability(&self, pod: PodIndex) -> Drainability {
+        self.cluster.drainability(pod.id(), &self.cluster.autoscaler.settings().drainability)
     }
 
     /// Returns the time at which the forecast starts.

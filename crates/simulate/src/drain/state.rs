@@ -193,6 +193,22 @@ impl<'a> State<'a> {
         self.scale_up || self.placer.fits_alongside(pod.id())
     }
 
+    /// Returns the existing, uncordoned node of each pod's replacement if all are placed in this order. Changes nothing.
+    pub fn try_together(&mut self, pods: &[PodIndex]) -> Vec<Option<NodeIndex>> {
+        let ids: Vec<_> = pods.iter().map(|pod| pod.id()).collect();
+        self.placer.try_together(&ids).into_iter().map(|node| node.map(NodeIndex::from_id)).collect()
+    }
+
+    /// Returns whether an autoscaler adds nodes for pods that fit nowhere.
+    pub fn scales_up(&self) -> bool {
+        self.scale_up
+    }
+
+    /// Returns the nodes that match a pod's selectors and tolerations, whether or not they are cordoned.
+    pub fn matching_nodes(&self, pod: PodIndex) -> Vec<NodeIndex> {
+        self.placer.matching_nodes(pod.id()).iter().map(NodeIndex::from_id).collect()
+    }
+
     /// Restores the state that [`Self::new`] created. The cost is proportional to the changes.
     pub fn reset(&mut self) {
         self.placer.reset();

@@ -77,17 +77,21 @@ fn invalid_selector(text: &str) -> NotFound {
     ))
 }
 
-fn matching(nodes: &BTreeMap<String, Node>, text: &str) -> Result<Vec<String>, NotFound> {
+/// Returns a function that checks labels against a selector in kubectl's syntax.
+pub fn label_matcher(text: &str) -> Result<impl FnMut(&BTreeMap<String, String>) -> bool + use<>, NotFound> {
     let parsed = selector::parse(text).ok_or_else(|| invalid_selector(text))?;
     let mut names = Names::default();
     let compiled = LabelSelector::from_object(&mut names, &parsed);
-    let mut selected = Vec::new();
-    for (name, node) in nodes {
-        let node_labels = labels(&mut names, &node.metadata.labels);
-        if compiled.matches(&names, &node_labels) {
-            selected.push(name.clone());
-        }
-    }
+    Ok(move |all: &BTreeMap<String, String>| {
+        let interned = labels(&mut names, all);
+        compiled.matches(&names, &interned)
+    })
+}
+
+fn matching(nodes: &BTreeMap<String, Node>, text: &str) -> Result<Vec<String>, NotFound> {
+    let mut matches = label_matcher(text)?;
+    let selected: Vec<String> =
+        nodes.iter().filter(|(_, node)| matches(&node.metadata.labels)).map(|(name, _)| name.clone()).collect();
     if selected.is_empty() {
         return Err(NotFound(format!(
             "no node matches label selector `{text}`; list the labels with `kubectl get nodes --show-labels`"

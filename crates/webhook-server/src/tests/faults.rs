@@ -196,3 +196,20 @@ async fn failures_without_fallback_return_5xx() {
         [UnservedReason::Overloaded, UnservedReason::Panicked, UnservedReason::TimedOut].map(UnservedReason::name);
     assert_eq!(names, ["Overloaded", "Panicked", "TimedOut"]);
 }
+
+#[tokio::test]
+async fn body_can_arrive_after_the_handlers_deadline() {
+    let options = Options { request_timeout: Duration::ZERO, late_body_grace: PATIENCE, ..quick() };
+    let server = start(sizes(), options).await;
+    let mut stream = server.tls("http/1.1").await.unwrap();
+    let head =
+        "POST /size HTTP/1.1\r\nhost: w\r\nconnection: close\r\nexpect: 100-continue\r\ncontent-length: 1\r\n\r\n";
+    stream.write_all(head.as_bytes()).await.unwrap();
+    // The server requests the body once it waits for it. The deadline passes within one tick of the timer.
+    stream.read_exact(&mut [0; "HTTP/1.1 100 Continue\r\n\r\n".len()]).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(5)).await;
+    stream.write_all(b"x").await.unwrap();
+    let mut text = String::new();
+    let _ = tokio::time::timeout(PATIENCE, stream.read_to_string(&mut text)).await.expect("the server did not respond");
+    assert!(text.starts_with("HTTP/1.1 200 "), "{text}");
+}

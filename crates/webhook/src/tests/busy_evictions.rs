@@ -107,7 +107,7 @@ fn list(items: &[Value]) -> Reply {
 }
 
 /// Starts a fake API server that returns these replies, and 404 for any other request.
-async fn api(replies: &[(&'static str, Reply)]) -> ApiServer {
+pub(super) async fn api(replies: &[(&'static str, Reply)]) -> ApiServer {
     let replies: BTreeMap<_, _> = replies.iter().cloned().collect();
     ApiServer::start(move |request: &RecordedRequest| {
         replies.get(request.method_and_path.as_str()).cloned().unwrap_or(Reply::Status(404, "there is no such thing"))

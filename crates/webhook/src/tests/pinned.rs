@@ -39,7 +39,14 @@ fn volume(requirements: &[(&str, &[&str])]) -> Reply {
 }
 
 fn local_volume() -> Reply {
-    volume(&[(HOSTNAME, &["ip-10-0-0-1"])])
+    volume(&[(HOSTNAME, &["node-1"])])
+}
+
+/// Lists two nodes, or only `node-1` if the selector has a value that starts with `unique`.
+fn nodes(selector: Option<&String>) -> Reply {
+    let count = if selector.is_some_and(|selector| selector.contains("unique")) { 1 } else { 2 };
+    let items: Vec<_> = (1..=count).map(|number| json!({"metadata": {"name": format!("node-{number}")}})).collect();
+    Reply::Json(json!({"apiVersion": "v1", "kind": "NodeList", "metadata": {}, "items": items}))
 }
 
 /// The cordoned `node-1`, with the pod `db-0` and the pod of the protected Deployment `web`.
@@ -60,11 +67,15 @@ impl Drain {
         let is_cordoned = Arc::clone(&is_live_node_cordoned);
         let api = ApiServer::start(move |request| match request.method_and_path.as_str() {
             POD => served.lock().clone(),
+            "GET /api/v1/namespaces/default/pods/db-1" => {
+                Reply::Json(database(&json!({"metadata": {"name": "db-1", "uid": "db-1"}})))
+            }
             CLAIM => Reply::Json(json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
                 "metadata": {"name": "data"}, "spec": {"volumeName": "disk"}})),
             NODE => Reply::Json(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "node-1"},
                 "spec": {"unschedulable": is_cordoned.load(Ordering::Relaxed)}})),
             VOLUME => volume.clone(),
+            "GET /api/v1/nodes" => nodes(request.query.get("labelSelector")),
             _ => Reply::Status(404, "not found"),
         })
         .await;
@@ -111,6 +122,8 @@ async fn pod_is_held_if_its_replacement_needs_the_node() {
         ("a local volume", json!({}), local_volume(), HELD),
         ("a CSI driver's node key", json!({}), volume(&[("topology.topolvm.io/node", &["node-1"])]), HELD),
         ("a hostname selector", json!({"spec": {"nodeSelector": {HOSTNAME: "node-1"}}}), zonal(), HELD),
+        ("a hostname that is not the node's name", json!({}), volume(&[(HOSTNAME, &["unique-host"])]), HELD),
+        ("a zone of one node", json!({}), volume(&[("topology.kubernetes.io/zone", &["unique-zone"])]), HELD),
         ("a zonal volume", json!({}), zonal(), ALLOWED),
         ("a volume on two nodes", json!({}), volume(&[(HOSTNAME, &["node-1", "node-2"])]), ALLOWED),
         (
@@ -220,4 +233,28 @@ async fn dry_run_reports_the_hold_and_stores_nothing() {
         "{response}"
     );
     assert!(drain.webhook.handlers.pinned_pods.lock().get("db").is_none());
+}
+
+#[tokio::test]
+async fn pod_waits_for_a_terminating_neighbor_only_after_a_hold_and_unless_that_one_is_pinned() {
+    let in_minutes = |minutes| Clock::wall() + jiff::SignedDuration::from_mins(minutes);
+    // The neighbor, the minutes until the end of its grace period and until the deadline of an earlier hold.
+    for row @ (name, grace, deadline, expected) in [
+        ("worker", 9, Some(9), HELD),
+        ("worker", 9, None, ALLOWED),
+        ("worker", 9, Some(-1), ALLOWED),
+        ("worker", -1, Some(9), ALLOWED),
+        ("db-1", 9, Some(9), ALLOWED),
+    ] {
+        let drain = Drain::with_local_volume().await;
+        let view =
+            |metadata| project::pod(&serde_json::from_value(database(&json!({"metadata": metadata}))).unwrap(), false);
+        drain.sink().delete(view(json!({"name": NAME})));
+        drain.sink().apply(view(json!({"name": name, "uid": name, "deletionTimestamp": in_minutes(grace)})));
+        if let Some(minutes) = deadline {
+            let status = json!({"phase": "Completed", "outcome": "HandedOver", "deadline": in_minutes(minutes)});
+            drain.webhook.cache_handover_hold_with(&status);
+        }
+        assert_eq!(drain.evict().await.0, expected, "{row:?}");
+    }
 }

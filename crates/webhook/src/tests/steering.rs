@@ -39,8 +39,8 @@ fn serve(step: &str, request: &RecordedRequest) -> Reply {
         "nominated" => pod("db", 0, "n1"),
         "old" => pod("db", 60, ""),
         "unrelated" => pod("cache", 0, ""),
-        "failing" => Reply::Status(500, "etcd is unavailable"),
-        "hanging" => Reply::Hang,
+        "failing" | "db-1" | "db-b-1" => Reply::Status(500, "etcd is unavailable"),
+        "hanging" | "db-2" => Reply::Hang,
         _ => Reply::Status(404, "there is no such pod"),
     }
 }
@@ -97,6 +97,8 @@ async fn only_a_new_steered_pod_is_denied_another_node_than_the_nominated_one() 
         ("unrelated", "n2", true),
         ("deleted", "n2", true),
         ("failing", "n2", true),
+        ("db-1", "n2", false),
+        ("db-b-1", "n2", true),
     ];
     for (name, node, is_allowed) in table {
         let response = fixture.review("shop", name, &binding(node)).await;
@@ -138,7 +140,13 @@ async fn binding_is_allowed_while_the_watch_fails() {
 }
 
 #[tokio::test]
-async fn binding_is_allowed_if_the_read_times_out() {
+async fn binding_is_delayed_only_briefly_if_the_read_times_out() {
     let fixture = Fixture::start("Evicting", Duration::from_millis(20)).await;
     assert_eq!(fixture.review("shop", "hanging", &binding("n2")).await["allowed"], true);
+    assert_eq!(fixture.review("shop", "db-2", &binding("n2")).await["allowed"], false);
+    let plan: belay_api::ConsolidationPlan = serde_json::from_value(plan("Evicting")).unwrap();
+    let steered = belay_decide::consolidation::SteeredWorkloads::new(&plan.status.executions());
+    let is_denied =
+        |waited| steered.denial_if_unread("shop", "db-2", Duration::from_secs(waited), Clock::wall()).is_some();
+    assert_eq!([4, 5].map(is_denied), [true, false]);
 }

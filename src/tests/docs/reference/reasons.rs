@@ -24,7 +24,7 @@ const OTHER_LITERALS: [&str; 7] = [
     "Canceled DeletionCandidateOfClusterAutoscaler False Interrupted NotIn Preempt PreemptionScheduled True",
     "Consolidatable DoesNotExist DrainInProgress MaintenancePlanned Parallel",
     // Metric labels.
-    "Activate Certificates Damaged Held NotMade Ok PatchBundles Publish UnscheduledPod Unreadable Unusable Waiting Withdrawn",
+    "Activate Bypassed Certificates Damaged Held NotMade Ok PatchBundles Publish UnscheduledPod Unreadable Unusable Waiting Withdrawn",
     // Node groups of the ranking, values of the handover annotation, and words in messages.
     "Draining Drifted Normal Planned Auto Off Scale Belay Budget Karpenter KubeVirt NodeClaims Ranking Unauthorized",
 ];

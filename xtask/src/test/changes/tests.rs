@@ -9,9 +9,17 @@ fn affected(graph: &Graph, files: &str) -> Result<BTreeSet<&'static str>, String
 fn files_select_the_stages_that_use_them() {
     let graph = Graph::read().unwrap();
     for (files, selected, skipped) in [
-        ("crates/planner/src/lib.rs", "plan execute karpenter upgrade oracles image doc", "e2e faults cost chart book"),
-        ("crates/packing/src/lib.rs", "plan execute oracles", "e2e faults"),
-        ("crates/forecast/src/lib.rs", "forecast page", "e2e handover chart"),
+        (
+            "crates/planner/src/lib.rs",
+            "plan execute karpenter upgrade oracles image doc",
+            "busy faults cost chart book",
+        ),
+        ("crates/packing/src/lib.rs", "plan execute oracles", "busy faults"),
+        ("crates/forecast/src/lib.rs", "forecast page", "busy handover chart"),
+        ("crates/drain/src/lib.rs", "drain drain-upgrades recovery image", "execute certificates forecast e2e"),
+        ("crates/manifests/src/lib.rs", "forecast fit upgrade", "busy faults certificates"),
+        ("crates/simulate/src/lib.rs", "detach setbacks plan", "book"),
+        ("docs/examples/snapshot-role.yaml", "forecast book", "e2e drain"),
         ("crates/webhook/src/lib.rs", "e2e faults plan chart", "oracles book"),
         ("crates/controllers/src/lib.rs", "e2e cost execute", "oracles chart"),
         ("crates/core/src/lib.rs", "e2e plan oracles chart", "book deny workflows"),
@@ -38,18 +46,23 @@ fn files_select_the_stages_that_use_them() {
 #[test]
 fn unit_tests_and_benchmarks_select_no_suite() {
     let graph = Graph::read().unwrap();
-    for files in ["", "CHANGELOG.md benches/figures/main.rs", "crates/core/src/a/tests.rs src/tests/layers.rs"] {
+    for files in [
+        "",
+        "CHANGELOG.md release/package.sh benches/figures/main.rs",
+        "crates/core/src/a/tests.rs src/tests/layers.rs",
+    ] {
         assert_eq!(affected(&graph, files).unwrap(), BTreeSet::from(["format", "lint", "unit"]), "{files}");
     }
 }
 
 #[test]
-fn changed_subject_adds_its_stages_of_the_release_run() {
+fn changed_subject_adds_its_stages() {
     for (file, expected) in [
         ("webhook-certs/src/cert.rs", "certificate-modes certificates"),
         ("crates/controllers/src/certificates.rs", "certificate-modes certificates"),
         ("crates/controllers/src/eviction_requests.rs", "requests"),
         ("charts/belay/values.yaml", "chart-keys chart-oracles"),
+        ("crates/drain/src/run.rs", "drain"),
         ("Dockerfile", "image"),
         ("crates/planner/src/lib.rs", ""),
     ] {

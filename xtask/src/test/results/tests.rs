@@ -15,7 +15,14 @@ impl Fixture {
     }
 
     fn write(&self, text: &str) {
-        std::fs::write(self.0.join("repository/untracked"), text).unwrap();
+        self.write_to("untracked", text);
+    }
+
+    fn write_to(&self, file: &str, text: &str) -> PathBuf {
+        let path = self.0.join("repository").join(file);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(&path, text).unwrap();
+        path
     }
 
     fn start_run(&self) -> Results {
@@ -65,6 +72,43 @@ fn pass_counts_only_for_the_same_inputs() {
     assert!(!fixture.start_run().has_passed(&release));
     fixture.write("first");
     assert!(fixture.start_run().has_passed(&release));
+}
+
+#[test]
+fn edit_repeats_only_the_stages_that_it_can_affect() {
+    let fixture = Fixture::new("edits");
+    let all: Vec<_> = STAGES.iter().map(|stage| Selected { stage, is_release: false, tests: Tests::All }).collect();
+    let results = fixture.start_run();
+    for selected in &all {
+        pass(&results, selected);
+    }
+    let except =
+        |skipped: &[&str]| STAGES.iter().map(|stage| stage.name).filter(|name| !skipped.contains(name)).collect();
+    for (file, expected) in [
+        ("docs/guides/drain.md", vec!["unit", "chart", "chart-keys", "chart-oracles", "book"]),
+        (
+            "crates/drain/src/run.rs",
+            vec!["format", "lint", "unit", "image", "drain-upgrades", "drain", "recovery", "doc"],
+        ),
+        ("crates/decide/src/hold.rs", except(&["deny", "workflows", "book"])),
+        ("Cargo.lock", except(&[])),
+    ] {
+        let path = fixture.write_to(file, "edited");
+        let results = fixture.start_run();
+        let repeated: Vec<_> = all.iter().filter(|one| !results.has_passed(one)).map(|one| one.stage.name).collect();
+        assert_eq!(repeated, expected, "{file}");
+        std::fs::remove_file(path).unwrap();
+    }
+}
+
+#[test]
+fn unrelated_edit_during_a_run_keeps_the_pass() {
+    let fixture = Fixture::new("unrelated");
+    let selected = faults(false, Tests::All);
+    let results = fixture.start_run();
+    fixture.write_to("docs/guides/drain.md", "edited");
+    pass(&results, &selected);
+    assert!(fixture.start_run().has_passed(&selected));
 }
 
 #[test]

@@ -40,8 +40,9 @@ fn release_run_has_each_stage_of_ci_and_the_remaining_ones() {
     let remaining: Vec<&str> =
         all.iter().copied().filter(|name| !default.contains(name) && !extended.contains(name)).collect();
     assert_eq!(default.len() + extended.len() + remaining.len(), STAGES.len());
-    let expected = "image certificate-modes certificates drain-upgrades situations upgrade-earlier timeouts soak \
-                    rollouts descheduler kustomize requests harness chart-keys chart-oracles cost-large doc";
+    let expected = "image certificate-modes certificates drain-upgrades situations karpenter-launches \
+                    upgrade-earlier timeouts soak rollouts argo-cd descheduler kustomize requests harness \
+                    chart-keys chart-oracles cost-large doc";
     assert_eq!(remaining.join(" "), expected);
 }
 
@@ -73,5 +74,15 @@ fn unknown_stage_and_empty_selection_are_errors() {
     ] {
         let error = select(line).unwrap_err();
         assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn commands_of_ci_reuse_no_pass() {
+    for (line, expected) in
+        [("", false), ("--extended", false), ("faults", false), ("--changed", true), ("--all", true)]
+    {
+        let cli = Cli::parse_from(["test"].into_iter().chain(line.split_whitespace()));
+        assert_eq!(cli.selection.reuses_passes(), expected, "{line}");
     }
 }

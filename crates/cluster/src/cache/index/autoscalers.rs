@@ -25,6 +25,8 @@ pub(super) struct Autoscalers {
     by_target: HashMap<WorkloadKey, Vec<AutoscalerView>>,
     /// Scale targets by autoscaler kind, namespace and name.
     targets: BTreeMap<(ScalerKind, Box<str>, Box<str>), Box<str>>,
+    /// The minimums of the HorizontalPodAutoscalers that KEDA generated, by scale target.
+    generated_minimums: HashMap<WorkloadKey, Option<i32>>,
 }
 
 impl Autoscalers {
@@ -37,12 +39,15 @@ impl Autoscalers {
     /// Stores an autoscaler and returns its previous view.
     fn put(&mut self, autoscaler: Autoscaler) -> Option<AutoscalerView> {
         let before = self.take(autoscaler.scaler_kind, &autoscaler.namespace, &autoscaler.name);
+        let Some(key) = target_of(&autoscaler) else { return before };
+        self.targets.insert((autoscaler.scaler_kind, autoscaler.namespace, autoscaler.name), key.name.clone());
         if let Some(view) = autoscaler.view {
-            let target: Box<str> = view.target.as_str().into();
-            let key = WorkloadKey { namespace: autoscaler.namespace.clone(), name: target.clone() };
-            self.by_target.entry(key).or_default().push(view);
-            self.targets.insert((autoscaler.scaler_kind, autoscaler.namespace, autoscaler.name), target);
+            self.by_target.entry(key.clone()).or_default().push(view);
         }
+        if let Some(generated) = autoscaler.generated {
+            self.generated_minimums.insert(key.clone(), generated.minimum);
+        }
+        self.copy_generated_minimum(&key);
         before
     }
 
@@ -50,9 +55,14 @@ impl Autoscalers {
     fn take(&mut self, scaler_kind: ScalerKind, namespace: &str, name: &str) -> Option<AutoscalerView> {
         let target = self.targets.remove(&(scaler_kind, namespace.into(), name.into()))?;
         let key = WorkloadKey { namespace: namespace.into(), name: target };
+        let is_wanted = |view: &AutoscalerView| view.scaler_kind == scaler_kind && view.object.name == name;
+        let Some(index) = self.by_target.get(&key).and_then(|views| views.iter().position(is_wanted)) else {
+            // Only a generated autoscaler has a target but no view.
+            self.generated_minimums.remove(&key);
+            self.copy_generated_minimum(&key);
+            return None;
+        };
         let views = self.by_target.get_mut(&key)?;
-        let index =
-            views.iter().position(|candidate| candidate.scaler_kind == scaler_kind && candidate.object.name == name)?;
         let view = views.swap_remove(index);
         if views.is_empty() {
             self.by_target.remove(&key);
@@ -60,9 +70,16 @@ impl Autoscalers {
         Some(view)
     }
 
+    fn copy_generated_minimum(&mut self, key: &WorkloadKey) {
+        let views = self.by_target.get_mut(key).into_iter().flatten();
+        for view in views.filter(|view| view.scaler_kind == ScalerKind::ScaledObject) {
+            view.generated_minimum = self.generated_minimums.get(key).copied().flatten();
+        }
+    }
+
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
-        self.by_target.is_empty() && self.targets.is_empty()
+        self.by_target.is_empty() && self.targets.is_empty() && self.generated_minimums.is_empty()
     }
 }
 
@@ -93,6 +110,9 @@ impl State {
 
     fn put_autoscaler(&mut self, autoscaler: Autoscaler, touched: &mut Affected) {
         let after = autoscaler.view.clone();
+        if autoscaler.generated.is_some() {
+            touched.workloads.extend(target_of(&autoscaler).filter(|key| self.surged.contains(key)));
+        }
         let before = self.autoscalers.put(autoscaler);
         // An autoscaler updates its status constantly. The new resourceVersion only matters to a reconcile that is
         // about to write to the autoscaler.
@@ -124,9 +144,16 @@ impl State {
     }
 }
 
-/// Returns the view without its resourceVersion.
+fn target_of(autoscaler: &Autoscaler) -> Option<WorkloadKey> {
+    let generated = autoscaler.generated.as_ref().map(|generated| &generated.target);
+    let target = autoscaler.view.as_ref().map(|view| &view.target).or(generated)?;
+    Some(WorkloadKey::new(&autoscaler.namespace, target))
+}
+
+/// Returns the view without its resourceVersion, and without the field that another object provides.
 fn unversioned(view: &AutoscalerView) -> AutoscalerView {
-    AutoscalerView { object: ObjectRef { resource_version: String::new(), ..view.object.clone() }, ..view.clone() }
+    let object = ObjectRef { resource_version: String::new(), ..view.object.clone() };
+    AutoscalerView { object, generated_minimum: None, ..view.clone() }
 }
 
 /// A sink for autoscalers of one kind.
@@ -144,7 +171,10 @@ impl Sink<Autoscaler> for AutoscalerSink {
             let deleted: Vec<_> =
                 known.filter(|(_, namespace, name)| !listed.contains(&(namespace, name))).cloned().collect();
             for (scaler_kind, namespace, name) in deleted {
-                state.take_autoscaler(&Autoscaler { scaler_kind, namespace, name, view: None }, touched);
+                state.take_autoscaler(
+                    &Autoscaler { scaler_kind, namespace, name, view: None, generated: None },
+                    touched,
+                );
             }
             for object in objects {
                 state.put_autoscaler(object, touched);
@@ -160,3 +190,6 @@ impl Sink<Autoscaler> for AutoscalerSink {
         self.index.change(|state, touched| state.take_autoscaler(&object, touched));
     }
 }
+
+#[cfg(test)]
+mod tests;

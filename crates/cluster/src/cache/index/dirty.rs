@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use belay_decide::hold::unprotected::Removal;
 use belay_decide::view::DeploymentView;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -75,6 +76,8 @@ struct Inner {
     policies: Mutex<BTreeSet<Box<str>>>,
     pods: Mutex<BTreeSet<PodKey>>,
     requests: Mutex<BTreeSet<PodKey>>,
+    removals: Mutex<Vec<Removal>>,
+    removals_added: Notify,
     workloads_changed: Notify,
     policies_changed: Notify,
     pods_changed: Notify,
@@ -90,6 +93,21 @@ impl Dirty {
     pub fn mark_pod(&self, key: PodKey) {
         self.inner.pods.lock().insert(key);
         self.inner.pods_changed.notify_one();
+    }
+
+    pub(super) fn add_removal(&self, removal: Removal) {
+        self.inner.removals.lock().push(removal);
+        self.inner.removals_added.notify_one();
+    }
+
+    /// Takes the removals of ready pods since the last call.
+    pub fn take_removals(&self) -> Vec<Removal> {
+        std::mem::take(&mut *self.inner.removals.lock())
+    }
+
+    /// Waits until a ready pod was removed.
+    pub async fn removals_added(&self) {
+        self.inner.removals_added.notified().await;
     }
 
     /// Marks the Evictions of the pod with this name for reconciliation.

@@ -3,23 +3,20 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
-use belay_decide::view::STALL_WAIT;
 use jiff::Timestamp;
 
 use super::Index;
 use super::terminations::{TerminationSink, TerminationSource};
-use crate::project::node_claim::NodeClaim;
+use crate::project::node_claim::{NodeClaim, is_launch_for};
 use crate::watch::Sink;
 
 /// The start and end of each launch, by the name of its NodeClaim.
 pub(super) type Launches = HashMap<Box<str>, Range<Timestamp>>;
 
 impl Index {
-    /// Returns whether Karpenter is launching a node that can be for a pod, or has just initialized one. Karpenter reacts
-    /// within seconds, so a much later launch is for other pods.
+    /// Returns whether Karpenter is launching a node that can be for a pod, or has just initialized one.
     pub fn is_node_launching(&self, needed_since: Timestamp, now: Timestamp) -> bool {
-        let is_for_pod = |launch: &Range<Timestamp>| launch.start.duration_since(needed_since) <= STALL_WAIT;
-        self.state.read().launches.values().any(|launch| now < launch.end && is_for_pod(launch))
+        self.state.read().launches.values().any(|launch| is_launch_for(launch, needed_since, now))
     }
 }
 

@@ -1,12 +1,27 @@
-//! Queries for the pods that share a node with a pinned pod ([`belay_decide::pinned`]).
+//! Queries for the pods that affect when another pod leaves their node ([`belay_decide::order`]).
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 
 use belay_decide::node_removal::NodeRemoval;
+use belay_decide::order::Group;
+use belay_decide::pinned::Awaited;
 use belay_decide::policy::{DefaultPolicy, is_opted_out};
 use belay_decide::view::PodView;
+use belay_decide::view::hold::Outcome;
+use jiff::Timestamp;
 
+use super::sinks::Affected;
 use super::{Index, PodKey, State, get};
+
+/// The namespaces and names of the pods that have an [`ordering_node`], by that node.
+pub(super) type OrderedPods = HashMap<Arc<str>, Vec<[Arc<str>; 2]>>;
+
+/// Returns the node of a pod that is terminating, or that Karpenter evicts after others. Few pods are either.
+pub(super) fn ordering_node(pod: &PodView) -> Option<&Arc<str>> {
+    let is_late = pod.shutdown.group != Group::Regular && !pod.shutdown.is_skipped_by_karpenter;
+    pod.node.as_ref().filter(|_| pod.terminating || is_late)
+}
 
 /// A pod that may be pinned to its node.
 #[derive(Clone, Debug)]
@@ -17,6 +32,35 @@ pub struct LeavingPod {
 }
 
 impl State {
+    /// Updates [`OrderedPods`] after a pod was stored or removed.
+    pub(super) fn move_ordered_pod(
+        &mut self,
+        key: [&Arc<str>; 2],
+        from: Option<&Arc<str>>,
+        to: Option<&Arc<str>>,
+        touched: &mut Affected,
+    ) {
+        if let Some(node) = from
+            && let Some(pods) = self.ordered_pods.get_mut(node)
+        {
+            pods.retain(|other| other.each_ref() != key);
+            if pods.is_empty() {
+                self.ordered_pods.remove(node);
+            }
+        }
+        if let Some(node) = to {
+            self.ordered_pods.entry(Arc::clone(node)).or_default().push(key.map(Arc::clone));
+        }
+        for node in from.into_iter().chain(to) {
+            self.update_removal(node, touched);
+        }
+    }
+
+    pub(super) fn ordered_pods_on(&self, node: &str) -> impl Iterator<Item = &PodView> {
+        let keys = self.ordered_pods.get(node).into_iter().flatten();
+        keys.filter_map(|[namespace, name]| get(&self.pods, namespace, name)).map(|pod| &**pod)
+    }
+
     /// Returns whether the pod's workload shows that the pod is never held as a pinned pod.
     fn is_exempt(&self, pod: &PodView) -> bool {
         match self.deployment_of(pod) {
@@ -37,6 +81,28 @@ impl Index {
         let removal = state.node_removals.get(pod.node.as_deref()?).filter(|removal| !removal.soft);
         let is_exempt = state.ignored_namespaces.contains(namespace) || state.is_exempt(pod);
         (!is_exempt).then(|| LeavingPod { pod: (**pod).clone(), removal: removal.cloned() })
+    }
+
+    /// Returns the pods on a node that have had a hold or are terminating. Returns none unless Belay held a pod there
+    /// in this drain.
+    pub fn leaving_pods_on(&self, node: &str, now: Timestamp) -> Vec<Awaited> {
+        let state = self.state.read();
+        let holds = state.holds.values().flat_map(HashMap::values);
+        let holds =
+            holds.filter(|hold| hold.spec.victim_node == node && hold.status.outcome != Some(Outcome::Abandoned));
+        let drained_since = state.node_removals.get(node).map_or(now, |removal| removal.since).as_second();
+        let holds = holds.filter(|hold| hold.status.completed_at.is_none_or(|at| at.as_second() >= drained_since));
+        let mut limit = Timestamp::MIN;
+        let mut pods: Vec<&PodView> = state.ordered_pods_on(node).filter(|pod| pod.terminating).collect();
+        for hold in holds {
+            let pod = get(&state.pods, &hold.namespace, &hold.spec.victim_name)
+                .filter(|pod| *pod.uid == hold.spec.victim_uid);
+            limit = limit.max(pod.map_or(hold.spec.deadline, |pod| pod.shutdown.end_after(hold.spec.deadline)));
+            pods.extend(pod.map(|pod| &**pod));
+        }
+        pods.sort_by_key(|pod| &pod.uid);
+        pods.dedup_by_key(|pod| &pod.uid);
+        pods.into_iter().filter_map(|pod| Awaited::leaving(pod, limit, now)).collect()
     }
 
     /// Returns the pods on a node that a policy protects or a busy rule selects.

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use belay_core::taints::REMOVING;
+use belay_core::taints::{NOT_READY, REMOVING};
 use belay_decide::busy::BusyPod;
 use belay_decide::busy::reconcile::NodeDrain;
 use belay_decide::node_removal::{NodeRemoval, Signals, evaluate_signals};
@@ -14,7 +14,8 @@ use belay_decide::view::{NodeView, PodView};
 use jiff::Timestamp;
 
 use super::sinks::{Affected, Indexed};
-use super::{Index, State};
+use super::{Index, State, get};
+use crate::project::node_claim::BINDING_TIME;
 
 /// A node and the time at which it was observed.
 #[derive(Clone, Debug)]
@@ -31,8 +32,14 @@ pub(super) struct Nodes {
     signals: Signals,
     /// Nodes that are cordoned or unreachable, or have a taint or condition, by name.
     signalled: HashMap<Arc<str>, NodeView>,
+    /// When each node was uncordoned or became Ready, if that happened recently.
+    returned: HashMap<Arc<str>, Timestamp>,
     /// Whether the initial list of nodes has completed.
     is_listed: bool,
+}
+
+fn is_unavailable(node: &NodeView) -> bool {
+    node.unschedulable || node.unreachable || node.taints.iter().any(|taint| **taint == *NOT_READY)
 }
 
 impl Nodes {
@@ -62,7 +69,8 @@ impl State {
     /// Returns the drain state of a busy pod's node.
     pub(super) fn drain_state(&self, pod: &BusyPod) -> NodeDrain {
         let node = pod.node.as_deref();
-        match node.and_then(|node| self.node_removals.get(node)?.until_for(pod.grace_period_seconds)) {
+        let group = || get(&self.pods, &pod.namespace, &pod.name).map(|pod| pod.shutdown.group).unwrap_or_default();
+        match node.and_then(|node| self.node_removals.get(node)?.until_for(pod.grace_period_seconds, group())) {
             Some(deadline) => NodeDrain::Terminating { deadline },
             None => self.nodes.drain_state(node),
         }
@@ -113,11 +121,20 @@ impl State {
         }
     }
 
-    pub(super) fn evaluate_signals(&mut self, node: &str, observed_at: Timestamp, touched: &mut Affected) {
+    /// Computes the deadline of a node that is being removed again.
+    pub(super) fn update_removal(&mut self, node: &str, touched: &mut Affected) {
+        if let Some(since) = self.node_removals.get(node).map(|removal| removal.since) {
+            self.evaluate_signals(node, since, touched);
+        }
+    }
+
+    fn evaluate_signals(&mut self, node: &str, observed_at: Timestamp, touched: &mut Affected) {
         let evaluated = self.nodes.signalled.get(node).and_then(|view| evaluate_signals(view, &self.nodes.signals));
         let before = self.node_removals.get(node);
         let after = evaluated.map(|signal| {
-            NodeRemoval::observe(before, signal, observed_at).with_terminations(self.terminations.of(node))
+            NodeRemoval::observe(before, signal, observed_at)
+                .with_terminations(self.terminations.of(node))
+                .with_pods(self.ordered_pods_on(node))
         });
         if before == after.as_ref() {
             return;
@@ -127,7 +144,8 @@ impl State {
             // This can affect any handover, because a replacement pod does not count if its node is being removed.
             touched.all_with_holds(self, None);
         }
-        if before.and_then(NodeRemoval::until) != after.as_ref().and_then(NodeRemoval::until) {
+        let limits = |removal: &NodeRemoval| Some((removal.until()?, removal.groups));
+        if before.and_then(limits) != after.as_ref().and_then(limits) {
             touched.pods.extend(self.busy.selected_on(node));
         }
         match after {
@@ -139,6 +157,14 @@ impl State {
 }
 
 impl Index {
+    /// Returns the nodes that are cordoned or not Ready, and those that kube-scheduler may not have used since they were.
+    pub fn unavailable_nodes(&self, now: Timestamp) -> BTreeSet<Arc<str>> {
+        let nodes = &self.state.read().nodes;
+        let returned = nodes.returned.iter().filter(|(_, at)| now.duration_since(**at) < BINDING_TIME);
+        let unavailable = nodes.signalled.values().filter(|node| is_unavailable(node)).map(|node| &node.name);
+        unavailable.chain(returned.map(|(name, _)| name)).cloned().collect()
+    }
+
     /// Sets the node removal signals that apply in addition to the built-in ones, and re-evaluates the cached nodes.
     pub fn set_signals(&self, signals: &Signals, now: Timestamp) {
         self.change(|state, touched| {
@@ -163,6 +189,10 @@ impl Indexed for ObservedNode {
     fn put(self, state: &mut State, touched: &mut Affected) {
         let Self { view, at } = self;
         let name = view.name.clone();
+        if state.nodes.signalled.get(&name).is_some_and(is_unavailable) && !is_unavailable(&view) {
+            state.nodes.returned.retain(|_, earlier| at.duration_since(*earlier) < BINDING_TIME);
+            state.nodes.returned.insert(name.clone(), at);
+        }
         let has_signal =
             view.unschedulable || view.unreachable || !view.taints.is_empty() || !view.conditions.is_empty();
         if has_signal {

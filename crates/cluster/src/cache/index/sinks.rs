@@ -3,11 +3,13 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use belay_decide::hold::unprotected::Removal;
 use belay_decide::view::hold::{HoldReason, HoldView};
 use belay_decide::view::{DeploymentView, PodView, ReplicaSetView, WorkloadKind};
 use parking_lot::RwLockWriteGuard;
 
 use super::busy::uid_if_active;
+use super::neighbors::ordering_node;
 use super::{Index, PodKey, Policy, State, WorkloadKey, get, insert, remove, remove_from_set};
 use crate::cache::LIST_BATCH_SIZE;
 use crate::project::rollout::Rollout;
@@ -49,6 +51,7 @@ pub(super) struct Affected {
     pub(super) policies: Vec<Box<str>>,
     pub(super) pods: Vec<PodKey>,
     pub(super) requests: Vec<PodKey>,
+    pub(super) removals: Vec<Removal>,
 }
 
 impl Affected {
@@ -90,6 +93,9 @@ impl Index {
             for key in touched.requests {
                 dirty.mark_request(key);
             }
+            for removal in touched.removals {
+                dirty.add_removal(removal);
+            }
         }
         result
     }
@@ -114,6 +120,7 @@ impl Indexed for PodView {
         state.pods.clear();
         state.pods_by_set.clear();
         state.sets_by_node.clear();
+        state.ordered_pods.clear();
         state.busy.with_hints.clear();
         state.marked_pods.clear();
     }
@@ -123,6 +130,7 @@ impl Indexed for PodView {
         state.set_has_hints(key.clone(), self.has_busy_hints, touched);
         state.set_marked(&key, self.hold_mark.is_some(), touched);
         state.track_stranded(&key, &self, false);
+        touched.removals.extend(state.removal(&self));
         if get(&state.pods, &self.namespace, &self.name).and_then(|pod| uid_if_active(pod)) != uid_if_active(&self) {
             state.enqueue_if_held(&key, touched);
         }
@@ -131,7 +139,9 @@ impl Indexed for PodView {
             state.add_pod_to_node(set, &self);
         }
         let (namespace, name) = (Arc::clone(&self.namespace), Arc::clone(&self.name));
+        let node = ordering_node(&self).cloned();
         let before = state.pods.entry(Arc::clone(&namespace)).or_default().insert(Arc::clone(&name), Box::new(self));
+        state.move_ordered_pod([&namespace, &name], before.as_deref().and_then(ordering_node), node.as_ref(), touched);
         // A pod can be relabeled out of its ReplicaSet, or recreated with the same name.
         if let Some(before) = before {
             let current_set =
@@ -196,6 +206,7 @@ fn take_pod(state: &mut State, namespace: &str, name: &str, touched: &mut Affect
     state.set_has_hints(key.clone(), false, touched);
     if let Some(pod) = remove(&mut state.pods, namespace, name) {
         state.track_stranded(&key, &pod, true);
+        state.move_ordered_pod([&pod.namespace, &pod.name], ordering_node(&pod), None, touched);
         state.remove_pod_from_node(&pod);
         unlink_pod_from_set(state, &pod, touched);
     }

@@ -48,9 +48,7 @@ impl TerminationSink {
             });
             state.terminations.0.extend(added.into_iter().map(|it| ((self.source, it.name.clone()), it)));
             for node in nodes {
-                if let Some(since) = state.node_removals.get(&*node).map(|removal| removal.since) {
-                    state.evaluate_signals(&node, since, touched);
-                }
+                state.update_removal(&node, touched);
             }
         });
     }

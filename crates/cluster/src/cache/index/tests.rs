@@ -59,6 +59,8 @@ fn pod(name: &str, generation: u8, set: Option<(&str, u8)>) -> PodView {
         startup: belay_decide::view::Startup::Unknown,
         created_at: jiff::Timestamp::UNIX_EPOCH,
         hold_mark: None,
+        do_not_disrupt: None,
+        shutdown: <_>::default(),
     }
 }
 
@@ -103,11 +105,12 @@ fn autoscaler(scaler_kind: ScalerKind, name: &str, target: Option<&str>, surged:
         },
         target: target.into(),
         minimum: Some(3),
+        generated_minimum: None,
         maximum: 9,
         paused: false,
         surge: surged.then(|| testing::surge(Some(3))),
     });
-    Autoscaler { scaler_kind, namespace: "n".into(), name: name.into(), view }
+    Autoscaler { scaler_kind, namespace: "n".into(), name: name.into(), view, generated: None }
 }
 
 const SCALER_KINDS: [ScalerKind; 2] = [ScalerKind::HorizontalPodAutoscaler, ScalerKind::ScaledObject];

@@ -1,7 +1,7 @@
 //! Workload and policy queries. Each runs under the read lock.
 
 use std::borrow::Cow;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use belay_core::workload::{Parent, ParentKind};
@@ -255,6 +255,11 @@ impl State {
         get(&self.deployments, &key.namespace, &key.name)
     }
 
+    pub(super) fn handover_hold(&self, pod: &PodView) -> Option<&HoldView> {
+        get(&self.holds, &pod.namespace, &hold_name(HoldReason::Handover, &pod.name, &pod.uid))
+            .filter(|hold| hold.spec.victim_uid == *pod.uid)
+    }
+
     fn pod_of_uid(&self, namespace: &str, name: &str, uid: &str) -> Option<&PodView> {
         get(&self.pods, namespace, name).map(|pod| &**pod).filter(|pod| &*pod.uid == uid)
     }
@@ -277,8 +282,7 @@ impl Index {
         let deployment = state.deployment_of(victim);
         let protection = deployment.and_then(|deployment| state.protection(deployment, default));
         let workload = deployment.filter(|_| protection.is_some()).map(|deployment| state.workload(deployment));
-        let hold = get(&state.holds, namespace, &hold_name(HoldReason::Handover, &victim.name, &victim.uid))
-            .filter(|hold| hold.spec.victim_uid == *victim.uid);
+        let hold = state.handover_hold(victim);
         let opt_in_error = if protection.is_none() { state.annotation_error_for(victim) } else { None };
         let controller = self.controller.as_deref().and_then(|key| get(&state.deployments, &key.namespace, &key.name));
         query(&Facts {
@@ -444,6 +448,20 @@ impl Index {
         for namespace in namespaces {
             dirty.mark_policies(&namespace);
         }
+    }
+
+    /// Counts the policies that report `Protected: False`, by reason.
+    pub fn unprotected_policies(&self) -> BTreeMap<String, i64> {
+        let state = self.state.read();
+        let statuses =
+            state.policies.values().flat_map(|policies| policies.values()).filter_map(|it| it.status.as_ref());
+        let mut counts = BTreeMap::new();
+        for condition in statuses.flat_map(|status| &status.conditions) {
+            if condition.type_ == "Protected" && condition.status == "False" {
+                *counts.entry(condition.reason.clone()).or_default() += 1;
+            }
+        }
+        counts
     }
 
     /// Returns the number of holds in each phase, and the earliest deadline of an unreleased hold.

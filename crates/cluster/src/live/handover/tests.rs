@@ -53,8 +53,9 @@ fn unready_pod_follows_the_unhealthy_pod_eviction_policy() {
 
 #[test]
 fn pull_lasts_until_an_event_of_the_same_container_ends_it() {
-    let table: [(&[(&str, &str)], bool); 5] = [
+    let table: [(&[(&str, &str)], bool); 6] = [
         (&[("FailedMount", "")], false),
+        (&[("Scheduled", ""), ("Pulling", "web"), ("Pulled", "web")], true),
         (&[("Pulling", "web")], true),
         (&[("Pulling", "web"), ("Pulled", "web")], false),
         (&[("Pulling", "web"), ("Pulled", "proxy")], true),
@@ -67,6 +68,6 @@ fn pull_lasts_until_an_event_of_the_same_container_ends_it() {
             serde_json::from_value(event).unwrap()
         };
         let events: Vec<Event> = reasons.iter().enumerate().map(event).collect();
-        assert_eq!(reports_pull(&events), expected, "{reasons:?}");
+        assert_eq!(reports_pull(&events, "2026-12-01T10:02:03Z".parse().unwrap()), expected, "{reasons:?}");
     }
 }

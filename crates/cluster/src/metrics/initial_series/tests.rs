@@ -7,6 +7,8 @@ fn series_used_by_alerts_start_at_zero() {
     metrics.register(Telemetry::register);
     let text = metrics.encode().unwrap();
     for series in [
+        r#"belay_unprotected_evictions_total{outcome="Bypassed"}"#,
+        r#"belay_unprotected_evictions_total{outcome="Failed"}"#,
         r#"belay_handovers_total{outcome="Expired"}"#,
         r#"belay_handovers_total{outcome="Failed"}"#,
         r#"belay_handovers_total{outcome="Reverted"}"#,

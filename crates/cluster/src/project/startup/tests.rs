@@ -17,7 +17,8 @@ fn running(name: &str, second: i64, restarts: i32) -> Value {
 fn project(status: &Value) -> Startup {
     let pod = json!({
         "metadata": {"creationTimestamp": at(0).to_string()},
-        "spec": {"initContainers": [{"name": "proxy", "restartPolicy": "Always"}, {"name": "migrate"}]},
+        "spec": {"initContainers": [{"name": "proxy", "restartPolicy": "Always"}, {"name": "migrate"}],
+            "readinessGates": [{"conditionType": "target-health"}]},
         "status": status,
     });
     view(&serde_json::from_value(pod).unwrap())
@@ -61,5 +62,17 @@ fn unready_pod_advances_with_each_start_of_a_container_that_is_not_crash_looping
     for (mut status, expected) in table {
         status["conditions"] = json!([condition("PodScheduled", 10)]);
         assert_eq!(project(&status).underway(), Some(&expected), "{status}");
+    }
+}
+
+#[test]
+fn gate_is_reported_only_if_nothing_else_is_missing() {
+    for (conditions, expected) in [
+        (json!([]), None),
+        (json!([condition("ContainersReady", 5)]), Some(Gate::Readiness)),
+        (json!([condition("ContainersReady", 5), condition("target-health", 5)]), None),
+        (json!([{"type": "PodScheduled", "status": "False", "reason": "SchedulingGated"}]), Some(Gate::Scheduling)),
+    ] {
+        assert_eq!(project(&json!({"conditions": conditions})).underway().unwrap().gate, expected, "{conditions}");
     }
 }

@@ -10,7 +10,8 @@ use crate::action::Action;
 use crate::answer::Held;
 use crate::drain;
 use crate::handover::hold_status::{
-    abandon, complete, complete_if_not_evicted, delete_after_ttl, is_abandoned, release, update_waiting_status,
+    POD_GONE, abandon, complete, complete_if_not_evicted, delete_after_ttl, is_abandoned, release,
+    update_waiting_status,
 };
 use crate::handover::plan::{Input, Plan};
 use crate::handover::{LivePod, Workload, deadlines, min_ready};
@@ -213,7 +214,7 @@ fn victim_gone(workload: &Workload<'_>, hold: &HoldView, record: Option<&SurgeRe
     } else if has_newer_revision && workload.newest_pods().any(|pod| pod.ready_since.is_some()) {
         (Outcome::HandedOver, "a rollout of the Deployment is replacing the pod")
     } else {
-        (Outcome::VictimGone, "another client deleted the pod")
+        (Outcome::VictimGone, POD_GONE)
     };
     release(hold, outcome, message.to_owned(), now)
 }

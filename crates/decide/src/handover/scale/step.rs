@@ -276,6 +276,11 @@ impl Step<'_> {
             let deployment = self.workload.deployment;
             let scale_down_by = removable(self.scale_target.lag(deployment));
             let replicas = deployment.replicas - scale_down_by;
+            // Until KEDA has lowered its HorizontalPodAutoscaler's minimum, that autoscaler would add the replica again.
+            let generated_minimum = self.workload.autoscaler.and_then(|autoscaler| autoscaler.generated_minimum);
+            if scale_down_by > 0 && generated_minimum > Some(replicas) {
+                return Vec::new();
+            }
             let scale = Action::Scale {
                 kind: deployment.kind,
                 deployment: workload_object_ref(deployment),

@@ -29,6 +29,7 @@ fn removal_since(since: Timestamp) -> NodeRemoval {
         notice: None,
         deadline: None,
         only_cordoned: false,
+        groups: <_>::default(),
         tainted_by: None,
     }
 }

@@ -5,10 +5,17 @@ use crate::action::Action;
 use crate::policy::Mode;
 use crate::testing::{NEW, START, Scene, after, pod, replica_set};
 use crate::view::hold::HoldTrigger;
-use crate::view::{PodPhase, Starting, Startup, Strategy};
+use crate::view::{Gate, PodPhase, Starting, Startup, Strategy};
 
-const NO_HELP: Outlook =
-    Outlook { is_node_being_added: false, is_pulling_image: false, budget_denies: false, stranded_since: None };
+const NO_HELP: Outlook = Outlook {
+    is_node_being_added: false,
+    is_node_returning: false,
+    is_pulling_image: false,
+    budget_denies: false,
+    stranded_since: None,
+};
+
+const NODE_RETURNS: Outlook = Outlook { is_node_returning: true, ..NO_HELP };
 
 fn outcomes(scene: &Scene) -> Vec<Option<Outcome>> {
     scene.holds.iter().map(|hold| hold.status.outcome).collect()
@@ -63,17 +70,20 @@ fn rejected_replacement_releases_the_pod_unless_a_terminating_pod_frees_the_quot
 }
 
 #[test]
-fn unschedulable_replacement_releases_all_but_the_last_pod_if_nothing_can_help() {
+fn unschedulable_replacement_releases_the_pods_if_nothing_can_help() {
     let (failed, waiting) = (Some(Outcome::Failed), None);
     let table = [
-        (59, NO_HELP, [waiting; 3]),
-        (60, NO_HELP, [failed, failed, waiting]),
+        (29, NO_HELP, [waiting; 3]),
+        (30, NO_HELP, [failed, failed, waiting]),
+        (59, NO_HELP, [failed, failed, waiting]),
+        (60, NO_HELP, [failed; 3]),
+        (60, NODE_RETURNS, [failed, failed, waiting]),
         (60, Outlook { is_node_being_added: true, ..NO_HELP }, [waiting; 3]),
         (60, Outlook { budget_denies: true, ..NO_HELP }, [waiting; 3]),
     ];
     for (second, outlook, expected) in table {
         let mut scene = unschedulable(3).with(|scene| scene.now = after(second));
-        assert_eq!(scene.plan().needs_outlook.is_some(), second >= 60);
+        assert_eq!(scene.plan().needs_outlook.is_some(), second >= 30);
         scene.settle_with(None, Some(outlook));
         assert_eq!(outcomes(&scene), expected, "{second} {outlook:?}");
     }
@@ -82,12 +92,12 @@ fn unschedulable_replacement_releases_all_but_the_last_pod_if_nothing_can_help()
 #[test]
 fn last_pod_is_released_once_another_pod_is_available() {
     let mut scene = unschedulable(3).with(|scene| scene.now = after(60));
-    scene.settle_with(None, Some(NO_HELP));
+    scene.settle_with(None, Some(NODE_RETURNS));
     let replacement = scene.named("new-1");
     (replacement.node, replacement.ready_since) = (Some("node-2".into()), Some(after(60)));
     assert_eq!(outcomes(&scene)[2], None);
     scene.now = after(120);
-    scene.settle_with(None, Some(NO_HELP));
+    scene.settle_with(None, Some(NODE_RETURNS));
     assert_eq!(outcomes(&scene)[2], Some(Outcome::Failed));
 }
 
@@ -163,14 +173,15 @@ fn hold_lasts_as_long_as_its_reason() {
         ),
         ("gate", 2, |it, _| (it.named("new").phase, it.named("new").node) = (PodPhase::Pending, None), (60, Progress)),
         ("not created", 2, |it, _| drop(it.pods.pop()), (60, Progress)),
-        ("unschedulable", 2, |it, _| unscheduled(it, false), (60, Progress)),
+        ("unschedulable", 2, |it, _| unscheduled(it, false), (30, Progress)),
         ("nominated", 2, |it, _| unscheduled(it, true), (600, Progress)),
-        ("last pod", 1, |it, _| unscheduled(it, false), (600, LastPod)),
+        ("last pod", 1, |it, _| unscheduled(it, false), (60, Progress)),
         (
             "last pod, stranded neighbor",
             1,
             |it, out| {
                 unscheduled(it, false);
+                out.is_node_returning = true;
                 out.stranded_since = Some(after(7));
             },
             (67, LastPod),
@@ -203,6 +214,57 @@ fn hold_lasts_as_long_as_its_reason() {
     ];
     for (name, replicas, change, expected) in table {
         assert_eq!(end_of_hold(replicas, change), expected, "{name}");
+    }
+}
+
+#[test]
+fn last_pod_waits_only_for_a_replacement_that_can_still_start() {
+    use WaitReason::{LastPod, Policy, Progress};
+    fn gated(scene: &mut Scene, phase: PodPhase, gate: Gate) {
+        starting(scene, phase, Starting { gate: Some(gate), ..Starting::default() });
+    }
+    let table: [(&str, Change, (i64, WaitReason)); 6] = [
+        (
+            "another node is cordoned",
+            |it, out| {
+                unscheduled(it, false);
+                out.is_node_returning = true;
+            },
+            (600, LastPod),
+        ),
+        (
+            "raised timeout",
+            |it, _| {
+                unscheduled(it, false);
+                it.settings().readiness_deadline_seconds = 601;
+            },
+            (600, LastPod),
+        ),
+        (
+            "onBlocked",
+            |it, _| {
+                unscheduled(it, false);
+                it.settings().on_blocked = OnBlocked::Wait;
+            },
+            (600, Policy),
+        ),
+        (
+            "the scheduler is down",
+            |it, _| (it.named("new").phase, it.named("new").node) = (PodPhase::Pending, None),
+            (600, LastPod),
+        ),
+        (
+            "scheduling gate",
+            |it, _| {
+                gated(it, PodPhase::Pending, Gate::Scheduling);
+                it.named("new").node = None;
+            },
+            (60, Progress),
+        ),
+        ("readiness gate", |it, _| gated(it, PodPhase::Running, Gate::Readiness), (600, Progress)),
+    ];
+    for (name, change, expected) in table {
+        assert_eq!(end_of_hold(1, change), expected, "{name}");
     }
 }
 

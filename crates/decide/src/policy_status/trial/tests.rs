@@ -43,6 +43,7 @@ fn surge_raises_the_object_that_controls_the_replicas() {
         object: crate::testing::pod("hpa", "", "").object(),
         target: "web".into(),
         minimum: Some(2),
+        generated_minimum: None,
         maximum: 9,
         paused: false,
         surge: None,

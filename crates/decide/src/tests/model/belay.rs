@@ -291,6 +291,7 @@ impl World {
             }
             other @ (Action::PatchPod { .. }
             | Action::MarkPod { .. }
+            | Action::SetDoNotDisrupt { .. }
             | Action::UnmarkPod { .. }
             | Action::EvictPod { .. }
             | Action::DeleteOwner { .. }

@@ -81,6 +81,8 @@ impl World {
             startup: crate::view::Startup::Unknown,
             created_at: after(self.time),
             hold_mark: None,
+            do_not_disrupt: None,
+            shutdown: <_>::default(),
         };
         self.api.pods.push(Pod { view, avoid, bound_at: 0, startup: self.startup, gone_at: None });
     }

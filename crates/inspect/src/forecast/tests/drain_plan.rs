@@ -1,7 +1,7 @@
 //! Plans of `belay drain` for the nodes `n1`, `n2` and `n3`, which share a zone.
 
 use belay_forecast::FindingReason::{self, *};
-use belay_forecast::{Baseline, NodeSelection, Severity};
+use belay_forecast::{Baseline, NodeSelection, Severity, WorkloadId};
 
 use super::*;
 use crate::drain_plan::{DrainPlan, DrainQuery, plan};
@@ -23,14 +23,8 @@ fn on(nodes: &[&str]) -> Case {
         pod["spec"]["nodeName"] = json!(node);
         objects.push(pod);
     }
-    let query = DrainQuery {
-        nodes: NodeSelection::Named(vec!["n1".into()]),
-        returns_nodes: false,
-        scale_up: false,
-        timeout_seconds: 1800,
-        skipped: Vec::new(),
-        kubectl_flags: String::new(),
-    };
+    let query =
+        DrainQuery { nodes: NodeSelection::Named(vec!["n1".into()]), timeout_seconds: 1800, ..DrainQuery::default() };
     Case { objects, cordoned: &[], query }
 }
 
@@ -71,22 +65,40 @@ impl Case {
         self.change(|case| (case.query.nodes, case.query.returns_nodes) = (NodeSelection::All, true))
     }
 
+    fn rebooting_in_order(self) -> Self {
+        self.rebooting_all().draining(&["n1", "n2", "n3"])
+    }
+
     fn pinned(self) -> Self {
         self.spec(2, "nodeSelector", json!({"kubernetes.io/hostname": "n1"}))
     }
 
+    fn without_surge(self) -> Self {
+        self.spec(0, "strategy", json!({"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}}))
+    }
+
     fn skipping(self) -> Self {
-        self.change(|case| case.query.skipped.push("shop/web".into()))
+        self.change(|case| case.query.skipped.push(WorkloadId::deployment("shop", "web")))
     }
 
     fn cluster(&self) -> Cluster {
         let nodes = ["n1", "n2", "n3"].map(|name| {
             json!({"apiVersion": "v1", "kind": "Node", "spec": {"unschedulable": self.cordoned.contains(&name)},
-                "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name, "zone": "a"}},
+                "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name, "zone": "a", "rack": format!("of-{name}")}},
                 "status": {"allocatable": {"cpu": "4", "memory": "4Gi", "pods": "10"},
                     "conditions": [{"type": "Ready", "status": "True"}]}})
         });
         cluster(&[&self.objects[..], &nodes].concat())
+    }
+
+    /// Forecasts `kubectl drain` for all nodes.
+    fn with_kubectl(&self) -> belay_forecast::Forecast {
+        let cluster = self.cluster();
+        let installation = Installation::find(&cluster, None, "belay-system").unwrap();
+        let ForecastInput { input, facts } =
+            ForecastInput::from_cluster(cluster, installation, Some(EvictionClient::default()), None).unwrap();
+        let query = belay_forecast::Query::Drain(belay_forecast::Drain::default());
+        belay_forecast::forecast(input.builder, input.now, input.options, facts, &query).unwrap()
     }
 
     fn plan(&self) -> DrainPlan {
@@ -122,13 +134,15 @@ fn only_pods_that_would_be_down_or_blocked_are_handed_over() {
         ("accepted", on(&["n1"]).annotated("belay.dev/accept-findings", "NoReplicaLeft"), "n1"),
         ("kube-system", on(&["n1"]).change(in_system).with(belay()), "n1"),
         ("webhook", on(&["n1"]).annotated("belay.dev/handover", "Auto").with(belay()), "n1*"),
+        ("opted in", on(&["n1"]).without_surge().annotated("belay.dev/handover", "Auto"), "n1"),
         ("spread", on(&["n1", "n2"]).draining(&["n1", "n2"]), ""),
         ("spread and closed", on(&["n1", "n2"]).budget(2).draining(&["n2", "n1"]), "n2 n1"),
         ("together", on(&["n1", "n1"]), "n1 n1"),
         ("together with a budget", on(&["n1", "n1"]).budget(1), ""),
         ("quota for one at a time", on(&["n1", "n1"]).budget(2).quota(2, 3), "n1 n1"),
         ("cordoned first", on(&["n1"]).draining(&["n1", "n2"]), "n1"),
-        ("moved again", on(&["n1"]).rebooting_all().change(|case| case.cordoned = &["n3"]), "n1 n2"),
+        ("moved again", on(&["n1"]).rebooting_in_order().change(|case| case.cordoned = &["n3"]), "n1 n2"),
+        ("moved once in Belay's order", on(&["n1"]).rebooting_all().change(|case| case.cordoned = &["n3"]), "n1"),
     ];
     for (name, case, expected) in table {
         let plan = case.plan();
@@ -149,6 +163,7 @@ fn skipped_handover_has_its_cause_and_the_findings_of_an_eviction() {
         (one().skipping().budget(1), "--skip-handover", vec![BudgetAllowsNone]),
         (one().annotated("belay.dev/handover", "Off"), "Off", vec![NoReplicaLeft]),
         (one().spec(0, "strategy", json!({"type": "Recreate"})), "Recreate", vec![NoReplicaLeft]),
+        (one().without_surge(), "maxSurge", vec![NoReplicaLeft]),
         (one().with(ignored), "belay.dev/ignore", vec![NoReplicaLeft]),
         (one().quota(1, 1), "rejects", vec![NoReplicaLeft]),
         (one().spec(2, "affinity", apart), "no node", vec![NoReplicaLeft]),
@@ -185,13 +200,13 @@ fn other_pods_are_evicted_after_the_handed_over_pods_are_gone() {
 }
 
 #[test]
-fn next_node_waits_for_replacements_and_downtime_adds_up() {
-    let moving = on(&["n1"]).skipping().rebooting_all().change(|case| case.cordoned = &["n3"]);
+fn next_node_waits_for_its_own_workloads_and_downtime_adds_up() {
+    let moving = on(&["n1"]).skipping().rebooting_in_order().change(|case| case.cordoned = &["n3"]);
     // The start of the second drain, and the downtime.
     let table = [
         (moving.clone(), 30, Some(24)),
         (moving.spec(0, "minReadySeconds", json!(100)), 112, Some(24)),
-        (on(&["n1"]).pinned().rebooting_all(), 42, Some(42)),
+        (on(&["n1"]).pinned().rebooting_in_order(), 30, Some(42)),
         (on(&["n1"]).pinned().draining(&["n1", "n2"]), 30, None),
     ];
     for (case, start, downtime) in table {
@@ -245,5 +260,38 @@ fn plan_for_the_remaining_nodes_has_no_new_finding() {
         let mut later = after.draining(&nodes[1..]).change(|case| case.cordoned = nodes).plan().forecast;
         later.accept(&Baseline::from(&before.draining(nodes).plan().forecast));
         assert_eq!(later.open_findings().next(), None);
+    }
+}
+
+#[test]
+fn command_is_suggested_only_if_it_would_hand_the_pod_over() {
+    let strict = on(&["n1"]).without_surge();
+    for (case, expected) in
+        [(on(&["n1"]), true), (strict.clone(), false), (strict.annotated("belay.dev/handover", "Auto"), true)]
+    {
+        let impact = case.with_kubectl().findings[0].impact;
+        assert_eq!((impact.is_preventable, impact.is_preventable_by_drain), (true, expected));
+    }
+}
+
+#[test]
+fn handover_does_not_lengthen_the_outage_of_a_pod_whose_volume_matches_one_node() {
+    for (key, value) in [("kubernetes.io/hostname", "n1"), ("rack", "of-n1")] {
+        let term = json!({"matchExpressions": [{"key": key, "operator": "In", "values": [value]}]});
+        let case = on(&["n1"])
+            .annotated("belay.dev/handover", "Auto")
+            .spec(0, "minReadySeconds", json!(180))
+            .with(owned(pod("db-0"), "apps/v1", "StatefulSet", "db"))
+            .spec(3, "nodeName", json!("n1"))
+            .spec(3, "volumes", json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]))
+            .with(object("v1", "PersistentVolumeClaim", "data", &json!({"volumeName": "disk"})))
+            .with(json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "disk"},
+                "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}}));
+        let forecasts =
+            [case.with_kubectl(), case.clone().with(belay()).with_kubectl(), case.rebooting_all().plan().forecast];
+        let outages = forecasts.map(|forecast| {
+            forecast.findings.iter().find(|one| one.workload == "StatefulSet/shop/db").unwrap().impact.seconds
+        });
+        assert_eq!(outages, [30 + 12; 3], "{key}");
     }
 }

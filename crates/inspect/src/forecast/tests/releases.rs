@@ -5,6 +5,7 @@
 //! | `0.2.0.json` | commit `c7fbec59` | `belay snapshot --from dump.json` |
 //! | `0.3.0.json` | commit `8eace780` | `belay snapshot --from dump.json` |
 //! | `0.3.0-anonymized.json` | commit `8eace780` | `belay snapshot --anonymize --from dump.json` |
+//! | `0.4.0.json` | commit `d054c16e` | `belay snapshot --from dump.json` |
 
 use belay_forecast::{Drain, NodeSelection, Query};
 use belay_plan_types::{PlanOptions, Reason, WarningReason};
@@ -45,6 +46,7 @@ fn snapshots_of_releases_give_the_same_findings_apart_from_corrections() {
         ("0.2.0", include_str!("releases/0.2.0.json"), &REPORTED_WITHOUT_TEMPLATES, true),
         ("0.3.0", include_str!("releases/0.3.0.json"), &REPORTED, true),
         ("0.3.0, anonymized", include_str!("releases/0.3.0-anonymized.json"), &REPORTED, false),
+        ("0.4.0", include_str!("releases/0.4.0.json"), &REPORTED, true),
     ];
     for (name, text, reported, has_names) in table {
         let comparable = |findings: Vec<&str>| {

@@ -51,6 +51,36 @@ impl<'a> Placer<'a> {
         self.has_node_with_capacity(pod, required, &open)
     }
 
+    /// Returns the uncordoned node of each pod's replacement if all are placed in this order. Changes nothing.
+    pub(crate) fn try_together(&mut self, pods: &[PodId]) -> Vec<Option<NodeId>> {
+        let levels = self.scheduler.state.levels();
+        let terminated: Vec<PodId> = pods.iter().copied().filter(|pod| self.set_terminating(*pod, true)).collect();
+        let mut placed = Vec::new();
+        let mut nodes = Vec::new();
+        for &pod in pods {
+            let required = levels.required(pod);
+            let mut open = self.feasible(pod, required, &required.groups);
+            open.subtract(&self.cordoned);
+            let fallback = self.best_node(pod, required, &open);
+            let node =
+                fallback.map(|node| self.preferred_node(pod, levels.with_preferences(pod), &open).unwrap_or(node));
+            if let Some(node) = node {
+                placed.push((pod, node, self.moved.get(&pod).copied()));
+                self.bind(pod, node, Origin::Choice);
+            }
+            nodes.push(node);
+        }
+        for (pod, node, previous) in placed.into_iter().rev() {
+            self.remove(pod, node);
+            self.moved.remove(&pod);
+            self.moved.extend(previous.map(|node| (pod, node)));
+        }
+        for pod in terminated {
+            self.set_terminating(pod, false);
+        }
+        nodes
+    }
+
     /// Places a pod on one of the `open` nodes, which are [feasible](Self::feasible).
     fn place_on_node(&mut self, pod: PodId, mut open: NodeSet) -> Option<(Assignment, bool)> {
         let levels = self.scheduler.state.levels();

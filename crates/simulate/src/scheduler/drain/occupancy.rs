@@ -70,12 +70,22 @@ impl Placer<'_> {
     /// Marks the newest pod with this ID as terminating, if it is still bound. It keeps its resources and its required
     /// anti-affinity, but topology spread no longer counts it.
     pub(crate) fn terminate(&mut self, pod: PodId) {
-        let Some(node) = self.moved.get(&pod).copied().or(self.cluster.pods[pod].node) else { return };
-        let Some(occupant) = self.occupants[node].iter_mut().rfind(|occupant| occupant.pod == pod) else { return };
-        if !std::mem::replace(&mut occupant.is_terminating, true) {
-            self.scheduler.state.count_if(pod, node, -1, |kind| !kind.counts_terminating());
+        self.set_terminating(pod, true);
+    }
+
+    /// Returns whether the newest pod with this ID has changed.
+    pub(super) fn set_terminating(&mut self, pod: PodId, is_terminating: bool) -> bool {
+        let Some(node) = self.moved.get(&pod).copied().or(self.cluster.pods[pod].node) else { return false };
+        let Some(occupant) = self.occupants[node].iter_mut().rfind(|occupant| occupant.pod == pod) else {
+            return false;
+        };
+        let has_changed = std::mem::replace(&mut occupant.is_terminating, is_terminating) != is_terminating;
+        if has_changed {
+            let delta = if is_terminating { -1 } else { 1 };
+            self.scheduler.state.count_if(pod, node, delta, |kind| !kind.counts_terminating());
             self.record_change(node);
         }
+        has_changed
     }
 
     /// Removes the oldest pod with this ID from a node, if there is one.

@@ -8,6 +8,7 @@ use super::Placer;
 use super::occupancy::Origin;
 use crate::ids::{NodeId, PodId};
 use crate::model::Resource;
+use crate::node_set::NodeSet;
 use crate::scheduler::filters::{Cycle, DeviceSearch, Filter};
 use crate::scheduler::level::Level;
 use crate::scheduler::pending::PoolRefusal;
@@ -64,6 +65,13 @@ impl Placer<'_> {
             }));
         }
         clauses.join("; ")
+    }
+
+    /// Returns the nodes that match a pod's selectors and tolerations, whether or not they are cordoned.
+    pub(crate) fn matching_nodes(&self, pod: PodId) -> NodeSet {
+        let mut nodes = self.scheduler.state.present().clone();
+        nodes.intersect_with(&self.scheduler.state.levels().required(pod).open);
+        nodes
     }
 
     /// Classifies why no uncordoned node accepts a pod.

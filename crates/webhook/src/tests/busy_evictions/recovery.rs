@@ -70,7 +70,7 @@ fn related(webhook: &Webhook) -> (RelatedSink, impl Fn(&str, &str, &Value) -> Op
     let sink = RelatedSink { index, kind, resources: Resources::default() };
     let projection = sink.projection();
     (sink, move |namespace: &str, name: &str, status: &Value| {
-        let object = json!({"metadata": {"namespace": namespace, "name": name}, "status": status});
+        let object = json!({"metadata": {"namespace": namespace, "name": name}, "spec": {"numberOfReplicas": 3}, "status": status});
         projection(&serde_json::from_value(object).unwrap())
     })
 }
@@ -111,7 +111,19 @@ async fn one_degraded_volume_among_thousands_holds_an_instance_manager() {
     assert_eviction(&webhook, "db-1", "Allow NotReady").await;
     let healthy = json!({"state": "attached", "robustness": "healthy", "lastDegradedAt": ""});
     let degraded = |state, since: Value| json!({"state": state, "robustness": "degraded", "lastDegradedAt": since});
+    let moving = |state: &str, node: &str, unused_since: Value| {
+        json!({"state": state, "robustness": "unknown", "ownerID": node,
+            "kubernetesStatus": {"workloadsStatus": [{"podStatus": "Pending"}], "lastPodRefAt": unused_since}})
+    };
+    let mut never_used = moving("detached", "node-1", json!(""));
+    never_used["kubernetesStatus"]["workloadsStatus"] = Value::Null;
     let table = [
+        ("default", never_used, "Allow Idle"),
+        ("default", moving("detached", "node-1", json!("")), "waiting for a Longhorn volume to attach"),
+        ("default", moving("detaching", "node-1", json!(ago(0))), "Hold PodBusy"),
+        ("default", moving("attaching", "node-2", json!("")), "Hold PodBusy"),
+        ("default", moving("detached", "node-2", json!("")), "Allow Idle"),
+        ("default", moving("detached", "node-1", json!(ago(2))), "Allow Idle"),
         ("default", degraded("attached", json!(ago(1))), "waiting for Longhorn to rebuild a degraded volume"),
         ("default", degraded("attached", json!("")), "Hold PodBusy"),
         ("default", degraded("attached", json!(ago(31))), "Allow Idle"),

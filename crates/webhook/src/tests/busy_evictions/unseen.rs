@@ -48,6 +48,12 @@ async fn protected_pod_is_held_if_cache_is_stale() {
         ("uncached, protected", None, live(stored_pod(without_rule)), "Hold NotSeenYet"),
         ("uncached, not found", None, vec![], "Allow UnknownPod"),
         ("uncached, read fails", None, failed(), "Allow UnknownPod"),
+        (
+            "protected and cached as not ready, read fails",
+            Some(both(without_rule, unready)),
+            failed(),
+            "Hold NotSeenYet",
+        ),
         ("uncached, pending", None, live(stored_pod(pending)), "Allow UnknownPod"),
         ("cached as pending, now running", Some(stored_pod(pending)), live(stored_pod(unready)), "Hold NotSeenYet"),
         ("still not ready", Some(both(without_rule, unready)), live(both(without_rule, unready)), "Allow NotReady"),

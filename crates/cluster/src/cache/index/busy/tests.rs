@@ -227,6 +227,8 @@ fn view(name: &str, has_busy_hints: bool) -> PodView {
         startup: belay_decide::view::Startup::Unknown,
         created_at: jiff::Timestamp::UNIX_EPOCH,
         hold_mark: None,
+        do_not_disrupt: None,
+        shutdown: <_>::default(),
     }
 }
 

@@ -202,3 +202,21 @@ fn launch_counts_until_it_ends_or_its_node_claim_is_deleted() {
     sink.delete(claim(Some(900)));
     assert!(index.is_empty());
 }
+
+#[test]
+fn node_is_unavailable_until_the_scheduler_could_use_it() {
+    let healthy = NodeView { name: "node-1".into(), ..NodeView::default() };
+    let tainted = |key: &str| NodeView { taints: vec![key.into()], ..healthy.clone() };
+    for (view, expected) in [
+        (NodeView { unschedulable: true, ..healthy.clone() }, 1),
+        (tainted(belay_core::taints::NOT_READY), 1),
+        (tainted("dedicated"), 0),
+    ] {
+        let index = Index::new(Vec::new());
+        let count = |second| index.unavailable_nodes(later(second)).len();
+        IndexSink(index.clone()).apply(ObservedNode { view, at: START });
+        assert_eq!(count(100), expected);
+        IndexSink(index.clone()).apply(ObservedNode { view: healthy.clone(), at: later(100) });
+        assert_eq!([129, 130].map(count), [expected, 0]);
+    }
+}

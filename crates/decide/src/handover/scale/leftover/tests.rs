@@ -15,6 +15,7 @@ fn raised_autoscaler(minimum: Option<i32>, surge: Option<i32>) -> AutoscalerView
         },
         target: "web".into(),
         minimum,
+        generated_minimum: None,
         maximum: 9,
         paused: false,
         surge: surge.map(|surge| SurgeRecord {

@@ -15,6 +15,7 @@ fn autoscaler(minimum: Option<i32>, maximum: i32) -> AutoscalerView {
         },
         target: "web".into(),
         minimum,
+        generated_minimum: None,
         maximum,
         paused: false,
         surge: None,
@@ -97,7 +98,16 @@ fn minimum_is_restored_before_replicas_are_scaled_down() {
         stage.scaled(3);
         stage.pods[0].terminating = true;
     });
+    let keda = |generated_minimum| {
+        served(Some(1)).with(record_release).with(move |stage| {
+            let scaler = stage.autoscaler.as_mut().expect("the autoscaler should exist");
+            scaler.scaler_kind = ScalerKind::ScaledObject;
+            scaler.generated_minimum = Some(generated_minimum);
+        })
+    };
     check(vec![
+        ("KEDA's autoscaler still has the raised minimum", keda(4), &[]),
+        ("KEDA's autoscaler has followed", keda(1), scaled_down_and_released),
         ("the minimum was one", served(Some(1)), &[&["HorizontalPodAutoscaler: 1, record"]]),
         ("the minimum was unset", served(None), &[&["HorizontalPodAutoscaler: default, record"]]),
         (

@@ -100,6 +100,7 @@ impl Cluster {
             object,
             target: "web".into(),
             minimum: Some(REPLICAS),
+            generated_minimum: None,
             maximum,
             paused: false,
             surge: None,

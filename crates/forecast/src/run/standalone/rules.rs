@@ -1,29 +1,49 @@
-//! Decides which pods `belay drain` hands over.
+//! Determines what a pod's workload, budgets and placement allow `belay drain` to do.
 //!
-//! The decision reads only the state at the start of the pod's drain, so a later forecast of the remaining nodes agrees.
+//! It reads only the state at the start of the pod's drain, so a later forecast of the remaining nodes agrees.
 
+use belay_decide::order::{Handover, PodRules};
 use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
 
-use crate::facts::Handover;
 use crate::run::Run;
 use crate::run::eviction::Denial;
 
 impl Run<'_> {
-    pub(super) fn is_handed_over_by_webhook(&self, pod: PodIndex) -> bool {
+    pub(super) fn pod_rules(&mut self, pod: PodIndex) -> PodRules {
+        let inventory = self.inventory;
+        let needs_ready_pod = inventory.downtime_reason(pod).is_some() && self.budgets_allow_last_pod(pod);
+        let allowed = inventory.budgets.of(pod).iter().map(|budget| inventory.allowed_evictions(*budget));
+        // A single replica without capacity elsewhere also depends on this node. So does a pod that would return to it.
+        let is_single = needs_ready_pod && inventory.desired_pods(inventory.pod(pod).workload) == 1;
+        PodRules {
+            handover: self.handover_rule(pod, needs_ready_pod),
+            is_pinned: inventory.pod(pod).needs_own_node
+                || inventory.controller(pod).belongs_to_node()
+                || (is_single || inventory.model.tolerates_cordon(pod)) && !self.state.fits_alongside(pod),
+            needs_ready_pod,
+            allowed_by_budget: allowed.min().unwrap_or(0),
+        }
+    }
+
+    fn is_handed_over_by_webhook(&self, pod: PodIndex) -> bool {
         let facts = self.inventory.pod(pod);
         let is_held = facts.handover.is_some_and(|handover| !handover.stops_first)
             || (facts.active_hold.is_some() && self.inventory.is_detached(pod));
         is_held && self.replica(pod).is_ready && self.busy_rule(pod).is_none()
     }
 
-    /// Returns the pod's handover if it needs one and can have one. Records why it cannot.
-    pub(super) fn choose_handover(&mut self, pod: PodIndex) -> Option<Handover> {
+    /// Returns when the pod is handed over. Records why it cannot be.
+    fn handover_rule(&mut self, pod: PodIndex, needs_ready_pod: bool) -> Handover {
         let inventory = self.inventory;
-        let verdict = inventory.workload_of(pod).standalone.as_ref()?;
-        let is_candidate = self.replica(pod).is_ready && !inventory.is_detached(pod);
-        if !is_candidate || !(self.stays_denied(pod, 0) || self.loses_all_pods(pod)) {
-            return None;
+        if self.is_handed_over_by_webhook(pod) {
+            return Handover::ByWebhook;
         }
+        let verdict = inventory.workload_of(pod).standalone.as_ref().filter(|_| !inventory.is_detached(pod));
+        let (verdict, rule) = match verdict {
+            Some(verdict) if self.stays_denied(pod, 0) => (verdict, Handover::Always),
+            Some(verdict) if needs_ready_pod => (verdict, Handover::IfLast),
+            _ => return Handover::Never,
+        };
         let why = match (verdict, self.busy_rule(pod)) {
             (Err(why), _) => why.clone(),
             (_, Some(rule)) => format!("busy rule {rule} holds the pod"),
@@ -31,10 +51,10 @@ impl Run<'_> {
             _ if self.stays_denied(pod, 1) => {
                 "its PodDisruptionBudget denies the eviction even with an additional pod".to_owned()
             }
-            (Ok(handover), None) => return Some(*handover),
+            (Ok(_), None) => return rule,
         };
         self.note_obstacle(pod, why);
-        None
+        Handover::Never
     }
 
     /// Returns why the replacement of a held pod cannot start, after an attempt to place it.
@@ -62,32 +82,27 @@ impl Run<'_> {
         self.inventory.pod(pod).busy.as_ref().filter(|_| self.replica(pod).generation == 0).map(|busy| &*busy.rule)
     }
 
-    /// Returns whether the budgets deny the eviction even after the starting pods, and `added` more, are ready.
+    /// Returns whether the budgets deny the eviction even if the pod, the starting pods and `added` more are ready.
     fn stays_denied(&self, pod: PodIndex, added: u32) -> bool {
         let inventory = self.inventory;
         match *inventory.budgets.of(pod) {
             [] => false,
             [budget] => {
-                inventory.operator_of(pod).is_none() && !inventory.allows(budget, self.settled(budget) + added, true)
+                inventory.operator_of(pod).is_none()
+                    && !inventory.allows(budget, self.settled(budget) + added + u32::from(!self.will_serve(pod)), true)
             }
             _ => true,
         }
     }
 
-    /// Returns whether all ready pods of the workload are on the pod's node, and can be evicted together.
-    fn loses_all_pods(&self, pod: PodIndex) -> bool {
+    /// Returns whether the budgets allow the eviction of the workload's last ready pod.
+    fn budgets_allow_last_pod(&self, pod: PodIndex) -> bool {
         let inventory = self.inventory;
-        let is_lost = |other: &PodIndex| {
-            let replica = self.replica(*other);
-            !replica.is_ready || (replica.stage == self.replica(pod).stage && !inventory.pod(*other).is_left_detached)
-        };
         let allows_last = |budget: &BudgetIndex| {
             let own = self.siblings(pod).iter().filter(|other| self.will_serve(**other)).count() as u32;
             inventory.allows(*budget, self.settled(*budget).saturating_sub(own) + 1, true)
         };
-        inventory.downtime_reason(pod).is_some()
-            && self.siblings(pod).iter().all(is_lost)
-            && inventory.budgets.of(pod).iter().all(allows_last)
+        inventory.budgets.of(pod).iter().all(allows_last)
     }
 
     /// Returns the number of a budget's healthy pods after the current startups and handovers.

@@ -1,0 +1,53 @@
+//! Detects that a ready pod is removed. A reconcile could miss that, because the pod can be gone within a second.
+
+use belay_decide::hold::unprotected::{self, Removal, Verdict};
+use belay_decide::hold::{Facts, Rules};
+use belay_decide::policy::DefaultPolicy;
+use belay_decide::view::PodView;
+use jiff::Timestamp;
+
+use super::{Index, State, get};
+use crate::clock::Clock;
+
+impl State {
+    /// Returns the removal that starts with this update of a cached pod.
+    pub(super) fn removal(&self, pod: &PodView) -> Option<Removal> {
+        if pod.replica_set.is_none()
+            || !(pod.shutdown.is_evicted || pod.terminating && self.handover_hold(pod).is_some())
+        {
+            return None;
+        }
+        let before = get(&self.pods, &pod.namespace, &pod.name)?;
+        (before.uid == pod.uid && before.is_active() && before.ready_since.is_some() && !before.shutdown.is_evicted)
+            .then(|| Removal {
+                pod: (**before).clone(),
+                at: Clock::wall(),
+                is_eviction: pod.shutdown.is_evicted,
+                is_node_drained: self.is_node_drained(pod),
+            })
+    }
+
+    fn is_node_drained(&self, pod: &PodView) -> bool {
+        pod.node.as_ref().and_then(|node| self.node_removals.get(node)).is_some_and(|removal| !removal.soft)
+    }
+}
+
+impl Index {
+    /// Checks whether a removed pod left without its handover.
+    pub fn check_removal(&self, removal: &Removal, default: &DefaultPolicy, rules: &Rules, now: Timestamp) -> Verdict {
+        let (state, pod) = (self.state.read(), &removal.pod);
+        // The watch of nodes can have been behind the watch of pods.
+        let removal =
+            Removal { is_node_drained: removal.is_node_drained || state.is_node_drained(pod), ..removal.clone() };
+        let deployment = state.deployment_of(pod);
+        let protection = deployment.and_then(|deployment| state.protection(deployment, default));
+        let workload = deployment.filter(|_| protection.is_some()).map(|deployment| state.workload(deployment));
+        let (workload, protection, hold) = (workload.as_ref(), protection.as_ref(), state.handover_hold(pod));
+        unprotected::check(
+            &removal,
+            &Facts { synced: true, workload, protection, hold, ..Facts::default() },
+            rules,
+            now,
+        )
+    }
+}

@@ -1,0 +1,115 @@
+//! Decides whether a protected pod left without its handover.
+//!
+//! A hold's outcome is not enough. A pod whose hold failed can remain, and a pod has no hold if the webhook did not respond.
+//!
+//! # Events
+//!
+//! - `EvictedWithoutHandover` (Warning, Evict, workload): A protected pod that was ready left its node without
+//!   its handover. Either its handover had failed, or the webhook did not respond. The message reports which.
+
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::{Facts, Request, Rules, decide};
+use crate::action::{Event, Reference};
+use crate::answer::Answer;
+use crate::drain::Moment;
+use crate::handover::marks::is_drained;
+use crate::view::PodView;
+use crate::view::hold::{HoldView, Outcome};
+
+/// The metric's label for an eviction that the webhook should have denied.
+pub const BYPASSED: &str = "Bypassed";
+
+/// How long the caches of holds and nodes get to catch up with the cache of pods.
+const SETTLE: SignedDuration = SignedDuration::from_secs(2);
+
+/// How long to wait for the outcome of the pod's hold.
+const OUTCOME_WAIT: SignedDuration = SignedDuration::from_secs(30);
+
+/// A ready pod that was evicted, or that was deleted while it had a hold.
+#[derive(Clone, Debug)]
+pub struct Removal {
+    /// The pod just before its removal.
+    pub pod: PodView,
+    pub at: Timestamp,
+    /// The pod was removed through the Eviction API.
+    pub is_eviction: bool,
+    /// The pod's node is cordoned or being removed.
+    pub is_node_drained: bool,
+}
+
+/// The result of [`check`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Check again later.
+    Undecided,
+    /// The pod was handed over, Belay promised no handover, or Belay cannot tell whether it did.
+    NotReported,
+    Unprotected {
+        /// The outcome of the failed handover, or [`BYPASSED`].
+        outcome: &'static str,
+        event: Box<Event>,
+    },
+}
+
+/// Checks a removal against the current facts about the pod's workload and hold.
+pub fn check(removal: &Removal, facts: &Facts<'_>, rules: &Rules, now: Timestamp) -> Verdict {
+    let (pod, age) = (&removal.pod, now.duration_since(removal.at));
+    let is_current =
+        |hold: &&HoldView| hold.status.completed_at.is_none_or(|at| at.as_second() >= removal.at.as_second());
+    let hold = facts.hold.filter(is_current);
+    if age < SETTLE || hold.is_some_and(|hold| hold.status.outcome.is_none()) && age < OUTCOME_WAIT {
+        return Verdict::Undecided;
+    }
+    let Some(workload) = facts.workload.filter(|_| !is_drained(pod)) else { return Verdict::NotReported };
+    let (outcome, cause) = match hold.and_then(|hold| Some((hold.status.outcome?, &hold.status.message))) {
+        Some((Outcome::HandedOver | Outcome::NotNeeded, _)) => return Verdict::NotReported,
+        // Any other deletion, as by a rollout after a canceled drain, is not the result of the failure.
+        Some((outcome, message)) if outcome.is_failure() && (removal.is_eviction || removal.is_node_drained) => {
+            (outcome.as_str(), format!("its handover failed: {message}"))
+        }
+        _ if removal.is_eviction
+            && !may_be_exempt(removal, facts, rules)
+            && (hold.is_some() || needed_hold(removal, facts, rules)) =>
+        {
+            (
+                BYPASSED,
+                "Belay's webhook did not deny the eviction; check the webhook pods, and run `belay probe`".to_owned(),
+            )
+        }
+        _ => return Verdict::NotReported,
+    };
+    let (name, node) = (&pod.name, pod.node.as_deref().unwrap_or_default());
+    let event = Event {
+        namespace: pod.namespace.to_string(),
+        regarding: Reference::workload(workload.deployment),
+        related: Some(Reference::pod(name, &pod.uid)),
+        warning: true,
+        reason: "EvictedWithoutHandover",
+        action: "Evict",
+        note: format!("Pod {name} left node {node} without its handover, because {cause}"),
+    };
+    Verdict::Unprotected { outcome, event: Box::new(event) }
+}
+
+/// Returns whether the webhook can have allowed the eviction because of its client, which is not known here. The tools
+/// that restart pods drain no nodes.
+fn may_be_exempt(removal: &Removal, facts: &Facts<'_>, rules: &Rules) -> bool {
+    !rules.ignore_evictors.is_empty()
+        || facts.protection.is_some_and(|protection| !protection.settings.ignore_evictors.is_empty())
+        || rules.ignore_restarters && !removal.is_node_drained
+}
+
+/// Returns whether the webhook would have held a pod that has no hold.
+fn needed_hold(removal: &Removal, facts: &Facts<'_>, rules: &Rules) -> bool {
+    let PodView { namespace, name, .. } = &removal.pod;
+    let request = Request { namespace, name, uid: None, dry_run: true, evictor: "", grace_period_seconds: None };
+    let facts = Facts { victim: Some(&removal.pod), hold: None, ..facts.clone() };
+    let then = Moment { wall: removal.at, uptime: Duration::ZERO };
+    matches!(decide(&request, rules, &facts, None, then).answer, Answer::Hold(_))
+}

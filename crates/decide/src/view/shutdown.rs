@@ -1,0 +1,31 @@
+//! When a pod leaves its node, and how long that takes.
+
+use jiff::{SignedDuration, Timestamp};
+
+use crate::client_order::Group;
+
+/// The shutdown of a pod. The cache has one for every pod, so it stores seconds instead of times.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Shutdown {
+    pub group: Group,
+    /// Karpenter does not evict the pod, because it is a mirror pod or tolerates the taint.
+    pub is_skipped_by_karpenter: bool,
+    /// The API server has allowed the pod's eviction (condition `DisruptionTarget`).
+    pub is_evicted: bool,
+    /// `spec.terminationGracePeriodSeconds`.
+    pub grace_seconds: u32,
+    /// `metadata.deletionTimestamp`, the end of the grace period, in Unix seconds. 0 unless the pod is terminating.
+    pub deletion_second: u32,
+}
+
+impl Shutdown {
+    /// Returns when a grace period that starts at `start` ends.
+    pub fn end_after(self, start: Timestamp) -> Timestamp {
+        start.saturating_add(SignedDuration::from_secs(self.grace_seconds.into())).unwrap_or(Timestamp::MAX)
+    }
+
+    /// Returns the end of a terminating pod's grace period.
+    pub fn deadline(self) -> Timestamp {
+        Timestamp::from_second(self.deletion_second.into()).unwrap_or_default()
+    }
+}

@@ -1,0 +1,100 @@
+//! Decides which findings the user's flags accept, and which flags would accept the others.
+
+#[cfg(test)]
+mod tests;
+
+use belay_forecast::{Course, Finding, FindingReason, Forecast, Harm, Severity, WorkloadId, identity};
+
+/// The subjects that `--accept` can always specify, although they exist only in findings.
+const CONTROL_PLANE: [&str; 2] = ["ControlPlane/etcd", "ControlPlane/kube-apiserver"];
+
+/// What the flags accept.
+#[derive(Clone, Debug)]
+pub struct Consent {
+    /// Every finding that is less severe is accepted.
+    pub fail_on: Severity,
+    pub restarts: bool,
+    /// `--force`.
+    pub unmanaged_pods: bool,
+    /// `NAMESPACE/NAME` or `KIND/NAMESPACE/NAME`.
+    pub workloads: Vec<String>,
+}
+
+/// Returns whether a value of `--accept` specifies the workload. One Job of a CronJob stands for all of them.
+fn specifies(text: &str, workload: &WorkloadId) -> bool {
+    let kind = workload.kind();
+    let path = text.strip_prefix(kind).and_then(|rest| rest.strip_prefix('/')).unwrap_or(text);
+    match path.split_once('/') {
+        Some((namespace, name)) => identity(&WorkloadId::new(kind, namespace, name)) == identity(workload),
+        None => text == &**workload,
+    }
+}
+
+/// Returns the value of `--accept` for a workload.
+pub(crate) fn argument(workload: &WorkloadId) -> &str {
+    if workload.namespace().is_some() { workload.path() } else { workload }
+}
+
+fn is_restart(finding: &Finding) -> bool {
+    matches!(finding.impact.course, Course::Restart | Course::AwaitsNode)
+}
+
+/// Returns whether pods remain unavailable when the run ends.
+pub(crate) fn outlasts_run(finding: &Finding) -> bool {
+    finding.impact.harm == Harm::Endless
+        || matches!(finding.reason, FindingReason::NoNodeForReplacement | FindingReason::ReplacementRejected)
+}
+
+impl Consent {
+    /// Returns whether `--accept` specifies the workload.
+    pub(crate) fn covers(&self, workload: &WorkloadId) -> bool {
+        self.workloads.iter().any(|text| specifies(text, workload))
+    }
+
+    /// Returns whether `--fail-on` accepts any downtime.
+    pub(crate) fn covers_all_downtime(&self) -> bool {
+        self.fail_on < Severity::Downtime
+    }
+
+    /// A baseline or an annotation cannot accept a blocked drain, because they are also written for forecasts.
+    pub(crate) fn accepts(&self, finding: &Finding) -> bool {
+        let is_tolerated = finding.accepted
+            || finding.severity > self.fail_on
+            || (self.restarts && is_restart(finding))
+            || (self.unmanaged_pods && finding.reason == FindingReason::UnmanagedPod);
+        self.covers(&finding.workload) || (is_tolerated && finding.severity != Severity::Blocked)
+    }
+
+    /// Returns the findings that prevent a drain.
+    pub(crate) fn obstacles<'a>(&self, forecast: &'a Forecast) -> Vec<&'a Finding> {
+        forecast.findings.iter().filter(|finding| !self.accepts(finding)).collect()
+    }
+
+    /// Returns the values of `--accept` that specify none of these workloads.
+    pub(crate) fn unknown<'a>(&self, known: impl Iterator<Item = &'a WorkloadId>) -> Vec<&str> {
+        let known: Vec<&WorkloadId> = known.collect();
+        let is_known = |text: &str| CONTROL_PLANE.contains(&text) || known.iter().any(|id| specifies(text, id));
+        self.workloads.iter().map(String::as_str).filter(|text| !is_known(text)).collect()
+    }
+}
+
+/// Returns the narrowest flags that accept the findings.
+pub(crate) fn flags(findings: &[&Finding]) -> Vec<String> {
+    let general = |finding: &Finding| match finding.reason {
+        FindingReason::UnmanagedPod => Some("--force"),
+        FindingReason::PodNeverTerminates => Some("--skip-wait-for-delete-timeout 60"),
+        _ => is_restart(finding).then_some("--accept restarts"),
+    };
+    let named: Vec<&WorkloadId> =
+        findings.iter().filter(|one| general(one).is_none()).map(|one| &one.workload).collect();
+    // Accepting a pod that never terminates would only wait for the timeout.
+    let is_needed = |one: &Finding| one.reason == FindingReason::PodNeverTerminates || !named.contains(&&one.workload);
+    let general = findings.iter().filter(|one| is_needed(one)).filter_map(|one| general(one)).map(str::to_owned);
+    let mut flags: Vec<String> = Vec::new();
+    for flag in general.chain(named.iter().map(|workload| format!("--accept {}", argument(workload)))) {
+        if !flags.contains(&flag) {
+            flags.push(flag);
+        }
+    }
+    flags
+}

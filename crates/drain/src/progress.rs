@@ -1,0 +1,127 @@
+//! The annotation that records each node's maintenance, so that the same command continues an unfinished run.
+//!
+//! Only a record shows that a node is finished. A run without `--exec` needs none, because draining an empty node again
+//! does no harm.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use belay_forecast::NodeSelection;
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::node::PROGRESS_ANNOTATION;
+use crate::node_return::Residents;
+
+/// After this time without progress, the same command is another maintenance, which must not skip any node.
+pub(crate) const RESUMABLE_FOR: SignedDuration = SignedDuration::from_hours(24);
+
+/// Returns a digest of the selection and of `--exec`, whose text can contain secrets. It is FNV-1a, because the standard
+/// library's hash can change between Rust versions.
+pub(crate) fn digest(nodes: &NodeSelection, exec: Option<&str>) -> String {
+    let selection = match nodes {
+        NodeSelection::Named(names) => json!({"names": BTreeSet::from_iter(names)}),
+        NodeSelection::Pools(pools) => json!({"pools": BTreeSet::from_iter(pools)}),
+        NodeSelection::Selector(selector) => json!({"selector": selector}),
+        NodeSelection::All => json!("all"),
+    };
+    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    format!("{:016x}", json!([selection, exec.map(str::trim)]).to_string().bytes().fold(0xcbf2_9ce4_8422_2325, step))
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Step {
+    /// The node has not started. It keeps the run's [`Series`], because `--exec` deletes the Nodes with their records.
+    Queued,
+    /// The drain has started, and `--exec` has not succeeded.
+    #[default]
+    Started,
+    /// `--exec` has succeeded, and the node is not back yet.
+    Maintained,
+    Finished,
+    /// All nodes are finished, and the run is removing the records. This one is removed last.
+    Completed,
+}
+
+/// What the records of one run share.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Series {
+    /// The [`digest`].
+    pub(crate) command: String,
+    /// Distinguishes the records from those of an expired or restarted run of the same command.
+    pub(crate) id: String,
+    /// Set once `--exec` has deleted a Node. A Node that was created after this time is a replacement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replaced_after: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Record {
+    #[serde(flatten)]
+    pub(crate) series: Series,
+    pub(crate) updated_at: Timestamp,
+    pub(crate) step: Step,
+    /// The PersistentVolumes of the evicted pods.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) volumes: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) residents: Option<Residents>,
+}
+
+impl Record {
+    /// An annotation that cannot be parsed shows no progress.
+    pub(crate) fn read(node: &ObjectMeta) -> Option<Self> {
+        serde_json::from_str(node.annotations.as_ref()?.get(PROGRESS_ANNOTATION)?).ok()
+    }
+}
+
+/// Returns the merge patch that sets or removes a node's record.
+pub(crate) fn patch(record: Option<&Record>) -> Value {
+    json!({"metadata": {"annotations": {PROGRESS_ANNOTATION: record.map(|record| json!(record).to_string())}}})
+}
+
+/// The progress of an unfinished run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Earlier {
+    pub(crate) series: Series,
+    /// The records of the nodes that have started and are not finished.
+    pub(crate) unfinished: BTreeMap<String, Record>,
+    /// The nodes that are finished, or that replace finished ones.
+    pub(crate) finished: BTreeSet<String>,
+}
+
+/// Returns the progress of the latest run of a command, unless it has expired.
+pub(crate) fn find(nodes: &[ObjectMeta], command: &str, now: Timestamp) -> Option<Earlier> {
+    let mut records: BTreeMap<String, Record> =
+        nodes.iter().filter_map(|node| Some((node.name.clone()?, Record::read(node)?))).collect();
+    records.retain(|_, record| record.series.command == command);
+    let latest = records.values().max_by_key(|record| (record.updated_at, record.step))?.clone();
+    if now.duration_since(latest.updated_at) >= RESUMABLE_FOR {
+        return None;
+    }
+    records.retain(|_, record| record.series.id == latest.series.id);
+    let is_finished = |node: &&ObjectMeta| {
+        let created = node.creation_timestamp.as_ref().map(|time| time.0);
+        match records.get(node.name.as_deref().unwrap_or_default()) {
+            _ if latest.step == Step::Completed => true,
+            Some(record) => record.step >= Step::Finished,
+            None => latest.series.replaced_after.is_some_and(|time| created > Some(time)),
+        }
+    };
+    let finished: BTreeSet<String> = nodes.iter().filter(is_finished).filter_map(|node| node.name.clone()).collect();
+    records.retain(|name, record| !finished.contains(name) && record.step != Step::Queued);
+    Some(Earlier { series: latest.series, unfinished: records, finished })
+}
+
+/// Returns the nodes that unfinished runs of other commands have finished. The user may have meant to continue one.
+pub(crate) fn finished_by_other_commands(nodes: &[ObjectMeta], command: &str, now: Timestamp) -> BTreeSet<String> {
+    let commands: BTreeSet<String> = nodes.iter().filter_map(Record::read).map(|it| it.series.command).collect();
+    let others = commands.iter().filter(|other| *other != command);
+    others.filter_map(|other| find(nodes, other, now)).flat_map(|earlier| earlier.finished).collect()
+}

@@ -1,0 +1,106 @@
+//! The lines directly above the question. They fit a terminal of 80 columns and 24 rows.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use belay_core::wording::{counted, list_at_most, with_omitted};
+use belay_forecast::{Course, Finding, FindingReason, PlannedHandover, Severity, duration};
+use belay_report::page::Page;
+
+use crate::consent::{argument, outlasts_run};
+
+/// The number of characters for the names of all findings.
+const FINDING_CHARACTERS: usize = 480;
+
+/// The number of characters for any other list.
+const LIST_CHARACTERS: usize = 60;
+
+/// What a confirmation accepts. The worst sorts first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    ControlPlane,
+    Lasting,
+    Quorum,
+    Data,
+    Downtime,
+}
+
+impl Kind {
+    fn of(finding: &Finding) -> Self {
+        match finding.reason {
+            FindingReason::ControlPlaneLost => Self::ControlPlane,
+            _ if outlasts_run(finding) => Self::Lasting,
+            _ if finding.severity == Severity::DataLoss => Self::Data,
+            FindingReason::PodLeftOnNode => Self::Downtime,
+            _ if finding.impact.course == Course::Other => Self::Quorum,
+            _ => Self::Downtime,
+        }
+    }
+
+    fn title(self) -> &'static str {
+        match self {
+            Self::ControlPlane => "The control plane stops",
+            Self::Lasting => "Pods do not return during the run",
+            Self::Quorum => "A quorum is lost",
+            Self::Data => "Data or work is lost",
+            Self::Downtime => "Down while they restart",
+        }
+    }
+}
+
+/// Lists as many names as fit into `characters`, and at least one. Subtracts what it uses.
+fn list_within(names: &[String], characters: &mut usize) -> String {
+    let mut shown = 0;
+    for name in names {
+        if shown > 0 && name.len() > *characters {
+            break;
+        }
+        *characters = characters.saturating_sub(name.len() + 2);
+        shown += 1;
+    }
+    with_omitted(&names[..shown].join(", "), names.len() - shown)
+}
+
+pub(crate) fn write_control_plane(page: &mut Page, nodes: &[String]) {
+    if !nodes.is_empty() {
+        page.paragraph(0, &format!("Control plane nodes: {}.", list_at_most(nodes, 5)));
+    }
+}
+
+pub(crate) fn write_handovers(page: &mut Page, handovers: &[PlannedHandover]) {
+    let all: BTreeSet<_> = handovers.iter().map(|one| (argument(&one.workload).to_owned(), one.has_service)).collect();
+    if all.is_empty() {
+        return;
+    }
+    let mut text =
+        format!("A handover briefly runs two copies of a pod. This affects {}.", counted(all.len(), "workload"));
+    let without_service: Vec<String> =
+        all.into_iter().filter(|(_, has_service)| !has_service).map(|(name, _)| name).collect();
+    if !without_service.is_empty() {
+        let names = list_within(&without_service, &mut { LIST_CHARACTERS });
+        text = format!("{text} No Service selects {names}. If one must not run twice, use --skip-handover.");
+    }
+    page.paragraph(0, &text);
+}
+
+/// Lists the findings by their kind, and each workload only under its worst kind.
+pub(crate) fn write_findings(page: &mut Page, findings: &[&Finding]) {
+    let mut sorted = findings.to_vec();
+    sorted.sort_by_key(|finding| Kind::of(finding));
+    let mut listed = BTreeSet::new();
+    sorted.retain(|finding| listed.insert((&finding.workload, Kind::of(finding) == Kind::Data)));
+    let mut characters = FINDING_CHARACTERS;
+    for (position, group) in sorted.chunk_by(|one, other| Kind::of(one) == Kind::of(other)).enumerate() {
+        if position == 0 {
+            page.heading("Your confirmation accepts:", "");
+        }
+        let describe = |finding: &&Finding| match finding.impact.seconds {
+            0 => argument(&finding.workload).to_owned(),
+            seconds => format!("{} ({})", argument(&finding.workload), duration(seconds)),
+        };
+        let names = list_within(&group.iter().map(describe).collect::<Vec<_>>(), &mut characters);
+        page.bullet(&format!("{}: {names}", Kind::of(group[0]).title()));
+    }
+}

@@ -1,0 +1,159 @@
+//! Drains that look blocked, but that kubectl finishes.
+
+use anyhow::{Context as _, ensure};
+use belay_e2e::node_agent::SIMULATED;
+use belay_e2e::world::{Namespace, Workload};
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::Api;
+use serde_json::{Value, json};
+
+use super::operator::Operator;
+use super::scene::{
+    QUIET, Scene, add_budget_with, add_node, create, ensure_unchanged, force_delete, is_cordoned, patch,
+    start_spread_members, template, test,
+};
+use crate::support::SOON;
+
+#[test]
+fn starting_pod_behind_a_budget_is_awaited() {
+    test("starting", async |ns: &Namespace| {
+        let nodes = start_spread_members(ns, 2).await?;
+        let gate = Workload::named(ns, "db").block_readiness();
+        force_delete(ns, &ns.pod_info("db-1").await?).await?;
+        ns.eventually("the member runs without being ready", SOON, async || {
+            let pod = ns.pod_info("db-1").await?;
+            ensure!(!pod.ready && json!(pod.pod.status)["phase"] == "Running");
+            Ok(())
+        })
+        .await?;
+        add_budget_with(ns, "db", json!({"spec": {"maxUnavailable": 1, "selector": {"matchLabels": {"app": "db"}}}}))
+            .await?;
+        ns.nodes(1).await?;
+
+        let run = Operator::create(ns).await?.drain(&[&nodes[0]]).await?;
+        run.event("Waiting", "BudgetUsedByUnhealthyPods").await?;
+        gate.open();
+        run.exits_with(0).await?;
+        ensure!(run.observed_downtime("db").await? == 0.0, "{run}");
+        Ok(())
+    });
+}
+
+async fn set_role(ns: &Namespace, pod: &str, role: &str) -> anyhow::Result<()> {
+    patch::<Pod>(ns.api(), pod, json!({"metadata": {"labels": {"role": role}}})).await
+}
+
+/// Makes a pod the primary, and adds a budget that selects the primary.
+async fn protect_primary(ns: &Namespace, primary: &str, labels: Value) -> anyhow::Result<()> {
+    set_role(ns, primary, "primary").await?;
+    let spec = json!({"minAvailable": 1, "selector": {"matchLabels": {"role": "primary"}}});
+    add_budget_with(ns, "db-primary", json!({"metadata": {"labels": labels}, "spec": spec})).await
+}
+
+/// Acts as an operator: promotes a ready standby on a schedulable node, if there is one.
+async fn switch_over(ns: &Namespace, primary: &str) -> anyhow::Result<()> {
+    for pod in ns.pods("app=db").await? {
+        if pod.name != primary && pod.ready && !is_cordoned(ns, &pod.node).await? {
+            set_role(ns, &pod.name, "primary").await?;
+            return set_role(ns, primary, "standby").await;
+        }
+    }
+    anyhow::bail!("no standby is ready on a schedulable node")
+}
+
+#[test]
+fn switchover_of_an_unknown_operator_is_awaited_with_the_printed_flag() {
+    test("switchover", async |ns: &Namespace| {
+        let nodes = start_spread_members(ns, 2).await?;
+        protect_primary(ns, "db-0", json!({})).await?;
+        ns.nodes(1).await?;
+        let primary = ns.pod_info("db-0").await?;
+        let operator = Operator::create(ns).await?;
+
+        let flags = operator.refused_flags(&[&nodes[0]]).await?;
+        let run = operator.drain_adding(&[&nodes[0]], &flags).await?;
+        run.event("Waiting", "disruption budget").await?;
+        ensure_unchanged(ns, &primary).await?;
+        switch_over(ns, "db-0").await?;
+        run.exits_with(0).await.map(drop)
+    });
+}
+
+#[test]
+fn pool_with_a_cloud_native_pg_primary_on_its_first_node_needs_no_flag() {
+    test("primary", async |ns: &Namespace| {
+        let nodes = start_spread_members(ns, 3).await?;
+        // The primary is on the node that is first in alphabetical order.
+        let first = nodes.iter().min().context("no node")?;
+        let primary = format!("db-{}", nodes.iter().position(|node| node == first).context("no node")?);
+        protect_primary(ns, &primary, json!({"cnpg.io/cluster": "db"})).await?;
+        for node in &nodes {
+            patch::<Node>(Api::all(ns.client()), node, json!({"metadata": {"labels": {"old": ns.name()}}})).await?;
+        }
+        ns.nodes(3).await?;
+
+        let run = Operator::create(ns).await?.drain(&["--selector", &format!("old={}", ns.name())]).await?;
+        run.event("Waiting", "disruption budget").await?;
+        switch_over(ns, &primary).await?;
+        run.exits_with(0).await?;
+        ensure!(run.summary().await?["finished"][2] == *first, "{run}");
+        Ok(())
+    });
+}
+
+#[test]
+fn unreachable_node_is_skipped_or_drained_with_the_printed_flags() {
+    test("unreachable", async |ns: &Namespace| {
+        let scene = Scene::create(ns).await?;
+        let lost = add_node(ns).await?;
+        ns.pod(json!({"metadata": {"name": "stuck"}, "spec": {"nodeName": lost}})).await?;
+        let nodes = Api::<Node>::all(ns.client());
+        // Without this label, the node has no kubelet.
+        patch(nodes.clone(), &lost, json!({"metadata": {"labels": {SIMULATED: null}}})).await?;
+        let status = json!({"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}});
+        ns.eventually("the node is unreachable", SOON, async || {
+            let is_tainted = json!(nodes.get(&lost).await?.spec).to_string().contains("node.kubernetes.io/unreachable");
+            nodes.patch_status(&lost, &<_>::default(), &kube::api::Patch::Merge(&status)).await?;
+            ensure!(is_tainted);
+            Ok(())
+        })
+        .await?;
+        let args = [&*lost, &scene.node];
+        let flags = scene.operator.refused_flags(&args).await?;
+
+        let run = scene.operator.drain_adding(&args, &["--skip-blocked".to_owned()]).await?;
+        run.exits_with(5).await?;
+        let summary = run.summary().await?;
+        ensure!(summary["skipped"] == json!([lost]) && summary["finished"] == json!([scene.node]), "{run}");
+        ensure!(!is_cordoned(ns, &lost).await?, "{run}");
+
+        let run = scene.operator.drain_adding(&args, &flags).await?;
+        run.exits_with(0).await?;
+        run.event("Warning", "no longer awaited").await?;
+        scene.ensure_moved(ns).await
+    });
+}
+
+#[test]
+fn job_that_starts_during_the_run_is_awaited() {
+    test("job", async |ns: &Namespace| {
+        let scene = Scene::create(ns).await?;
+        let second = add_node(ns).await?;
+        let gate = scene.web.block_readiness();
+        let run = scene.operator.drain(&[&scene.node, &second]).await?;
+        run.event("Detached", &scene.pod.name).await?;
+
+        let template = template(ns, "batch", &json!({"restartPolicy": "Never", "nodeName": second}))?;
+        create::<Job>(ns.api(), "batch", json!({"spec": {"template": template}})).await?;
+        let ready_pod = async || ns.pods("app=batch").await?.pop().filter(|pod| pod.ready).context("no ready pod");
+        let pod = ns.eventually("the Job runs", SOON, ready_pod).await?;
+        gate.open();
+        run.event("Waiting", "JobInterrupted").await?;
+        ns.throughout("the Job runs", QUIET, async || ensure_unchanged(ns, &pod).await).await?;
+        ns.cluster().finish_pod(ns.name(), &pod.name, 0)?;
+        run.exits_with(0).await?;
+        ensure!(run.summary().await?["jobs"] == json!([]), "{run}");
+        Ok(())
+    });
+}
